@@ -48,11 +48,15 @@ def run_node(home: Home, config: Config) -> int:
     """
     for shift in list_shifts():
         logger.warning("%s", shift, extra=about("clock_shifted"))
-    choices = [each.programs for each in config.capability if each.target == native.TARGET]
-    if None in choices:
-        said = f"{native.PROGRAMS_UNDECIDED}; to choose, {native.PROGRAMS_REMEDY}"
-        logger.info("%s", said, extra=about("programs_undecided"))
-    try_sandbox = partial(check_fitness, home.path, any(choices))
+    program_settings = [
+        capability.programs
+        for capability in config.capability
+        if capability.target == native.TARGET
+    ]
+    if None in program_settings:
+        notice = f"{native.PROGRAMS_UNDECIDED}; to choose, {native.PROGRAMS_REMEDY}"
+        logger.info("%s", notice, extra=about("programs_undecided"))
+    try_sandbox = partial(check_fitness, home.path, any(program_settings))
     config = keep_ready(config, {native.TARGET: (native.NAME, try_sandbox)})
     config = add_accepted_native(config)
     key = home.load_key(ask_passphrase)
@@ -63,28 +67,30 @@ async def _run(home: Home, config: Config, key: PrivateKey, genesis: Genesis) ->
     stop = _Stop()
     # Bind the API's socket first, so that a node whose API cannot start never votes.
     listener = _listen(home, config)
-    watched = _listen_watchers(config)
-    models = _listen_for_models(config)
+    monitoring_listener = _listen_watchers(config)
+    models_listener = _listen_for_models(config)
     open_files.raise_limit()
     accepting.install(listener)
-    if models:
-        accepting.install(models)
+    if models_listener:
+        accepting.install(models_listener)
     try:
         async with trio.open_nursery() as nursery:
             await nursery.start(stop.watch)
             with stop.start:
                 async with open_node(home, config, key, genesis) as node:
                     stop.has_started = True
-                    await _serve(home, config, node, stop, listener, watched, models)
+                    await _serve(
+                        home, config, node, stop, listener, monitoring_listener, models_listener
+                    )
             nursery.cancel_scope.cancel()
     except BaseExceptionGroup as group:
         raise pick_error(group) from None
     finally:
         listener.close()
-        if watched:
-            watched.close()
-        if models:
-            models.close()
+        if monitoring_listener:
+            monitoring_listener.close()
+        if models_listener:
+            models_listener.close()
     return 0 if stop.has_started else INTERRUPTED
 
 
@@ -100,9 +106,9 @@ def _listen(home: Home, config: Config) -> socket.socket:
 
 def _listen_watchers(config: Config) -> socket.socket | None:
     """Bind the socket for monitoring tools, if `[api] watch_port` is set. Raises Problem."""
-    api_ = config.api
-    if api_.watch_port:
-        return api.bind(api_.watch_address, api_.watch_port, "watch_port")
+    settings = config.api
+    if settings.watch_port:
+        return api.bind(settings.watch_address, settings.watch_port, "watch_port")
     return None
 
 
@@ -130,8 +136,8 @@ class _Stop:
         self.has_started = self.is_attended = False
 
     async def watch(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        heard = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
-        with trio.open_signal_receiver(*heard) as signals:
+        handled = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
+        with trio.open_signal_receiver(*handled) as signals:
             task_status.started()
             async for number in signals:
                 if number == signal.SIGHUP and not has_terminal():
@@ -151,29 +157,30 @@ async def _serve(
     node: Node,
     stop: _Stop,
     listener: socket.socket,
-    watched: socket.socket | None,
-    models: socket.socket | None,
+    monitoring_listener: socket.socket | None,
+    models_listener: socket.socket | None,
 ) -> None:
     service = NodeService(node, stop.asked)
     hosts = Hosts(config.api.remote, frozenset(config.api.hosts))
-    per_s = config.api.requests_per_s
-    limits = Limits(config.api.requests_under_way_max, per_s, 2 * per_s)
+    requests_per_s = config.api.requests_per_s
+    limits = Limits(config.api.requests_under_way_max, requests_per_s, 2 * requests_per_s)
     server = Api(service, home.load_token(), hosts, limits)
     async with trio.open_nursery() as nursery:
         port = await nursery.start(server.serve, listener)
-        if watched:
-            await nursery.start(server.serve_watchers, watched)
-        if models:
-            await nursery.start(server.serve_models, models)
+        if monitoring_listener:
+            await nursery.start(server.serve_watchers, monitoring_listener)
+        if models_listener:
+            await nursery.start(server.serve_models, models_listener)
+        models_url = None
+        if models_listener:
+            models_url = make_url(config.api.models_address, config.api.models_port)
         info = NodeInfo(
             pid=os.getpid(),
             peer_id=compute_peer_id(node.key.public),
             network_id=node.network.hex(),
             api_address=config.api.address,
             api_port=port,
-            models_url=make_url(config.api.models_address, config.api.models_port)
-            if models
-            else None,
+            models_url=models_url,
             listen=tuple(node.transport.listen_addresses()),
             started_ms=time.time_ns() // 1_000_000,
         )

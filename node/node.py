@@ -64,7 +64,8 @@ def _add_tracing(node: NodeContext) -> None:
     if sender is None:
         node.services.share(RunTracer(lambda *_: None))
     else:
-        node.services.share(RunTracer(node.services.add(TaskSpans(node, sender.send)).tell_run))
+        spans = node.services.add(TaskSpans(node, sender.send))
+        node.services.share(RunTracer(spans.tell_run))
         node.services.runs.append(sender.run)
 
 
@@ -103,7 +104,9 @@ class Node(NodeContext):
         for feature in load_features():
             services.build(feature.per_node, self, is_idle=feature.is_idle_on(self))
             if not feature.is_idle_on(self):
-                self._message_handlers += [(x, services[by]) for x, by in feature.messages.items()]
+                self._message_handlers += [
+                    (kind, services[handler]) for kind, handler in feature.messages.items()
+                ]
         self._opener = Opener(self, CommitteeServices, services.listeners, services[Docket])
         self.logs.is_copy_running = self.transport.copies.is_copy_running
         services.alarms += (
@@ -204,14 +207,14 @@ class Node(NodeContext):
 
     def _list_partners(self) -> frozenset[bytes]:
         """The members, the parties to tasks and the parties to auctions, in all committees."""
-        found: set[bytes] = set()
+        partners: set[bytes] = set()
         for place in self.places.values():
-            found.update(place.committee.members)
+            partners.update(place.committee.members)
             for task in place.chain.state.tasks():
-                found.update((task.requester, *filter(None, [task.executor]), *task.verifiers))
+                partners.update((task.requester, *filter(None, [task.executor]), *task.verifiers))
             for auction in place.chain.state.auctions():
-                found.update((auction.opener, *auction.bidders))
-        return frozenset(found)
+                partners.update((auction.opener, *auction.bidders))
+        return frozenset(partners)
 
     if not TYPE_CHECKING:
         __getattr__ = find_former_service
@@ -230,8 +233,12 @@ async def open_node(
     network = genesis.compute_network_id()
     _note_lost_ledger(home, genesis, key)
     retention_ms = config.ledger.retention_hours * HOUR_MS
-    with open_book(home.grants_path) as grants, ExitStack() as opened:
-        stores = [opened.enter_context(x(home)) for each in load_features() for x in each.stores]
+    with open_book(home.grants_path) as grants, ExitStack() as stack:
+        stores = [
+            stack.enter_context(open_store(home))
+            for feature in load_features()
+            for open_store in feature.stores
+        ]
         async with Ledger.open(home.ledger_path, network, retention_ms=retention_ms) as ledger:
             vote_log = VoteLog(home.votes_path, network, key.public)
             try:

@@ -74,10 +74,10 @@ class Opener(Woken):
             while True:
                 self._news = trio.Event()
                 await self._open_formed()
-                for committee, staff in self.staff.items():
+                for committee, services in self.staff.items():
                     if committee not in running:
                         running.add(committee)
-                        nursery.start_soon(staff.run)
+                        nursery.start_soon(services.run)
                 await self._news.wait()
 
     def on_executed(self, executed: Executed) -> None:
@@ -140,8 +140,8 @@ class Opener(Woken):
     async def _add(self, place: Place) -> None:
         for follower in self._followers:
             self._node.driver.add_listener(place.id, follower)
-        staff = self._hire(place)
-        await staff.join()
+        services = self._hire(place)
+        await services.join()
         self._node.places[place.id] = place
-        self.staff[place.id] = staff
+        self.staff[place.id] = services
         self._docket.apply(place)

@@ -18,8 +18,8 @@ def cut_page(
     Raises Problem when there is no item of that name any more."""
     start = 0
     if cursor is not None:
-        found = next((i for i, item in enumerate(items) if name(item) == cursor), None)
-        if found is None:
+        cursor_index = next((i for i, item in enumerate(items) if name(item) == cursor), None)
+        if cursor_index is None:
             raise Problem(
                 "cursor-gone",
                 "the cursor points to an item that is not, or no longer, in this list",
@@ -27,9 +27,11 @@ def cut_page(
                 remedy="begin again without a cursor",
                 status=409,
             )
-        start = found + 1
+        start = cursor_index + 1
     page = tuple(items[start : start + limit])
-    return page, name(page[-1]) if page and start + limit < len(items) else None
+    if page and start + limit < len(items):
+        return page, name(page[-1])
+    return page, None
 
 
 def parse_place(cursor: str) -> tuple[int, int]:

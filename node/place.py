@@ -140,7 +140,8 @@ class NodeContext:
             self.send_to,
             read_timer_ms,
         )
-        self.logs = (LightLogs if config.network.light else Logs)(
+        logs_class = LightLogs if config.network.light else Logs
+        self.logs = logs_class(
             self.network, self._get_committee, key, ledger, self.transport, self.is_account
         )
         self.neighbours = Neighbours(key, genesis, self.transport.listen_addresses, self._is_needed)
@@ -207,19 +208,21 @@ class NodeContext:
         """
         self.contacts = {}
         self.replies = {}
-        for each in contacts:
-            if each.peer == self.key.public or not is_usable(each.address):
+        for contact in contacts:
+            if contact.peer == self.key.public or not is_usable(contact.address):
                 continue
-            if each.invitation is None:
-                self.contacts.setdefault(each.peer, []).append(each)
+            if contact.invitation is None:
+                self.contacts.setdefault(contact.peer, []).append(contact)
             else:
-                self.replies.setdefault(each.peer, []).append(each)
-                self.replies.setdefault(each.invitation, []).append(each)
+                self.replies.setdefault(contact.peer, []).append(contact)
+                self.replies.setdefault(contact.invitation, []).append(contact)
 
     def _is_bonded(self, key: bytes) -> bool:
         """Whether the account has the bond that a seller needs, in any committee of this node."""
         states = (place.chain.state for place in self.places.values())
-        return any(x.get_standing_bond(key) >= max(x.parameters.bond_min, 1) for x in states)
+        return any(
+            state.get_standing_bond(key) >= max(state.parameters.bond_min, 1) for state in states
+        )
 
     def send_to(self, peer: bytes, message: Hop | blob_messages.Message) -> None:
         self.transport.send(peer, encode_frame(message))
@@ -227,8 +230,8 @@ class NodeContext:
     def list_own_addresses(self) -> tuple[str, ...]:
         """The addresses at which others dial this node. Relay addresses, if any, come last."""
         relayed = self.transport.reach.addresses
-        room = ADDRESSES_PER_PEER_MAX - 1 - len(relayed)
-        return (*choose_varied(self._list_direct(), room), *relayed)
+        direct_max = ADDRESSES_PER_PEER_MAX - 1 - len(relayed)
+        return (*choose_varied(self._list_direct(), direct_max), *relayed)
 
     def _list_direct(self) -> tuple[str, ...]:
         if self.config.network.announce:
@@ -245,16 +248,20 @@ class NodeContext:
 
         Each peer gets one connection, however many committees it shares with this node.
         """
-        told = {parse_peer_id(member.peer): member.address for member in self.genesis.members}
-        chosen = {parse_peer_id(peer): at for peer, at in self.config.network.peers.items()}
-        later = (member for place in self.places.values() for member in place.committee.members)
+        from_genesis = {
+            parse_peer_id(member.peer): member.address for member in self.genesis.members
+        }
+        configured = {
+            parse_peer_id(peer): address for peer, address in self.config.network.peers.items()
+        }
+        members = (member for place in self.places.values() for member in place.committee.members)
         partners = (peer for peers in self.partners.values() for peer in peers)
         others = (*self.actor_peers, *self.sought_peers, *partners)
-        known = list(dict.fromkeys([*told, *chosen, *later, *others]))[:PEERS_MAX]
+        known = list(dict.fromkeys([*from_genesis, *configured, *members, *others]))[:PEERS_MAX]
         return [
             PeerAddress(key, address)
             for key in sorted(known)
-            for address in self._list_addresses(key, chosen.get(key), told.get(key))
+            for address in self._list_addresses(key, configured.get(key), from_genesis.get(key))
         ]
 
     def dial(self, feature: str, peers: Iterable[bytes]) -> None:
@@ -271,7 +278,8 @@ class NodeContext:
     def update_peers(self) -> None:
         """Pass `list_peers` to the transport, if the list has changed."""
         if (members := self._list_members()) != self._dialled_members:
-            self._dialled_members, self._dialled_since_ms = members, read_timer_ms()
+            self._dialled_members = members
+            self._dialled_since_ms = read_timer_ms()
             self.transport.reach.forget_refusals()
         wanted = self.list_peers()
         self.transport.guests = self.list_guests()
@@ -305,9 +313,9 @@ class NodeContext:
         These are the peers that features asked for with `dial`, and the hosts of actors that this
         node calls but does not host itself.
         """
-        fellows = {peer for peer, is_fellow in self.actor_peers.items() if is_fellow}
+        co_hosts = {peer for peer, is_co_host in self.actor_peers.items() if is_co_host}
         dialled = set(self.actor_peers).union(*self.partners.values())
-        return frozenset(peer for peer in dialled - fellows if not self._is_needed(peer))
+        return frozenset(peer for peer in dialled - co_hosts if not self._is_needed(peer))
 
     def _is_needed(self, peer: bytes) -> bool:
         """Whether the peer is a member of one of this node's committees, or the config names it."""
@@ -318,32 +326,41 @@ class NodeContext:
 
     def list_direct_addresses(self, peer: bytes) -> list[str]:
         """The known addresses of a peer that lead through no relay, the most likely first."""
-        found = self._list_addresses(peer, None, None)
-        return [each for each in found if is_usable(each) and not is_circuit(each)]
+        addresses = self._list_addresses(peer, None, None)
+        return [address for address in addresses if is_usable(address) and not is_circuit(address)]
 
-    def _list_addresses(self, peer: bytes, chosen: str | None, told: str | None) -> list[str]:
+    def _list_addresses(
+        self, peer: bytes, configured: str | None, from_genesis: str | None
+    ) -> list[str]:
         """A peer's addresses, in the order in which to try them.
 
-        `chosen`, from the config, comes first, and then the nearest. Among equally near ones, those
+        `configured` comes first, and then the nearest. Among equally near ones, those
         that the peer itself announced (on the local network, in its signed address record, in its
-        log) come before those from older invitations. Without `chosen`, the genesis's address
-        `told` comes last, in case all others are outdated.
+        log) come before those from older invitations. Without `configured`, the genesis's address
+        `from_genesis` comes last, in case all others are outdated.
         """
         card = self.logs.directory.get_card(peer)
         entry = self.addresses.get(peer)
-        carded = [] if card is None else [each for each in card.addresses if not is_wildcard(each)]
-        signed, signed_ms = (entry.addresses, entry.record.time_ms) if entry else ((), 0)
-        replied = self.replies.get(peer, [])
+        from_card = (
+            []
+            if card is None
+            else [address for address in card.addresses if not is_wildcard(address)]
+        )
+        signed = entry.addresses if entry else ()
+        signed_ms = entry.record.time_ms if entry else 0
+        replies = self.replies.get(peer, [])
         if entry is not None:  # anybody can write a reply that names this peer
-            replied = [each for each in replied if read_clock_ms() < each.given_ms + REPLY_MS]
-        named = [*replied, *self.contacts.get(peer, ())][:CONTACT_ADDRESSES_MAX]
-        newer = [each.address for each in named if each.given_ms > signed_ms]
-        now = [*self.neighbours.list_addresses(peer), *newer, *signed, *carded]
-        now = list(dict.fromkeys([*now, *(each.address for each in named)]))
-        now = choose_varied(now, ADDRESSES_PER_PEER_MAX - 1)
-        now.sort(key=find_distance)
-        found = [chosen, *now] if chosen else [*now, told]
-        return list(dict.fromkeys(address for address in found if address))
+            replies = [
+                contact for contact in replies if read_clock_ms() < contact.given_ms + REPLY_MS
+            ]
+        contacts = [*replies, *self.contacts.get(peer, ())][:CONTACT_ADDRESSES_MAX]
+        newer = [contact.address for contact in contacts if contact.given_ms > signed_ms]
+        candidates = [*self.neighbours.list_addresses(peer), *newer, *signed, *from_card]
+        candidates = list(dict.fromkeys([*candidates, *(contact.address for contact in contacts)]))
+        candidates = choose_varied(candidates, ADDRESSES_PER_PEER_MAX - 1)
+        candidates.sort(key=find_distance)
+        ordered = [configured, *candidates] if configured else [*candidates, from_genesis]
+        return list(dict.fromkeys(address for address in ordered if address))
 
 
 class Place:
@@ -432,10 +449,10 @@ class Place:
 
     async def _resume_transfer(self) -> None:
         """Resume the download of a state snapshot that was under way when the node last stopped."""
-        coming = await self.node.ledger.get_coming(self.id)
-        if coming is not None and coming.position > self.chain.get_position():
-            chunks = await self.node.ledger.read_chunks(self.id, coming.position)
-            target = (coming.certificate, coming.size, coming.root)
+        download = await self.node.ledger.get_coming(self.id)
+        if download is not None and download.position > self.chain.get_position():
+            chunks = await self.node.ledger.read_chunks(self.id, download.position)
+            target = (download.certificate, download.size, download.root)
             try:
                 self.seat.catch_up.transfer.resume(*target, chunks)
             except InvalidBytes as error:

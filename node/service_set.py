@@ -93,9 +93,9 @@ class ServiceSet:
             "list_warnings": self.warnings,
             "list_samples": self.samplers,
         }
-        for name, found in hooks.items():
+        for name, registered in hooks.items():
             if hasattr(service, name):
-                found.append(_get_hook(service, name))
+                registered.append(_get_hook(service, name))
         return self.share(service)
 
     def build(
@@ -105,13 +105,16 @@ class ServiceSet:
 
         With `is_idle`, the services can be looked up, but none of their hooks is called.
         """
-        lengths = [(hooks, len(hooks)) for hooks in vars(self).values() if isinstance(hooks, list)]
+        lengths_before = [
+            (hooks, len(hooks)) for hooks in vars(self).values() if isinstance(hooks, list)
+        ]
         for factory in factories:
             service = factory(context)
             if service is not None:
                 self.add(service)
-        for hooks, length in lengths if is_idle else ():
-            del hooks[length:]
+        if is_idle:
+            for hooks, length in lengths_before:
+                del hooks[length:]
 
     def __getitem__(self, kind: type[T]) -> T:
         """The service of this class. Raises KeyError if no factory has made one so far."""

@@ -47,7 +47,9 @@ def read_present(frame: bytes) -> frozenset[bytes]:
     """The keys of the nodes that a peer is connected to. Raises InvalidBytes."""
     if len(frame) % _KEY_BYTES or len(frame) > PRESENCE_BYTES_MAX:
         raise InvalidSchema(f"expected up to {PRESENT_MAX} keys, got {len(frame)} bytes")
-    return frozenset(frame[at : at + _KEY_BYTES] for at in range(0, len(frame), _KEY_BYTES))
+    return frozenset(
+        frame[offset : offset + _KEY_BYTES] for offset in range(0, len(frame), _KEY_BYTES)
+    )
 
 
 def sign_record(key: PrivateKey, network: bytes, record: AddressRecord) -> bytes:

@@ -63,10 +63,10 @@ class Wire(Protocol):
 
 def open_wire(secured: Any) -> Wire:
     """The wire of a connection whose handshake is done. Nobody else may read or write it then."""
-    is_library = os.environ.get(LIBRARY_VARIABLE, "0") not in ("", "0")
-    below = find_tcp(secured)
-    has_tls = isinstance(below, WebSocketStream) and below.tls is not None
-    if is_library or has_tls or find_relay(secured):
+    wants_library = os.environ.get(LIBRARY_VARIABLE, "0") not in ("", "0")
+    transport = find_tcp(secured)
+    has_tls = isinstance(transport, WebSocketStream) and transport.tls is not None
+    if wants_library or has_tls or find_relay(secured):
         return LibraryWire(secured)
     return DirectWire(secured)
 
@@ -78,25 +78,25 @@ def find_tcp(secured: Any) -> Any:
 
 def find_relay(secured: Any) -> str:
     """The address of the relay that the connection goes through; empty for a direct one."""
-    below = find_tcp(secured)
-    return below.address if isinstance(below, RelayedStream) else ""
+    transport = find_tcp(secured)
+    return transport.address if isinstance(transport, RelayedStream) else ""
 
 
 def measure_rate(secured: Any) -> int:
     """The connection's delivery rate in bytes a second; 0 if unknown, as through a relay."""
-    below = find_tcp(secured)
-    if isinstance(below, RelayedStream):
+    transport = find_tcp(secured)
+    if isinstance(transport, RelayedStream):
         return 0
-    return read_delivery_rate(below.stream.socket)
+    return read_delivery_rate(transport.stream.socket)
 
 
 def cut(secured: Any) -> None:
     """End the connection at once, without a closing message."""
-    below = find_tcp(secured)
-    if isinstance(below, RelayedStream):
-        below.cut()
+    transport = find_tcp(secured)
+    if isinstance(transport, RelayedStream):
+        transport.cut()
     else:
-        below.stream.socket.close()
+        transport.stream.socket.close()
 
 
 class LibraryWire:
@@ -136,7 +136,7 @@ class DirectWire:
         self._encrypt = self._outward.cipher.cipher.encrypt
         self._partial = bytearray()  # the beginning of a message
         self._expected_bytes = 0
-        self._due = 0  # its length, as far as that is known
+        self._due = 0  # the length of the partial message, if known
         # During the handshake the library may have read more than it needed.
         self._plain: bytes = secured._drain(None) + self._open(bytes(tcp._received))
         tcp._received.clear()
@@ -168,10 +168,10 @@ class DirectWire:
         if not received:
             raise ConnectionClosedError("closed by the peer", transport="tcp")
         self._expected_bytes = max(0, self._expected_bytes - max(len(received), PACED_BYTES))
-        began = time.thread_time() if pace else 0.0
+        started = time.thread_time() if pace else 0.0
         data = self._open(self._framing.unwrap(received) if self._framing else received)
         if pace:
-            pace.owe(time.thread_time() - began)
+            pace.owe(time.thread_time() - started)
         return data
 
     def expect_more(self, size: int) -> None:
@@ -190,23 +190,23 @@ class DirectWire:
             received = bytes(self._partial)
             self._partial.clear()
         parts = []
-        at = 0
+        offset = 0
         end = len(received)
         self._due = _LENGTH_BYTES
-        while end - at >= _LENGTH_BYTES:
-            start = at + _LENGTH_BYTES
-            size = int.from_bytes(received[at:start])
+        while end - offset >= _LENGTH_BYTES:
+            start = offset + _LENGTH_BYTES
+            size = int.from_bytes(received[offset:start])
             if end - start < size:
                 self._due += size
                 break
-            at = start + size
-            plain = self._decrypt(_NONCE.pack(self._inward.n), received[start:at], None)
+            offset = start + size
+            plain = self._decrypt(_NONCE.pack(self._inward.n), received[start:offset], None)
             self._inward.n += 1
             if not plain:
                 raise ConnectionClosedError("the peer sent an empty message", transport="tcp")
             parts.append(plain)
-        if at < end:
-            self._partial += memoryview(received)[at:]
+        if offset < end:
+            self._partial += memoryview(received)[offset:]
         return parts[0] if len(parts) == 1 else b"".join(parts)
 
     def write_now(self, data: bytes) -> memoryview:
@@ -214,11 +214,11 @@ class DirectWire:
             self._is_cubic_postponed = False
             resume_cubic(self._socket)
         parts: list[bytes] = []
-        for at in range(0, len(data), PLAIN_BYTES_MAX):
+        for offset in range(0, len(data), PLAIN_BYTES_MAX):
             nonce = _NONCE.pack(self._outward.n)
             self._outward.n += 1
-            sealed = self._encrypt(nonce, data[at : at + PLAIN_BYTES_MAX], None)
-            parts += (len(sealed).to_bytes(_LENGTH_BYTES), sealed)
+            encrypted = self._encrypt(nonce, data[offset : offset + PLAIN_BYTES_MAX], None)
+            parts += (len(encrypted).to_bytes(_LENGTH_BYTES), encrypted)
         joined = b"".join(parts)
         return self._send(memoryview(self._framing.wrap(joined) if self._framing else joined))
 

@@ -236,15 +236,15 @@ class BoundedYamux(Yamux):
         Returns True if that emptied the buffer.
         """
         while len(buffer) >= HEADER_SIZE and self.can_write_now():
-            version, kind, flags, _, number = HEADER.unpack_from(buffer)
+            version, kind, flags, _, ping_id = HEADER.unpack_from(buffer)
             if (version, kind) != (0, TYPE_PING) or not self._idle_pings.take(now):
                 break
             del buffer[:HEADER_SIZE]
             self.last_heard = now
             if flags & FLAG_SYN:
-                self.write_now(HEADER.pack(0, TYPE_PING, FLAG_ACK, 0, number))
+                self.write_now(HEADER.pack(0, TYPE_PING, FLAG_ACK, 0, ping_id))
             else:
-                self._accept_control(kind, flags, 0, number)
+                self._accept_control(kind, flags, 0, ping_id)
             if not buffer:
                 return True
         return False
@@ -259,34 +259,34 @@ class BoundedYamux(Yamux):
         has_more = True
         while has_more:
             await pace.wait(READ_SECONDS)
-            began = time.thread_time()
+            started = time.thread_time()
             size = len(buffer)
             self._opened = 0
             has_more = self._parse(buffer, TURN_FRAMES_MAX)
-            later = (size - len(buffer)) * BYTE_SECONDS + self._opened * STREAM_SECONDS
-            pace.owe(time.thread_time() - began + later)
+            estimated_s = (size - len(buffer)) * BYTE_SECONDS + self._opened * STREAM_SECONDS
+            pace.owe(time.thread_time() - started + estimated_s)
 
     def _parse(self, buffer: bytearray, frames_left: float = math.inf) -> bool:
         """Handle and remove whole frames from `buffer`. True if it stopped at `frames_left`."""
-        at = 0
+        offset = 0
         end = len(buffer)
-        while end - at >= HEADER_SIZE and (frames_left := frames_left - 1) >= 0:
-            version, kind, flags, stream_id, length = HEADER.unpack_from(buffer, at)
+        while end - offset >= HEADER_SIZE and (frames_left := frames_left - 1) >= 0:
+            version, kind, flags, stream_id, length = HEADER.unpack_from(buffer, offset)
             if version != 0 or kind > TYPE_GO_AWAY:
                 raise YamuxViolation(f"unknown frame version {version} type {kind}")
             if kind == TYPE_DATA:
                 if flags & FLAG_SYN:
                     self._open_inbound(stream_id)
                     # Clear SYN, since a partly received frame is parsed again later.
-                    HEADER.pack_into(buffer, at, 0, kind, flags & ~FLAG_SYN, stream_id, length)
+                    HEADER.pack_into(buffer, offset, 0, kind, flags & ~FLAG_SYN, stream_id, length)
                 stream = self.streams.get(stream_id)
                 allowed = DEFAULT_WINDOW_SIZE if stream is None else stream.recv_window
                 if length > allowed:
                     raise YamuxViolation(f"{length} bytes on stream {stream_id}, window {allowed}")
-                if end - at - HEADER_SIZE < length:
+                if end - offset - HEADER_SIZE < length:
                     break
-                start = at + HEADER_SIZE
-                at = start + length
+                start = offset + HEADER_SIZE
+                offset = start + length
                 if stream is None:
                     continue  # closed here a moment ago; what was in flight is dropped
                 if length:
@@ -294,13 +294,13 @@ class BoundedYamux(Yamux):
                     self._received_bytes += length
                     self._received_on = stream_id
                     self.activity.note_read()
-                    stream.accept(bytes(buffer[start:at]))
+                    stream.accept(bytes(buffer[start:offset]))
                 if flags:
                     self._accept_flags(stream, flags)
             else:
-                at += HEADER_SIZE
+                offset += HEADER_SIZE
                 self._accept_control(kind, flags, stream_id, length)
-        del buffer[:at]
+        del buffer[:offset]
         return frames_left < 0 and not self._broken
 
     def _accept_control(self, kind: int, flags: int, stream_id: int, length: int) -> None:
@@ -425,15 +425,15 @@ class BoundedYamux(Yamux):
     async def _watch(self) -> None:
         phase = self.peer_id.to_bytes()[-1] % _CALLER_PHASES / _CALLER_PHASES
         while True:
-            ping_s = PING_INTERVAL_SECONDS
-            rtt_s = RTT_INTERVAL_SECONDS
-            end_s = SILENCE_SECONDS_MAX
-            due = find_beat(ping_s)
-            if self._ping_sent_at and not self.is_initiator_value and self.find_pace() is not None:
-                ping_s = _CALLER_PING_SECONDS
-                rtt_s = _CALLER_RTT_SECONDS
-                due = find_beat(ping_s, phase)
-                end_s = CALLER_SILENCE_SECONDS_MAX
+            ping_interval_s = PING_INTERVAL_SECONDS
+            rtt_interval_s = RTT_INTERVAL_SECONDS
+            silence_max_s = SILENCE_SECONDS_MAX
+            due = find_beat(ping_interval_s)
+            if self._ping_sent_at and self._is_caller():
+                ping_interval_s = _CALLER_PING_SECONDS
+                rtt_interval_s = _CALLER_RTT_SECONDS
+                due = find_beat(ping_interval_s, phase)
+                silence_max_s = CALLER_SILENCE_SECONDS_MAX
             await trio.sleep_until(due)
             if (now := trio.current_time()) - due > STALL_SECONDS:
                 self.last_heard = now
@@ -442,12 +442,12 @@ class BoundedYamux(Yamux):
             if self.activity.is_resting(now) and not self._awaits_answer():
                 self._excused_at = now
                 spare_s = 0 if self.is_initiator_value else _RESTING_SPARE_SECONDS
-                ping_s = _RESTING_PING_SECONDS + spare_s
-                rtt_s = _CALLER_RTT_SECONDS
+                ping_interval_s = _RESTING_PING_SECONDS + spare_s
+                rtt_interval_s = _CALLER_RTT_SECONDS
             if self._doubted_at > self.last_heard:
-                end_s = _DOUBT_SECONDS
-            if self.measure_silence() > end_s:
-                self.ended_because = f"silent for {end_s:.0f} s"
+                silence_max_s = _DOUBT_SECONDS
+            if self.measure_silence() > silence_max_s:
+                self.ended_because = f"silent for {silence_max_s:.0f} s"
                 logger.info(
                     "closing the connection of %s: %s",
                     self.peer_id,
@@ -458,9 +458,16 @@ class BoundedYamux(Yamux):
                 return
             if self._polled is not None and not self._is_idle and self.find_pace() is not None:
                 self._polled.end()
-            if now - self.last_heard >= ping_s or now - self._ping_sent_at >= rtt_s:
+            if (
+                now - self.last_heard >= ping_interval_s
+                or now - self._ping_sent_at >= rtt_interval_s
+            ):
                 self.ping(now)
             self._confirm_bulk()
+
+    def _is_caller(self) -> bool:
+        """Whether the peer is a non-member that dialled this node."""
+        return not self.is_initiator_value and self.find_pace() is not None
 
     def _awaits_answer(self) -> bool:
         return max(self._ping_sent_at, self.activity.written_at) > self.last_heard

@@ -31,9 +31,9 @@ LOG_FILES_KEPT = 1
 class _Log(logging.handlers.RotatingFileHandler):
     """Formats each record once, and writes it to the node's log file and to standard error."""
 
-    def __init__(self, path: Path, error: TextIO | None, terminal: Terminal | None = None) -> None:
+    def __init__(self, path: Path, stderr: TextIO | None, terminal: Terminal | None = None) -> None:
         super().__init__(path, maxBytes=LOG_BYTES_MAX, backupCount=LOG_FILES_KEPT, delay=True)
-        self._error = error
+        self._error = stderr
         self._terminal = terminal
         self._room = 0.0
         """The bytes that still fit in the file before it is rotated."""
@@ -43,8 +43,8 @@ class _Log(logging.handlers.RotatingFileHandler):
     def _open(self) -> io.TextIOWrapper:
         flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC | os.O_NOFOLLOW
         descriptor = os.open(self.baseFilename, flags, PRIVATE_MODE)
-        found = os.fstat(descriptor)
-        self._room = self.maxBytes - found.st_size if stat.S_ISREG(found.st_mode) else math.inf
+        status = os.fstat(descriptor)
+        self._room = self.maxBytes - status.st_size if stat.S_ISREG(status.st_mode) else math.inf
         return io.TextIOWrapper(open(descriptor, "ab"), encoding="utf-8", errors="replace")
 
     def emit(self, record: logging.LogRecord) -> None:
@@ -56,11 +56,11 @@ class _Log(logging.handlers.RotatingFileHandler):
         """Write the buffered records. If one destination fails, the other still gets the lines."""
         records = self._held
         self._held = []
-        made = list(map(self._make_line, records))
-        shown = lines = "".join(made)
+        formatted = list(map(self._make_line, records))
+        stderr_text = file_text = "".join(formatted)
         if self._terminal is not None and not self._is_failing:
-            shown = "".join(map(self._terminal.tell, itertools.compress(records, made)))
-        for write, text in ((self._write_file, lines), (self._write_error, shown)):
+            stderr_text = "".join(map(self._terminal.tell, itertools.compress(records, formatted)))
+        for write, text in ((self._write_file, file_text), (self._write_error, stderr_text)):
             try:
                 if text:
                     write(text)
@@ -159,8 +159,8 @@ def keep_log(home: Home, log: Log, *, is_calm: bool = False) -> Iterator[None]:
     If standard error is redirected to that file, each line is written only once. With `is_calm`,
     standard error gets only the lines that concern the node's owner.
     """
-    error = None if _is_standard_error(home.log_path) else sys.stderr
-    handler = _Log(home.log_path, error, Terminal(home.log_path) if is_calm else None)
+    stderr = None if _is_standard_error(home.log_path) else sys.stderr
+    handler = _Log(home.log_path, stderr, Terminal(home.log_path) if is_calm else None)
     handler.setFormatter(make_formatter(log.format, home.load_peer_id()))
     handler.addFilter(ForeignRecords())
     handler.addFilter(OwnRecords(log.lines_per_minute_max))

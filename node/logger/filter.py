@@ -97,5 +97,8 @@ def find_bound() -> OwnRecords:
 
     Code that logs a lot asks it whether a line would be dropped, before building the line.
     """
-    filters = (each for handler in logging.root.handlers for each in handler.filters)
-    return next((each for each in filters if isinstance(each, OwnRecords)), None) or OwnRecords(0)
+    for handler in logging.root.handlers:
+        for log_filter in handler.filters:
+            if isinstance(log_filter, OwnRecords):
+                return log_filter
+    return OwnRecords(0)

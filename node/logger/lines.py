@@ -78,7 +78,8 @@ class TextLines(_Lines):
     def format(self, record: logging.LogRecord) -> str:
         parts = [format_time(record.created), record.levelname, read_event(record)]
         message = "" if record.msg == "" else escape(read_message(record))
-        parts += [message] if message else []
+        if message:
+            parts.append(message)
         for name, value in record.__dict__.get(FIELDS, {}).items():
             if type(value) is int:
                 parts.append(f"{name}={value}")
@@ -88,9 +89,7 @@ class TextLines(_Lines):
                 parts.append(f"{name}={_render(_plain(value))}")
         line = " ".join(parts)
         if record.exc_info:
-            line += "".join(
-                f"\n{escape(each)}" for each in self._read_traceback(record).split("\n")
-            )
+            line += "".join(f"\n{escape(row)}" for row in self._read_traceback(record).split("\n"))
         return line
 
 
@@ -106,7 +105,7 @@ def format_time(seconds: float) -> str:
 
 @lru_cache(maxsize=4)
 def _format_second(seconds: int) -> str:
-    return datetime.fromtimestamp(seconds, UTC).isoformat()[:-6]
+    return datetime.fromtimestamp(seconds, UTC).isoformat().removesuffix("+00:00")
 
 
 def read_message(record: logging.LogRecord) -> str:
@@ -127,10 +126,10 @@ def _plain(value: Any) -> Any:
     if isinstance(value, bytes):
         return value.hex()
     if isinstance(value, (list, tuple)):
-        kept = [_plain(item) for item in value[:IDS_MAX]]
+        items = [_plain(item) for item in value[:IDS_MAX]]
         if len(value) > IDS_MAX:
-            return [*kept, f"and {len(value) - IDS_MAX} more"]
-        return kept
+            return [*items, f"and {len(value) - IDS_MAX} more"]
+        return items
     if value is None or isinstance(value, (int, float)):
         return value
     text = str(value)[:TEXT_CHARS_MAX]

@@ -29,19 +29,19 @@ def find_lines(homes: Sequence[tuple[str, Home]], id_: str) -> list[LogLine]:
 
     `homes` are the nodes' data directories, each with a name. Logs may be text or JSON.
     """
-    found = [
+    matches = [
         line
         for name, home in homes
         for raw in _read(home)
         if id_ in raw and (line := _parse(name, raw)) is not None
     ]
-    found.sort(key=lambda line: line.ts)
-    return found[-LINES_MAX:]
+    matches.sort(key=lambda line: line.ts)
+    return matches[-LINES_MAX:]
 
 
 def _read(home: Home) -> Iterable[str]:
-    older = home.log_path.with_name(f"{home.log_path.name}.1")
-    for path in (older, home.log_path):
+    rotated = home.log_path.with_name(f"{home.log_path.name}.1")
+    for path in (rotated, home.log_path):
         if path.is_file():
             yield from _read_lines(path)
 
@@ -57,16 +57,15 @@ def _parse(name: str, raw: str) -> LogLine | None:
         parts = escape(raw).split(" ", 3)
         if len(parts) < 4:
             return None
-        return LogLine(
-            ts=parts[0], node=name, level=parts[1].lower(), event=parts[2], text=parts[3]
-        )
+        ts, level, event, text = parts
+        return LogLine(ts=ts, node=name, level=level.lower(), event=event, text=text)
     try:
         fields = json.loads(raw)
     except ValueError:
         return None
     if not isinstance(fields, dict):
         return None
-    head = [escape(str(fields.pop(key, ""))) for key in ("ts", "level", "event")]
+    ts, level, event = [escape(str(fields.pop(key, ""))) for key in ("ts", "level", "event")]
     fields.pop("node", None)
     text = " ".join(f"{key}={value}" for key, value in fields.items() if value != "")
-    return LogLine(ts=head[0], node=name, level=head[1], event=head[2], text=escape(text))
+    return LogLine(ts=ts, node=name, level=level, event=event, text=escape(text))

@@ -30,7 +30,8 @@ class Terminal:
         """The line to show for a record, with its newline; empty if the record is not shown."""
         event = read_event(record)
         is_run = event == "capability_ended"
-        self._runs += is_run
+        if is_run:
+            self._runs += 1
         if not (text := self._describe(record, event)):
             return ""
         if abs(record.created - self._since_s) >= _WINDOW_SECONDS:
@@ -40,15 +41,15 @@ class Terminal:
         count = self._seen[event, record.levelno]
         if count > (1 if is_run else _REPEATS):
             return ""
-        more = f" (more of these: {self._log_path})" if count == _REPEATS else ""
-        return f"{time.strftime('%H:%M:%S', time.localtime(record.created))} {text}{more}\n"
+        hint = f" (more of these: {self._log_path})" if count == _REPEATS else ""
+        return f"{time.strftime('%H:%M:%S', time.localtime(record.created))} {text}{hint}\n"
 
     def _describe(self, record: logging.LogRecord, event: str) -> str:
         if record.name.partition(".")[0] in FOREIGN:
             return ""  # libraries log single connections; the node logs what matters
         if record.levelno >= logging.WARNING:
-            is_worded = record.msg and not record.exc_info
-            text = escape(read_message(record)) if is_worded else _format_whole(record)
+            is_plain_message = record.msg and not record.exc_info
+            text = escape(read_message(record)) if is_plain_message else _format_whole(record)
             return f"{record.levelname.lower()}: {text}"
         if event == "ready":
             return f"ready: the node runs until Ctrl-C; its full log is {self._log_path}"

@@ -28,24 +28,24 @@ def open_private(path: Path, tables: Iterable[str], version: int, newer: str) ->
 
 
 def _prepare(
-    db: sqlite3.Connection, path: Path, tables: Iterable[str], version: int, newer: str
+    db: sqlite3.Connection, path: Path, tables: Iterable[str], version: int, too_new_problem: str
 ) -> None:
     db.execute("PRAGMA journal_mode = WAL")  # one sync for each change, not three
     db.execute("PRAGMA synchronous = FULL")
     db.execute(FLUSH_DRIVE)
     db.execute(LIMIT_LOG)
-    (found,) = db.execute("PRAGMA user_version").fetchone()
-    if found == 0:
+    (stored,) = db.execute("PRAGMA user_version").fetchone()
+    if stored == 0:
         db.execute("BEGIN IMMEDIATE")
         for table in tables:
             db.execute(table)
         db.execute(f"PRAGMA user_version = {version}")
         db.execute("COMMIT")
-    if found > version:
+    if stored > version:
         raise Problem(
-            newer,
-            f"this database cannot be read: a newer release wrote it (format {found}, this one"
-            f" knows {version})",
+            too_new_problem,
+            f"this database cannot be read: a newer release wrote it (format {stored}, this"
+            f" one knows {version})",
             where=str(path),
             remedy="install that release again",
         )

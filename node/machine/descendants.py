@@ -27,38 +27,38 @@ def list_descendants(spared: Collection[int] = ()) -> list[int]:
     for pid, parent in _list_processes():
         if pid not in spared:
             children[parent].append(pid)
-    found = [os.getpid()]
-    for pid in found:
-        found += children.pop(pid, ())
-    return found[1:]
+    pids = [os.getpid()]
+    for pid in pids:
+        pids += children.pop(pid, ())
+    return pids[1:]
 
 
-def signal_each(pids: Collection[int], number: int, is_meant: Callable[[int], bool]) -> bool:
-    """Send the signal `number` to each of `pids` for which `is_meant` is true.
+def signal_each(pids: Collection[int], signum: int, is_target: Callable[[int], bool]) -> bool:
+    """Send the signal `signum` to each of `pids` for which `is_target` is true.
 
     Returns whether any was signalled or had just ended. Other users' processes are skipped.
     """
-    is_any = False
+    has_signalled = False
     for pid in pids:
         try:
-            if is_meant(pid):
-                os.kill(pid, number)
-                is_any = True
+            if is_target(pid):
+                os.kill(pid, signum)
+                has_signalled = True
         except ProcessLookupError:  # it just ended, and may have left a child
-            is_any = True
+            has_signalled = True
         except PermissionError:
             continue
-    return is_any
+    return has_signalled
 
 
 def kill_descendants(
-    is_meant: Callable[[int], bool] = lambda _: True, spared: Collection[int] = ()
+    is_target: Callable[[int], bool] = lambda _: True, spared: Collection[int] = ()
 ) -> None:
-    """Kill all descendants for which `is_meant` is true, including any that start meanwhile."""
+    """Kill all descendants for which `is_target` is true, including any that start meanwhile."""
     seen: set[int] = set()
     while new := [pid for pid in list_descendants(spared) if pid not in seen]:
         seen.update(new)
-        if not signal_each(new, signal.SIGKILL, is_meant):
+        if not signal_each(new, signal.SIGKILL, is_target):
             return
 
 
@@ -71,4 +71,5 @@ def _list_processes() -> Iterator[tuple[int, int]]:
         return
     for name in filter(str.isdigit, os.listdir("/proc")):
         with suppress(OSError, IndexError), open(f"/proc/{name}/stat", "rb") as file:
-            yield int(name), int(file.read().rpartition(b")")[2].split()[1])
+            _, _, after_command = file.read().rpartition(b")")  # "state ppid ..."
+            yield int(name), int(after_command.split()[1])

@@ -57,7 +57,8 @@ def explain(error: OSError | sqlite3.Error, path: Path) -> tuple[str, str]:
     """
     kind = _classify(error, path)
     if kind is None:
-        return (error.strerror if isinstance(error, OSError) else None) or str(error), ""
+        system_message = error.strerror if isinstance(error, OSError) else None
+        return system_message or str(error), ""
     reason, remedy = _WORDS[kind]
     if kind == "damaged":
         reason = f"{reason} ({error})"
@@ -95,12 +96,12 @@ def find_remedy(error: BaseException) -> str:
 
 def check_writable(folder: Path) -> None:
     """Raise Problem if the disk of `folder` is read-only or full."""
-    number = errno.EROFS if is_read_only(folder / "any") else errno.ENOSPC
-    if number == errno.ENOSPC and shutil.disk_usage(folder).free >= FULL_BYTES:
+    code = errno.EROFS if is_read_only(folder / "any") else errno.ENOSPC
+    if code == errno.ENOSPC and shutil.disk_usage(folder).free >= FULL_BYTES:
         return
-    reason, remedy = explain(OSError(number, ""), folder / "any")
+    reason, remedy = explain(OSError(code, ""), folder / "any")
     raise Problem(
-        "disk-full" if number == errno.ENOSPC else "unwritable",
+        "disk-full" if code == errno.ENOSPC else "unwritable",
         reason,
         where=str(folder),
         remedy=remedy,

@@ -36,17 +36,17 @@ def open_atomic(path: Path, *, mode: int = PUBLIC_MODE) -> Iterator[BinaryIO]:
     Only one process at a time may write in a folder, which the lock of the node's home ensures. The
     temporary name is fixed, so that the next write cleans up a file left by a crash.
     """
-    fresh = path.with_name(f".{path.name}.econode-new")
-    fresh.unlink(missing_ok=True)  # left by a crash; created afresh so that `mode` applies
-    descriptor = os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, mode)
+    temporary = path.with_name(f".{path.name}.econode-new")
+    temporary.unlink(missing_ok=True)  # left by a crash; created afresh so that `mode` applies
+    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, mode)
     try:
         with open(descriptor, "wb") as file:
             yield file
             file.flush()
             os.fsync(file.fileno())
-        os.replace(fresh, path)
+        os.replace(temporary, path)
     finally:
-        fresh.unlink(missing_ok=True)  # it still exists only if something failed
+        temporary.unlink(missing_ok=True)  # it still exists only if something failed
     sync_path(path.parent)
 
 

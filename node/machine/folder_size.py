@@ -15,19 +15,19 @@ def measure_folder(path: Path, seconds: float) -> tuple[int, bool]:
     """
     blocks: dict[tuple[int, int], int] = {}
     folders = [str(path)]
-    is_whole = True
-    end = time.monotonic() + seconds
+    is_complete = True
+    deadline = time.monotonic() + seconds
     while folders:
         try:
             with suppress(FileNotFoundError), os.scandir(folders.pop()) as entries:
                 for entry in entries:
-                    if time.monotonic() >= end:
+                    if time.monotonic() >= deadline:
                         return _BLOCK_BYTES * sum(blocks.values()), False
                     with suppress(FileNotFoundError):  # a running node deletes files
-                        found = entry.stat(follow_symlinks=False)
-                        blocks[found.st_dev, found.st_ino] = found.st_blocks
+                        status = entry.stat(follow_symlinks=False)
+                        blocks[status.st_dev, status.st_ino] = status.st_blocks
                     if entry.is_dir(follow_symlinks=False):
                         folders.append(entry.path)
         except OSError:
-            is_whole = False
-    return _BLOCK_BYTES * sum(blocks.values()), is_whole
+            is_complete = False
+    return _BLOCK_BYTES * sum(blocks.values()), is_complete

@@ -15,12 +15,14 @@ GIVEN_GPUS: ContextVar[tuple[str, ...]] = ContextVar("given_gpus", default=())
 
 def list_gpus() -> list[str]:
     """The devices as CUDA names them. The node's own CUDA_VISIBLE_DEVICES narrows them."""
-    found = [str(number) for number, _ in enumerate(DEVICES.glob("nvidia[0-9]*"))]
-    if not found or VISIBLE not in os.environ:
-        return found
-    named = (name.strip() for name in os.environ[VISIBLE].split(","))
+    installed = [str(number) for number, _ in enumerate(DEVICES.glob("nvidia[0-9]*"))]
+    if not installed or VISIBLE not in os.environ:
+        return installed
+    requested = (name.strip() for name in os.environ[VISIBLE].split(","))
     # CUDA ignores everything from the first invalid entry on.
-    valid = takewhile(lambda name: name in found or name.startswith(("GPU-", "MIG-")), named)
+    valid = takewhile(
+        lambda name: name in installed or name.startswith(("GPU-", "MIG-")), requested
+    )
     return list(dict.fromkeys(valid))
 
 
@@ -29,5 +31,5 @@ def make_gpu_environment() -> dict[str, str]:
 
     It is empty if the run was given none.
     """
-    given = GIVEN_GPUS.get()
-    return {VISIBLE: ",".join(given)} if given else {}
+    assigned = GIVEN_GPUS.get()
+    return {VISIBLE: ",".join(assigned)} if assigned else {}

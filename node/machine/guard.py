@@ -58,16 +58,16 @@ class _Witness:
     """
 
     def __init__(self) -> None:
-        self._line, theirs = socket.socketpair()
+        self._line, child_end = socket.socketpair()
         self.pid = os.fork()
         if not self.pid:
             try:
                 self._line.close()
-                while asked := theirs.recv(1):
-                    theirs.send(asked)
+                while ping := child_end.recv(1):
+                    child_end.send(ping)
             finally:
                 os._exit(0)
-        theirs.close()
+        child_end.close()
         self._line.settimeout(SAME_SIGNAL_S)
 
     def catch_up(self) -> None:
@@ -78,27 +78,27 @@ class _Witness:
 
 
 class _Guard:
-    def __init__(self, starter: int) -> None:
-        self._starter = starter
+    def __init__(self, starter_fd: int) -> None:
+        self._starter = starter_fd
         self._until = 0.0
         self._session = os.getsid(0)
         self._group = os.getpgrp()
         self._heard: dict[int, float] = {}
-        self._woken, waking = os.pipe()
-        for descriptor in (self._woken, waking):
+        self._woken, wakeup_write_fd = os.pipe()
+        for descriptor in (self._woken, wakeup_write_fd):
             os.set_blocking(descriptor, False)
-        os.set_inheritable(starter, False)
-        signal.set_wakeup_fd(waking, warn_on_full_buffer=False)
+        os.set_inheritable(starter_fd, False)
+        signal.set_wakeup_fd(wakeup_write_fd, warn_on_full_buffer=False)
         signal.signal(signal.SIGCHLD, lambda *_: None)
-        for number in list_unignored((*PASSED_ON, *_STOPPING)):
-            signal.signal(number, lambda *_: None)  # unlike SIG_IGN, no program inherits this
+        for signum in list_unignored((*PASSED_ON, *_STOPPING)):
+            signal.signal(signum, lambda *_: None)  # unlike SIG_IGN, no program inherits this
         signal.pthread_sigmask(signal.SIG_UNBLOCK, PASSED_ON)
 
     def run(self, command: list[str]) -> int:
         """Run the program, and return its exit code as a shell would report it."""
         while self._until <= time.monotonic() or select.select([self._starter], [], [], 0)[0]:
-            if early := self._listen():  # messages sent while this process was starting
-                return 128 + early
+            if early_signal := self._listen():  # messages sent while this process was starting
+                return 128 + early_signal
         adopt_orphans()
         witness = _Witness()
         self._note_signals()
@@ -108,8 +108,8 @@ class _Guard:
             left_s = max(0.0, self._until - time.monotonic())
             ready, _, _ = select.select([self._starter, self._woken], [], [], left_s)
             self._note_signals()
-            if (self._starter in ready or not left_s) and (number := self._listen()):
-                self._pass_on(number, program, witness)
+            if (self._starter in ready or not left_s) and (signum := self._listen()):
+                self._pass_on(signum, program, witness)
         kill_descendants(lambda pid: os.getsid(pid) == self._session)  # spares daemons
         with suppress(ChildProcessError):
             os.waitpid(witness.pid, 0)
@@ -125,17 +125,17 @@ class _Guard:
         data = os.read(self._starter, UNTIL.size) if ready else b""
         if not data:
             _end_all()
-        (told,) = UNTIL.unpack(data)
-        if told < 0:
-            return int(-told)
-        self._until = told
+        (message,) = UNTIL.unpack(data)
+        if message < 0:
+            return int(-message)
+        self._until = message
         return 0
 
     def _note_signals(self) -> None:
         with suppress(BlockingIOError):
             self._heard |= dict.fromkeys(os.read(self._woken, 4_096), time.monotonic())
 
-    def _pass_on(self, number: int, program: int, witness: _Witness) -> None:
+    def _pass_on(self, signum: int, program: int, witness: _Witness) -> None:
         """Forward a signal to the program and its descendants.
 
         Processes in the program's own group, if it has made one, are signalled. Those in the
@@ -147,26 +147,26 @@ class _Guard:
         groups = {self._group}
         with suppress(ProcessLookupError):
             groups.add(os.getpgid(program))
-        if time.monotonic() - self._heard.pop(number, -SAME_SIGNAL_S) < SAME_SIGNAL_S:
+        if time.monotonic() - self._heard.pop(signum, -SAME_SIGNAL_S) < SAME_SIGNAL_S:
             groups.remove(self._group)
-        signal_each(list_descendants([witness.pid]), number, lambda pid: os.getpgid(pid) in groups)
+        signal_each(list_descendants([witness.pid]), signum, lambda pid: os.getpgid(pid) in groups)
 
 
 def list_unignored(numbers: tuple[signal.Signals, ...]) -> list[signal.Signals]:
-    return [number for number in numbers if signal.getsignal(number) != signal.SIG_IGN]
+    return [signum for signum in numbers if signal.getsignal(signum) != signal.SIG_IGN]
 
 
 def _start(command: list[str]) -> int:
     """Fork the program, and return its id. The guard leaves the session before the program runs."""
-    gate, opening = os.pipe()
+    gate_read_fd, gate_write_fd = os.pipe()
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, PASSED_ON)  # until the fork resets its handlers
     if not (program := os.fork()):
         try:
-            for number in (*list_unignored((*PASSED_ON, *_STOPPING)), *_IGNORED_BY_PYTHON):
-                signal.signal(number, signal.SIG_DFL)
+            for signum in (*list_unignored((*PASSED_ON, *_STOPPING)), *_IGNORED_BY_PYTHON):
+                signal.signal(signum, signal.SIG_DFL)
             signal.pthread_sigmask(signal.SIG_SETMASK, mask)
-            os.close(opening)
-            if os.read(gate, 1):
+            os.close(gate_write_fd)
+            if os.read(gate_read_fd, 1):
                 os.execvp(command[0], command)
         except (OSError, ValueError) as error:
             reason = error.strerror if isinstance(error, OSError) else error
@@ -177,18 +177,20 @@ def _start(command: list[str]) -> int:
     signal.pthread_sigmask(signal.SIG_SETMASK, mask)
     with suppress(PermissionError):  # a group leader is already outside the starter's group
         os.setsid()
-    os.write(opening, b"!")
-    os.close(opening)
-    os.close(gate)
+    os.write(gate_write_fd, b"!")
+    os.close(gate_write_fd)
+    os.close(gate_read_fd)
     return program
 
 
 def _reap(program: int) -> int | None:
     """Reap the children that have ended. Returns the program's exit code if it is among them."""
-    while (ended := os.waitpid(-1, os.WNOHANG))[0]:
-        if ended[0] == program:
-            return os.waitstatus_to_exitcode(ended[1])
-    return None
+    while True:
+        pid, status = os.waitpid(-1, os.WNOHANG)
+        if not pid:
+            return None
+        if pid == program:
+            return os.waitstatus_to_exitcode(status)
 
 
 def _end_all() -> NoReturn:

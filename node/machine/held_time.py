@@ -9,6 +9,8 @@ import time
 from collections.abc import Iterator
 from contextlib import suppress
 
+_CPU_TIME_FIELDS = slice(11, 15)
+"""utime, stime, cutime and cstime, among the fields after the command in /proc/PID/stat."""
 _READ_BYTES = 1 << 16
 _TICK_NS = 10**9 // os.sysconf("SC_CLK_TCK")
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
@@ -45,11 +47,11 @@ class HeldTime:
             ran_before_ns, waited_before_ns = before.get(thread, (0, 0))
             self._ran_ns += ran_ns - ran_before_ns
             self._waited_ns += waited_ns - waited_before_ns
-        ticked_ns = (self._count_ticks() - self._ticks_before) * _TICK_NS
-        self._ticked_ns = max(self._ticked_ns, ticked_ns)
+        process_cpu_ns = (self._count_ticks() - self._ticks_before) * _TICK_NS
+        self._ticked_ns = max(self._ticked_ns, process_cpu_ns)
         used_ns = max(self._ran_ns, self._ticked_ns)
-        passed_ns = time.monotonic_ns() - self._began_ns - 1e9 * frozen_s
-        unserved_ns = passed_ns - used_ns / self._cores
+        elapsed_ns = time.monotonic_ns() - self._began_ns - 1e9 * frozen_s
+        unserved_ns = elapsed_ns - used_ns / self._cores
         return max(0, min(self._waited_ns, unserved_ns)) / 1e9
 
     def read_memory_bytes(self) -> int:
@@ -70,7 +72,8 @@ class HeldTime:
         ticks = 0
         for pid in self._processes:
             with suppress(OSError):
-                ticks += sum(map(int, _read(f"/proc/{pid}/stat").rpartition(")")[2].split()[11:15]))
+                _, _, after_command = _read(f"/proc/{pid}/stat").rpartition(")")
+                ticks += sum(map(int, after_command.split()[_CPU_TIME_FIELDS]))
         return ticks
 
     def _read_threads(self) -> None:
@@ -85,7 +88,9 @@ class HeldTime:
 
 def _list_threads(pid: str) -> Iterator[str]:
     with suppress(OSError):
-        yield from (f"/proc/{pid}/task/{each}" for each in os.listdir(f"/proc/{pid}/task"))
+        yield from (
+            f"/proc/{pid}/task/{thread_id}" for thread_id in os.listdir(f"/proc/{pid}/task")
+        )
 
 
 def _read(path: str) -> str:

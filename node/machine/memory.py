@@ -30,8 +30,8 @@ def read_rss_bytes(pid: int | str = "self") -> int:
 def read_available_bytes() -> float:
     """The memory that programs can still take without swapping; infinite where it is not known."""
     with suppress(OSError):
-        if found := re.search(r"MemAvailable:\s*(\d+)", Path("/proc/meminfo").read_text()):
-            return int(found[1]) << 10
+        if match := re.search(r"MemAvailable:\s*(\d+)", Path("/proc/meminfo").read_text()):
+            return int(match[1]) << 10
     return math.inf
 
 
@@ -41,9 +41,9 @@ def share_one_heap() -> None:
     Otherwise each thread gets its own heap, and `keep_releasing` cannot release the free space at
     its end, which can be twice the size of the largest buffer that the process has freed.
     """
-    library = ctypes.CDLL(None)
-    if hasattr(library, "gnu_get_libc_version"):
-        library.mallopt(_M_ARENA_MAX, 1)
+    libc = ctypes.CDLL(None)
+    if hasattr(libc, "gnu_get_libc_version"):
+        libc.mallopt(_M_ARENA_MAX, 1)
 
 
 async def keep_releasing() -> None:

@@ -20,6 +20,7 @@ _MACOS_MAX = 10_240
 _OWN_FILES = 1_024
 _SPARE_SHARE = 8
 LOOK_SECONDS = 0.1
+"""The interval at which a waiting request counts the free descriptors again."""
 TOLD_SECONDS = 60.0
 """How long the alarm stays on after a shortage."""
 
@@ -57,13 +58,13 @@ def has_room(kept: float = 0.5) -> bool:
         return True
     try:
         # Since 6.2, Linux reports the number of open descriptors as this folder's size.
-        counted = os.stat("/dev/fd").st_size if sys.platform == "linux" else 0
-        count = counted or len(os.listdir("/dev/fd"))
+        reported_count = os.stat("/dev/fd").st_size if sys.platform == "linux" else 0
+        open_count = reported_count or len(os.listdir("/dev/fd"))
     except FileNotFoundError:  # this system does not list descriptors
         return True
     except OSError:  # no descriptor is left, even for the listing
-        count = limit
-    if limit - count > kept * min(KEPT_MAX, limit // KEPT_SHARE):
+        open_count = limit
+    if limit - open_count > kept * min(KEPT_MAX, limit // KEPT_SHARE):
         return True
     _short_at = time.monotonic()
     return False

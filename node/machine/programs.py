@@ -25,14 +25,14 @@ def find_flaw(target: str | tuple[str, ...], folder: Path) -> str | None:
         return fault
     module, _, name = target.partition(":")
     try:
-        found = _find_module(module, folder)
-        source = Path(found.origin or "") if found is not None else Path()
+        spec = _find_module(module, folder)
+        source = Path(spec.origin or "") if spec is not None else Path()
         if source.suffix != ".py":
             return None
-        about = source.stat()
+        status = source.stat()
     except OSError:  # unreadable for now: a run will show any error
         return None
-    return _find_flaw_inside(source, (about.st_mtime_ns, about.st_size), name)
+    return _find_flaw_inside(source, (status.st_mtime_ns, status.st_size), name)
 
 
 def find_fault(target: str | tuple[str, ...], folder: Path) -> str | None:
@@ -74,16 +74,20 @@ def _has_module(name: str, folder: Path) -> bool:
 
 def _find_module(name: str, folder: Path) -> importlib.machinery.ModuleSpec | None:
     """Find a module as a worker process would, without importing its parents. Raises OSError."""
-    places: list[str] | None = [_PROJECT, str(folder), *sys.path, *site.getsitepackages()]
-    done = ""
-    found = None
+    search_paths: list[str] | None = [_PROJECT, str(folder), *sys.path, *site.getsitepackages()]
+    qualified_name = ""
+    spec = None
     for part in name.split("."):
-        done = f"{done}.{part}" if done else part
-        found = None if places is None else importlib.machinery.PathFinder.find_spec(done, places)
-        if found is None:
+        qualified_name = f"{qualified_name}.{part}" if qualified_name else part
+        spec = (
+            None
+            if search_paths is None
+            else importlib.machinery.PathFinder.find_spec(qualified_name, search_paths)
+        )
+        if spec is None:
             return None
-        places = found.submodule_search_locations and list(found.submodule_search_locations)
-    return found
+        search_paths = spec.submodule_search_locations and list(spec.submodule_search_locations)
+    return spec
 
 
 @functools.lru_cache(maxsize=256)  # called every few seconds; `version` changes with the file
@@ -103,10 +107,10 @@ def _find_flaw_inside(source: Path, version: tuple[int, int], name: str) -> str 
 
 def _list_names(tree: ast.AST) -> Iterator[str]:
     """Names that are defined, imported or used anywhere in a module."""
-    for each in ast.walk(tree):
-        if isinstance(each, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
-            yield each.name
-        elif isinstance(each, ast.Name):
-            yield each.id
-        elif isinstance(each, ast.alias):
-            yield each.asname or each.name.partition(".")[0]
+    for node in ast.walk(tree):
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
+            yield node.name
+        elif isinstance(node, ast.Name):
+            yield node.id
+        elif isinstance(node, ast.alias):
+            yield node.asname or node.name.partition(".")[0]

@@ -12,11 +12,13 @@ _STOPS = (signal.SIGINT, signal.SIGTERM)
 @contextmanager
 def handle_signals(numbers: Iterable[int], handler: Callable[[int], object]) -> Iterator[None]:
     """Call `handler` with the number of each of these signals; then restore the former handlers."""
-    before = {number: signal.signal(number, lambda got, _: handler(got)) for number in numbers}
+    former_handlers = {
+        number: signal.signal(number, lambda signum, _: handler(signum)) for number in numbers
+    }
     try:
         yield
     finally:
-        for number, former in before.items():
+        for number, former in former_handlers.items():
             signal.signal(number, former)
 
 

@@ -10,9 +10,9 @@ def explain_old_library() -> str | None:
     """Why this SQLite cannot open a node's files, and what to do; None when it can."""
     if sqlite3.sqlite_version_info >= VERSION_MIN:
         return None
-    least = ".".join(map(str, VERSION_MIN))
+    minimum = ".".join(map(str, VERSION_MIN))
     return (
-        f"this Python uses SQLite {sqlite3.sqlite_version}, and Econode needs {least} or newer: "
+        f"this Python uses SQLite {sqlite3.sqlite_version}, and Econode needs {minimum} or newer: "
         "use a Python that is linked with a newer one"
     )
 

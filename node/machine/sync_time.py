@@ -25,5 +25,9 @@ class SyncTime:
         A quarter is enough: on a busy machine, many syncs include a wait for the CPU, which says
         nothing about the disk.
         """
-        known = sorted(self._seconds)
-        return bool(known) and known[len(known) // 4] < QUICK_SYNC_S and known[-1] < STALL_S
+        durations = sorted(self._seconds)
+        return (
+            bool(durations)
+            and durations[len(durations) // 4] < QUICK_SYNC_S
+            and durations[-1] < STALL_S
+        )

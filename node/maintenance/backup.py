@@ -84,8 +84,8 @@ def write_backup(
             remedy="keep node.key and genesis.json; `econode start` creates the rest",
         )
     if target.is_dir():
-        moment = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
-        target = target / f"econode-{home.load_peer_id()[-8:]}-{moment}.backup"
+        timestamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+        target = target / f"econode-{home.load_peer_id()[-8:]}-{timestamp}.backup"
     if target.exists():
         raise Problem(
             "file-exists",
@@ -132,10 +132,12 @@ def _write_parts(
         path = home.path / name
         if name == UNANSWERED:
             data = Unanswered(home.path).dump()
-        elif (name in WITH_KEY and not with_key) or not (name in _REQUIRED or path.is_file()):
+        elif name in WITH_KEY and not with_key:
             continue
-        else:
+        elif name in _REQUIRED or path.is_file():
             data = path.read_bytes()
+        else:
+            continue
         if data is not None:
             _check_size(path, len(data))
             writer.add(name, io.BytesIO(data), len(data))
@@ -180,31 +182,35 @@ def _list_databases(home: Home) -> list[Path]:
 
 def list_left_out(home: Home, manifest: Manifest) -> list[str]:
     """The files and folders of the home that a restore would miss, by name."""
-    held = {part.name for part in manifest.parts} | {UNANSWERED_FOLDER}
+    included = {part.name for part in manifest.parts} | {UNANSWERED_FOLDER}
     if manifest.blobs or not any(home.blobs_path.glob("[0-9a-f][0-9a-f]/*")):
-        held.add(home.blobs_path.name)
+        included.add(home.blobs_path.name)
     names = sorted(path.name for path in home.path.iterdir())
-    return [x for x in names if x not in held and not any(fnmatch(x, each) for each in DISPOSABLE)]
+    return [
+        name
+        for name in names
+        if name not in included and not any(fnmatch(name, pattern) for pattern in DISPOSABLE)
+    ]
 
 
 def copy_at_one_moment(path: Path, copy: Path, progress: Progress) -> None:
     """Copy a SQLite file that others may be writing, and check the copy. Raises Problem."""
-    what = f"copying {path.name}"
+    step = f"copying {path.name}"
     try:
         with closing(connect_readonly(path)) as connection:
             page_bytes = int(connection.execute("PRAGMA page_size").fetchone()[0])
 
-            def tell(_: int, left: int, total: int) -> None:
-                progress(what, (total - left) * page_bytes, total * page_bytes)
+            def report_progress(_: int, left: int, total: int) -> None:
+                progress(step, (total - left) * page_bytes, total * page_bytes)
 
-            copy_database(connection, copy, tell)
+            copy_database(connection, copy, report_progress)
         progress(f"checking {path.name}", 0, 0)
         with closing(open_immutable(copy)) as checked:
-            found = checked.execute("PRAGMA quick_check(1)").fetchone()[0]
+            verdict = checked.execute("PRAGMA quick_check(1)").fetchone()[0]
     except sqlite3.Error as error:
         raise _failed(path, describe(error, path)) from None
-    if found != "ok":
-        raise _failed(path, f"the file is damaged: {found}")
+    if verdict != "ok":
+        raise _failed(path, f"the file is damaged: {verdict}")
 
 
 def open_immutable(path: Path) -> sqlite3.Connection:
@@ -242,14 +248,14 @@ def read_tips(ledger: sqlite3.Connection) -> tuple[Tip, ...]:
     ).fetchall()
     tips = []
     for committee, position, head in rows:
-        begin = ledger.execute(
+        snapshot = ledger.execute(
             "SELECT position, certificate FROM snapshots WHERE committee = ? AND kind = 'begin' "
             "AND position > ? ORDER BY position DESC LIMIT 1",
             (committee, position),
         ).fetchone()
-        if begin is not None:
-            position = begin[0]
-            head = read_checkpoint(begin[1]).head
+        if snapshot is not None:
+            position, certificate = snapshot
+            head = read_checkpoint(certificate).head
         tips.append(Tip(committee.hex(), position, head.hex()))
     return tuple(tips)
 

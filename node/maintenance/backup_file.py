@@ -26,7 +26,7 @@ SMALL_PARTS = {
     "genesis.json": 4 << 20,
     "node.key": 64 * 1024,
     "ask.toml": 256 * 1024,
-    **{name: size for each in load_features() for name, size in each.files.items()},
+    **{name: size for feature in load_features() for name, size in feature.files.items()},
     "api.token": 64 * 1024,
     "api.port": 64 * 1024,
     "unanswered.json": 16 << 20,
@@ -34,7 +34,7 @@ SMALL_PARTS = {
 """The files that are read into memory whole, each with its largest size."""
 VOTES = "votes.sqlite3"
 LEDGER = "ledger.sqlite3"
-_OF_FEATURES = [name for each in load_features() for name in each.databases]
+_OF_FEATURES = [name for feature in load_features() for name in feature.databases]
 DATABASES = (VOTES, *_OF_FEATURES, LEDGER, "grants.sqlite3", "a2a.sqlite3")
 """The databases, in the order in which they are copied from a running node.
 
@@ -179,6 +179,7 @@ class Member:
 
 
 Take = Callable[[Member], None]
+"""A callback that receives each file of an archive while it is read."""
 
 
 def read_backup(path: Path, take: Take, progress: Progress) -> Manifest:
@@ -187,7 +188,7 @@ def read_backup(path: Path, take: Take, progress: Progress) -> Manifest:
     Raises InvalidBackup, OSError or an error of `take`. The manifest comes last, so the caller must
     then undo the work of `take`.
     """
-    found: list[Part] = []
+    parts_read: list[Part] = []
     blobs = blob_bytes = 0
     total = path.stat().st_size
     with path.open("rb") as file:
@@ -195,7 +196,7 @@ def read_backup(path: Path, take: Take, progress: Progress) -> Manifest:
             if member.name == MANIFEST:
                 manifest = _decode(member.read(MANIFEST_BYTES_MAX))
                 break
-            _check_name(member, found)
+            _check_name(member, parts_read)
             take(member)
             digest = member.finish()
             if blob := BLOB.fullmatch(member.name):
@@ -207,15 +208,15 @@ def read_backup(path: Path, take: Take, progress: Progress) -> Manifest:
                         " that it should have"
                     )
             else:
-                found.append(Part(member.name, member.size, digest))
+                parts_read.append(Part(member.name, member.size, digest))
             progress("reading", file.tell(), total)
         else:
             raise InvalidBackup("the file ends before its manifest: the backup is incomplete")
-    if tuple(found) != manifest.parts or (blobs, blob_bytes) != (
-        manifest.blobs,
-        manifest.blob_bytes,
-    ):
-        raise InvalidBackup(f"its contents do not match its manifest{_name_first(found, manifest)}")
+    blobs_match = blobs == manifest.blobs and blob_bytes == manifest.blob_bytes
+    if tuple(parts_read) != manifest.parts or not blobs_match:
+        raise InvalidBackup(
+            f"its contents do not match its manifest{_name_first(parts_read, manifest)}"
+        )
     return manifest
 
 
@@ -224,9 +225,9 @@ def verify_backup(path: Path, progress: Progress) -> Manifest:
     return read_backup(path, lambda member: None, progress)
 
 
-def _name_first(found: list[Part], manifest: Manifest) -> str:
-    pairs = zip(found, manifest.parts, strict=False)
-    return next((f": {part.name} differs" for part, told in pairs if part != told), "")
+def _name_first(parts_read: list[Part], manifest: Manifest) -> str:
+    pairs = zip(parts_read, manifest.parts, strict=False)
+    return next((f": {part.name} differs" for part, listed in pairs if part != listed), "")
 
 
 def _read_header(file: BinaryIO) -> Member | None:
@@ -244,11 +245,11 @@ def _read_header(file: BinaryIO) -> Member | None:
     return Member(info.name, info.size, file)
 
 
-def _check_name(member: Member, found: list[Part]) -> None:
+def _check_name(member: Member, parts_read: list[Part]) -> None:
     is_part = member.name in (*SMALL_PARTS, *DATABASES)
     if not is_part and not BLOB.fullmatch(member.name):
         raise InvalidBackup(f"the backup contains an unknown file, {member.name!r}")
-    if member.name in {part.name for part in found}:
+    if member.name in {part.name for part in parts_read}:
         raise InvalidBackup(f"{member.name} appears twice in the backup")
 
 

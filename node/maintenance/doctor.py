@@ -60,21 +60,21 @@ Check = Callable[[Home], Iterator[Finding]]
 
 def examine(home: Home, checks: tuple[tuple[str, Check], ...]) -> list[Finding]:
     """Run the checks in order, and return all their findings."""
-    found: list[Finding] = []
+    findings: list[Finding] = []
     for name, check in checks:
         try:
-            found += check(home)
+            findings += check(home)
         except Problem as problem:
             where = f" ({problem.where})" if problem.where else ""
-            found.append(Finding(name, "fail", f"{problem.detail}{where}", problem.remedy))
+            findings.append(Finding(name, "fail", f"{problem.detail}{where}", problem.remedy))
         except (OSError, sqlite3.Error) as error:
             reason, remedy = explain(error, home.ledger_path)
-            found.append(
+            findings.append(
                 Finding(name, "fail", f"this check could not run: {reason}", remedy or _SEE)
             )
         except EconodeError as error:
-            found.append(Finding(name, "fail", f"this check could not run: {error}", _SEE))
-    return found
+            findings.append(Finding(name, "fail", f"this check could not run: {error}", _SEE))
+    return findings
 
 
 def is_locked(home: Home) -> bool:
@@ -182,11 +182,11 @@ def check_genesis(home: Home) -> Iterator[Finding]:
     if home.ledger_path.exists():
         check_network(genesis, read_network(home.ledger_path), home.ledger_path)
     yield Finding("genesis", "ok", f"network {genesis.name}, {network[:16]}…")
-    n = _count_members(home) if home.has_history() else len(genesis.members)
-    if n is None:
+    member_count = _count_members(home) if home.has_history() else len(genesis.members)
+    if member_count is None:
         yield Finding("genesis", "ok", "members not counted: the node is not running")
-    elif n < 4:
-        message = f"a committee of {n} survives no faulty member (f = 0)"
+    elif member_count < 4:
+        message = f"a committee of {member_count} survives no faulty member (f = 0)"
         remedy = "have four or more machines that stay on become members: docs/credits.md"
         yield Finding("genesis", "warn", message, remedy)
 
@@ -225,18 +225,18 @@ def check_versions(home: Home) -> Iterator[Finding]:
     for problem in list_unfit_extras():
         yield Finding("versions", "warn", problem.detail, problem.remedy)
     pins = read_pins()
-    others = []
-    for name, wanted in sorted(pins.items()):
+    mismatches = []
+    for name, locked in sorted(pins.items()):
         try:
-            found = metadata.version(name)
+            installed = metadata.version(name)
         except metadata.PackageNotFoundError:
-            found = "none"
-        if found != wanted:
-            others.append(f"{name} {found} (locked: {wanted})")
-    if others:
+            installed = "none"
+        if installed != locked:
+            mismatches.append(f"{name} {installed} (locked: {locked})")
+    if mismatches:
         message = (
             "these libraries are not the locked versions, with which Econode was tested:"
-            f" {', '.join(others)}"
+            f" {', '.join(mismatches)}"
         )
         yield Finding("versions", "warn", message, f"install those: {describe_install()}")
     else:
@@ -251,8 +251,8 @@ def read_pins() -> dict[str, str]:
     pins = {}
     for line in LOCK.read_text().splitlines():
         marker = line.partition(";")[2].strip(" \\")
-        if (found := _PIN.match(line)) and (not marker or Marker(marker).evaluate()):
-            pins[found[1]] = found[2]
+        if (match := _PIN.match(line)) and (not marker or Marker(marker).evaluate()):
+            pins[match[1]] = match[2]
     return pins
 
 
@@ -282,8 +282,8 @@ def check_database(path: Path, schema: Schema, remedy: str) -> Finding:
         with closing(connect_readonly(path)) as connection:
             lines = [row[0] for row in connection.execute("PRAGMA integrity_check(3)")]
     except sqlite3.Error as error:
-        reason, better = explain(error, path)
-        return Finding("databases", "fail", f"{path.name}: {reason}", better or remedy)
+        reason, specific_remedy = explain(error, path)
+        return Finding("databases", "fail", f"{path.name}: {reason}", specific_remedy or remedy)
     if lines != ["ok"] or version is None:
         return Finding("databases", "fail", f"{path.name} is damaged: {lines[0]}", remedy)
     if version > schema.version:
@@ -312,9 +312,9 @@ def _check_mark(home: Home) -> Iterator[Finding]:
         version = read_version(home.votes_path, migrations.VOTES) or 0
         if not 2 <= version <= migrations.VOTES.version:  # the table `restored` came with schema 2
             return
-        row = votes.execute("SELECT max(restored_ms) FROM restored").fetchone()
+        (restored_ms,) = votes.execute("SELECT max(restored_ms) FROM restored").fetchone()
         passed = votes.execute("SELECT count(*) FROM passed").fetchone()[0]
-    if row[0] is not None and not passed:
+    if restored_ms is not None and not passed:
         yield Finding(
             "databases",
             "warn",

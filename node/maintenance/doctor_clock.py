@@ -45,28 +45,36 @@ def judge_clocks(
     members: Sequence[CommitteeMember], *, is_member: bool = True
 ) -> Iterator[Finding]:
     """Find the wrong clocks, taking the majority of the members' clocks as right."""
-    ahead = {m.peer_id: m.clock_ahead_ms for m in members if m.clock_ahead_ms is not None}
-    if not ahead:
+    offsets = {
+        member.peer_id: member.clock_ahead_ms
+        for member in members
+        if member.clock_ahead_ms is not None
+    }
+    if not offsets:
         yield Finding("clock", "ok", "not compared: no other member has reported its time yet")
         return
-    right_ms = compute_median([0, *ahead.values()])
-    agreeing = sum(_is_near(each, right_ms) for each in (0, *ahead.values()))
-    if 2 * agreeing <= len(ahead) + 1:
-        told = ", ".join(f"{peer[-8:]} {_describe(each)}" for peer, each in ahead.items())
-        message = f"the clocks differ, and no majority agrees; offsets from this clock: {told}"
+    median_ms = compute_median([0, *offsets.values()])
+    agreeing = sum(_is_near(offset_ms, median_ms) for offset_ms in (0, *offsets.values()))
+    if 2 * agreeing <= len(offsets) + 1:
+        listing = ", ".join(
+            f"{peer[-8:]} {_describe(offset_ms)}" for peer, offset_ms in offsets.items()
+        )
+        message = f"the clocks differ, and no majority agrees; offsets from this clock: {listing}"
         yield Finding("clock", "fail", message, f"on each machine, {_SET_CLOCK}")
         return
-    if _is_near(0, right_ms) and not is_member:
-        message = f"this clock agrees with {agreeing - 1} of {len(ahead)} members' clocks"
+    if _is_near(0, median_ms) and not is_member:
+        message = f"this clock agrees with {agreeing - 1} of {len(offsets)} members' clocks"
         yield Finding("clock", "ok", message)
-    elif _is_near(0, right_ms):
-        yield Finding("clock", "ok", f"{agreeing} of {len(ahead) + 1} members' clocks agree")
+    elif _is_near(0, median_ms):
+        yield Finding("clock", "ok", f"{agreeing} of {len(offsets) + 1} members' clocks agree")
     else:
-        message = f"this clock is {_describe(-right_ms)} of most members' clocks"
+        message = f"this clock is {_describe(-median_ms)} of most members' clocks"
         yield Finding("clock", "fail", message, _SET_CLOCK)
-    for peer, each in ahead.items():
-        if not _is_near(each, right_ms):
-            message = f"the clock of member {peer} is {_describe(each - right_ms)} of most others"
+    for peer, offset_ms in offsets.items():
+        if not _is_near(offset_ms, median_ms):
+            message = (
+                f"the clock of member {peer} is {_describe(offset_ms - median_ms)} of most others"
+            )
             yield Finding("clock", "warn", message, f"tell its operator: {_SET_CLOCK}")
 
 

@@ -52,8 +52,8 @@ def check_ports(home: Home) -> Iterator[Finding]:
             else:
                 yield Finding("ports", "ok", f"{address} answers")
         return
-    wanted = [parse_tcp(address) for address in config.network.listen]
-    for host, port in [*wanted, (config.api.address, config.api.port)]:
+    endpoints = [parse_tcp(address) for address in config.network.listen]
+    for host, port in [*endpoints, (config.api.address, config.api.port)]:
         if port == 0:
             continue
         error = _try_bind(host, port)
@@ -72,8 +72,12 @@ def check_reachable(home: Home) -> Iterator[Finding]:
     peer_id = home.load_peer_id()
     is_running = is_locked(home)
     listen = info.listen if info is not None and is_running else config.network.listen
-    told = [m.address for m in genesis.members if m.peer == peer_id and m.address]
-    dialled = [*config.network.announce, *told] or [find_dialable(item) for item in listen]
+    genesis_addresses = [
+        member.address for member in genesis.members if member.peer == peer_id and member.address
+    ]
+    dialled = [*config.network.announce, *genesis_addresses] or [
+        find_dialable(item) for item in listen
+    ]
     ports = {parse_tcp(item)[1] for item in listen}
     for address in dict.fromkeys(dialled):
         port = parse_tcp(address)[1]
@@ -115,8 +119,8 @@ def check_reachable(home: Home) -> Iterator[Finding]:
         yield from _judge_reach(status, relayed)
         yield _judge_nat(status)
         if (router := status.router) is not None:
-            is_bad = router.state == "failed"
-            yield Finding("router", "warn" if is_bad else "ok", router.detail, router.remedy)
+            has_failed = router.state == "failed"
+            yield Finding("router", "warn" if has_failed else "ok", router.detail, router.remedy)
 
 
 def _judge_nat(status: Status) -> Finding:
@@ -129,9 +133,8 @@ def _judge_nat(status: Status) -> Finding:
         return Finding("nat", "ok", message)
     message = f"outside address {status.outside.host}: {_NAT_WORDS[status.outside.nat]}"
     is_forwarded = status.router is not None and status.router.state == "open"
-    if status.outside.nat == "changes-ports" and not (
-        status.dialable or status.relays or is_forwarded
-    ):
+    is_reachable = status.dialable or status.relays or is_forwarded
+    if status.outside.nat == "changes-ports" and not is_reachable:
         return Finding("nat", "warn", message, f"use a VPN, or run {relay} on a small server")
     return Finding("nat", "ok", f"{message}. A relay for this network would run {relay}")
 
@@ -175,7 +178,8 @@ def check_peers(home: Home) -> Iterator[Finding]:
     if missing:
         message += f"; not: {'; '.join(reasons)}"
     remedy = "see [network] peers for members that moved, and whether firewalls let them through"
-    needed = status.q - (len(others) < len(members))  # a member counts itself
+    is_member = len(others) < len(members)
+    needed = status.q - 1 if is_member else status.q  # a member counts itself
     if reached < needed:
         yield Finding("peers", "fail", f"{message}; {needed} are needed", remedy)
     elif missing:
@@ -249,10 +253,10 @@ CHECKS: tuple[tuple[str, Check], ...] = (
 
 def parse_tcp(address: str) -> tuple[str, int]:
     """Host and port of a multiaddr. Raises Problem."""
-    found = _TCP.fullmatch(address)
-    if found is None:
+    match = _TCP.fullmatch(address)
+    if match is None:
         raise Problem("invalid-address", f"{address!r} is not a TCP address")
-    return found[2], int(found[3])
+    return match[2], int(match[3])
 
 
 def try_connect(host: str, port: int) -> str:
@@ -276,14 +280,14 @@ def _try_dial(address: str) -> str:
 
     from node.links.web_dial import open_websocket  # takes seconds on a slow machine
 
-    async def look() -> str:
+    async def probe() -> str:
         with trio.move_on_after(CONNECT_S_MAX):
             await (await open_websocket(read_websocket(address))).close()
             return ""
         return f"no answer in {CONNECT_S_MAX:.0f} s"
 
     try:
-        return trio.run(look)
+        return trio.run(probe)
     except Exception as error:  # DNS, sockets, TLS and HTTP raise different types
         return name_cause(error)
 
@@ -291,10 +295,10 @@ def _try_dial(address: str) -> str:
 def _try_bind(host: str, port: int) -> str:
     """Try to bind the port; returns the error, or "" on success."""
     try:
-        family, kind, _, _, where = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
+        family, kind, _, _, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
         with socket.socket(family, kind) as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            probe.bind(where)
+            probe.bind(address)
             return ""
     except OSError as error:
         is_taken = error.errno == errno.EADDRINUSE

@@ -37,11 +37,11 @@ def withdraw_answers(
 ) -> None:
     """Withdraw the responses from `position` on. The log must not have been cut yet."""
     # A node cannot resend an operation whose nonce is far ahead of its account's.
-    first = islice(_read_own(ledger, me, committee, position), IN_FLIGHT_MAX // 2)
+    earliest = islice(_read_own(ledger, me, committee, position), IN_FLIGHT_MAX // 2)
     # A response does not say which of an operation's several transfers it reports.
-    resumable = {sha256(data).hexdigest(): data for data, is_shared in first if not is_shared}
-    unknown = explain_unknown("this node has given up the history in which it was")
-    document = msgspec.json.encode(unknown.to_document())
+    resumable = {sha256(data).hexdigest(): data for data, is_shared in earliest if not is_shared}
+    unknown_outcome = explain_unknown("this node has given up the history in which it was")
+    document = msgspec.json.encode(unknown_outcome.to_document())
     rows = ledger.execute("SELECT key, status, media, body FROM answers WHERE status < 300")
     for key, status, media, body in rows.fetchall():
         reported = _read_reported(body) if status else _Reported()
@@ -52,7 +52,9 @@ def withdraw_answers(
         elif statement := resumable.get(reported.operation):
             _reopen(ledger, key, Begun(committee, position - 1, statement))
         elif (reported.position or reported.exported_position or 0) >= position:
-            ledger.execute(_UPDATE, (unknown.status, "application/problem+json", document, key))
+            ledger.execute(
+                _UPDATE, (unknown_outcome.status, "application/problem+json", document, key)
+            )
 
 
 def _reopen(ledger: sqlite3.Connection, key: str, begun: Begun) -> None:

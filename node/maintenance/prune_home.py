@@ -32,9 +32,9 @@ def prune_home(
     Raises Problem if nothing can be deleted. `give_up_proofs` is ignored: the proofs of membership
     changes are always kept.
     """
-    size = home.ledger_path.stat().st_size
-    done: list[Pruned] = []
-    blobs: list[int] = []
+    bytes_before = home.ledger_path.stat().st_size
+    pruned: list[Pruned] = []
+    expired_counts: list[int] = []
 
     async def run() -> None:
         genesis = home.load_genesis()
@@ -46,18 +46,18 @@ def prune_home(
             if target is None:
                 raise await _explain_nothing(ledger, home, committee)
             await _check(ledger, chains, home, target)
-            done.append(await prune(ledger, target))
+            pruned.append(await prune(ledger, target))
             if with_blobs and keep_ms is not None:
-                blobs.append(_expire_blobs(home, chains, keep_ms))
+                expired_counts.append(_expire_blobs(home, chains, keep_ms))
 
     run_with_loop(run)
     _compact(home)
     return {
         "committee": committee.hex(),
-        "verified_from": done[0].position,
-        "batches": done[0].batches,
-        "blobs": sum(blobs),
-        "bytes_before": size,
+        "verified_from": pruned[0].position,
+        "batches": pruned[0].batches,
+        "blobs": sum(expired_counts),
+        "bytes_before": bytes_before,
         "bytes_after": home.ledger_path.stat().st_size,
     }
 

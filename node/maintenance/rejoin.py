@@ -80,20 +80,20 @@ def find_split(home: Home) -> Split:
             remedy="start the node, and see `econode status`",
             status=409,
         )
-    return min(splits, key=lambda each: (not each.stops, each.position))
+    return min(splits, key=lambda split: (not split.stops, split.position))
 
 
 def read_loss(home: Home, split: Split) -> Loss:
     """The payments and operations that this node would drop by adopting the peer's ledger."""
     me = home.load_public_key()
-    where = (bytes.fromhex(split.committee), split.position)
+    parameters = (bytes.fromhex(split.committee), split.position)
     credits = 0
     payments = list[LostPayment]()
     with closing(connect_readonly(home.ledger_path)) as ledger:
         batches = ledger.execute(
             "SELECT position, time_ms, operations FROM batches "
             "WHERE committee = ? AND position >= ? ORDER BY position",
-            where,
+            parameters,
         )
         operations = tuple(
             _describe_operation(position, time_ms, data)
@@ -103,11 +103,12 @@ def read_loss(home: Home, split: Split) -> Loss:
         records = ledger.execute(
             "SELECT position, time_ms, data FROM records JOIN entries USING (committee, position) "
             "WHERE committee = ? AND position >= ? ORDER BY position, item",
-            where,
+            parameters,
         )
         for position, time_ms, data in records:
             fact = decode_fact(data)
-            credits += sum(x.amount * ((x.target == me) - (x.source == me)) for x in fact.moves)
+            credits += sum(move.amount for move in fact.moves if move.target == me)
+            credits -= sum(move.amount for move in fact.moves if move.source == me)
             payments += _list_payments(position, time_ms, fact)
     return Loss(split.committee, split.position, split.peer, credits, tuple(payments), operations)
 
@@ -125,10 +126,14 @@ def _list_payments(position: int, time_ms: int, fact: Fact) -> list[LostPayment]
         return []
     return [
         LostPayment(
-            position, time_ms, compute_peer_id(x.source), compute_peer_id(x.target), x.amount
+            position,
+            time_ms,
+            compute_peer_id(move.source),
+            compute_peer_id(move.target),
+            move.amount,
         )
-        for x in fact.moves
-        if x.source_bucket == x.target_bucket == "free"
+        for move in fact.moves
+        if move.source_bucket == move.target_bucket == "free"
     ]
 
 
@@ -152,7 +157,7 @@ def rejoin(home: Home, split: Split, loss: Loss) -> Path:
     stop_own_work(home)
     _cut_log(home.ledger_path, home.load_public_key(), committee, position)
     record = read_record(home.path).settle(split.committee, read_clock_ms())
-    others = tuple(each for each in record.splits if each.committee != split.committee)
+    others = tuple(other for other in record.splits if other.committee != split.committee)
     source = Source(split.committee, split.position, split.peer)
     cuts = record.cuts | {split.committee: split.position}
     write_record(home.path, replace(record, splits=others, source=source, cuts=cuts))
@@ -169,8 +174,8 @@ def _cut_log(path: Path, me: bytes, committee: bytes, position: int) -> None:
         ledger.execute("PRAGMA synchronous = FULL")
         ledger.execute("BEGIN IMMEDIATE")
         withdraw_answers(ledger, me, committee, position)
-        found = "SELECT name, sql FROM sqlite_schema WHERE type = 'trigger'"
-        triggers = ledger.execute(found).fetchall()
+        query = "SELECT name, sql FROM sqlite_schema WHERE type = 'trigger'"
+        triggers = ledger.execute(query).fetchall()
         for name, _ in triggers:
             ledger.execute(f'DROP TRIGGER "{name}"')
         tables = ledger.execute(
@@ -184,6 +189,6 @@ def _cut_log(path: Path, me: bytes, committee: bytes, position: int) -> None:
         for _, sql in triggers:
             ledger.execute(sql)
         ledger.execute(STALE_TABLE)
-        mark = (committee, position - 1, CUT_BACK)
-        ledger.execute("INSERT OR REPLACE INTO stale VALUES (?, ?, ?)", mark)
+        stale_row = (committee, position - 1, CUT_BACK)
+        ledger.execute("INSERT OR REPLACE INTO stale VALUES (?, ?, ?)", stale_row)
         ledger.execute("COMMIT")

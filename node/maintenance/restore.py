@@ -64,22 +64,22 @@ def restore_backup(
     only `with_tokens`, and actors only `with_actors`, since they may have changed. Raises Problem;
     then nothing is left behind.
     """
-    with open_new_home(home) as made:
+    with open_new_home(home) as new_home:
         _check_room(source, home.path.parent)
-        manifest = _unpack(source, made.path, progress)
-        _check_parts(made, manifest, source)
-        _place_key(made, manifest, key)
-        _settle_votes(made, manifest, votes_are_current)
+        manifest = _unpack(source, new_home.path, progress)
+        _check_parts(new_home, manifest, source)
+        _place_key(new_home, manifest, key)
+        _settle_votes(new_home, manifest, votes_are_current)
         if not votes_are_current:
-            stop_own_work(made)
+            stop_own_work(new_home)
             # Drop the owner's saved choices about committee membership, which may be outdated.
-            (made.path / SEATS_FILE).unlink(missing_ok=True)
-            _settle_actors(made, manifest, source, with_actors)
+            (new_home.path / SEATS_FILE).unlink(missing_ok=True)
+            _settle_actors(new_home, manifest, source, with_actors)
             if not with_tokens:
-                made.grants_path.unlink(missing_ok=True)
-                made.token_path.unlink(missing_ok=True)
-                made.hooks_path.unlink(missing_ok=True)
-        _place_notes(made, source)
+                new_home.grants_path.unlink(missing_ok=True)
+                new_home.token_path.unlink(missing_ok=True)
+                new_home.hooks_path.unlink(missing_ok=True)
+        _place_notes(new_home, source)
     return manifest
 
 
@@ -90,21 +90,21 @@ def open_new_home(home: Home) -> Iterator[Home]:
     Raises Problem if `home` exists. After any error nothing is left behind.
     """
     _check_free(home)
-    fresh = home.path.with_name(f".{home.path.name}.econode-{secrets.token_hex(4)}")
-    fresh.mkdir(mode=HOME_MODE)
+    temporary = home.path.with_name(f".{home.path.name}.econode-{secrets.token_hex(4)}")
+    temporary.mkdir(mode=HOME_MODE)
     try:
-        made = Home(fresh)
-        yield made
-        _note_restored(made)
-        made.blobs_path.mkdir(mode=HOME_MODE, exist_ok=True)
-        if not made.token_path.exists():
-            made.write_token()
-        _sync_all(fresh)
+        new_home = Home(temporary)
+        yield new_home
+        _note_restored(new_home)
+        new_home.blobs_path.mkdir(mode=HOME_MODE, exist_ok=True)
+        if not new_home.token_path.exists():
+            new_home.write_token()
+        _sync_all(temporary)
         with contextlib.suppress(FileNotFoundError):
             home.path.rmdir()  # an empty folder may be replaced
-        os.rename(fresh, home.path)
+        os.rename(temporary, home.path)
     finally:
-        shutil.rmtree(fresh, ignore_errors=True)
+        shutil.rmtree(temporary, ignore_errors=True)
 
 
 def _check_free(home: Home) -> None:
@@ -143,7 +143,7 @@ def _check_room(source: Path, folder: Path) -> None:
 
 
 def _unpack(source: Path, folder: Path, progress: Progress) -> Manifest:
-    def take(member: Member) -> None:
+    def extract(member: Member) -> None:
         blob = BLOB.fullmatch(member.name)
         if member.name in SMALL_PARTS:
             data = member.read(SMALL_PARTS[member.name])
@@ -151,16 +151,17 @@ def _unpack(source: Path, folder: Path, progress: Progress) -> Manifest:
             return
         target = folder / member.name
         if blob:
-            target = folder / "blobs" / blob[1][:2] / blob[1]
-            for made in (folder / "blobs", target.parent):
-                made.mkdir(mode=HOME_MODE, exist_ok=True)
+            digest = blob[1]
+            target = folder / "blobs" / digest[:2] / digest
+            for directory in (folder / "blobs", target.parent):
+                directory.mkdir(mode=HOME_MODE, exist_ok=True)
         descriptor = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL, PRIVATE_MODE)
         with open(descriptor, "wb") as file:
             for data in member.read_chunks():
                 file.write(data)
 
     try:
-        return read_backup(source, take, progress)
+        return read_backup(source, extract, progress)
     except InvalidBackup as error:
         raise _invalid(source, str(error)) from None
 
@@ -175,13 +176,17 @@ def _check_parts(home: Home, manifest: Manifest, source: Path) -> None:
     try:
         account = keys.parse_peer_id(manifest.peer_id)
         with closing(_open_checked(home.votes_path, VOTES_SCHEMA)) as votes:
-            owner = votes.execute("SELECT network, account FROM identity").fetchall()
+            votes_identity = votes.execute("SELECT network, account FROM identity").fetchall()
         with closing(_open_checked(home.ledger_path, LEDGER_SCHEMA)) as ledger:
-            owners = ledger.execute("SELECT id FROM network").fetchall()
+            ledger_network = ledger.execute("SELECT id FROM network").fetchall()
             tips = read_tips(ledger)
     except (sqlite3.Error, EconodeError) as error:
         raise _invalid(source, str(error)) from None
-    if owner != [(network, account)] or owners != [(network,)] or tips != manifest.tips:
+    if (
+        votes_identity != [(network, account)]
+        or ledger_network != [(network,)]
+        or tips != manifest.tips
+    ):
         raise _invalid(source, "the votes, ledger and genesis belong to different nodes")
     if network.hex() != manifest.network_id:
         raise _invalid(source, "the backup's genesis file belongs to another network")
@@ -198,10 +203,10 @@ def _open_checked(path: Path, schema: Schema) -> sqlite3.Connection:
             f"its {schema.name} has schema {version}, this program knows {schema.version}: "
             "upgrade Econode"
         )
-    found = connection.execute("PRAGMA quick_check(1)").fetchone()[0]
-    if application != schema.application_id or found != "ok":
+    verdict = connection.execute("PRAGMA quick_check(1)").fetchone()[0]
+    if application != schema.application_id or verdict != "ok":
         connection.close()
-        raise InvalidBackup(f"its {schema.name} is damaged: {found}")
+        raise InvalidBackup(f"its {schema.name} is damaged: {verdict}")
     return connection
 
 

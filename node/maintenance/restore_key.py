@@ -27,20 +27,22 @@ def restore_key(home: Home, key: Path, source: str | Path) -> Genesis:
 
     `source` is another node's address, with or without its PeerId, or a genesis file.
     """
-    with open_new_home(home) as made:
-        copy_key(key, made)
-        values: dict[tuple[str, str], object] = {}
+    with open_new_home(home) as new_home:
+        copy_key(key, new_home)
+        settings: dict[tuple[str, str], object] = {}
         if isinstance(source, Path):
             genesis = read_genesis(source)
         else:
-            named, address = _read_partner(source)
-            partner, genesis = trio.run(fetch_genesis, made.load_key(), named, address)
-            values["network", "peers"] = {compute_peer_id(partner): address}
-        values |= _choose_settings(genesis, made.load_peer_id())
-        write_atomic(made.config_path, render_config(values).encode())
-        made.write_genesis(genesis)
-        VoteLog(made.votes_path, genesis.compute_network_id(), made.load_public_key()).close()
-        mark_restored(made.votes_path, 0)
+            expected_peer, address = _read_partner(source)
+            partner, genesis = trio.run(fetch_genesis, new_home.load_key(), expected_peer, address)
+            settings["network", "peers"] = {compute_peer_id(partner): address}
+        settings |= _choose_settings(genesis, new_home.load_peer_id())
+        write_atomic(new_home.config_path, render_config(settings).encode())
+        new_home.write_genesis(genesis)
+        VoteLog(
+            new_home.votes_path, genesis.compute_network_id(), new_home.load_public_key()
+        ).close()
+        mark_restored(new_home.votes_path, 0)
     return genesis
 
 
@@ -55,12 +57,12 @@ def _choose_settings(genesis: Genesis, me: str) -> dict[tuple[str, str], object]
     """The settings for a node that the genesis names as a member: it listens on the port that the
     genesis gives for it, and may run alone if it is the only member.
     """
-    values: dict[tuple[str, str], object] = {}
-    address = next((each.address for each in genesis.members if each.peer == me), "")
+    settings: dict[tuple[str, str], object] = {}
+    address = next((member.address for member in genesis.members if member.peer == me), "")
     if port := _PORT.search(address):
         is_local = address.startswith(("/ip4/127.", "/ip6/::1/"))
-        anywhere = "/ip6/::" if address.startswith("/ip6/") else "/ip4/0.0.0.0"
-        values["network", "listen"] = [address if is_local else f"{anywhere}{port[0]}"]
-    if [each.peer for each in genesis.members] == [me]:
-        values["consensus", "allow_single"] = True
-    return values
+        any_interface = "/ip6/::" if address.startswith("/ip6/") else "/ip4/0.0.0.0"
+        settings["network", "listen"] = [address if is_local else f"{any_interface}{port[0]}"]
+    if [member.peer for member in genesis.members] == [me]:
+        settings["consensus", "allow_single"] = True
+    return settings

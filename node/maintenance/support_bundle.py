@@ -78,16 +78,16 @@ def write_bundle(home: Home, target: Path, environment: Mapping[str, str] | None
         open_atomic(target, mode=PRIVATE_MODE) as file,
         tarfile.open(fileobj=file, mode="w:gz") as tar,
     ):
-        for name, make in parts.items():
-            text = msgspec.json.format(msgspec.json.encode(redactor.clean(_try(make))))
+        for name, collect in parts.items():
+            text = msgspec.json.format(msgspec.json.encode(redactor.clean(_try(collect))))
             _add(tar, name, text)
         _add(tar, "node.log", redactor.clean(_read_log(home)).encode())
     return target.stat().st_size
 
 
-def _try(make: Any) -> Any:
+def _try(collect: Any) -> Any:
     try:
-        return make()
+        return collect()
     except (EconodeError, OSError, sqlite3.Error, ValueError) as error:
         return {"error": str(error)}
 
@@ -175,7 +175,9 @@ def _find_in_config(path: Path) -> set[str]:
         tables = tomllib.loads(text).get("capability", [])
         targets = [item.get(name) for item in tables for name in _TARGETS]
     except (tomllib.TOMLDecodeError, AttributeError, TypeError):
-        targets = [["", *_QUOTED.findall(text.partition("[[capability]]")[2])]]
+        # Treat every quoted string as an argument of one command.
+        _, _, capabilities = text.partition("[[capability]]")
+        targets = [["", *_QUOTED.findall(capabilities)]]
     return {secret for target in targets for secret in _find_in_target(target)}
 
 
@@ -187,9 +189,11 @@ def _find_in_target(target: Any) -> set[str]:
     """The possible secrets of a target: a command's arguments and values, or parts of a URL."""
     if isinstance(target, str):
         return list_secrets(target) if "://" in target else set()
-    arguments = {each for each in (target or [])[1:] if isinstance(each, str)}
-    values = {each.partition("=")[2] for each in arguments}
-    return arguments | values | {part for each in arguments for part in _find_in_target(each)}
+    arguments = {argument for argument in (target or [])[1:] if isinstance(argument, str)}
+    values = {argument.partition("=")[2] for argument in arguments}
+    return (
+        arguments | values | {part for argument in arguments for part in _find_in_target(argument)}
+    )
 
 
 def _describe_config(home: Home) -> list[dict[str, Any]]:

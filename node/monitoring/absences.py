@@ -32,15 +32,21 @@ class Absences:
         """
         node = self._node
         now_ms = read_timer_ms()
-        near = {link.peer for link in node.transport.links() if link.connected} | {node.key.public}
-        return [
-            _explain(place, member, silent_ms)
-            for place in node.places.values()
-            if place.committee.is_member(node.key.public) and place.committee.q < place.committee.n
-            for member in place.committee.members
-            if member not in near
-            and (silent_ms := now_ms - self._lost_ms.get(member, node.started_ms)) >= SILENT_MS
-        ]
+        online = {link.peer for link in node.transport.links() if link.connected} | {
+            node.key.public
+        }
+        alarms = []
+        for place in node.places.values():
+            committee = place.committee
+            if not committee.is_member(node.key.public) or committee.q >= committee.n:
+                continue
+            for member in committee.members:
+                if member in online:
+                    continue
+                silent_ms = now_ms - self._lost_ms.get(member, node.started_ms)
+                if silent_ms >= SILENT_MS:
+                    alarms.append(_explain(place, member, silent_ms))
+        return alarms
 
 
 def _explain(place: Place, member: bytes, silent_ms: int) -> str:

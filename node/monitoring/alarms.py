@@ -5,11 +5,15 @@ from node.service_set import ServiceSet
 
 
 def list_alarms(node: NodeContext) -> tuple[str, ...]:
-    return tuple(text for each in _list_sets(node) for part in each.alarms for text in part())
+    return tuple(
+        text for services in _list_sets(node) for source in services.alarms for text in source()
+    )
 
 
 def list_warnings(node: NodeContext) -> tuple[str, ...]:
-    return tuple(text for each in _list_sets(node) for part in each.warnings for text in part())
+    return tuple(
+        text for services in _list_sets(node) for source in services.warnings for text in source()
+    )
 
 
 def _list_sets(node: NodeContext) -> list[ServiceSet]:

@@ -10,6 +10,7 @@ import trio
 from node.machine.clock import read_timer_ms
 
 LOOK_SECONDS = 600.0
+"""The interval between two samples."""
 LOOKS_MAX = 37
 """The samples kept: six hours' worth."""
 MEASURED_MS_MIN = 30 * 60_000
@@ -49,12 +50,13 @@ class DiskWatch:
         """
         if not self._looks:
             return math.inf
-        (begin_ms, before), (end_ms, now) = self._looks[0], self._looks[-1]
-        lost = before - now
-        passed_ms = end_ms - begin_ms
-        if lost <= 0 or passed_ms < MEASURED_MS_MIN:
+        begin_ms, free_before = self._looks[0]
+        end_ms, free_now = self._looks[-1]
+        consumed = free_before - free_now
+        elapsed_ms = end_ms - begin_ms
+        if consumed <= 0 or elapsed_ms < MEASURED_MS_MIN:
             return math.inf
-        return now * passed_ms / lost / 1_000
+        return free_now * elapsed_ms / consumed / 1_000
 
     def list_alarms(self) -> list[str]:
         """An alarm if the disk is nearly full, or will be soon."""
@@ -62,9 +64,12 @@ class DiskWatch:
         free = self._looks[-1][1] if self._looks else math.inf
         if left_s >= LEFT_S_MIN and free >= FREE_BYTES_MIN:
             return []
-        when = f", and will be full in {left_s / DAY_S:.1f} days at this rate" * (left_s < math.inf)
+        forecast = ""
+        if left_s < math.inf:
+            forecast = f", and will be full in {left_s / DAY_S:.1f} days at this rate"
         alarm = (
-            f"the disk of {self._folder} has {free / (1 << 30):.1f} GiB left{when}: lower [ledger] "
-            "retention_hours or [storage] blob_store_bytes_max, or move the home to a larger one"
+            f"the disk of {self._folder} has {free / (1 << 30):.1f} GiB left{forecast}: lower"
+            " [ledger] retention_hours or [storage] blob_store_bytes_max, or move the home to a"
+            " larger one"
         )
         return [alarm]

@@ -94,13 +94,13 @@ class Docket:
         """
         for id_, data, seen_ms in await self._node.ledger.read_evidence(count_max=CASES_MAX):
             try:
-                found = schema.decode(data, Evidence, size_max=EVIDENCE_BYTES_MAX)
-                claim = evidence.read_claim(found, self._node.network)
+                proof = schema.decode(data, Evidence, size_max=EVIDENCE_BYTES_MAX)
+                claim = evidence.read_claim(proof, self._node.network)
             except InvalidBytes as error:
                 raise LedgerError(
                     f"the stored proof of cheating {id_.hex()[:16]} is damaged: {error}"
                 ) from None
-            self.cases[claim.id] = Case(claim, found, seen_ms, self._choose_turn(claim))
+            self.cases[claim.id] = Case(claim, proof, seen_ms, self._choose_turn(claim))
         for place in self._node.places.values():
             self.apply(place)
 
@@ -146,20 +146,20 @@ class Docket:
 
     def note_votes(self, place: Place, first: bytes, second: bytes) -> Offence | None:
         """Record and forward two contradicting votes; None if they prove nothing punishable."""
-        told = Evidence("votes", place.id, first, second)
+        proof = Evidence("votes", place.id, first, second)
         try:
-            claim = evidence.check(told, self._node.network, self.find_committee)
+            claim = evidence.check(proof, self._node.network, self.find_committee)
         except InvalidBytes:
             return None  # the votes are too large to submit, or their epoch is unknown
         if self.is_punished(claim):
             return None
-        if claim.id not in self.cases and self._keep(claim, told):
+        if claim.id not in self.cases and self._keep(claim, proof):
             logger.warning(
                 "%s cheated: it signed two different votes for one position in the log",
                 _name(claim),
                 extra=about("equivocation_seen", offence=claim.id),
             )
-            self._tell(told)
+            self._tell(proof)
         return Offence(claim.offender, claim.id)
 
     def handle(self, peer: bytes, message: TellEvidence) -> None:
@@ -207,9 +207,9 @@ class Docket:
 
     async def take_fork(self, committee: bytes, first: bytes, second: bytes) -> None:
         """Handle two conflicting certificates that this node found itself: it accuses at once."""
-        told = Evidence("committee", committee, first, second)
+        proof = Evidence("committee", committee, first, second)
         try:
-            claim = await self.take(told)
+            claim = await self.take(proof)
         except InvalidBytes as error:
             logger.warning(
                 "two signed log entries of committee %s seemed to conflict, but are no valid proof"
@@ -224,9 +224,9 @@ class Docket:
             self._accuse(case)
 
     async def _check_told(self) -> None:
-        async for peer, told in self._told:
+        async for peer, proof in self._told:
             try:
-                await self.take(told, peer)
+                await self.take(proof, peer)
             except UnknownMembers:
                 continue  # this node may be behind; peers resend it
             except InvalidBytes as error:
@@ -293,17 +293,17 @@ class Docket:
     def list_bordering(self, committee: bytes) -> list[Place]:
         """This node's places in the committees that exchange credits with the given one."""
         places = self._node.places.values()
-        return [each for each in places if each.chain.state.get_border(committee) is not None]
+        return [place for place in places if place.chain.state.get_border(committee) is not None]
 
     def list_alarms(self) -> list[str]:
         """Alarms for the owner, in words."""
-        found = [
+        fork_alarms = [
             f"committee {place.name} certified two conflicting logs at position"
             f" {case.claim.position}: it is halted here (evidence {case.claim.id.hex()[:16]})"
             for place in self._node.places.values()
             if (case := self.find_fork(place.id)) is not None
         ]
-        return found + open_files.list_alarms() + self._node.executor.health.list_alarms()
+        return fork_alarms + open_files.list_alarms() + self._node.executor.health.list_alarms()
 
     async def _is_expired(self, claim: Claim) -> bool:
         """Whether evidence of a fork is too old to act on.
@@ -326,18 +326,18 @@ class Docket:
     # --- what is done -------------------------------------------------------------------------
 
     def _has_room(self, claim: Claim) -> bool:
-        others = sum(case.claim.offender == claim.offender for case in self.cases.values())
-        return len(self.cases) < CASES_MAX and others < CASES_OFFENDER_MAX
+        case_count = sum(case.claim.offender == claim.offender for case in self.cases.values())
+        return len(self.cases) < CASES_MAX and case_count < CASES_OFFENDER_MAX
 
-    def _keep(self, claim: Claim, told: Evidence) -> bool:
+    def _keep(self, claim: Claim, proof: Evidence) -> bool:
         if not self._has_room(claim):
             return False
         now_ms = read_clock_ms()
         try:
-            self._node.ledger.put_evidence(claim.id, schema.encode(told), now_ms)
+            self._node.ledger.put_evidence(claim.id, schema.encode(proof), now_ms)
         except LedgerFull:
             return False  # the disk is behind; peers resend it
-        self.cases[claim.id] = Case(claim, told, now_ms, self._choose_turn(claim))
+        self.cases[claim.id] = Case(claim, proof, now_ms, self._choose_turn(claim))
         return True
 
     def _choose_turn(self, claim: Claim) -> float:
@@ -346,8 +346,8 @@ class Docket:
         Members take turns in an order derived from the offence's id. Non-members come last.
         """
         me = self._node.key.public
-        courts = self._list_courts(claim)
-        members = courts[0].committee.members if courts else ()
+        places = self._list_courts(claim)
+        members = places[0].committee.members if places else ()
         order = sorted(members, key=lambda key: sha256(claim.id + key).digest())
         turn = order.index(me) if me in order else len(order)
         return trio.current_time() + TURN_SECONDS * turn
@@ -361,21 +361,21 @@ class Docket:
     def _accuse(self, case: Case) -> None:
         """Submit the evidence to each committee that can still punish the offence."""
         claim = case.claim
-        told = case.evidence
+        proof = case.evidence
         case.due_s = trio.current_time() + AGAIN_SECONDS
         if self.is_punished(claim):
             case.due_s = float("inf")
             return
         for place in self._list_courts(claim):
             if claim.kind == "votes":
-                place.accuser.accuse(claim.offender, Accuse(told.first, told.second))
+                place.accuser.accuse(claim.offender, Accuse(proof.first, proof.second))
                 continue
-            body = AccuseCommittee(claim.offender, told.first, told.second)
+            body = AccuseCommittee(claim.offender, proof.first, proof.second)
             if place.chain.state.convicts(body):
                 place.accuser.accuse(claim.offender, body)
 
-    def _tell(self, told: Evidence, source: bytes | None = None) -> None:
-        frame = encode_frame(TellEvidence(told))
+    def _tell(self, proof: Evidence, source: bytes | None = None) -> None:
+        frame = encode_frame(TellEvidence(proof))
         for link in self._node.transport.links():
             if link.connected and link.peer != source:
                 self._node.transport.send(link.peer, frame)
@@ -387,8 +387,8 @@ class Docket:
             peers = sorted(link.peer for link in self._node.transport.links() if link.connected)
             if peers:
                 self._turn += 1
-                for told in self._list_open():
-                    frame = encode_frame(TellEvidence(told))
+                for proof in self._list_open():
+                    frame = encode_frame(TellEvidence(proof))
                     self._node.transport.send(peers[self._turn % len(peers)], frame)
 
     def _list_open(self) -> Iterator[Evidence]:

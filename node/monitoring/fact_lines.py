@@ -75,14 +75,14 @@ class FactLines:
     def on_executed(self, executed: Executed) -> None:
         if not logger.isEnabledFor(logging.INFO):
             return
-        where = {"committee": self._place.name, "position": executed.position}
+        location = {"committee": self._place.name, "position": executed.position}
         drop = find_bound().drop
-        least = logging.DEBUG if logger.isEnabledFor(logging.DEBUG) else logging.INFO
+        level_min = logging.DEBUG if logger.isEnabledFor(logging.DEBUG) else logging.INFO
         with write_together():
             for digest in executed.operation_digests:
                 if not drop("operation_ordered"):
-                    _log(logging.INFO, about("operation_ordered", operation=digest, **where))
-            for level, line in list_lines(executed, self._place.name, least, drop):
+                    _log(logging.INFO, about("operation_ordered", operation=digest, **location))
+            for level, line in list_lines(executed, self._place.name, level_min, drop):
                 _log(level, line)
 
     def on_certified(self, certified: Certified) -> None:
@@ -101,13 +101,13 @@ def list_lines(
     executed: Executed, committee: str, least: int, drop: Callable[[str], bool] = lambda _: False
 ) -> Iterator[tuple[int, dict[str, Any]]]:
     """The level and fields of the log line for each fact of a batch, from level `least` up."""
-    where = {"committee": committee, "position": executed.position}
+    location = {"committee": committee, "position": executed.position}
     agreed_ms = executed.entry.header.time_ms
     for fact in executed.facts:
         kind = str(fact.__struct_config__.tag)
         level = logging.DEBUG if kind in QUIET else logging.INFO
         if level >= least and not drop(kind):
-            yield level, about(kind, **describe(fact), **where, agreed_ms=agreed_ms)
+            yield level, about(kind, **describe(fact), **location, agreed_ms=agreed_ms)
 
 
 def describe(fact: Fact) -> dict[str, Any]:
@@ -123,9 +123,9 @@ def describe(fact: Fact) -> dict[str, Any]:
 @cache
 def _list_told(kind: type[Fact]) -> tuple[tuple[str, bool], ...]:
     """The logged fields of this kind of fact, and whether each names accounts."""
-    naming = list_naming(kind, mentioned=True)
-    told = (name for name in (*SUBJECTS, *TOLD) if name in kind.__struct_fields__)
-    return tuple((name, name in naming) for name in told)
+    account_fields = list_naming(kind, mentioned=True)
+    logged = (name for name in (*SUBJECTS, *TOLD) if name in kind.__struct_fields__)
+    return tuple((name, name in account_fields) for name in logged)
 
 
 def tell_submitted(request: Request, committee: Committee, name: str) -> None:

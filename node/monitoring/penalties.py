@@ -83,13 +83,13 @@ class Penalties(Woken):
         self._where = "" if place.name == MAIN_COMMITTEE else f" in committee {place.name}"
 
     def on_executed(self, executed: Executed) -> None:
-        found = executed.find(*_KINDS)
-        for fact in found:
+        penalty_facts = executed.find(*_KINDS)
+        for fact in penalty_facts:
             if isinstance(fact, facts.Outvoted) and fact.party == self._me:
                 # A capability that wrongly rejects every input never gets a strike. Counting the
                 # lost vote as a failed run makes the executor pause it instead.
                 self._place.node.executor.health.note(fact.capability, _OUTVOTED)
-        for event in self._read(executed.position, executed.time_ms, found):
+        for event in self._read(executed.position, executed.time_ms, penalty_facts):
             self._events.append(event)
             logger.warning("%s", event.text, extra=about("penalty", committee=self._place.name))
             self._news.set()
@@ -103,7 +103,9 @@ class Penalties(Woken):
             self._news = trio.Event()
             strikes = self._place.chain.state.list_strikes(self._me)
             self._results = {
-                s.task: self._results[s.task] for s in strikes if s.task in self._results
+                strike.task: self._results[strike.task]
+                for strike in strikes
+                if strike.task in self._results
             }
             for strike in strikes:
                 if strike.task not in self._results and strike.renewed_ms is None:
@@ -118,9 +120,9 @@ class Penalties(Woken):
         if state.is_banned(self._me):
             return [self._explain_ban()]
         strikes = state.list_strikes(self._me)
-        alarms = [self.explain_strike(each) for each in strikes if each.renewed_ms is None]
+        alarms = [self.explain_strike(strike) for strike in strikes if strike.renewed_ms is None]
         missing = state.parameters.bond_min - state.get_standing_bond(self._me)
-        if missing > 0 and (strikes or any(each.burned for each in self._events)):
+        if missing > 0 and (strikes or any(event.burned for event in self._events)):
             option = f" --committee {self._place.name}" if self._where else ""
             alarms.append(
                 f"the bond of this account{self._where} is {missing} credits short of the security"
@@ -135,20 +137,22 @@ class Penalties(Woken):
         state = self._place.chain.state
         if state.is_banned(self._me):
             return []
-        recent = [each for each in self._events if state.time_ms - each.time_ms < SHOWN_MS]
-        found = [f"at {tell_clock(e.time_ms)} {e.text}" for e in recent[-EVENTS_SHOWN:]]
+        recent = [event for event in self._events if state.time_ms - event.time_ms < SHOWN_MS]
+        warnings = [
+            f"at {tell_clock(event.time_ms)} {event.text}" for event in recent[-EVENTS_SHOWN:]
+        ]
         if earlier := recent[:-EVENTS_SHOWN]:
-            found.append(
+            warnings.append(
                 f"{len(earlier)} earlier penalties of the last day (fines, and pauses in selling"
-                f" work) burned {sum(each.burned for each in earlier)} credits: see `penalty` in"
+                f" work) burned {sum(event.burned for event in earlier)} credits: see `penalty` in"
                 " node.log"
             )
-        return found + [
-            f"capability {self._name(each.capability)} is offered again after a strike"
+        return warnings + [
+            f"capability {self._name(strike.capability)} is offered again after a strike"
             f"{self._where}: another outvoted result before "
-            f"{tell_clock(each.time_ms + STRIKE_MS)} costs the bond and the seat"
-            for each in state.list_strikes(self._me)
-            if each.renewed_ms is not None
+            f"{tell_clock(strike.time_ms + STRIKE_MS)} costs the bond and the seat"
+            for strike in state.list_strikes(self._me)
+            if strike.renewed_ms is not None
         ]
 
     def explain_strike(self, strike: Strike) -> str:
@@ -181,8 +185,8 @@ class Penalties(Woken):
     def _name(self, capability: bytes) -> str:
         return self._get_name(capability) or capability.hex()[:12]
 
-    def _read(self, position: int, time_ms: int, found: Sequence[Fact]) -> Iterator[_Event]:
-        for fact in found:
+    def _read(self, position: int, time_ms: int, penalty_facts: Sequence[Fact]) -> Iterator[_Event]:
+        for fact in penalty_facts:
             burned = sum(
                 move.amount
                 for move in fact.moves
@@ -235,7 +239,7 @@ class Penalties(Woken):
             ):
                 if self._me in row.data:
                     earlier += self._read(row.position, row.time_ms, [load_own_fact(row.data)])
-        events = sorted({*earlier, *self._events}, key=lambda each: (each.position, each.text))
+        events = sorted({*earlier, *self._events}, key=lambda event: (event.position, event.text))
         self._events = deque(events, maxlen=EVENTS_MAX)
 
     async def _show(self, strike: Strike) -> tuple[str, str]:
@@ -252,9 +256,8 @@ class Penalties(Woken):
                 own = await node.blobs.store.get(strike.output)
                 holders = [row.holders[i : i + 32] for i in range(0, len(row.holders), 32)]
                 if not is_sealed(own):
-                    return show_both(
-                        own, await node.blobs.fetch(row.output, row.output_bytes, holders)
-                    )
+                    accepted = await node.blobs.fetch(row.output, row.output_bytes, holders)
+                    return show_both(own, accepted)
         return digests
 
 

@@ -36,14 +36,16 @@ class SpanSender:
     """
 
     def __init__(self, peer_id: str) -> None:
-        about_node = {
+        node_attributes = {
             "service.name": "econode",
             "service.version": get_version(),
             "service.instance.id": peer_id,
         }
         self._ids = _Ids()
         self._provider = TracerProvider(
-            resource=Resource.create({**about_node, **OTELResourceDetector().detect().attributes}),
+            resource=Resource.create(
+                {**node_attributes, **OTELResourceDetector().detect().attributes}
+            ),
             shutdown_on_exit=False,  # it would wait for an unreachable collector
             id_generator=self._ids,
         )
@@ -100,8 +102,10 @@ class _Ids(RandomIdGenerator):
 def _make_context(trace_id: int, parent: bytes) -> Context:
     """A context that makes a span the child of `parent`, which another node may send."""
     flags = trace.TraceFlags(trace.TraceFlags.SAMPLED)
-    known = trace.SpanContext(trace_id, int.from_bytes(parent), is_remote=True, trace_flags=flags)
-    return trace.set_span_in_context(trace.NonRecordingSpan(known), Context())
+    parent_context = trace.SpanContext(
+        trace_id, int.from_bytes(parent), is_remote=True, trace_flags=flags
+    )
+    return trace.set_span_in_context(trace.NonRecordingSpan(parent_context), Context())
 
 
 class _Complaints(logging.Handler):

@@ -22,14 +22,14 @@ def open_sender(peer_id: str) -> "SpanSender | None":
 
     A failure is logged, and never keeps the node from starting.
     """
-    named = _read("OTEL_TRACES_EXPORTER").lower() or "otlp"
-    exporters = {each.strip() for each in named.split(",")}
+    setting = _read("OTEL_TRACES_EXPORTER").lower() or "otlp"
+    exporters = {name.strip() for name in setting.split(",")}
     if not _read(*ENDPOINTS) or "none" in exporters or _read("OTEL_SDK_DISABLED").lower() == "true":
         return None
     protocol = _read(*PROTOCOLS).lower() or PROTOCOL
     try:
         if "otlp" not in exporters:
-            raise ValueError(f"OTEL_TRACES_EXPORTER is {named}, but only otlp is supported")
+            raise ValueError(f"OTEL_TRACES_EXPORTER is {setting}, but only otlp is supported")
         if protocol != PROTOCOL:
             raise ValueError(f"{PROTOCOLS[1]} is {protocol}, but only {PROTOCOL} is supported")
         from node.monitoring.span_sender import SpanSender

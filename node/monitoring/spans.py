@@ -156,7 +156,11 @@ class TaskSpans:
             return
         root = make_root_id(row.task)
         if task.began_ns is not None and task.began_ns < at_ns:
-            is_lost = before.state != "opened" and row.state in ("opened", "bidding", "failed")
+            has_round_failed = before.state != "opened" and row.state in (
+                "opened",
+                "bidding",
+                "failed",
+            )
             span = Span(
                 task=row.task,
                 name=before.state,
@@ -165,7 +169,7 @@ class TaskSpans:
                 began_ns=task.began_ns,
                 ended_ns=at_ns,
                 attributes=task.attributes | _describe_agreement(before),
-                failure=row.reason if is_lost else None,
+                failure=row.reason if has_round_failed else None,
             )
             self._send(span)
         task.began_ns = at_ns

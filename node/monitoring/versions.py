@@ -65,9 +65,11 @@ class Announcer:
             return
         if not state.committee.is_member(me) or self._is_under_way():
             return
-        told = state.announced().get(me)
-        known = state.founding_semantics if told is None else told.semantics
-        if known == SUPPORTED or not place.accuser.can_pay():
+        announcement = state.announced().get(me)
+        announced_version = (
+            state.founding_semantics if announcement is None else announcement.semantics
+        )
+        if announced_version == SUPPORTED or not place.accuser.can_pay():
             return
         body = AnnounceSemantics(SUPPORTED, get_version()[:PROGRAM_CHARS_MAX])
         self._ordered = place.account.try_submit(body)
@@ -93,8 +95,8 @@ def explain_outdated(place: Place) -> Problem | None:
     """
     state = place.chain.state
     # a snapshot may show an epoch that our log has not reached
-    shown = place.seat.catch_up.transfer.last
-    committee = max(state.committee, shown, key=lambda each: each.epoch)
+    from_snapshot = place.seat.catch_up.transfer.last
+    committee = max(state.committee, from_snapshot, key=lambda candidate: candidate.epoch)
     needed = committee.semantics
     if needed <= SUPPORTED:
         return None
@@ -111,8 +113,8 @@ def explain_outdated(place: Place) -> Problem | None:
 
 def list_outdated(places: Iterable[Place]) -> list[str]:
     """An alarm, with its remedy, for each committee whose rules are too new for this program."""
-    found = [explain_outdated(place) for place in places]
-    return [f"{problem.detail}; {problem.remedy}" for problem in found if problem is not None]
+    problems = [explain_outdated(place) for place in places]
+    return [f"{problem.detail}; {problem.remedy}" for problem in problems if problem is not None]
 
 
 def _name_release(state: EconomyState, needed: int) -> str:
@@ -120,11 +122,12 @@ def _name_release(state: EconomyState, needed: int) -> str:
     is most common among the members that support that version.
     """
     programs = Counter(
-        told.program
-        for _, told in sorted(state.announced().items())
-        if told.semantics >= needed and told.program
+        announcement.program
+        for _, announcement in sorted(state.announced().items())
+        if announcement.semantics >= needed and announcement.program
     )
     version = f"a release of Econode that supports version {needed}"
     if programs:
-        return f"{version} (members run {programs.most_common(1)[0][0]})"
+        [(commonest, _)] = programs.most_common(1)
+        return f"{version} (members run {commonest})"
     return version

@@ -4,7 +4,7 @@ Python cannot see what compiled libraries and child programs open. So the kernel
 such system call before it runs (seccomp's user notification). If the path is missing or out of
 reach, the node writes a report into a pipe, which `econode.runtime.failures` reads.
 
-This is no wall: no right depends on a path that is read here. The paths are hostile. The
+This is no security boundary: no right depends on a path that is read here. Paths are hostile. The
 node only tests whether they exist in the sandbox's view, which the sandbox may do too.
 """
 
@@ -76,17 +76,17 @@ class AccessWatch:
         report would hold another process's memory. Returns whether the call is to be refused.
         """
         try:
-            found = self._find_failures(thread, WATCHED[call], arguments)
+            failing = self._find_failures(thread, WATCHED[call], arguments)
         except PermissionError:
-            found = [(BLIND, "")]
+            failing = [(BLIND, "")]
         except (OSError, OverflowError):  # a bad address or descriptor, or the caller has ended
-            found = []
-        if found and is_waiting():
-            for kind, path in found:
+            failing = []
+        if failing and is_waiting():
+            for kind, path in failing:
                 self._report(kind, path)
-        return WATCHED[call].is_refused and self._refuses_link(found)
+        return WATCHED[call].is_refused and self._refuses_link(failing)
 
-    def _refuses_link(self, found: list[Failure]) -> bool:
+    def _refuses_link(self, failing: list[Failure]) -> bool:
         return True
 
     def _exists(self, thread: int, path: str) -> bool:
@@ -99,11 +99,11 @@ class AccessWatch:
     def _find_failures(self, thread: int, call: Watched, arguments: Sequence[int]) -> list[Failure]:
         if not call.paths:
             return [(NOT_FOUND, "")]
-        found = []
+        failing = []
         for index, kind in call.paths.items():
-            given = _read_text(thread, arguments[index])
+            raw_path = _read_text(thread, arguments[index])
             folder = arguments[index - 1] & 0xFFFFFFFF if call.is_at else _CURRENT_FOLDER
-            path = _resolve(thread, folder, given)
+            path = _resolve(thread, folder, raw_path)
             if not path.startswith("/"):  # the descriptor is no folder
                 continue
             overwrites = False
@@ -115,30 +115,35 @@ class AccessWatch:
             if name != path:
                 self._admit(name, overwrites)
             if call.is_refused and self._refuses_link([(kind, name)]):
-                found.append((kind, name))
-            elif given:
-                found += self._judge(thread, kind, path, given)
-        return found
+                failing.append((kind, name))
+            elif raw_path:
+                failing += self._judge(thread, kind, path, raw_path)
+        return failing
 
-    def _judge(self, thread: int, kind: str, path: str, given: str) -> list[Failure]:
+    def _judge(self, thread: int, kind: str, path: str, raw_path: str) -> list[Failure]:
+        """The failures to report for an access to `path`, which the caller wrote as `raw_path`."""
         is_installed = f"{path}/".startswith(self._installed)
-        is_inside = f"{path}/".startswith(f"{self._work}/")
-        is_own = is_inside or f"{path}/".startswith(self._own)
-        is_beside = given.startswith("..") and not is_inside
-        name = os.path.relpath(path, self._work) if is_inside or is_beside else path
+        is_in_work_folder = f"{path}/".startswith(f"{self._work}/")
+        is_own = is_in_work_folder or f"{path}/".startswith(self._own)
+        leaves_work_folder = raw_path.startswith("..") and not is_in_work_folder
+        name = (
+            os.path.relpath(path, self._work) if is_in_work_folder or leaves_work_folder else path
+        )
         if kind == START:
             is_on_path = is_own or is_installed or os.path.dirname(path) in self._program_folders
-            if self._can_start(thread, path, is_on_path and not is_inside):
+            if self._can_start(thread, path, is_on_path and not is_in_work_folder):
                 return []
-            if is_inside:
+            if is_in_work_folder:
                 return [(START, f"./{name}")]
-            return [(START, os.path.basename(path) if is_on_path and not is_beside else name)]
-        if is_own and not is_beside:
+            return [
+                (START, os.path.basename(path) if is_on_path and not leaves_work_folder else name)
+            ]
+        if is_own and not leaves_work_folder:
             return self._judge_writable(thread, kind, path, name)
         ignored = _SYSTEM if kind == READ else _SYSTEM_WRITES
         is_system = ignored.match(f"{path}/") and not _SHARED_MEMORY.match(path)
-        is_above = self._work.startswith(os.path.join(path, ""))  # as `mkdir -p` visits them
-        if not is_beside and (is_installed or is_system or is_above):
+        is_ancestor = self._work.startswith(os.path.join(path, ""))  # as `mkdir -p` visits them
+        if not leaves_work_folder and (is_installed or is_system or is_ancestor):
             return []
         return self._judge_outside(thread, kind, path, name)
 
@@ -170,14 +175,14 @@ class ContainerWatch(AccessWatch):
         self._installed = tuple(f"{path}/" for path in installed)
         self._pipe = pipe
 
-    def _refuses_link(self, found: list[Failure]) -> bool:
+    def _refuses_link(self, failing: list[Failure]) -> bool:
         """Links in the working folder would not travel, and would hide the use of placeholders."""
-        return any(kind == WRITE and not name.startswith("/") for kind, name in found)
+        return any(kind == WRITE and not name.startswith("/") for kind, name in failing)
 
     def _exists(self, thread: int, path: str) -> bool:
         root = os.open(f"/proc/{thread}/root", os.O_PATH)
-        how = struct.pack("3Q", os.O_PATH | os.O_CLOEXEC, 0, _RESOLVE_IN_ROOT)
-        arguments = root, os.fsencode(path), how, len(how)
+        open_how = struct.pack("3Q", os.O_PATH | os.O_CLOEXEC, 0, _RESOLVE_IN_ROOT)
+        arguments = root, os.fsencode(path), open_how, len(open_how)
         try:
             os.close(call_libc("look for a path", "syscall", _OPENAT2, *arguments))
         except OSError:

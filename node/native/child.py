@@ -79,20 +79,20 @@ def serve(config: dict[str, Any]) -> None:
     # Let SIGXFSZ kill the process. Python ignores that signal, so exceeding the file size limit
     # would look like an exception of the buyer's function.
     signal.signal(signal.SIGXFSZ, signal.SIG_DFL)
-    reading = _renumber(config["requests"])
-    writing = _renumber(config["replies"])
-    with open(reading, "rb") as requests, open(writing, "wb") as replies:
+    requests_fd = _renumber(config["requests"])
+    replies_fd = _renumber(config["replies"])
+    with open(requests_fd, "rb") as requests, open(replies_fd, "wb") as replies:
         function = None
         folder = os.getcwd()
-        news = select.poll()
-        news.register(reading, select.POLLIN)
-        while head := requests.read(COUNT.size):
-            has_layout, count = divmod(COUNT.unpack(head)[0], HAS_LAYOUT)
+        request_poller = select.poll()
+        request_poller.register(requests_fd, select.POLLIN)
+        while header := requests.read(COUNT.size):
+            has_layout, count = divmod(COUNT.unpack(header)[0], HAS_LAYOUT)
             SANDBOX.list_touched = partial(_ask_touched, requests, replies) if has_layout else None
             try:
                 calls = [_read_sized(requests) for _ in range(count)]
                 function = function or _load(config)
-                _answer(function, calls, folder, replies, news)
+                _answer(function, calls, folder, replies, request_poller)
                 del calls
             except MemoryError:
                 replies.write(REPLY.pack(NO_MEMORY, True, 0, 0))
@@ -145,14 +145,18 @@ def _load(config: dict[str, Any]) -> Function:
 
 
 def _answer(
-    function: Function, calls: list[bytes], folder: str, replies: BinaryIO, news: "select.poll"
+    function: Function,
+    calls: list[bytes],
+    folder: str,
+    replies: BinaryIO,
+    request_poller: "select.poll",
 ) -> None:
     """Run the calls of one request, and write a reply for each.
 
     A call that leaves files ends the request, so that the node can collect or remove them.
     """
-    until_s = time.monotonic() + TURN_S
-    sent = 0
+    deadline_s = time.monotonic() + TURN_S
+    sent_bytes = 0
     for number, arguments in enumerate(calls, 1):
         os.chdir(folder)
         try:
@@ -164,11 +168,11 @@ def _answer(
         if os.getpid() != _LEADER:
             _end_fork(body)
         names = b"\0".join(map(os.fsencode, files))
-        sent += len(body)
-        is_last = number == len(calls) or sent > TURN_BYTES or time.monotonic() > until_s
+        sent_bytes += len(body)
+        is_last = number == len(calls) or sent_bytes > TURN_BYTES or time.monotonic() > deadline_s
         has_strays = not SANDBOX.is_container and _has_children()
         status = SPENT if vars(threading)["_SHUTTING_DOWN"] or has_strays else RETURNED
-        is_last = is_last or status == SPENT or not _is_tidy(folder) or bool(news.poll(0))
+        is_last = is_last or status == SPENT or not _is_tidy(folder) or bool(request_poller.poll(0))
         replies.write(REPLY.pack(status, is_last, len(names), len(body)) + names)
         replies.write(body)
         replies.flush()
@@ -186,10 +190,12 @@ def _end_fork(result: bytes) -> NoReturn:
         kind, *failure = values.decode(result)
         if kind != RAISED:
             code = 0
-        elif failure[1] == "SystemExit":
-            code = 0 if failure[2] in ("", "None") else int(failure[2]) & 0xFF
         else:
-            sys.stderr.write(failure[3])
+            error_type, message, traceback = failure[1:4]
+            if error_type == "SystemExit":
+                code = 0 if message in ("", "None") else int(message) & 0xFF
+            else:
+                sys.stderr.write(traceback)
     finally:
         os._exit(code)
 
@@ -270,17 +276,17 @@ def _find_holes(config: dict[str, Any]) -> Iterator[str]:
     os.rmdir("made")
 
 
-def _test_walls(config: dict[str, Any], programs: bool) -> None:
+def _test_walls(config: dict[str, Any], allows_programs: bool) -> None:
     """Exit with an error message if this process or a child of it can do anything forbidden."""
     if holes := ", ".join(_find_holes(config)):
         sys.exit(f"a function could {holes}")
     try:
         pid = os.fork()
     except PermissionError:
-        if programs:
+        if allows_programs:
             raise
         return
-    if not programs:
+    if not allows_programs:
         sys.exit("a function could start a process")
     if pid == 0:
         if holes := ", ".join(_find_holes(config)):
@@ -298,8 +304,8 @@ def _serve_in_container(config: dict[str, Any]) -> None:
     import_module("econode.runtime.job")
     SANDBOX.is_container = True
     SANDBOX.proxy_port = config["proxy_port"]
-    with socket.socket(fileno=os.dup(0)) as node, open(os.devnull, "rb") as nothing:
-        os.dup2(nothing.fileno(), 0)
+    with socket.socket(fileno=os.dup(0)) as node, open(os.devnull, "rb") as devnull:
+        os.dup2(devnull.fileno(), 0)
         pipes = socket.recv_fds(node, 1, 3)[1]
         confinement.hand_over_listener(node.fileno(), signals=False)
     config.update(zip(("requests", "replies", "failures"), pipes, strict=True))
@@ -318,11 +324,11 @@ def _main(config: dict[str, Any]) -> None:
         apply_priority(Priority(*config["priority"]), os.getpid())
         # Later, each file of this import would cost a round trip to the node.
         import_module("econode.runtime.job")
-    programs = confinement.confine(
+    allows_programs = confinement.confine(
         config["folders"], config["limits"], config["parent"], config["abi"], config["tether"]
     )
     if "canary" in config:
-        _test_walls(config, programs)
+        _test_walls(config, allows_programs)
         sys.stdout.write(SOUND)
     else:
         serve(config)

@@ -80,6 +80,7 @@ _TCP = 3
 _ABSTRACT_SOCKETS = 1
 _SIGNALS = 2
 _NO_SETUID_FIXUP = 4
+_CAPABILITY_VERSION_3 = 0x20080522
 _DAC_OVERRIDE = 1 << 1
 _DAC_READ_SEARCH = 1 << 2
 _LIBC = ctypes.CDLL(None, use_errno=True)
@@ -87,8 +88,10 @@ _LIBC = ctypes.CDLL(None, use_errno=True)
 
 def call_libc(step: str, function: str, *arguments: int | bytes | ctypes.Array) -> int:
     """Call a function of the C library. Raises OSError, which names the `step`."""
-    given = [ctypes.c_long(each) if isinstance(each, int) else each for each in arguments]
-    result = getattr(_LIBC, function)(*given)
+    c_arguments = [
+        ctypes.c_long(argument) if isinstance(argument, int) else argument for argument in arguments
+    ]
+    result = getattr(_LIBC, function)(*c_arguments)
     if result < 0:
         raise OSError(ctypes.get_errno(), f"cannot {step}: {os.strerror(ctypes.get_errno())}")
     return result
@@ -130,19 +133,19 @@ def confine(
     if pipe := tether[1:]:
         _tie_group_to_node(pipe)
         rules |= _list_programs()
-    has_scope = _restrict_files({**rules, os.devnull: _OF_FILES, **folders}, abi)
-    has_listener = bool(tether) and hand_over_listener(tether[0], signals=not has_scope)
-    programs = bool(pipe) and (has_scope or has_listener)
+    confines_signals = _restrict_files({**rules, os.devnull: _OF_FILES, **folders}, abi)
+    has_listener = bool(tether) and hand_over_listener(tether[0], signals=not confines_signals)
+    allows_programs = bool(pipe) and (confines_signals or has_listener)
     for descriptor in tether:
         os.close(descriptor)
-    options = {"guards_truncation": abi < TRUNCATION_SINCE, "programs": programs}
+    options = {"guards_truncation": abi < TRUNCATION_SINCE, "programs": allows_programs}
     _add_filter(build_filter(platform.machine(), os.getpid(), is_watched=has_listener, **options))
-    return programs
+    return allows_programs
 
 
-def _add_filter(built: bytes, flags: int = 0) -> int:
-    steps = ctypes.create_string_buffer(built)
-    program = struct.pack("HP", len(steps) // 8, ctypes.addressof(steps))
+def _add_filter(bpf: bytes, flags: int = 0) -> int:
+    instructions = ctypes.create_string_buffer(bpf)
+    program = struct.pack("HP", len(instructions) // 8, ctypes.addressof(instructions))
     number = find_number(_SECCOMP, platform.machine())
     return call_libc("filter system calls", "syscall", number, _SET_FILTER, flags, program)
 
@@ -169,9 +172,9 @@ def hand_over_listener(channel: int, *, signals: bool) -> bool:
     """
     import socket
 
-    built = build_asking_filter(platform.machine(), os.getpid(), signals=signals)
+    bpf = build_asking_filter(platform.machine(), os.getpid(), signals=signals)
     try:
-        listener = _add_filter(built, _NEW_LISTENER)
+        listener = _add_filter(bpf, _NEW_LISTENER)
     except OSError as error:
         if error.errno != errno.EBUSY:
             raise
@@ -189,24 +192,29 @@ def _drop_privileges(writable: list[str]) -> None:
     keeps the capability to traverse folders. Programs inherit it, for the same reason. Landlock
     applies regardless of it.
     """
-    header = ctypes.create_string_buffer(struct.pack("Ii", 0x20080522, 0))
-    kept = 0
+    header = ctypes.create_string_buffer(struct.pack("Ii", _CAPABILITY_VERSION_3, 0))
+    retained = 0
     if 0 in os.getresuid():
-        held = ctypes.create_string_buffer(24)
-        call_libc("read capabilities", "capget", header, held)
-        effective = struct.unpack_from("I", held)[0]
+        capabilities = ctypes.create_string_buffer(24)
+        call_libc("read capabilities", "capget", header, capabilities)
+        effective = struct.unpack_from("I", capabilities)[0]
         # of the two, Docker grants root only DAC_OVERRIDE
-        kept = effective & _DAC_READ_SEARCH or effective & _DAC_OVERRIDE
+        retained = effective & _DAC_READ_SEARCH or effective & _DAC_OVERRIDE
         call_libc("leave root", "prctl", _SET_SECUREBITS, _NO_SETUID_FIXUP, 0, 0, 0)
         for path in writable:
             os.chown(path, NOBODY, NOBODY)
         os.setgroups([])
         os.setresgid(NOBODY, NOBODY, NOBODY)
         os.setresuid(NOBODY, NOBODY, NOBODY)
-    call_libc("drop capabilities", "capset", header, struct.pack("6I", kept, kept, kept, 0, 0, 0))
-    if kept:
+    call_libc(
+        "drop capabilities",
+        "capset",
+        header,
+        struct.pack("6I", retained, retained, retained, 0, 0, 0),
+    )
+    if retained:
         call_libc(
-            "pass on a capability", "prctl", _CAP_AMBIENT, _RAISE, kept.bit_length() - 1, 0, 0
+            "pass on a capability", "prctl", _CAP_AMBIENT, _RAISE, retained.bit_length() - 1, 0, 0
         )
 
 
@@ -215,9 +223,9 @@ def _list_libraries() -> Iterator[tuple[str, int]]:
 
     The owner's own packages, which may be inside the standard library's folder, are left out.
     """
-    standard = os.path.dirname(os.__file__)
-    yield standard, _LIST
-    paths = [os.path.join(standard, name) for name in os.listdir(standard)]
+    stdlib = os.path.dirname(os.__file__)
+    yield stdlib, _LIST
+    paths = [os.path.join(stdlib, name) for name in os.listdir(stdlib)]
     paths = [path for path in paths if not path.endswith("-packages")]
     paths += [path for path in sys.path if path.endswith("lib-dynload")]
     for folder in (os.path.join(sys.base_prefix, "lib"), "/usr/local/lib"):
@@ -234,7 +242,7 @@ def _list_programs() -> Iterator[tuple[str, int]]:
     settings = os.path.join(os.path.dirname(os.path.dirname(sys.executable)), "pyvenv.cfg")
     rights = dict.fromkeys((*PROGRAM_FOLDERS, *_HELPER_FOLDERS, sys.executable), RUN)
     rights |= dict.fromkeys((*_PROGRAM_DATA, settings), READ)
-    return (each for each in rights.items() if os.path.exists(each[0]))
+    return ((path, access) for path, access in rights.items() if os.path.exists(path))
 
 
 def _make_ruleset(rights: int, abi: int) -> tuple[int, bool]:
@@ -261,17 +269,21 @@ def _restrict_files(rules: Mapping[str, int], abi: int) -> bool:
     """Restrict this process to the paths in `rules` with Landlock. Returns whether Landlock also
     confines its signals.
     """
-    known = (_MOVE - 1) | _MOVE * (abi >= MOVES_SINCE) | _TRUNCATE * (abi >= TRUNCATION_SINCE)
-    ruleset, has_scope = _make_ruleset(known, abi)
+    supported = _MOVE - 1  # all rights of Landlock 1
+    if abi >= MOVES_SINCE:
+        supported |= _MOVE
+    if abi >= TRUNCATION_SINCE:
+        supported |= _TRUNCATE
+    ruleset, confines_signals = _make_ruleset(supported, abi)
     for path, wanted in rules.items():
-        rights = wanted & known
-        place = os.open(path, os.O_PATH)
+        rights = wanted & supported
+        descriptor = os.open(path, os.O_PATH)
         if not os.path.isdir(path):
             rights &= _OF_FILES | _EXECUTE
-        rule = struct.pack("=Qi", rights, place)
+        rule = struct.pack("=Qi", rights, descriptor)
         call_libc(f"permit {path}", "syscall", _ADD_RULE, ruleset, 1, rule, 0)
         if not path.startswith("/proc/"):  # keep /proc files open, or their inodes may change
-            os.close(place)
+            os.close(descriptor)
     call_libc("enter Landlock", "syscall", _RESTRICT_SELF, ruleset, 0)
     os.close(ruleset)
-    return has_scope
+    return confines_signals

@@ -23,7 +23,7 @@ class DeletedFiles:
     def __init__(self, pid: int, folders: Iterable[Path], reserve: Reserve) -> None:
         self._leader = Path(f"/proc/{pid}")
         self._reserve = reserve
-        self._folders = tuple(os.fsencode(each.resolve()) + b"/" for each in folders)
+        self._folders = tuple(os.fsencode(folder.resolve()) + b"/" for folder in folders)
         self._maps = (self._leader / "maps").open("rb")
         self._lock = threading.Lock()
 
@@ -34,27 +34,30 @@ class DeletedFiles:
         on disk, and only an open descriptor reveals that file's size. So mapped files without a
         descriptor count as all the free space that the disk has lost since the process began.
         """
-        sizes = dict[int, int]()
+        open_sizes = dict[int, int]()
         mapped = dict[int, int]()
         for process in (self._leader, *(Path(f"/proc/{pid}") for pid in others)):
-            sizes |= self._list_open(process)
+            open_sizes |= self._list_open(process)
             for inode, end in self._list_mapped(process):
                 mapped[inode] = max(end, mapped.get(inode, 0))
-        closed = sum(end for inode, end in mapped.items() if inode not in sizes)
-        closed = closed and max(closed, self._reserve.measure_loss())
-        return closed + sum(sizes.values()), closed + sum(sizes.get(each, 0) for each in mapped)
+        closed_bytes = sum(end for inode, end in mapped.items() if inode not in open_sizes)
+        if closed_bytes:
+            closed_bytes = max(closed_bytes, self._reserve.measure_loss())
+        total_bytes = closed_bytes + sum(open_sizes.values())
+        mapped_bytes = closed_bytes + sum(open_sizes.get(inode, 0) for inode in mapped)
+        return total_bytes, mapped_bytes
 
     def _list_open(self, process: Path) -> dict[int, int]:
         sizes = {}
         # Root in a container may be denied access. The check of the disk's free space (`Reserve`)
         # still catches such files.
         with suppress(OSError):
-            for each in (process / "fd").iterdir():
+            for link in (process / "fd").iterdir():
                 with suppress(OSError):
-                    if (found := each.stat()).st_nlink == 0:
-                        sizes[found.st_ino] = found.st_size  # counts even if readlink fails
-                        if not os.readlink(bytes(each)).startswith(self._folders):
-                            del sizes[found.st_ino]
+                    if (status := link.stat()).st_nlink == 0:
+                        sizes[status.st_ino] = status.st_size  # counts even if readlink fails
+                        if not os.readlink(bytes(link)).startswith(self._folders):
+                            del sizes[status.st_ino]
         return sizes
 
     def _list_mapped(self, process: Path) -> Iterator[tuple[int, int]]:
@@ -63,7 +66,7 @@ class DeletedFiles:
             if line.endswith(b" (deleted)\n"):
                 span, _, offset, _, inode, path = line.split(maxsplit=5)
                 if path.startswith(self._folders):
-                    low, high = (int(each, 16) for each in span.split(b"-"))
+                    low, high = (int(address, 16) for address in span.split(b"-"))
                     yield int(inode), int(offset, 16) + high - low
 
     def _read_maps(self, process: Path) -> Iterator[bytes]:

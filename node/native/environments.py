@@ -128,15 +128,17 @@ class Environments:
 
     def _load_entry(self, path: Path) -> _Entry | None:
         """None for a folder that is smaller than recorded, as after a power cut."""
-        if not (named := _KEPT_NAME.fullmatch(path.name)):
+        if not (match := _KEPT_NAME.fullmatch(path.name)):
             return None
         with suppress(OSError, ValueError, folders.Unmeasurable):
-            if named[1]:
+            if match[1]:  # a buyer's bytecode
                 return _Entry(folders.measure([path], ENTRIES_MAX), path.stat().st_mtime)
             recorded, *names = (path / "size").read_text().split()
             size = _measure_own(path / "packages", bool(names))
             if size >= int(recorded):
-                return _Entry(size, path.stat().st_mtime, parts=[self._parts / x for x in names])
+                return _Entry(
+                    size, path.stat().st_mtime, parts=[self._parts / name for name in names]
+                )
         return None
 
     async def hold(self, lock: Lock, executable: str, buyer: bytes) -> Held:
@@ -185,12 +187,15 @@ class Environments:
     def plan_wheels(self, lock: Lock, executable: str) -> dict[str, Fill]:
         """The parts for a lock's wheels."""
         unpack = partial(wheels.unpack, self.run_tool, lock.python, executable)
-        return {wheels.name_wheel(x, lock.python): partial(unpack, x) for x in lock.packages}
+        return {
+            wheels.name_wheel(package, lock.python): partial(unpack, package)
+            for package in lock.packages
+        }
 
     def link_wheels(self, lock: Lock, target: Path) -> None:
         """Link the parts of `plan_wheels` into the site folder `target`. Blocks."""
-        for each in lock.packages:
-            wheels.link_tree(self.locate_part(wheels.name_wheel(each, lock.python)), target)
+        for package in lock.packages:
+            wheels.link_tree(self.locate_part(wheels.name_wheel(package, lock.python)), target)
 
     def locate_part(self, name: str) -> Path:
         return self._parts / name / "packages"
@@ -215,14 +220,14 @@ class Environments:
         if not entry.users and not entry.size:
             del self._entries[path]
 
-    async def _await_build(self, path: Path, wanted: _Build) -> None:
+    async def _await_build(self, path: Path, new_build: _Build) -> None:
         if path not in self._builds:
             try:
                 self._queue.send_nowait(path)
             except trio.WouldBlock:
                 detail = f"{WAITING_MAX} other environments wait to be built on this worker"
                 raise RunFailed("unreachable", detail, is_passing=True) from None
-            self._builds[path] = wanted
+            self._builds[path] = new_build
         build = self._builds[path]
         await build.ended.wait()
         if build.failure:
@@ -250,8 +255,8 @@ class Environments:
     async def _build(self, path: Path, plan: Plan) -> None:
         names = [*plan.parts, *plan.later_parts]
         with ExitStack() as stack:
-            for each in (path, *(self._parts / name for name in names)):
-                stack.enter_context(self.protect(each))
+            for folder in (path, *(self._parts / name for name in names)):
+                stack.enter_context(self.protect(folder))
             await self._make(path, partial(self._install, plan), names)
 
     async def _install(self, plan: Plan, target: Path) -> None:
@@ -282,47 +287,47 @@ class Environments:
         return self.locate_part(name)
 
     async def _make(self, path: Path, fill: Fill, parts: list[str]) -> None:
-        place = path.with_name(f"building-{token_hex(8)}")
-        target = place / "whole" / "packages"
+        staging = path.with_name(f"building-{token_hex(8)}")
+        target = staging / "whole" / "packages"
         try:
             target.mkdir(parents=True)
             await fill(target)
             size = await trio.to_thread.run_sync(_measure_own, target, bool(parts))
             self._check_size(size)
             (target.parent / "size").write_text(" ".join([str(size), *parts]))
-            await self._commit(path, place, size)
+            await self._commit(path, staging, size)
             self._entries[path].parts = [self._parts / name for name in parts]
         finally:
             self._unfinished_bytes.pop(target, None)
             with trio.CancelScope(shield=True):
-                await trio.to_thread.run_sync(folders.remove, place)
+                await trio.to_thread.run_sync(folders.remove, staging)
 
     async def run_tool(self, command: list[str], variables: dict[str, str], target: Path) -> None:
         """Run a command of a `Fill` for `target`, within the quota and at the builds' priority."""
-        place = target.parent.parent
+        staging = target.parent.parent
 
         async def check() -> None:
-            size = await trio.to_thread.run_sync(_measure_own, place, True)
+            size = await trio.to_thread.run_sync(_measure_own, staging, True)
             self._unfinished_bytes[target] = size
             self._check_size(sum(self._unfinished_bytes.values()))
 
-        await run_uv(command, variables, place, check, self.priority)
+        await run_uv(command, variables, staging, check, self.priority)
 
     def _check_size(self, size: int) -> None:
         if size > self.bytes_max:
             raise self._fail_in_quota(f"it takes {size} bytes or more")
 
-    def _fail_in_quota(self, what: str) -> RunFailed:
-        return RunFailed("unreachable", name_limit(what, "environment_bytes_max", self.bytes_max))
+    def _fail_in_quota(self, cause: str) -> RunFailed:
+        return RunFailed("unreachable", name_limit(cause, "environment_bytes_max", self.bytes_max))
 
-    async def _commit(self, path: Path, place: Path, size: int) -> None:
+    async def _commit(self, path: Path, staging: Path, size: int) -> None:
         await trio.to_thread.run_sync(folders.remove, path)
         if not await self._evict(size):
             await self._free_idle()
             if not await self._evict(size):
-                what = f"its other packages and running tasks leave no room for {size} bytes"
-                raise self._fail_in_quota(what)
-        (place / "whole").rename(path)
+                cause = f"its other packages and running tasks leave no room for {size} bytes"
+                raise self._fail_in_quota(cause)
+        (staging / "whole").rename(path)
         entry = self._entries[path]
         entry.size = size
         entry.used_s = time.time()
@@ -335,12 +340,17 @@ class Environments:
         """
         entries = self._entries
         bytes_max = self.bytes_max - python_downloads.count_bytes(self._pythons)
-        while sum(each.size for each in entries.values()) + more_bytes > bytes_max:
-            linked = {part for each in entries.values() for part in each.parts}
-            used = {x for path, each in entries.items() if each.users for x in (path, *each.parts)}
+        while sum(entry.size for entry in entries.values()) + more_bytes > bytes_max:
+            linked = {part for entry in entries.values() for part in entry.parts}
+            used = {
+                folder
+                for path, entry in entries.items()
+                if entry.users
+                for folder in (path, *entry.parts)
+            }
             unused = entries.keys() - used - linked
-            held = sum(entries[path].size for path in used & entries.keys())
-            if not unused or (more_bytes and held + more_bytes > bytes_max):
+            used_bytes = sum(entries[path].size for path in used & entries.keys())
+            if not unused or (more_bytes and used_bytes + more_bytes > bytes_max):
                 return False
             path = min(unused, key=lambda path: entries[path].used_s)
             del entries[path]
@@ -350,9 +360,9 @@ class Environments:
 
 async def _discard(path: Path) -> None:
     with suppress(OSError):
-        gone = path.rename(path.with_name(f"removed-{token_hex(8)}"))
-        gone.chmod(0o700)
-        await trio.to_thread.run_sync(folders.remove, gone)
+        renamed = path.rename(path.with_name(f"removed-{token_hex(8)}"))
+        renamed.chmod(0o700)
+        await trio.to_thread.run_sync(folders.remove, renamed)
 
 
 def _is_linked(status: os.stat_result) -> bool:

@@ -10,7 +10,10 @@ from econode.machine.folder_watch import Overflow
 
 
 class FileGate:
-    """`admit` runs in the thread that watches the sandbox, and the rest in the event loop."""
+    """Blocks a sandbox's access to a file that its buyer has yet to send.
+
+    `admit` runs in the thread that watches the sandbox, and the rest in the event loop.
+    """
 
     def __init__(self) -> None:
         self.layout: Layout | None = None

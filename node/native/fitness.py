@@ -27,8 +27,8 @@ def check_fitness(home: Path, programs: bool = True) -> None:
     """
     check_extra("uv", "native")
     if sys.platform != "linux" or MACHINE not in MACHINES or sys.maxsize < 1 << 32:
-        found = f"{sys.platform} on {MACHINE}"
-        raise _refuse(f"expected 64-bit Linux on {' or '.join(MACHINES)}, got {found}", _ELSEWHERE)
+        actual = f"{sys.platform} on {MACHINE}"
+        raise _refuse(f"expected 64-bit Linux on {' or '.join(MACHINES)}, got {actual}", _ELSEWHERE)
     if _read_glibc() < GLIBC_MIN:
         raise _refuse("its wheels need glibc {}.{} or later".format(*GLIBC_MIN), _ELSEWHERE)
     if missing := list_missing_flags():
@@ -58,7 +58,9 @@ def _refuse(detail: str, remedy: str) -> Problem:
 
 def _read_glibc() -> tuple[int, ...]:
     with suppress(ValueError, OSError, IndexError):
-        return tuple(map(int, (os.confstr("CS_GNU_LIBC_VERSION") or "").split()[1].split(".")[:2]))
+        description = os.confstr("CS_GNU_LIBC_VERSION") or ""  # such as "glibc 2.36"
+        version = description.split()[1]
+        return tuple(map(int, version.split(".")[:2]))
     return ()
 
 
@@ -71,21 +73,21 @@ def try_sandbox(home: Path, programs: bool, executable: str) -> str:
             work.mkdir()
             canary.touch()
             canary.chmod(0o666)
-            passed = tether.descriptors if programs else ()
+            inherited_fds = tether.descriptors if programs else ()
             command = make_command(
                 {work: confinement.WRITE},
                 {},
                 executable=executable,
                 canary=canary,
                 home=home.absolute(),
-                tether=passed,
+                tether=inherited_fds,
             )
             with subprocess.Popen(
                 command,
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.PIPE,
                 stderr=subprocess.PIPE,
-                pass_fds=passed,
+                pass_fds=inherited_fds,
                 cwd=work,
                 env={},
                 start_new_session=True,
@@ -101,5 +103,5 @@ def try_sandbox(home: Path, programs: bool, executable: str) -> str:
         return f"it took more than {_TEST_SECONDS_MAX} s"
     if (sandbox.returncode, output) == (0, child.SOUND.encode()):
         return ""
-    last = errors.decode(errors="replace").strip().rpartition("\n")[2]
-    return last or f"its process ended with code {sandbox.returncode}"
+    last_line = errors.decode(errors="replace").strip().rpartition("\n")[2]
+    return last_line or f"its process ended with code {sandbox.returncode}"

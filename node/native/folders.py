@@ -34,9 +34,10 @@ class Reserve:
 
     def __init__(self, path: Path) -> None:
         self._path = path
-        self._first = self._read_free()
-        wanted = zip(self._first, (FREE_BYTES_MIN, _FREE_FILES_MIN), strict=True)
-        self._floors = [min(floor, free - free // _LEEWAY) for free, floor in wanted]
+        free_bytes, free_files = self._read_free()
+        self._initial_free_bytes = free_bytes
+        self._free_bytes_min = min(FREE_BYTES_MIN, free_bytes - free_bytes // _LEEWAY)
+        self._free_files_min = min(_FREE_FILES_MIN, free_files - free_files // _LEEWAY)
 
     def _read_free(self) -> tuple[int, int]:
         disk = os.statvfs(self._path)
@@ -44,35 +45,36 @@ class Reserve:
 
     def measure_loss(self) -> int:
         """The bytes of free space that the disk has lost, to any process, since `__init__`."""
-        return self._first[0] - self._read_free()[0]
+        free_bytes, _ = self._read_free()
+        return self._initial_free_bytes - free_bytes
 
     def is_touched(self, more_bytes: int = 0) -> bool:
         free_bytes, free_files = self._read_free()
-        return free_bytes - more_bytes < self._floors[0] or free_files < self._floors[1]
+        return free_bytes - more_bytes < self._free_bytes_min or free_files < self._free_files_min
 
 
 def measure(
     folders: Iterable[Path],
     entries_max: int,
-    is_free: Callable[[os.stat_result], bool] = lambda _: False,
+    is_exempt: Callable[[os.stat_result], bool] = lambda _: False,
 ) -> int:
     """Return the bytes below these folders. Sparse files count with their full size, and each entry
     counts as one further block.
 
-    Entries for which `is_free` is true do not count. Entries may be added or removed meanwhile.
+    Entries for which `is_exempt` is true do not count. Entries may be added or removed meanwhile.
     Raises Unmeasurable.
     """
-    waiting = list(map(str, folders))
+    pending = list(map(str, folders))
     size = 0
     entries = 0
     try:
-        while waiting:
-            with suppress(FileNotFoundError), os.scandir(waiting.pop()) as found:
-                for entry in found:
+        while pending:
+            with suppress(FileNotFoundError), os.scandir(pending.pop()) as listing:
+                for entry in listing:
                     if is_folder := entry.is_dir(follow_symlinks=False):
-                        waiting.append(entry.path)
+                        pending.append(entry.path)
                     with suppress(FileNotFoundError):
-                        if is_free(status := entry.stat(follow_symlinks=False)):
+                        if is_exempt(status := entry.stat(follow_symlinks=False)):
                             continue
                         size += _BLOCK_BYTES + (0 if is_folder else status.st_size)
                     if (entries := entries + 1) > entries_max:
@@ -85,9 +87,9 @@ def measure(
 def empty(folder: Path) -> None:
     """Remove all that is in `folder`, which nothing else may change meanwhile. Inner folders are
     first moved to the top, so no path grows long. Raises OSError."""
-    waiting = [folder]
-    while waiting:
-        current = waiting.pop()
+    pending = [folder]
+    while pending:
+        current = pending.pop()
         for name in os.listdir(current):
             path = current / name
             if not stat.S_ISDIR(path.lstat().st_mode):
@@ -95,7 +97,7 @@ def empty(folder: Path) -> None:
                 continue
             if not os.access(path, os.R_OK | os.W_OK | os.X_OK):
                 path.chmod(0o700)
-            waiting.append(path.rename(folder / token_hex(8)))
+            pending.append(path.rename(folder / token_hex(8)))
         if current != folder:
             current.rmdir()
 
@@ -111,18 +113,18 @@ def open_regular(folder: Path, parts: list[str]) -> int:
     """Open the regular file at `parts` below `folder` for reading. Raises OSError."""
     if {"", ".", ".."}.intersection(parts):
         raise OSError(0, "it is not below the working folder")
-    place = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     try:
         for part in parts:
-            above = place
-            place = os.open(part, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=above)
-            os.close(above)
-        if not stat.S_ISREG(os.fstat(place).st_mode):
+            parent = descriptor
+            descriptor = os.open(part, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=parent)
+            os.close(parent)
+        if not stat.S_ISREG(os.fstat(descriptor).st_mode):
             raise OSError(0, "it is not a regular file")
     except OSError:
-        os.close(place)
+        os.close(descriptor)
         raise
-    return place
+    return descriptor
 
 
 def link(source: Path, target: Path) -> None:

@@ -73,15 +73,13 @@ def _find_group(pid: int) -> int | None:
 def hold_member(pid: int, group: int) -> Iterator[Callable[[int], object]]:
     """Yield a function that signals the process `pid`, and no later one with the same id. Raises
     PermissionError if it is not in `group`, and another OSError if it has ended."""
-    handle = call_libc("find a process", "syscall", _PIDFD_OPEN, pid, 0)
+    pidfd = call_libc("find a process", "syscall", _PIDFD_OPEN, pid, 0)
     try:
         if os.getpgid(pid) != group:
             raise PermissionError(f"expected a process of the group {group}, got {pid}")
-        yield lambda number: call_libc(
-            "signal", "syscall", _PIDFD_SEND_SIGNAL, handle, number, 0, 0
-        )
+        yield lambda signum: call_libc("signal", "syscall", _PIDFD_SEND_SIGNAL, pidfd, signum, 0, 0)
     finally:
-        os.close(handle)
+        os.close(pidfd)
 
 
 def _read(path: str) -> bytes:
@@ -95,8 +93,8 @@ def _read(path: str) -> bytes:
 def _count_forks() -> int | None:
     """The number of processes and threads started since boot; None if the system hides it."""
     with suppress(OSError), open("/proc/stat", "rb", buffering=0) as file:
-        if found := _FORKS.search(file.read()):
-            return int(found[1])
+        if match := _FORKS.search(file.read()):
+            return int(match[1])
     return None
 
 
@@ -108,21 +106,24 @@ def _read_member(pid: int) -> Member:
     stat = _read(f"/proc/{pid}/stat").rpartition(b")")[2].split()
     status = {key: int(value) for key, value in _STATUS.findall(_read(f"/proc/{pid}/status"))}
 
-    def add_up(*keys: bytes) -> int:
+    state, parent = stat[:2]
+    user_ticks, system_ticks, reaped_user_ticks, reaped_system_ticks = map(int, stat[11:15])
+
+    def sum_bytes(*keys: bytes) -> int:
         return sum(status.get(key, 0) for key in keys) << 10
 
     return Member(
         pid=pid,
-        parent=int(stat[1]),
+        parent=int(parent),
         began=int(stat[19]),
         has_memory=b"RssAnon" in status,
-        is_running=stat[0] not in b"ZX" or status[b"Threads"] > 1,
+        is_running=state not in b"ZX" or status[b"Threads"] > 1,
         threads=status[b"Threads"],
         descriptors=status[b"FDSize"],
-        page_bytes=add_up(b"RssAnon", b"RssShmem", b"VmSwap"),
-        other_bytes=add_up(b"VmPTE", b"HugetlbPages"),
-        own_ticks=int(stat[11]) + int(stat[12]),
-        reaped_ticks=int(stat[13]) + int(stat[14]),
+        page_bytes=sum_bytes(b"RssAnon", b"RssShmem", b"VmSwap"),
+        other_bytes=sum_bytes(b"VmPTE", b"HugetlbPages"),
+        own_ticks=user_ticks + system_ticks,
+        reaped_ticks=reaped_user_ticks + reaped_system_ticks,
     )
 
 
@@ -144,9 +145,9 @@ def _estimate_overlap(shares: FileIO) -> int:
     divided by its proportional share (PSS) is at most the mean number of processes that share one
     of its pages.
     """
-    found = dict(_ANONYMOUS.findall(os.pread(shares.fileno(), _READ_BYTES, 0)))
-    whole, share = (int(found.get(key, 0)) << 10 for key in (b"Anonymous", b"Pss_Anon"))
-    return whole * whole // share - whole if share else 0
+    fields = dict(_ANONYMOUS.findall(os.pread(shares.fileno(), _READ_BYTES, 0)))
+    anonymous, share = (int(fields.get(key, 0)) << 10 for key in (b"Anonymous", b"Pss_Anon"))
+    return anonymous * anonymous // share - anonymous if share else 0
 
 
 class ProcessGroup:
@@ -169,9 +170,9 @@ class ProcessGroup:
             with suppress(OSError):  # root in a container cannot open it later
                 self._leader_shares = FileIO(f"/proc/{leader}/smaps_rollup")
 
-    def send(self, number: int) -> None:
+    def send(self, signum: int) -> None:
         with suppress(ProcessLookupError):
-            os.killpg(self._leader, number)
+            os.killpg(self._leader, signum)
 
     def list_others(self) -> list[int]:
         """The ids of all the group's processes but the leader, including zombies.
@@ -191,11 +192,11 @@ class ProcessGroup:
         return self._others
 
     def _read_others(self) -> list[Member]:
-        found = []
+        members = []
         for pid in self.list_others():
             with suppress(FileNotFoundError, ProcessLookupError):
-                found.append(_read_member(pid))
-        return found
+                members.append(_read_member(pid))
+        return members
 
     def poll(self, is_alone: bool) -> Usage | None:
         """Measure all processes of the group; None if the leader's first thread has ended.
@@ -206,20 +207,20 @@ class ProcessGroup:
         leader = _read_member(self._leader)
         if not leader.has_memory:
             return None
-        earlier = {(each.pid, each.began): each for each in self.members}
+        earlier = {(member.pid, member.began): member for member in self.members}
         self.members = [leader] if is_alone else [leader, *self._read_others()]
         self._kill_unmeasurable()
-        sizes = {each.pid: each.page_bytes + each.other_bytes for each in self.members}
+        sizes = {member.pid: member.page_bytes + member.other_bytes for member in self.members}
         memory_bytes = 0
-        for each in self.members:
+        for member in self.members:
             # A child of vfork shows its parent's memory as its own, until it starts its program.
-            is_new = earlier.pop((each.pid, each.began), None) is None
-            borrowed = sizes.get(each.parent, 0) if is_new else 0
-            memory_bytes += max(0, sizes[each.pid] - borrowed)
-        self._ended_ticks += sum(each.own_ticks for each in earlier.values())
+            is_new = earlier.pop((member.pid, member.began), None) is None
+            borrowed = sizes.get(member.parent, 0) if is_new else 0
+            memory_bytes += max(0, sizes[member.pid] - borrowed)
+        self._ended_ticks += sum(member.own_ticks for member in earlier.values())
         return Usage(
-            threads=sum(each.threads for each in self.members),
-            descriptors=sum(each.descriptors for each in self.members[1:]),
+            threads=sum(member.threads for member in self.members),
+            descriptors=sum(member.descriptors for member in self.members[1:]),
             memory_bytes=memory_bytes,
             cpu_s=self._count_ticks() / _TICKS_PER_S,
         )
@@ -229,9 +230,9 @@ class ProcessGroup:
 
         A process that is already exiting keeps its exit code.
         """
-        for each in self.members:
-            if each.is_running and not each.has_memory:
-                with suppress(OSError), hold_member(each.pid, self._leader) as send:
+        for member in self.members:
+            if member.is_running and not member.has_memory:
+                with suppress(OSError), hold_member(member.pid, self._leader) as send:
                     send(signal.SIGKILL)
 
     def _count_ticks(self) -> int:
@@ -240,8 +241,8 @@ class ProcessGroup:
         A parent inherits the time of the children that it reaps, unless it ignores SIGCHLD. In that
         case each ended child counts with the time that it had at its last poll.
         """
-        own = sum(each.own_ticks for each in self.members)
-        reaped = sum(each.reaped_ticks for each in self.members)
+        own = sum(member.own_ticks for member in self.members)
+        reaped = sum(member.reaped_ticks for member in self.members)
         self._ticks = max(self._ticks, own + max(reaped, self._ended_ticks))
         return self._ticks
 
@@ -249,12 +250,12 @@ class ProcessGroup:
         """The memory of the members, with each shared page counted once. Blocks: the kernel walks
         their page tables."""
         members = self.members
-        other_bytes = sum(each.other_bytes for each in members)
-        summed_bytes = other_bytes + sum(each.page_bytes for each in members)
+        other_bytes = sum(member.other_bytes for member in members)
+        summed_bytes = other_bytes + sum(member.page_bytes for member in members)
         if self._leader_shares is None:
             return summed_bytes
         try:
-            return other_bytes + sum(_read_share(each.pid) for each in members)
+            return other_bytes + sum(_read_share(member.pid) for member in members)
         except PermissionError:
             with suppress(ProcessLookupError):
                 return summed_bytes - _estimate_overlap(self._leader_shares)
@@ -264,7 +265,9 @@ class ProcessGroup:
         """Wait until no process of the killed group runs. Blocks."""
         os.waitid(os.P_PID, self._leader, os.WEXITED | os.WNOWAIT)
         deadline = time.monotonic() + _END_SECONDS_MAX
-        while time.monotonic() < deadline and any(x.is_running for x in self._read_others()):
+        while time.monotonic() < deadline and any(
+            member.is_running for member in self._read_others()
+        ):
             time.sleep(_END_POLL_S)
         for pid in self._others:
             with suppress(ChildProcessError):  # a container's first process inherits the orphans

@@ -40,8 +40,12 @@ def find_installed(python: str) -> list[Interpreter]:
     would start each shim of pyenv, and still miss the versions that are not active.
     """
     pyenv = Path(os.environ.get("PYENV_ROOT") or os.path.expanduser("~/.pyenv"))
-    folders = [x for x in os.get_exec_path() if os.path.isabs(x) and Path(x) != pyenv / "shims"]
-    programs = [shutil.which(f"python{python}", path=each) for each in folders]
+    folders = [
+        folder
+        for folder in os.get_exec_path()
+        if os.path.isabs(folder) and Path(folder) != pyenv / "shims"
+    ]
+    programs = [shutil.which(f"python{python}", path=folder) for folder in folders]
     programs += map(str, pyenv.glob(f"versions/*/bin/python{python}"))
     with suppress(Error, OSError, subprocess.SubprocessError):
         managed = _ask([package_index.find_uv(), "python", "dir", "--color=never"])
@@ -60,15 +64,15 @@ def inspect(programs: Iterable[str], python: str) -> list[Interpreter]:
     A program is left out if it does not start, or if it cannot use the wheels and pickles of the
     minor version `python`, as with free-threaded builds and pre-releases.
     """
-    fitting = ["cpython", "final", "", sys.maxsize, platform.machine()]
-    found = set()
-    for program in {os.path.realpath(each): each for each in programs}.values():
+    required_kind = ["cpython", "final", "", sys.maxsize, platform.machine()]
+    interpreters = set()
+    for program in {os.path.realpath(path): path for path in programs}.values():
         with suppress(OSError, subprocess.SubprocessError, ValueError, TypeError):
             described = _ask([program, "-I", "-S", "-c", _DESCRIBE])
             kind, (major, minor, patch), executable = json.loads(described)
-            if kind == fitting and f"{major}.{minor}" == python:
-                found.add(Interpreter(python, patch, executable))
-    return sorted(found, reverse=True)
+            if kind == required_kind and f"{major}.{minor}" == python:
+                interpreters.add(Interpreter(python, patch, executable))
+    return sorted(interpreters, reverse=True)
 
 
 def _ask(command: list[str]) -> bytes:

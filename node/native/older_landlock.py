@@ -33,19 +33,21 @@ def _truncate(path: Any, length: int) -> None:
         os.close(descriptor)
 
 
-def _move(src: Any, dst: Any, **folders: int | None) -> None:
+def _move(src: Any, dst: Any, **dir_fds: int | None) -> None:
     try:
-        return _rename(src, dst, **folders)
+        return _rename(src, dst, **dir_fds)
     except OSError as error:
-        is_relative = any(each is not None for each in folders.values())
+        is_relative = any(descriptor is not None for descriptor in dir_fds.values())
         if error.errno != errno.EXDEV or is_relative or os.path.islink(src):
             raise
     _rename(src, src)  # fails unless the source may be removed
     source = os.fsdecode(src)
     target = os.fsdecode(dst)
     if _is_being_written(source):  # later writes would miss the copy
-        why = "close the file first: before Linux 5.19 a worker moves it between folders by a copy"
-        raise OSError(errno.EXDEV, why, source, None, target)
+        reason = (
+            "close the file first: before Linux 5.19 a worker moves it between folders by a copy"
+        )
+        raise OSError(errno.EXDEV, reason, source, None, target)
     return _move_by_copy(source, target)
 
 
@@ -55,13 +57,13 @@ def _move_by_copy(source: str, target: str) -> None:
 
     is_folder = os.path.isdir(source)
     remove: Callable[[str], None] = shutil.rmtree if is_folder else os.unlink
-    fresh = os.path.join(os.path.dirname(target.rstrip("/")), f".{os.urandom(8).hex()}")
+    temporary = os.path.join(os.path.dirname(target.rstrip("/")), f".{os.urandom(8).hex()}")
     try:
-        (shutil.copytree if is_folder else shutil.copyfile)(source, fresh)
-        _rename(fresh, target)
+        (shutil.copytree if is_folder else shutil.copyfile)(source, temporary)
+        _rename(temporary, target)
     except OSError:
         with suppress(OSError):
-            remove(fresh)
+            remove(temporary)
         raise
     remove(source)
 
@@ -70,11 +72,12 @@ def _is_being_written(path: str) -> bool:
     """Whether this process has the file, or one below the folder, open for writing."""
     import fcntl
 
-    below = (os.path.join(top, name) for top, _, names in os.walk(path) for name in names)
-    files = {(found.st_dev, found.st_ino) for found in map(os.stat, (path, *below))}
+    nested = (os.path.join(top, name) for top, _, names in os.walk(path) for name in names)
+    files = {(status.st_dev, status.st_ino) for status in map(os.stat, (path, *nested))}
     for descriptor in range(os.sysconf("SC_OPEN_MAX")):
         with suppress(OSError):
-            found, flags = os.fstat(descriptor), fcntl.fcntl(descriptor, fcntl.F_GETFL)
-            if flags & os.O_ACCMODE and (found.st_dev, found.st_ino) in files:
+            status = os.fstat(descriptor)
+            flags = fcntl.fcntl(descriptor, fcntl.F_GETFL)
+            if flags & os.O_ACCMODE and (status.st_dev, status.st_ino) in files:
                 return True
     return False

@@ -42,7 +42,7 @@ _PAUSE_S_MAX = 30.0
 
 
 def make_command(
-    rights: Mapping[Path, int], limits: Mapping[str, int], executable: str, **more: Any
+    rights: Mapping[Path, int], limits: Mapping[str, int], executable: str, **extra_config: Any
 ) -> list[str]:
     """Build the command line that starts a sandbox.
 
@@ -50,19 +50,19 @@ def make_command(
     process is confined.
     """
     config = {
-        "folders": {str(path): each for path, each in rights.items()},
+        "folders": {str(path): access for path, access in rights.items()},
         "limits": limits,
         "parent": os.getpid(),
         "tether": (),
         "abi": confinement.read_landlock_abi(),
-        **more,
+        **extra_config,
     }
     return [executable, "-S", "-P", child.__file__, json.dumps(config, default=str)]
 
 
 def _list_python_folders(executable: str) -> list[Path]:
     """The folders of a Python, of the installation that it links to, and of Econode's code."""
-    prefixes = [each.parent.parent for each in (Path(executable), Path(executable).resolve())]
+    prefixes = [program.parent.parent for program in (Path(executable), Path(executable).resolve())]
     parts = ("bin", "lib", "lib64", "ssl", "pyvenv.cfg")
     folders = [prefix / part for prefix in prefixes for part in parts]
     return [*folders, Path(econode.__file__).parent, Path(child.__file__).parent]
@@ -88,8 +88,8 @@ class LandlockSandbox(Sandbox):
         if self._bounds.programs:
             for name in ("python", "python3"):  # the folder is first on the PATH
                 self.function_path.with_name(name).symlink_to(executable)
-        with ExitStack() as passed:
-            pipes = self._open_pipes(passed)
+        with ExitStack() as child_ends:
+            pipes = self._open_pipes(child_ends)
             self._process = self._spawn(executable, packages, pipes, tether.descriptors)
             self.pid = self._process.pid
             self._group = ProcessGroup(self.pid, may_grow=self._bounds.programs)
@@ -235,15 +235,15 @@ class LandlockSandbox(Sandbox):
         """
         used = summed_bytes
         bytes_max = self._bounds.memory_bytes - self._mapped_bytes
-        sizes = [each.page_bytes for each in self._group.members]
+        sizes = [member.page_bytes for member in self._group.members]
         for _ in range(2):
             if len(sizes) > 1 and used > bytes_max >= max(sizes):
                 measure = self._group.measure_shared
                 used = min(used, await trio.to_thread.run_sync(measure, abandon_on_cancel=True))
         self.memory_bytes = used + self._mapped_bytes
         if used > bytes_max:
-            what = f"the function used {self.memory_bytes} bytes of memory"
-            raise fail_at_limit("memory", what, "memory_bytes", self._bounds)
+            cause = f"the function used {self.memory_bytes} bytes of memory"
+            raise fail_at_limit("memory", cause, "memory_bytes", self._bounds)
 
     async def _measure_if_due(self, is_due: bool = False) -> None:
         """Check the total size of the sandbox's files, if a check is due. Raises RunFailed."""
@@ -258,6 +258,6 @@ class LandlockSandbox(Sandbox):
             raise RunFailed("crashed", f"the function made {error}") from None
         if self._is_being_reaped:
             return size
-        others = [each.pid for each in self._group.members[1:]]
+        others = [member.pid for member in self._group.members[1:]]
         deleted, self._mapped_bytes = self._deleted.measure(others)
         return size + deleted

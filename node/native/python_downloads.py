@@ -28,9 +28,9 @@ def count_bytes(folder: Path) -> int:
     return sum(_read_size(folder / python) for python in package_index.PYTHONS)
 
 
-def _read_size(place: Path) -> int:
+def _read_size(target: Path) -> int:
     with suppress(OSError, ValueError):
-        return int((place / "size").read_text())
+        return int((target / "size").read_text())
     return 0
 
 
@@ -52,36 +52,40 @@ async def download(folder: Path, python: str, quota: int) -> None:
     All versions together may take at most half of `quota`, the disk quota of buyers' environments.
     Raises RunFailed, Error, OSError or Unmeasurable.
     """
-    place = folder / python
-    if _read_size(place):
+    target = folder / python
+    if _read_size(target):
         return
-    if place in _under_way:
+    if target in _under_way:
         raise RunFailed("unreachable", "another download of it is under way", is_passing=True)
 
     async def measure() -> int:
-        size = await trio.to_thread.run_sync(folders.measure, [place], ENTRIES_MAX)
+        size = await trio.to_thread.run_sync(folders.measure, [target], ENTRIES_MAX)
         if (total := size + count_bytes(folder)) > quota // 2:
-            what = f"downloaded Pythons would take {total} bytes, more than half of the quota"
-            raise RunFailed("unreachable", name_limit(what, "environment_bytes_max", quota))
+            cause = f"downloaded Pythons would take {total} bytes, more than half of the quota"
+            raise RunFailed("unreachable", name_limit(cause, "environment_bytes_max", quota))
         return size
 
     # `uv venv` downloads Python as a side effect. Unlike `uv python install`, it obeys the owner's
     # uv setting `python-downloads = "manual"`.
     command = [package_index.find_uv(), "venv", "--quiet", "--color=never", "--no-project"]
-    command += [f"--python=cpython@{python}", f"--cache-dir={place}/work/cache", f"{place}/work/v"]
-    environment = package_index.make_environment() | {"UV_PYTHON_INSTALL_DIR": str(place)}
+    command += [
+        f"--python=cpython@{python}",
+        f"--cache-dir={target}/work/cache",
+        f"{target}/work/v",
+    ]
+    environment = package_index.make_environment() | {"UV_PYTHON_INSTALL_DIR": str(target)}
     environment.pop("UV_VENV_SEED", None)
-    _under_way.add(place)
+    _under_way.add(target)
     try:
-        (place / "work").mkdir(parents=True, exist_ok=True)
-        await run_uv(command, environment, place / "work", measure)
-        await trio.to_thread.run_sync(folders.remove, place / "work")
-        if not any(interpreters.list_managed(place, python)):
+        (target / "work").mkdir(parents=True, exist_ok=True)
+        await run_uv(command, environment, target / "work", measure)
+        await trio.to_thread.run_sync(folders.remove, target / "work")
+        if not any(interpreters.list_managed(target, python)):
             raise RunFailed("unreachable", "uv prefers an installed one, which is of no use here")
-        (place / "size").write_text(str(await measure()))
+        (target / "size").write_text(str(await measure()))
     except BaseException:  # a failure or a cancellation: half a download is of no use
         with trio.CancelScope(shield=True):
-            await trio.to_thread.run_sync(folders.remove, place)
+            await trio.to_thread.run_sync(folders.remove, target)
         raise
     finally:
-        _under_way.remove(place)
+        _under_way.remove(target)

@@ -1,4 +1,4 @@
-"""Sends calls to a process that runs one function of one buyer, whichever walls confine it.
+"""Sends calls to a process that runs one function of one buyer, however it is confined.
 
 Between calls the process is stopped. Everything that it writes is treated as hostile. The node
 sends several calls in one request over a pipe, and reads one reply for each (`child.py` has the
@@ -106,18 +106,18 @@ class Pipes(NamedTuple):
     reports: int
 
 
-def parse_head(head: bytes, bounds: Bounds) -> tuple[bool, int, int]:
+def parse_head(header: bytes, bounds: Bounds) -> tuple[bool, int, int]:
     """Parse a reply's header: whether it is the last, and the sizes of its file names and body.
 
     Raises RunFailed.
     """
-    status, is_last, names_bytes, body_bytes = child.REPLY.unpack(head)
+    status, is_last, names_bytes, body_bytes = child.REPLY.unpack(header)
     if status == child.NO_MEMORY:
         raise fail_at_limit("memory", "the function ran out of memory", "memory_bytes", bounds)
     if status == child.SHORTAGES[OPEN_FILES]:
-        most = min(bounds.files_max, OPEN_FILES_MAX)
-        what = name_limit("the function opened too many files", "files_max", most)
-        raise RunFailed("crashed", what, limit="files_max")
+        files_max = min(bounds.files_max, OPEN_FILES_MAX)
+        cause = name_limit("the function opened too many files", "files_max", files_max)
+        raise RunFailed("crashed", cause, limit="files_max")
     if status == child.SHORTAGES[THREADS]:
         raise fail_at_limit(
             "crashed", "the function could not start a thread", "processes_max", bounds
@@ -160,16 +160,16 @@ def make_variables(bounds: Bounds, temporary: Path) -> dict[str, str]:
     }
 
 
-def _choose_nap(taken_s: float, done: int, left: int, size: int) -> float:
+def _choose_nap(elapsed_s: float, done: int, left: int, size: int) -> float:
     """How long to sleep while replies collect in their pipe, in seconds.
 
     Waking for each reply costs more than all other overhead of a short call. The sleep is chosen so
     that, at the rate so far, it ends well before the last call does or the pipe fills. It is never
     longer than the request has taken so far, since the first calls may be the slowest.
     """
-    rest_s = min(taken_s * left / done, child.TURN_S - taken_s)
-    full_s = taken_s * _READ_BYTES / (size + done * child.REPLY.size)
-    return min(0.75 * rest_s, 0.5 * full_s, taken_s, _NAP_S_MAX)
+    remaining_s = min(elapsed_s * left / done, child.TURN_S - elapsed_s)
+    until_full_s = elapsed_s * _READ_BYTES / (size + done * child.REPLY.size)
+    return min(0.75 * remaining_s, 0.5 * until_full_s, elapsed_s, _NAP_S_MAX)
 
 
 def _fail_in_protocol() -> RunFailed:
@@ -242,12 +242,12 @@ class Sandbox(ABC):
     async def _end(self) -> int:
         """Kill all processes, wait for them, and return the first one's code as `Popen` does."""
 
-    def _open_pipes(self, passed: ExitStack) -> Pipes:
-        """Make the pipes to the process. `passed` closes the ends that are returned."""
+    def _open_pipes(self, child_ends: ExitStack) -> Pipes:
+        """Make the pipes to the process. `child_ends` closes the ends that are returned."""
 
         def open_pipe(our_end: int) -> tuple[trio.lowlevel.FdStream, int]:
             ends = os.pipe()
-            passed.callback(os.close, ends[1 - our_end])
+            child_ends.callback(os.close, ends[1 - our_end])
             ours = trio.lowlevel.FdStream(ends[our_end])
             self._cleanup.callback(ours.close)
             return ours, ends[1 - our_end]
@@ -257,7 +257,7 @@ class Sandbox(ABC):
         self._output, output = open_pipe(0)
         failures = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
         for end in failures:
-            passed.callback(os.close, end)
+            child_ends.callback(os.close, end)
         return Pipes(requests, replies, output, *failures)
 
     def _read_clock_s(self) -> float:
@@ -268,42 +268,44 @@ class Sandbox(ABC):
     # --- calls ----------------------------------------------------------------------------------
 
     async def call(
-        self, calls: Sequence[bytes], listen: Callable[[bytes], None], turn: Turn | None = None
+        self, calls: Sequence[bytes], on_output: Callable[[bytes], None], turn: Turn | None = None
     ) -> list[Reply | RunFailed]:
         """Call the function on the arguments in `calls`, in order, and return the outcomes.
 
         The series may end early, but at least one call is made. Only the last outcome may name
-        files or be a failure. `listen` gets standard output and error. `turn` is this buyer's time
-        slice: it limits the run time, and ends the series early when another buyer is waiting.
+        files or be a failure. `on_output` gets standard output and error. `turn` is this buyer's
+        time slice: it limits the run time, and ends the series early when another buyer is waiting.
         While it is frozen, all processes are stopped.
         """
         replies: list[Reply] = []
         self._begin(turn)
-        is_over = False
+        has_all_replies = False
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._follow, listen)
+            nursery.start_soon(self._follow, on_output)
             self._start_watching(nursery)
             try:
                 # Control ends before the stop, so that a late thaw cannot wake an idle sandbox.
                 with nullcontext() if turn is None else turn.control(self._freeze):
                     await self._exchange(calls, replies, nursery)
                 if self.suspended_call is None:
-                    is_over = True
+                    has_all_replies = True
                     await self._finish_request()
                 else:
                     self._freeze(True)
                     self.taken_s = self._read_clock_s() - self._began_s
-            except RunFailed as failed:
-                self._failure = self._failure or failed
+            except RunFailed as failure:
+                self._failure = self._failure or failure
             except OSError as error:
                 self._failure = RunFailed("crashed", f"the sandbox is lost: {error.strerror}")
             nursery.cancel_scope.cancel()
         with suppress(BlockingIOError):
-            listen(os.read(self._output.fileno(), _READ_BYTES))
+            on_output(os.read(self._output.fileno(), _READ_BYTES))
         outcomes: list[Reply | RunFailed] = [*replies]
         if self._failure is not None:
             await self._end()
-            outcomes = [*replies[: len(replies) - is_over], self._failure]
+            # A failure after the last reply is charged to the last call.
+            successes = replies[:-1] if has_all_replies else replies
+            outcomes = [*successes, self._failure]
         return self._conclude(outcomes)
 
     def _begin(self, turn: Turn | None) -> None:
@@ -324,8 +326,8 @@ class Sandbox(ABC):
         try:
             if missed := self.files.list_missed():  # the process may have cached their zeros
                 return _report_files(MISSING, missed)
-        except RunFailed as failed:
-            return [failed]
+        except RunFailed as failure:
+            return [failure]
         awaited = self.files.gate.awaited
         if self.suspended_call is not None and self._failure is None:
             self.is_sound = True
@@ -337,8 +339,13 @@ class Sandbox(ABC):
         self, calls: Sequence[bytes], replies: list[Reply], nursery: trio.Nursery
     ) -> None:
         if self.suspended_call is None:
-            parts = [part for each in calls for part in (child.COUNT.pack(len(each)), each)]
-            request = child.COUNT.pack(len(calls) | child.HAS_LAYOUT * self.files.has_layout)
+            parts = [
+                part
+                for arguments in calls
+                for part in (child.COUNT.pack(len(arguments)), arguments)
+            ]
+            layout_flag = child.HAS_LAYOUT if self.files.has_layout else 0
+            request = child.COUNT.pack(len(calls) | layout_flag)
             await self._send(b"".join([request, *parts]))
         self.suspended_call = None
         if self._turn is not None and len(calls) > 1:
@@ -348,21 +355,19 @@ class Sandbox(ABC):
         sent_s = trio.current_time()
         while not is_last:
             if replies and not self._unread:
-                taken_s = trio.current_time() - sent_s
+                elapsed_s = trio.current_time() - sent_s
                 done = len(replies)
-                with trio.move_on_after(
-                    max(0, _choose_nap(taken_s, done, len(calls) - done, size))
-                ):
+                sleep_s = _choose_nap(elapsed_s, done, len(calls) - done, size)
+                with trio.move_on_after(max(0, sleep_s)):
                     await self._is_cut.wait()
-            if (head := await self._read_head()) is None:
+            if (header := await self._read_head()) is None:
                 self.suspended_call = calls[0]
                 return
-            is_last, names_bytes, body_bytes = parse_head(head, self._bounds)
+            is_last, names_bytes, body_bytes = parse_head(header, self._bounds)
             size += body_bytes
-            self._is_spent |= head.startswith(child.SPENT)
-            if not is_last and (
-                names_bytes or size > child.TURN_BYTES or len(replies) + 1 == len(calls)
-            ):
+            self._is_spent |= header.startswith(child.SPENT)
+            must_be_last = names_bytes or size > child.TURN_BYTES or len(replies) + 1 == len(calls)
+            if must_be_last and not is_last:
                 raise _fail_in_protocol()
             names = parse_names(await self._read(names_bytes))
             replies.append(Reply(await self._read(body_bytes), names))
@@ -379,11 +384,11 @@ class Sandbox(ABC):
             return await self._read(child.REPLY.size)
         for _ in range(_QUESTIONS_MAX):
             with self.files.gate.until_awaited() as waiting:
-                head = await self._read(child.REPLY.size)
+                header = await self._read(child.REPLY.size)
             if waiting.cancelled_caught:
                 return None
-            if not head.startswith(child.ASKS_TOUCHED):
-                return head
+            if not header.startswith(child.ASKS_TOUCHED):
+                return header
             touched = json.dumps(self.files.list_touched()).encode()
             await self._send(child.COUNT.pack(len(touched)) + touched)
         raise _fail_in_protocol()
@@ -421,18 +426,18 @@ class Sandbox(ABC):
         del self._unread[:size]
         return data
 
-    async def _follow(self, listen: Callable[[bytes], None]) -> None:
+    async def _follow(self, on_output: Callable[[bytes], None]) -> None:
         while data := await self._output.receive_some(_READ_BYTES):
-            listen(bytes(data))
+            on_output(bytes(data))
             await trio.sleep(_LOG_PAUSE_S)  # heavy output slows the function, not the node
 
     async def _explain_end(self) -> RunFailed:
         code = await self._end()
         if code == -signal.SIGXFSZ:
-            what = "the function wrote too large a file"
-            return fail_at_limit("crashed", what, "file_bytes_max", self._bounds)
-        how = f"was killed by {name_signal(-code)}" if code < 0 else f"exited with code {code}"
-        return RunFailed("crashed", f"the function's process {how}")
+            cause = "the function wrote too large a file"
+            return fail_at_limit("crashed", cause, "file_bytes_max", self._bounds)
+        ending = f"was killed by {name_signal(-code)}" if code < 0 else f"exited with code {code}"
+        return RunFailed("crashed", f"the function's process {ending}")
 
     # --- limits ---------------------------------------------------------------------------------
 
@@ -448,8 +453,8 @@ class Sandbox(ABC):
                 await check()
                 if self._turn is not None:
                     await self._turn.wait_until_thawed()
-        except RunFailed as failed:
-            self._failure = self._failure or failed
+        except RunFailed as failure:
+            self._failure = self._failure or failure
         except OSError as error:
             detail = f"the function's limits cannot be watched: {error.strerror}"
             self._failure = self._failure or RunFailed("crashed", detail)
@@ -464,17 +469,17 @@ class Sandbox(ABC):
             self._began_cpu_s = cpu_s
         if cpu_s - self._began_cpu_s > bounds.cpu_s:
             raise fail_at_limit("timeout", "the function used too much CPU time", "cpu_s", bounds)
-        if (taken_s := self._read_clock_s() - self._began_s) > bounds.wall_s:
+        if (elapsed_s := self._read_clock_s() - self._began_s) > bounds.wall_s:
             raise fail_in_time(bounds.wall_s)
         if turn is not None and turn.is_over and not (has_replied or turn.is_frozen):
             raise RunFailed(OVERRUN, "the function has used up its allowance")
-        if self.files.list_missed() and taken_s > _MISSING_S:
+        if self.files.list_missed() and elapsed_s > _MISSING_S:
             raise RunFailed("crashed", "the function has missed files")
 
     def _check_disk(self, size: int, more_bytes: int = 0) -> None:
         if size > self._bounds.file_bytes_max:
-            what = f"the function's files take {size} bytes"
-            raise fail_at_limit("crashed", what, "file_bytes_max", self._bounds)
+            cause = f"the function's files take {size} bytes"
+            raise fail_at_limit("crashed", cause, "file_bytes_max", self._bounds)
         if self._reserve.is_touched(more_bytes):
             raise RunFailed("crashed", "the worker's disk is nearly full")
 

@@ -38,7 +38,7 @@ def _fork() -> int:
 
     The child's writes to that mapping would be lost without any error.
     """
-    if any(not each.closed for each in _unshared):
+    if any(not mapping.closed for mapping in _unshared):
         raise PermissionError(
             errno.EPERM, "a worker's sandbox shares no anonymous memory with forks"
         )
@@ -48,21 +48,21 @@ def _fork() -> int:
 class _Map(mmap.mmap):
     """Makes anonymous mappings private. Only a forked process could tell the difference."""
 
-    def __new__(cls, fileno: int, length: int, *more: int, **options: Any) -> Self:
+    def __new__(cls, fileno: int, length: int, *positional: int, **options: Any) -> Self:
         is_meant_shared = False
         if fileno == -1:
-            options |= zip(("flags", "prot", "access", "offset"), more, strict=False)
-            more = ()
+            options |= zip(("flags", "prot", "access", "offset"), positional, strict=False)
+            positional = ()
             access = options.pop("access", None)
             is_shared = options.get("flags", mmap.MAP_SHARED) & mmap.MAP_SHARED
             is_meant_shared = is_shared and access not in (mmap.ACCESS_READ, mmap.ACCESS_COPY)
             options["flags"] = options.get("flags", 0) & ~mmap.MAP_SHARED | mmap.MAP_PRIVATE
             if access == mmap.ACCESS_READ:
                 options["prot"] = mmap.PROT_READ
-        made = super().__new__(cls, fileno, length, *more, **options)
+        mapping = super().__new__(cls, fileno, length, *positional, **options)
         if is_meant_shared:
-            _unshared.add(made)
-        return made
+            _unshared.add(mapping)
+        return mapping
 
 
 class _PoolLoader(machinery.SourceFileLoader):
@@ -84,10 +84,10 @@ class _PoolLoader(machinery.SourceFileLoader):
         from multiprocessing.queues import SimpleQueue
 
         super().exec_module(module)
-        set_up_plainly = module.ThreadPool._setup_queues
+        original_set_up = module.ThreadPool._setup_queues
 
         def set_up(pool: Any) -> None:
             pool._ctx = SimpleNamespace(SimpleQueue=partial(SimpleQueue, ctx=threading))
-            set_up_plainly(pool)
+            original_set_up(pool)
 
         module.ThreadPool._setup_queues = set_up

@@ -103,6 +103,11 @@ UNWATCHED_READ = os.O_RDONLY | os.O_DSYNC
 _SHELL_FAILURES = (126, 127)
 """The exit codes of a shell that could not start a program."""
 
+# The fields of the kernel's `struct seccomp_data`
+_NUMBER_OFFSET = 0
+_ARCH_OFFSET = 4
+_ARGUMENTS_OFFSET = 16
+
 _LOAD = 0x20
 _AND = 0x54
 _IF_EQUAL = 0x15
@@ -127,7 +132,6 @@ _IOCTLS = (0x541B, 0x5421, 0x5450, 0x5451)  # FIONREAD, FIONBIO, FIONCLEX, FIOCL
 _THREAD_NAMES = (15, 16)  # PR_SET_NAME, PR_GET_NAME
 _SHARED = 0x01
 _ANONYMOUS = 0x20
-# O_RDONLY to O_ACCMODE, O_TRUNC
 _READING = 0
 _WRITING = 1
 _BOTH = 2
@@ -135,6 +139,7 @@ _ACCESS = 3
 _EMPTYING = 0x200
 
 _Step = tuple[int, int, int, int]
+"""A BPF instruction: the opcode, the steps to skip if true and if false, and the operand."""
 _Condition = tuple[int, int, tuple[int, ...]]
 """A condition on a system call's arguments: the index of a 32-bit word, a mask, and the permitted
 values of the masked word. Each argument has two words, the low one first.
@@ -150,7 +155,7 @@ def _list_conditions(
     # (O_ACCMODE), which neither reads nor writes. Linux obeys O_TRUNC even in that mode, and also
     # when a file is opened for reading.
     modes = (_READING, _WRITING, _BOTH, _WRITING | _EMPTYING, _BOTH | _EMPTYING)
-    mask = _ACCESS | _EMPTYING * guards_truncation
+    mask = (_ACCESS | _EMPTYING) if guards_truncation else _ACCESS
     return [
         ("open:2:", errno.EACCES, [(2, mask, modes)]),
         ("openat:257:56", errno.EACCES, [(4, mask, modes)]),
@@ -195,7 +200,12 @@ def build_filter(
     through that filter, the node refuses its links; they fail too if the node does not answer.
     """
     column, convention = MACHINES[machine]
-    steps = [(_LOAD, 0, 0, 4), (_IF_EQUAL, 1, 0, convention), answer(_END), (_LOAD, 0, 0, 0)]
+    steps = [
+        (_LOAD, 0, 0, _ARCH_OFFSET),
+        (_IF_EQUAL, 1, 0, convention),
+        answer(_END),
+        (_LOAD, 0, 0, _NUMBER_OFFSET),
+    ]
 
     def add(calls: str, body: list[_Step]) -> None:
         for number in filter(None, (call.split(":")[column] for call in calls.split())):
@@ -229,7 +239,7 @@ def build_asking_filter(machine: str, pid: int, *, signals: bool) -> bytes:
     bodies = {call: _ask_about(watched) for call, watched in WATCHED.items()}
     if signals:
         bodies |= dict.fromkeys((KILL, _KILL_THREAD), choose([(0, _ALL, (pid,))], _ALLOW, _ASK))
-    steps = [(_LOAD, 0, 0, 0)]
+    steps = [(_LOAD, 0, 0, _NUMBER_OFFSET)]
     for number, call in number_calls(bodies, machine).items():
         steps += [(_IF_EQUAL, 0, len(bodies[call]), number), *bodies[call]]
     return pack_steps([*steps, answer(_ALLOW)])
@@ -253,10 +263,12 @@ def _guard_signal(signal_word: int, pid: int, programs: bool) -> list[_Step]:
     have a group of its own here, so its signal would kill the function too.
     """
     refusal = _ERROR | errno.EPERM
-    signals = tuple(each for each in range(65) if each != signal.SIGCONT)  # it would undo a pause
+    signals = tuple(
+        signum for signum in range(65) if signum != signal.SIGCONT
+    )  # it would undo a pause
     target = (0, _SIGN, (0,)) if programs else (0, _ALL, (pid,))
-    unless_zero = [(_LOAD, 0, 0, 16), (_IF_EQUAL, 0, 1, 0), answer(refusal)]
-    return unless_zero + choose([target, (signal_word, _ALL, signals)], _ALLOW, refusal)
+    refuse_zero = [(_LOAD, 0, 0, _ARGUMENTS_OFFSET), (_IF_EQUAL, 0, 1, 0), answer(refusal)]
+    return refuse_zero + choose([target, (signal_word, _ALL, signals)], _ALLOW, refusal)
 
 
 def pack_steps(steps: list[_Step]) -> bytes:
@@ -269,7 +281,7 @@ def answer(action: int) -> _Step:
 
 def _answer_if_zero(argument: int, action: int) -> list[_Step]:
     """BPF steps that return `action` if all 64 bits of an argument are zero, and else continue."""
-    low = 16 + 8 * argument
+    low = _ARGUMENTS_OFFSET + 8 * argument
     steps = [(_LOAD, 0, 0, low), (_IF_EQUAL, 0, 3, 0), (_LOAD, 0, 0, low + 4), (_IF_EQUAL, 0, 1, 0)]
     return [*steps, answer(action)]
 
@@ -277,7 +289,7 @@ def _answer_if_zero(argument: int, action: int) -> list[_Step]:
 def choose(conditions: list[_Condition], if_all_hold: int, otherwise: int) -> list[_Step]:
     steps: list[_Step] = []
     for word, mask, values in conditions:
-        steps += [(_LOAD, 0, 0, 16 + 4 * word), (_AND, 0, 0, mask)]
-        steps += [(_IF_EQUAL, len(values) - at, 0, value) for at, value in enumerate(values)]
+        steps += [(_LOAD, 0, 0, _ARGUMENTS_OFFSET + 4 * word), (_AND, 0, 0, mask)]
+        steps += [(_IF_EQUAL, len(values) - index, 0, value) for index, value in enumerate(values)]
         steps.append(answer(otherwise))
     return [*steps, answer(if_all_hold)]

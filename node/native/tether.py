@@ -93,19 +93,22 @@ def _answer_requests(listener: int, group: int, watch: AccessWatch | None) -> No
     poller = select.poll()
     poller.register(listener, select.POLLIN)
     count = 0
-    while not poller.poll()[0][1] & select.POLLHUP:
+    while True:
+        [(_, events)] = poller.poll()
+        if events & select.POLLHUP:
+            return
         with suppress(OSError):  # the caller was interrupted, or the target has ended
             request = bytearray(_REQUEST.size)
             fcntl.ioctl(listener, _RECEIVE, request)
-            ticket, caller, call, *arguments = _REQUEST.unpack(request)
-            respond = partial(_respond, listener, ticket)
+            request_id, caller, call, *arguments = _REQUEST.unpack(request)
+            respond = partial(_respond, listener, request_id)
             if call not in watched:
                 _decide_signal(respond, group, caller, call, arguments)
                 time.sleep(_SIGNAL_PAUSE_S)
                 continue
             is_refused = WATCHED[watched[call]].is_refused
             if watch is not None:
-                is_waiting = partial(_is_waiting, listener, ticket)
+                is_waiting = partial(_is_waiting, listener, request_id)
                 is_refused = watch.inspect(caller, watched[call], arguments, is_waiting)
             if is_refused:
                 respond(errno.EPERM)
@@ -116,13 +119,13 @@ def _answer_requests(listener: int, group: int, watch: AccessWatch | None) -> No
             time.sleep(_BURST_PAUSE_S)
 
 
-def _respond(listener: int, ticket: int, error: int = 0, flags: int = 0) -> None:
-    fcntl.ioctl(listener, _RESPOND, _RESPONSE.pack(ticket, 0, -error, flags))
+def _respond(listener: int, request_id: int, error: int = 0, flags: int = 0) -> None:
+    fcntl.ioctl(listener, _RESPOND, _RESPONSE.pack(request_id, 0, -error, flags))
 
 
-def _is_waiting(listener: int, ticket: int) -> bool:
+def _is_waiting(listener: int, request_id: int) -> bool:
     try:
-        fcntl.ioctl(listener, _IS_VALID, struct.pack("=Q", ticket))
+        fcntl.ioctl(listener, _IS_VALID, struct.pack("=Q", request_id))
     except OSError:
         return False
     return True
@@ -132,7 +135,7 @@ def _decide_signal(
     respond: Callable[..., None], group: int, caller: int, call: int, arguments: list[int]
 ) -> None:
     """Allow or deny one `kill` or `tgkill`."""
-    target, number = (ctypes.c_int(each).value for each in arguments[:2])
+    target, signum = (ctypes.c_int(argument).value for argument in arguments[:2])
     if os.path.exists(f"/proc/{target}/task/{caller}"):
         respond(flags=_CONTINUE)  # it signals itself: its id cannot be reused meanwhile
         return
@@ -143,6 +146,6 @@ def _decide_signal(
     try:
         with hold_member(target, group) as send:
             respond()  # reply first: the target's exit would interrupt the caller
-            send(number)
+            send(signum)
     except OSError as error:
         respond(errno.EPERM if isinstance(error, PermissionError) else errno.ESRCH)

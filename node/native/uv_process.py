@@ -21,22 +21,22 @@ _Check = Callable[[], Awaitable[object]]
 async def run_uv(
     command: list[str],
     environment: dict[str, str],
-    place: Path,
+    folder: Path,
     check: _Check,
     priority: Priority = NORMAL,
 ) -> None:
-    """Run uv, or a similar tool, that writes below the folder `place`.
+    """Run uv, or a similar tool, that writes below the folder `folder`.
 
     `check` is called each second, and can end the command by raising an exception. Raises RunFailed
     or OSError.
     """
-    with (place / "said").open("w+b") as said:
+    with (folder / "said").open("w+b") as output:
         with trio.CancelScope(shield=True):  # a cancelled start would leak the process
             process = await trio.lowlevel.open_process(
                 command,
                 stdin=subprocess.DEVNULL,
-                stdout=said,
-                stderr=said,
+                stdout=output,
+                stderr=output,
                 cwd=package_index.FOLDER,
                 env=environment,
                 start_new_session=True,
@@ -44,21 +44,21 @@ async def run_uv(
             )
         try:
             await trio.to_thread.run_sync(apply_priority, priority, process.pid)
-            await _watch(process, place, check)
+            await _watch(process, folder, check)
         finally:
             process.kill()
             with trio.CancelScope(shield=True):
                 await process.wait()
         if process.returncode:
-            words = os.pread(said.fileno(), _SAID_BYTES_MAX, 0).decode(errors="replace").split()
-            told = " ".join(words).removeprefix("error: ") or "uv was killed"
-            raise RunFailed("unreachable", told)
+            words = os.pread(output.fileno(), _SAID_BYTES_MAX, 0).decode(errors="replace").split()
+            message = " ".join(words).removeprefix("error: ") or "uv was killed"
+            raise RunFailed("unreachable", message)
 
 
-async def _watch(process: trio.Process, place: Path, check: _Check) -> None:
-    reserve = folders.Reserve(place)
-    until_s = trio.current_time() + BUILD_SECONDS_MAX
-    while trio.current_time() < until_s:
+async def _watch(process: trio.Process, folder: Path, check: _Check) -> None:
+    reserve = folders.Reserve(folder)
+    deadline_s = trio.current_time() + BUILD_SECONDS_MAX
+    while trio.current_time() < deadline_s:
         with trio.move_on_after(_MEASURE_S):
             await process.wait()
             return

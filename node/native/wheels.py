@@ -33,15 +33,15 @@ async def unpack(
     run: RunTool, python: str, executable: str, package: Package, target: Path
 ) -> None:
     """Download a wheel, check its hash, and unpack it into `target`."""
-    place = target.parent.parent
-    hashes = " ".join(f"--hash=sha256:{each}" for each in package.hashes)
-    (place / "lock.txt").write_text(f"{package.name}=={package.version} {hashes}")
+    staging = target.parent.parent
+    hashes = " ".join(f"--hash=sha256:{digest}" for digest in package.hashes)
+    (staging / "lock.txt").write_text(f"{package.name}=={package.version} {hashes}")
     command, environment = package_index.make_command(
         "install", f"{python}.{_ANY_PATCH}", executable=executable
     )
     command += ["--require-hashes", "--no-deps", "--no-compile-bytecode"]
-    command += ["--link-mode=hardlink", f"--cache-dir={place}/cache"]
-    command += [f"--target={target}", "-r", f"{place}/lock.txt"]
+    command += ["--link-mode=hardlink", f"--cache-dir={staging}/cache"]
+    command += [f"--target={target}", "-r", f"{staging}/lock.txt"]
     try:
         await run(command, environment, target)
     except RunFailed as failure:
@@ -56,15 +56,15 @@ def link_tree(source: Path, target: Path) -> None:
 
     Existing files are never written, since other environments share them.
     """
-    waiting = [(str(source), str(target))]
-    while waiting:
-        origin, copy = waiting.pop()
+    pending = [(str(source), str(target))]
+    while pending:
+        origin, copy = pending.pop()
         os.makedirs(copy, exist_ok=True)
         os.chmod(copy, 0o755)
         present = set(os.listdir(copy))
         for entry in list(os.scandir(origin)):
             if entry.is_dir(follow_symlinks=False):
-                waiting.append((entry.path, f"{copy}/{entry.name}"))
+                pending.append((entry.path, f"{copy}/{entry.name}"))
             elif entry.is_file(follow_symlinks=False) and entry.name not in present:
                 _link(entry.path, f"{copy}/{entry.name}")
 

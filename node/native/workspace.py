@@ -112,9 +112,11 @@ class Workspace:
         # Only duplicates count towards the disk limit: as with shared files, the first copy of each
         # content is free.
         contents = wanted.contents.values()
-        repeated = sum(x.size for x in contents) - sum(x.size for x in set(contents))
+        duplicate_bytes = sum(content.size for content in contents) - sum(
+            content.size for content in set(contents)
+        )
         new = wanted.contents.items() - present.contents.items()
-        self._check_disk(repeated, sum(content.size for _, content in new))
+        self._check_disk(duplicate_bytes, sum(content.size for _, content in new))
 
     def copy_out(self, names: list[str]) -> list[Path]:
         """Copy returned files to where the process cannot reach them: it may still hold the
@@ -127,12 +129,15 @@ class Workspace:
             copies.append(self._folder / "returned" / str(number) / parts[-1])
             try:
                 with open(folders.open_regular(self.work, parts), "rb") as source:
-                    more = os.fstat(source.fileno()).st_size
-                    self._check_disk(size := size + more, more)
+                    bytes_left = os.fstat(source.fileno()).st_size
+                    size += bytes_left
+                    self._check_disk(size, bytes_left)
                     copies[-1].parent.mkdir(parents=True)
                     with copies[-1].open("xb") as target:
-                        while sent := os.sendfile(target.fileno(), source.fileno(), None, more):
-                            more -= sent
+                        while sent := os.sendfile(
+                            target.fileno(), source.fileno(), None, bytes_left
+                        ):
+                            bytes_left -= sent
             except OSError as error:
                 detail = f"the file {name!r:.200} cannot be returned: {error.strerror}"
                 raise RunFailed("crashed", detail) from None
@@ -163,12 +168,12 @@ class Workspace:
         if self._layout is not None:
             return not self.list_touched()
         with os.scandir(self.work) as entries:
-            found = [(entry.name, entry.is_symlink()) for entry in islice(entries, 2)]
-        return found == [(SHARED_FOLDER, True)]
+            first_entries = [(entry.name, entry.is_symlink()) for entry in islice(entries, 2)]
+        return first_entries == [(SHARED_FOLDER, True)]
 
-    def is_given(self, found: os.stat_result) -> bool:
+    def is_given(self, status: os.stat_result) -> bool:
         """Whether the node put this file here, so that it does not count towards the disk limit."""
-        return self._layout is not None and self._layout.is_given(found)
+        return self._layout is not None and self._layout.is_given(status)
 
     def list_missed(self) -> list[str]:
         """The buyer's files that the call touched before their content arrived.
@@ -179,7 +184,7 @@ class Workspace:
             return self._layout.list_missed()[:MISSED_MAX] if self._layout else []
 
     def list_touched(self) -> dict[str, Stamp | None]:
-        """Raises RunFailed."""
+        """The paths in the working folder that the call has touched. Raises RunFailed."""
         with _following_events():
             return self._layout.list_touched() if self._layout else {}
 
@@ -192,15 +197,15 @@ class Workspace:
         if self._layout is None or len(touched) > _FEW_ENTRIES:
             return folders.measure([self.work, *others], entries_max, self.is_given)
         size = 0
-        inner = []
-        for name in (each for each in touched if os.path.dirname(each) not in touched):
+        subfolders = []
+        for name in (path for path in touched if os.path.dirname(path) not in touched):
             with suppress(FileNotFoundError, NotADirectoryError):
-                found = os.lstat(self.work / name)
-                if stat.S_ISDIR(found.st_mode):
-                    inner.append(self.work / name)
-                elif not self.is_given(found):
-                    size += found.st_size
-        return size + folders.measure([*inner, *others], entries_max, self.is_given)
+                status = os.lstat(self.work / name)
+                if stat.S_ISDIR(status.st_mode):
+                    subfolders.append(self.work / name)
+                elif not self.is_given(status):
+                    size += status.st_size
+        return size + folders.measure([*subfolders, *others], entries_max, self.is_given)
 
     def close(self) -> None:
         self.gate.release(may_hold=False)

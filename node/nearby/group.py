@@ -27,20 +27,22 @@ class Group:
     """
 
     def __init__(self, places: Iterable[IPv4Interface]) -> None:
-        self._hosts = [place.ip.packed for place in places]
-        plain = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+        self._hosts = [interface.ip.packed for interface in places]
+        raw_socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         try:
-            share_port(plain)  # as every mDNS program does
+            share_port(raw_socket)  # as every mDNS program does
             # Receive only on the joined interfaces, which is the default on other systems.
             if sys.platform == "linux":
-                plain.setsockopt(socket.IPPROTO_IP, _IP_MULTICAST_ALL, 0)
-            plain.bind((GROUP, PORT))  # binding 0.0.0.0 would steal other programs' unicast packets
+                raw_socket.setsockopt(socket.IPPROTO_IP, _IP_MULTICAST_ALL, 0)
+            raw_socket.bind(
+                (GROUP, PORT)
+            )  # binding 0.0.0.0 would steal other programs' unicast packets
             for host in self._hosts:
-                _join(plain, socket.inet_aton(GROUP) + host)
+                _join(raw_socket, socket.inet_aton(GROUP) + host)
         except OSError:
-            plain.close()
+            raw_socket.close()
             raise
-        self._socket = trio.socket.from_stdlib_socket(plain)
+        self._socket = trio.socket.from_stdlib_socket(raw_socket)
 
     def __enter__(self) -> "Group":
         return self
@@ -63,9 +65,9 @@ class Group:
                 return await self._socket.recv(PACKET_BYTES_MAX)
 
 
-def _join(plain: socket.socket, wanted: bytes) -> None:
+def _join(raw_socket: socket.socket, membership: bytes) -> None:
     try:
-        plain.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, wanted)
+        raw_socket.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, membership)
     except OSError as error:
         if error.errno != errno.EADDRINUSE:  # this interface has joined under another address
             raise

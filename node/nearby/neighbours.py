@@ -65,11 +65,13 @@ class Neighbours:
 
     def list_addresses(self, peer: bytes) -> list[str]:
         """The addresses that the peer has recently announced on one of this machine's networks."""
-        heard = self._heard.get(peer)
-        if heard is None or heard.until < trio.current_time():
+        announcement = self._heard.get(peer)
+        if announcement is None or announcement.until < trio.current_time():
             return []
-        places = self._own.values()
-        return [each for each in heard.presence.addresses if is_near(each, places)]
+        interfaces = self._own.values()
+        return [
+            address for address in announcement.presence.addresses if is_near(address, interfaces)
+        ]
 
     async def run(self) -> None:
         """Announce and listen on the interfaces that neighbours can reach, until cancelled."""
@@ -83,7 +85,9 @@ class Neighbours:
                 nursery.cancel_scope.cancel()
 
     def _find_own(self) -> dict[str, IPv4Interface]:
-        listening = [each for each in self._list_listening() if not each.startswith("/ip4/127.")]
+        listening = [
+            address for address in self._list_listening() if not address.startswith("/ip4/127.")
+        ]
         return list_own_addresses(listening, list_places()) if listening else {}
 
     async def _speak(self) -> None:
@@ -127,8 +131,8 @@ class Neighbours:
                     self._take(*read_presence(statement))
 
     def _take(self, peer: bytes, presence: Presence) -> None:
-        is_other = presence.network == self._network and peer != self._key.public
-        if not (is_other and self._is_known(peer)):
+        is_peer_of_network = presence.network == self._network and peer != self._key.public
+        if not (is_peer_of_network and self._is_known(peer)):
             return
         now = trio.current_time()
         former = self._heard.get(peer)

@@ -28,6 +28,9 @@ _TXT = 16
 _SRV = 33
 _IN = 1
 _STRING_BYTES = 200
+# Indexes into "/ip4/IP/tcp/PORT".split("/")
+_IP_PART = 2
+_PORT_PART = 4
 
 
 def write_question() -> bytes:
@@ -43,31 +46,31 @@ def write_answer(node: str, statement: bytes, addresses: Iterable[str] = ()) -> 
     Nodes trust only the signed `statement`.
     """
     name = f"{node}.{SERVICE}"
-    cuts = range(0, len(statement), _STRING_BYTES)
-    strings = [b"%d=" % at + statement[at : at + _STRING_BYTES] for at in cuts]
-    text = b"".join(bytes([len(each)]) + each for each in strings)
+    offsets = range(0, len(statement), _STRING_BYTES)
+    strings = [b"%d=" % offset + statement[offset : offset + _STRING_BYTES] for offset in offsets]
+    text = b"".join(bytes([len(string)]) + string for string in strings)
     packet = DNSOutgoing(_ANSWER)
     packet.add_answer_at_time(DNSPointer(SERVICE, _PTR, _IN, KEEP_SECONDS, name), 0)
     packet.add_answer_at_time(DNSText(name, _TXT, _IN, KEEP_SECONDS, text), 0)
     host = f"{node}.local."
-    places = [address.split("/") for address in addresses]
-    for port in dict.fromkeys(int(place[4]) for place in places):
+    split_addresses = [address.split("/") for address in addresses]
+    for port in dict.fromkeys(int(parts[_PORT_PART]) for parts in split_addresses):
         packet.add_answer_at_time(DNSService(name, _SRV, _IN, KEEP_SECONDS, 0, 0, port, host), 0)
-    for ip in dict.fromkeys(IPv4Address(place[2]).packed for place in places):
+    for ip in dict.fromkeys(IPv4Address(parts[_IP_PART]).packed for parts in split_addresses):
         packet.add_answer_at_time(DNSAddress(host, _A, _IN, KEEP_SECONDS, ip), 0)
     return packet.packets()[0]
 
 
 def is_question(packet: DNSIncoming) -> bool:
     """Whether the packet is a query for Econode nodes."""
-    return packet.is_query() and any(each.name == SERVICE for each in packet.questions)
+    return packet.is_query() and any(question.name == SERVICE for question in packet.questions)
 
 
 def list_statements(packet: DNSIncoming) -> Iterator[bytes]:
     """The statements in a response packet, not verified yet."""
     for record in packet.answers():
         if isinstance(record, DNSText) and record.name.endswith(f".{SERVICE}"):
-            yield b"".join(each.partition(b"=")[2] for each in _cut(record.text))
+            yield b"".join(string.partition(b"=")[2] for string in _cut(record.text))
 
 
 def _cut(text: bytes) -> Iterator[bytes]:

@@ -22,13 +22,13 @@ _ANYWHERE = "0.0.0.0"
 
 def list_places() -> list[IPv4Interface]:
     """This machine's private addresses, each with its network; the first few."""
-    found = [
+    interfaces = [
         IPv4Interface(f"{address.ip}/{address.network_prefix}")
         for adapter in ifaddr.get_adapters()
         for address in adapter.ips
         if address.is_IPv4
     ]
-    return [each for each in found if _is_private(each.ip)][:PLACES_MAX]
+    return [interface for interface in interfaces if _is_private(interface.ip)][:PLACES_MAX]
 
 
 def _is_private(address: IPv4Address) -> bool:
@@ -39,12 +39,12 @@ def list_own_addresses(
     listening: Iterable[str], places: Iterable[IPv4Interface]
 ) -> dict[str, IPv4Interface]:
     """The multiaddrs at which neighbours reach these listeners, each with its interface."""
-    found = [match for each in listening if (match := _ADDRESS.fullmatch(each))]
+    matches = [match for address in listening if (match := _ADDRESS.fullmatch(address))]
     return {
-        f"/ip4/{place.ip}/tcp/{match[2]}": place
-        for place in places
-        for match in found
-        if match[1] in (_ANYWHERE, str(place.ip))
+        f"/ip4/{interface.ip}/tcp/{match[2]}": interface
+        for interface in places
+        for match in matches
+        if match[1] in (_ANYWHERE, str(interface.ip))
     }
 
 
@@ -55,4 +55,4 @@ def is_near(address: str, places: Iterable[IPv4Interface]) -> bool:
         host = IPv4Address(match[1] if match else "")
     except ValueError:
         return False
-    return _is_private(host) and any(host in each.network for each in places)
+    return _is_private(host) and any(host in interface.network for interface in places)

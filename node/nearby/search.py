@@ -21,24 +21,24 @@ async def find_nodes() -> dict[bytes, Presence]:
 
     Raises OSError if multicast cannot be used.
     """
-    found: dict[bytes, Presence] = {}
-    places = list_places()
-    if not places:
+    nodes: dict[bytes, Presence] = {}
+    interfaces = list_places()
+    if not interfaces:
         await trio.lowlevel.checkpoint()
         raise OSError("this machine has no address of a private network")
 
     async def listen() -> None:
-        while len(found) < NODES_MAX:
+        while len(nodes) < NODES_MAX:
             for statement in list_statements(DNSIncoming(await group.hear())):
                 with suppress(InvalidBytes):
                     peer, presence = read_presence(statement)
-                    if any(is_near(each, places) for each in presence.addresses):
-                        found[peer] = presence
+                    if any(is_near(address, interfaces) for address in presence.addresses):
+                        nodes[peer] = presence
 
-    with Group(places) as group, trio.move_on_after(SEARCH_SECONDS):
+    with Group(interfaces) as group, trio.move_on_after(SEARCH_SECONDS):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(listen)
             while True:
                 await group.say(write_question())
                 await trio.sleep(ASK_SECONDS)
-    return found
+    return nodes

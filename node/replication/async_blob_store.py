@@ -31,8 +31,8 @@ class AsyncBlobStore:
     async def put_all(self, blobs: Sequence[bytes]) -> list[bytes]:
         digests: list[bytes] = []
         for first in range(0, len(blobs), TOGETHER_MAX):
-            part = blobs[first : first + TOGETHER_MAX]
-            digests += await self._sync(max(map(len, part)), partial(self.store.put_all, part))
+            batch = blobs[first : first + TOGETHER_MAX]
+            digests += await self._sync(max(map(len, batch)), partial(self.store.put_all, batch))
         return digests
 
     async def get(self, digest: bytes) -> bytes:
@@ -51,7 +51,9 @@ class AsyncBlobStore:
         await self._sync(writer.size, partial(writer.finish, pin=pin))
 
     async def finish_all(self, writers: Sequence[Writer]) -> dict[Writer, EconodeError]:
-        return await self._sync(max(each.size for each in writers), partial(finish_all, writers))
+        return await self._sync(
+            max(writer.size for writer in writers), partial(finish_all, writers)
+        )
 
     async def expire(self, now_s: float, retention_s: float) -> int:
         return await trio.to_thread.run_sync(self.store.expire, now_s, retention_s)

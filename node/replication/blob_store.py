@@ -183,8 +183,8 @@ def finish_all(writers: Sequence[Writer], *, pin: bool = False) -> dict[Writer, 
     """
     failed: dict[Writer, EconodeError] = {}
 
-    def do(step: Callable[[Writer], None]) -> None:
-        for writer in (each for each in writers if each not in failed):
+    def run_step(step: Callable[[Writer], None]) -> None:
+        for writer in (other for other in writers if other not in failed):
             try:
                 with writer._disk_errors():
                     step(writer)
@@ -195,15 +195,15 @@ def finish_all(writers: Sequence[Writer], *, pin: bool = False) -> dict[Writer, 
         synced = writer._store._synced_folders
         if writer.digest[0] not in synced:
             sync_path(writer._store._folder)
-            synced.update(each.digest[0] for each in writers if each not in failed)
+            synced.update(other.digest[0] for other in writers if other not in failed)
 
-    do(Writer._check)
+    run_step(Writer._check)
     if len(writers) > 1:
-        do(Writer._start_sync)
-    do(Writer._sync)
-    do(sync_new_folders)
-    do(lambda writer: writer._store._adopt(writer, pin))
-    do(Writer._close)
+        run_step(Writer._start_sync)
+    run_step(Writer._sync)
+    run_step(sync_new_folders)
+    run_step(lambda writer: writer._store._adopt(writer, pin))
+    run_step(Writer._close)
     return failed
 
 
@@ -232,14 +232,16 @@ class BlobStore:
         self._writers: set[Writer] = set()
         self._synced_folders: set[int] = set()
         (folder / _PARTIAL).mkdir(mode=0o700, parents=True, exist_ok=True)
-        for left in (folder / _PARTIAL).iterdir():
-            left.unlink()
-        for entry, digest in sorted(self._scan(), key=lambda found: (found[0].used_s, found[1])):
+        for leftover in (folder / _PARTIAL).iterdir():
+            leftover.unlink()
+        for entry, digest in sorted(
+            self._scan(), key=lambda scanned: (scanned[0].used_s, scanned[1])
+        ):
             self._add(digest, entry)
 
     def _scan(self) -> Iterator[tuple[_Entry, bytes]]:
         with os.scandir(self._folder) as folders:
-            names = [each.name for each in folders if _FOLDER.fullmatch(each.name)]
+            names = [folder.name for folder in folders if _FOLDER.fullmatch(folder.name)]
         for name in names:
             with os.scandir(self._folder / name) as files:
                 for file in files:
@@ -325,10 +327,10 @@ class BlobStore:
         with contextlib.ExitStack() as stack:
             for digest, data in dict(zip(digests, blobs, strict=True)).items():
                 with self._lock:
-                    is_held = self._touch(digest)
-                    if is_held and pin:
+                    is_stored = self._touch(digest)
+                    if is_stored and pin:
                         self.pin(digest)
-                if not is_held:
+                if not is_stored:
                     writers.append(stack.enter_context(self.begin(digest, len(data))))
                     if data:
                         writers[-1].write(0, data)
@@ -502,12 +504,12 @@ class BlobStore:
     def expire(self, now_s: float, retention_s: float) -> int:
         """Remove unpinned blobs unused since `now_s - retention_s` (Unix); returns the count."""
         with self._lock:
-            begin_s = now_s - retention_s
-            old = [digest for digest in self.spare if self._entries[digest].used_s < begin_s]
+            cutoff_s = now_s - retention_s
+            old = [digest for digest in self.spare if self._entries[digest].used_s < cutoff_s]
         count = 0
         for digest in old:  # other threads get the lock between removals
             with self._lock:
-                if digest in self.spare and self._entries[digest].used_s < begin_s:
+                if digest in self.spare and self._entries[digest].used_s < cutoff_s:
                     self._remove(digest)
                     count += 1
         return count

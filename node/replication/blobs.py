@@ -66,6 +66,14 @@ class BlobUnavailable(EconodeError):
     """No holder delivered the blob."""
 
 
+class _PendingOffer:
+    """An offer of a blob to one peer, and its outcome once it has `ended`."""
+
+    def __init__(self) -> None:
+        self.ended = trio.Event()
+        self.peer_has_blob = False
+
+
 class Blobs:
     """All blob transfers of a node. `send` hands a message to the links."""
 
@@ -88,7 +96,7 @@ class Blobs:
         """
         self._fetched: dict[bytes, trio.Event] = {}
         self._failed: dict[bytes, str] = {}
-        self._offered: dict[tuple[bytes, bytes], tuple[trio.Event, list[bool]]] = {}
+        self._offered: dict[tuple[bytes, bytes], _PendingOffer] = {}
         self._limiters: dict[bytes, trio.CapacityLimiter] = {}
         self._linked: set[bytes] = set()
         self._work_in, self._work_out = trio.open_memory_channel[Work](math.inf)
@@ -197,14 +205,13 @@ class Blobs:
     async def _offer(self, peer: bytes, digest: bytes, size: int) -> bool:
         limiter = self._limiters.setdefault(peer, trio.CapacityLimiter(OFFERS_AT_ONCE))
         async with limiter:
-            known = self._offered.get((peer, digest))
-            if known is None:
-                known = self._offered[peer, digest] = (trio.Event(), [False])
+            offer = self._offered.get((peer, digest))
+            if offer is None:
+                offer = self._offered[peer, digest] = _PendingOffer()
                 now = self._clock_ms
                 self._post_own(lambda: self._transfers.offer(peer, digest, size, now()))
-            event, held = known
-            await event.wait()
-            return held[0]
+            await offer.ended.wait()
+            return offer.peer_has_blob
 
     def _post_own(self, work: Work) -> None:
         """Queue this node's own fetch or offer. It is never dropped, because its caller would wait
@@ -237,16 +244,16 @@ class Blobs:
             case Send():
                 await self._pass_on(action)
             case Lookup():
-                held = self.store.store.has(action.digest)
-                answer = Answer.HELD if held else Answer.WANTED
+                is_stored = self.store.store.has(action.digest)
+                answer = Answer.HELD if is_stored else Answer.WANTED
                 return self._transfers.looked_up(
                     action.peer, action.digest, answer, self._clock_ms()
                 )
             case Read():
                 return await self._read(action)
             case Measure():
-                held = self.store.store.has(action.digest)
-                size = self.store.store.size(action.digest) if held else None
+                is_stored = self.store.store.has(action.digest)
+                size = self.store.store.size(action.digest) if is_stored else None
                 return self._transfers.measured(action.peer, action.digest, size)
             case Begin():
                 return await self._begin(action)
@@ -314,10 +321,10 @@ class Blobs:
 
     async def _complete(self) -> list[Action]:
         failed = await self.store.finish_all(self._whole)
-        whole = self._whole
+        writers = self._whole
         self._whole = []
         actions: list[Action] = []
-        for writer in whole:
+        for writer in writers:
             error = failed.get(writer)
             if error is None:
                 self._finish(writer.digest)
@@ -347,7 +354,7 @@ class Blobs:
             event.set()
 
     def _end_offer(self, ended: OfferEnded) -> None:
-        known = self._offered.pop((ended.peer, ended.digest), None)
-        if known is not None:
-            known[1][0] = ended.held
-            known[0].set()
+        offer = self._offered.pop((ended.peer, ended.digest), None)
+        if offer is not None:
+            offer.peer_has_blob = ended.held
+            offer.ended.set()

@@ -122,12 +122,13 @@ class FileStore:
         if not self._folder.exists():
             return
         needed = self._list_needed()
-        for path in sorted(self._folder.iterdir(), key=lambda each: each.stat().st_ctime):
-            if found := _NAME.fullmatch(path.name):
-                file = FileRef(bytes.fromhex(found[1]), int(found[2]))
+        for path in sorted(self._folder.iterdir(), key=lambda child: child.stat().st_ctime):
+            if match := _NAME.fullmatch(path.name):
+                root, size, part_suffix = match.groups()
+                file = FileRef(bytes.fromhex(root), int(size))
                 if file not in self.entries:
                     self._enter(file, needed.get(file, b""))
-                if not found[3]:
+                if not part_suffix:
                     self.note_whole(file)
                 self.entries[file].date_s = path.stat().st_ctime
             elif path.suffix == ".paths" and not any(
@@ -159,8 +160,8 @@ class FileStore:
             return None
         path = self.locate(file)
         with suppress(OSError):
-            found = path.stat()
-            if (found.st_size, found.st_mtime) == (file.size, _STAMP_S):
+            status = path.stat()
+            if (status.st_size, status.st_mtime) == (file.size, _STAMP_S):
                 entry.used_s = self._now()
                 self.entries[file] = self.entries.pop(file)
                 self.note_use(file)
@@ -189,7 +190,7 @@ class FileStore:
         for file in self.list_busy():
             self.note_use(file)
         oldest_s = self._read_date() - keep_s
-        for file in [x for x, entry in self.entries.items() if entry.date_s < oldest_s]:
+        for file in [stored for stored, entry in self.entries.items() if entry.date_s < oldest_s]:
             entry = self.entries.get(file)
             if entry is not None and entry.date_s < oldest_s and file not in self.list_busy():
                 self.remove(file)
@@ -212,6 +213,7 @@ class FileStore:
         """Evict files until one of `size` bytes fits. Raises NoRoom before it evicts any."""
         capacity = self.compute_capacity()
         cost = self._weigh(size)
+        # Each bound pairs a test of sponsors with the bytes that those may use, the tightest first.
         bounds: list[tuple[Callable[[bytes], bool], int]] = [(lambda _: True, capacity)]
         if has_share and sponsor != self._me:
             is_member = self._is_member(sponsor)
@@ -220,12 +222,19 @@ class FileStore:
             share = capacity // (MEMBER_PARTS if is_member else ACCOUNT_PARTS)
             bounds.insert(0, (sponsor.__eq__, share))
         victims: dict[FileRef, bytes] = {}
-        for is_counted, most in bounds:
-            free = most - sum(taken for key, taken in self._taken.items() if is_counted(key))
-            free += sum(self._weigh(x.size) for x, key in victims.items() if is_counted(key))
-            for file, key in self._list_spare(sponsor) if free < cost else ():
-                if free < cost and is_counted(key) and file not in victims:
-                    victims[file] = key
+        for is_counted, bytes_max in bounds:
+            free = bytes_max - sum(
+                charged for account, charged in self._taken.items() if is_counted(account)
+            )
+            free += sum(
+                self._weigh(victim.size)
+                for victim, account in victims.items()
+                if is_counted(account)
+            )
+            candidates = self._list_spare(sponsor) if free < cost else []
+            for file, account in candidates:
+                if free < cost and is_counted(account) and file not in victims:
+                    victims[file] = account
                     free += self._weigh(file.size)
             if free < cost or size > FILE_BYTES_MAX:
                 raise NoRoom(size, min(FILE_BYTES_MAX, max(0, free - (cost - size))))
@@ -283,8 +292,11 @@ class FileStore:
 
     def note_whole(self, file: FileRef) -> None:
         entry = self.entries[file]
-        self._whole_bytes += 0 if entry.is_whole else file.size
-        entry.is_whole, entry.chunks, entry.used_s = True, count_chunks(file.size), self._now()
+        if not entry.is_whole:
+            self._whole_bytes += file.size
+        entry.is_whole = True
+        entry.chunks = count_chunks(file.size)
+        entry.used_s = self._now()
 
     def remove(self, file: FileRef) -> None:
         path = self.locate(file)
@@ -318,10 +330,11 @@ class FileStore:
         now = self._now()
         spare = []
         for file, entry in self.entries.items():
-            safe_s = OWN_SECONDS if entry.sponsor == self._me != asker else FRESH_SECONDS
+            protects_own = entry.sponsor == self._me and asker != self._me
+            safe_s = OWN_SECONDS if protects_own else FRESH_SECONDS
             if file not in needed and file not in self._pins and now - entry.used_s >= safe_s:
                 spare.append((file, entry.sponsor))
-        return sorted(spare, key=lambda each: each[1] == self._me)
+        return sorted(spare, key=lambda pair: pair[1] == self._me)
 
 
 class Draft:
@@ -348,7 +361,8 @@ class Draft:
     def _hash(self, rest: memoryview) -> None:
         while part := rest[: CHUNK_BYTES - self.size % CHUNK_BYTES]:
             self._leaf.update(part)
-            self.size, rest = self.size + len(part), rest[len(part) :]
+            self.size += len(part)
+            rest = rest[len(part) :]
             if not self.size % CHUNK_BYTES:
                 self._leaves += self._leaf.digest()
                 self._leaf = begin_leaf()
@@ -361,7 +375,9 @@ class Draft:
         count = count_chunks(self.size)
         if count > 1:
             with self._path.with_suffix(".paths").open("wb") as paths:
-                paths.writelines(_encode_slot(tree.get_path(at), count) for at in range(count))
+                paths.writelines(
+                    _encode_slot(tree.get_path(index), count) for index in range(count)
+                )
         _make_final(self._path)
         return FileRef(tree.root, self.size)
 
@@ -405,15 +421,15 @@ def _read_cached(path: Path | str, offset: int, size: int) -> bytes:
 def read_chunk(path: Path, file: FileRef, index: int) -> FileChunk:
     """A chunk of a whole or a partial file. Raises OSError."""
     count = count_chunks(file.size)
-    found = b""
+    slot = b""
     try:
         data = _read_at(path, index * CHUNK_BYTES, CHUNK_BYTES)
     except FileNotFoundError:
         data = _read_at(path.with_suffix(".part"), index * CHUNK_BYTES, CHUNK_BYTES)
     if count > 1:
         size = _compute_slot_size(count)
-        found = _read_at(path.with_suffix(".paths"), index * size, size)
-    return FileChunk(file, index, data, _decode_slot(found))
+        slot = _read_at(path.with_suffix(".paths"), index * size, size)
+    return FileChunk(file, index, data, _decode_slot(slot))
 
 
 def write_chunk(path: Path, chunk: FileChunk) -> None:
@@ -438,9 +454,9 @@ def list_proven(path: Path, file: FileRef) -> set[int]:
     proven = set[int]()
     with suppress(FileNotFoundError), path.with_suffix(".paths").open("rb") as paths:
         for index, slot in enumerate(read_pieces(paths, _compute_slot_size(count))):
-            if found := _decode_slot(slot):
+            if audit_path := _decode_slot(slot):
                 data = _read_at(path.with_suffix(".part"), index * CHUNK_BYTES, CHUNK_BYTES)
-                if is_chunk(file, index, data, found):
+                if is_chunk(file, index, data, audit_path):
                     proven.add(index)
     return proven
 
@@ -456,9 +472,9 @@ def _make_final(path: Path) -> None:
 
     Everybody may read it, because a task may run as another user; the folder is private.
     """
-    for each in (path, path.with_suffix(".paths")):
-        if each is path or each.exists():
-            with each.open("rb") as opened:
+    for target in (path, path.with_suffix(".paths")):
+        if target is path or target.exists():
+            with target.open("rb") as opened:
                 os.fsync(opened.fileno())
     os.utime(path, (_STAMP_S, _STAMP_S))
     path.chmod(0o444)
@@ -474,7 +490,7 @@ def _encode_slot(path: tuple[bytes, ...], count: int) -> bytes:
 
 def _decode_slot(slot: bytes) -> tuple[bytes, ...]:
     end = min(1 + _HASH_BYTES * int.from_bytes(slot[:1]), len(slot) - _HASH_BYTES + 1)
-    return tuple(slot[at : at + _HASH_BYTES] for at in range(1, end, _HASH_BYTES))
+    return tuple(slot[offset : offset + _HASH_BYTES] for offset in range(1, end, _HASH_BYTES))
 
 
 def _read_at(path: Path, offset: int, size: int) -> bytes:

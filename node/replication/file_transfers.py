@@ -102,13 +102,14 @@ class _Job:
         self.fault = self.fault or fault
         self.news.unpark()
 
-    async def wait(self, away_s: float) -> None:
-        """Wait for the download's end. Raises FileUnavailable after outages of `away_s` in all."""
-        # Another caller's longer wait for the same file must not hold up one without `away_s`.
-        limit_s = away_s or fetching.STALL_MS_MAX / 1_000
+    async def wait(self, outage_s_max: float) -> None:
+        """Wait for the download's end. Raises FileUnavailable after `outage_s_max` of outages."""
+        # Another caller's longer wait for the same file must not hold up one that set no limit.
+        limit_s = outage_s_max or fetching.STALL_MS_MAX / 1_000
         before_s = self.away_s
         self.waiters += 1
-        self.outage_waiters += away_s > 0
+        if outage_s_max > 0:
+            self.outage_waiters += 1
         try:
             while not self.has_ended.is_set():
                 if self.away_s - before_s > limit_s:
@@ -117,9 +118,10 @@ class _Job:
                     await self.has_ended.wait()
         finally:
             self.waiters -= 1
-            self.outage_waiters -= away_s > 0
+            if outage_s_max > 0:
+                self.outage_waiters -= 1
             self.wanted_at = trio.current_time()
-            self.was_outage_awaited = away_s > 0
+            self.was_outage_awaited = outage_s_max > 0
 
     @property
     def outlasts_outages(self) -> bool:
@@ -184,30 +186,37 @@ class FileTransfers:
                     self._excuse_outages(now_ms)
                     self._do(self._fetches.on_timer(now_ms))
                     oldest = trio.current_time() - UNWANTED_SECONDS_MAX
-                    for job in self._jobs.values():
-                        if not job.waiters and job.wanted_at < oldest:
-                            job.stop("nobody needs it any more")
+                    for download in self._jobs.values():
+                        if not download.waiters and download.wanted_at < oldest:
+                            download.stop("nobody needs it any more")
             finally:
                 self._nursery = None
 
     def _excuse_outages(self, now_ms: int) -> None:
         has_slept = now_ms - self._ticked_ms > _ASLEEP_MS
         self._ticked_ms = now_ms
-        for file, job in self._jobs.items():
-            if job.outlasts_outages and has_slept:
+        for file, download in self._jobs.items():
+            if download.outlasts_outages and has_slept:
                 self._fetches.excuse(file, now_ms)
-            elif job.outlasts_outages and self.is_cut_off(file):
-                job.away_s += self._fetches.excuse(file, now_ms) / 1_000
+            elif download.outlasts_outages and self.is_cut_off(file):
+                download.away_s += self._fetches.excuse(file, now_ms) / 1_000
 
     def is_cut_off(self, file: FileRef) -> bool:
         """Whether the file is being fetched, and all its holders are unreachable."""
-        job = self._jobs.get(file)
-        holders = [] if job is None else job.holders
+        download = self._jobs.get(file)
+        holders = [] if download is None else download.holders
         return bool(holders) and not any(map(self._streams.is_responsive, holders))
 
     def list_awaited(self) -> list[bytes]:
         """The holders of the downloads that have met an outage, and wait it out."""
-        return sorted({peer for job in self._jobs.values() if job.away_s for peer in job.holders})
+        return sorted(
+            {
+                peer
+                for download in self._jobs.values()
+                if download.away_s
+                for peer in download.holders
+            }
+        )
 
     def list_co_sellers(self) -> list[bytes]:
         """The co-sellers to stay connected to."""
@@ -215,9 +224,13 @@ class FileTransfers:
         return sorted(peer for peer, needed_s in self._co_sellers.items() if needed_s > oldest_s)
 
     def count_fetched_bytes(self, file: FileRef) -> int:
-        job = self._jobs.get(file)
+        download = self._jobs.get(file)
         entry = self._store.entries.get(file)
-        chunks = len(job.written) if job and job.written else entry.chunks if entry else 0
+        chunks = 0
+        if download and download.written:
+            chunks = len(download.written)
+        elif entry:
+            chunks = entry.chunks
         return min(file.size, chunks * CHUNK_BYTES)
 
     async def fetch(
@@ -241,25 +254,25 @@ class FileTransfers:
             return path
         if self._nursery is None:
             raise FileUnavailable("this node is starting or stopping")
-        job = self._jobs.get(file)
-        if job is None:
+        download = self._jobs.get(file)
+        if download is None:
             try:
                 self._store.reserve(file, sponsor)
             except OSError as error:
                 raise FileUnavailable(f"it cannot be stored: {error.strerror}") from None
-            job = self._jobs[file] = _Job(trio.current_time())
+            download = self._jobs[file] = _Job(trio.current_time())
             if is_from_buyer and self._swaps and file.size >= SWAPPED_BYTES_MIN:
-                job.buyer = sponsor
-            self._nursery.start_soon(self._work, file, job)
+                download.buyer = sponsor
+            self._nursery.start_soon(self._work, file, download)
             self._has_jobs.set()
-        known = dict.fromkeys([*job.holders, *holders])
-        job.holders = sorted(known, key=lambda peer: not self._streams.can_reach(peer))
-        job.holders = job.holders[: fetching.HOLDERS_MAX]
-        job.is_patient |= is_patient
-        self._add_holders(file, job)
-        await job.wait(away_s)
+        known = dict.fromkeys([*download.holders, *holders])
+        download.holders = sorted(known, key=lambda peer: not self._streams.can_reach(peer))
+        download.holders = download.holders[: fetching.HOLDERS_MAX]
+        download.is_patient |= is_patient
+        self._add_holders(file, download)
+        await download.wait(away_s)
         if (path := self._find(file)) is None:
-            raise FileUnavailable(job.fault or "this node is stopping")
+            raise FileUnavailable(download.fault or "this node is stopping")
         return path
 
     async def offer(self, file: FileRef, member: bytes, wait_s: float) -> bool | int | None:
@@ -276,13 +289,13 @@ class FileTransfers:
             if not self._streams.send(member, schema.encode(FileHold(file))):
                 return None
             with trio.move_on_after(ANSWER_SECONDS_MAX) as timer:
-                while (said := await receive.receive()) is not None:
-                    if isinstance(said, FileRefuse):
-                        return said.room
-                    assert isinstance(said, FileHave)
-                    if said.chunks == count_chunks(file.size):
+                while (reply := await receive.receive()) is not None:
+                    if isinstance(reply, FileRefuse):
+                        return reply.room
+                    assert isinstance(reply, FileHave)
+                    if reply.chunks == count_chunks(file.size):
                         return True
-                    if said.coming and answer is None:
+                    if reply.coming and answer is None:
                         answer = False
                         timer.deadline = trio.current_time() + wait_s
                 return None
@@ -300,12 +313,12 @@ class FileTransfers:
             raise FileUnavailable("no file has this root")
         return self._store.find(file)
 
-    def _add_holders(self, file: FileRef, job: _Job) -> None:
+    def _add_holders(self, file: FileRef, download: _Job) -> None:
         now_ms = read_timer_ms()
-        is_patient = job.is_patient
-        self._do(self._fetches.add_holders(file, job.holders, now_ms, is_patient=is_patient))
+        is_patient = download.is_patient
+        self._do(self._fetches.add_holders(file, download.holders, now_ms, is_patient=is_patient))
 
-    async def _work(self, file: FileRef, job: _Job) -> None:
+    async def _work(self, file: FileRef, download: _Job) -> None:
         store = self._store
         count = count_chunks(file.size)
         path = store.locate(file)
@@ -314,23 +327,23 @@ class FileTransfers:
             with store.pin(file):
                 if count > 1:
                     written = await trio.to_thread.run_sync(file_store.list_proven, path, file)
-                job.written = written
+                download.written = written
                 self._advance(file, written)
                 if len(written) < count and store.find(file) is None:
                     self._fetches.begin(file, written, read_timer_ms())
-                    self._add_holders(file, job)
-                    await self._write_arrivals(file, job, written)
+                    self._add_holders(file, download)
+                    await self._write_arrivals(file, download, written)
                 if len(written) == count and store.find(file) is None:
                     await trio.to_thread.run_sync(file_store.complete, path)
                     store.note_whole(file)
         except OSError as error:
-            job.fault = f"it cannot be stored: {error.strerror}"
+            download.fault = f"it cannot be stored: {error.strerror}"
             written = set()
         finally:
             self._fetches.cancel(file)
-            self._unqueue(job, len(job.unwritten))
+            self._unqueue(download, len(download.unwritten))
             del self._jobs[file]
-            job.has_ended.set()
+            download.has_ended.set()
         if not written and store.find(file) is None:
             store.remove(file)
 
@@ -347,12 +360,12 @@ class FileTransfers:
     def _do(self, actions: list[fetching.Action]) -> list[FileChunk]:
         """Perform the fetcher's actions, and return the chunks that are to be written."""
         chunks = []
-        away = set()
+        unreachable = set()
         for action in actions:
             match action:
                 case fetching.Send(peer, message):
                     if not self._request(peer, message) and isinstance(message, FileWant):
-                        away.add(peer)
+                        unreachable.add(peer)
                 case fetching.Write(chunk):
                     chunks.append(chunk)
                 case fetching.Failed(file, reason):
@@ -366,7 +379,7 @@ class FileTransfers:
                         file.root.hex()[:16],
                         extra=about("file_fault", peer=compute_peer_id(peer)),
                     )
-        for peer in away:
+        for peer in unreachable:
             self._on_away(peer)
         return chunks
 
@@ -397,8 +410,8 @@ class FileTransfers:
 
     def _take_have(self, peer: bytes, have: FileHave) -> None:
         self._tell(peer, [have.file], have)
-        job = self._jobs.get(have.file)
-        is_from_buyer = job is not None and peer == job.buyer
+        download = self._jobs.get(have.file)
+        is_from_buyer = download is not None and peer == download.buyer
         if (
             is_from_buyer
             and have.group
@@ -412,12 +425,12 @@ class FileTransfers:
         self._tell(peer, list(self._listeners.get(peer, ())), None)
         self._do(self._fetches.on_away(peer, read_timer_ms()))
 
-    def _tell(self, peer: bytes, files: list[FileRef], said: object) -> None:
+    def _tell(self, peer: bytes, files: list[FileRef], reply: object) -> None:
         """Pass a peer's answer to the `offer` calls that wait for it about these files."""
         for file in files:
             for listener in self._listeners.get(peer, {}).get(file, ()):
                 with suppress(trio.WouldBlock):
-                    listener.send_nowait(said)
+                    listener.send_nowait(reply)
 
     async def _take(self, peer: bytes, frame: bytes) -> int:
         """Handle one frame from a peer, and return the receive window that the peer should get, in
@@ -440,22 +453,24 @@ class FileTransfers:
                     if self._jobs[chunk.file].is_patient:  # this node needs the file itself
                         self._streams.note_wanted(peer, len(chunk.data))
                     await self._queue_write(chunk)
-        return fetching.WINDOW_CHUNKS_MAX * MESSAGE_BYTES_MAX * self._fetches.is_owing(peer)
+        if self._fetches.is_owing(peer):
+            return fetching.WINDOW_CHUNKS_MAX * MESSAGE_BYTES_MAX
+        return 0
 
     async def _queue_write(self, chunk: FileChunk) -> None:
         """Hand a chunk to its download's task. While the disk lags, the peer's stream waits."""
-        job = self._jobs[chunk.file]
-        job.unwritten.append(chunk)
+        download = self._jobs[chunk.file]
+        download.unwritten.append(chunk)
         self._unwritten_count += 1
-        job.news.unpark()
+        download.news.unpark()
         while self._unwritten_count >= UNWRITTEN_CHUNKS_MAX:
             await self._disk_progress.park()
 
-    async def _write_arrivals(self, file: FileRef, job: _Job, written: set[int]) -> None:
+    async def _write_arrivals(self, file: FileRef, download: _Job, written: set[int]) -> None:
         """Write chunks in batches while the next ones arrive, until the download ends."""
-        while len(written) < count_chunks(file.size) and not job.fault:
-            if not (batch := list(job.unwritten)):
-                await job.news.park()
+        while len(written) < count_chunks(file.size) and not download.fault:
+            if not (batch := list(download.unwritten)):
+                await download.news.park()
                 continue
             entry = self._store.entries.get(file)
             if entry is None or entry.is_whole:  # a local task has produced the same file meanwhile
@@ -465,14 +480,14 @@ class FileTransfers:
                     file_store.write_chunks, self._store.locate(file), batch
                 )
             except OSError as error:
-                job.stop(f"it cannot be stored: {error.strerror}")
+                download.stop(f"it cannot be stored: {error.strerror}")
                 return
             written.update(chunk.index for chunk in batch)
             self._advance(file, written)
-            self._unqueue(job, len(batch))
+            self._unqueue(download, len(batch))
 
-    def _unqueue(self, job: _Job, count: int) -> None:
-        del job.unwritten[:count]
+    def _unqueue(self, download: _Job, count: int) -> None:
+        del download.unwritten[:count]
         self._unwritten_count -= count
         self._disk_progress.unpark_all()
 
@@ -484,8 +499,8 @@ class FileTransfers:
 
     def _get_written(self, file: FileRef) -> set[int]:
         """The chunks on disk of a file that is being fetched from a buyer."""
-        job = self._jobs.get(file)
-        return job.written if job and job.buyer and job.written else set()
+        download = self._jobs.get(file)
+        return download.written if download and download.buyer and download.written else set()
 
     def _describe(self, file: FileRef, group: SwapGroup | UnsetType = UNSET) -> bytes:
         return schema.encode(FileHave(file, self._count_served(file), file in self._holds, group))
@@ -536,11 +551,11 @@ class FileTransfers:
 
     async def _hold(self, file: FileRef, sponsor: bytes, group: bytes) -> None:
         kind = (group, file.size <= CHUNK_BYTES)
-        turn = self._turns.setdefault(kind, trio.CapacityLimiter(HOLDS_AT_ONCE))
+        limiter = self._turns.setdefault(kind, trio.CapacityLimiter(HOLDS_AT_ONCE))
         try:
             async with AsyncExitStack() as stack:
                 stack.enter_context(self._store.pin(file))
-                await stack.enter_async_context(turn)
+                await stack.enter_async_context(limiter)
                 with suppress(FileUnavailable, NoRoom):  # a peer that still needs it asks again
                     await self.fetch(file, list(self._holds[file]), sponsor, is_patient=False)
         finally:

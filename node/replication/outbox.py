@@ -71,20 +71,20 @@ class Outbox:
         for item in items:
             is_card = isinstance(item, Card)
             if is_card:
-                self._waiting = deque(each for each in self._waiting if not each.is_card)
+                self._waiting = deque(queued for queued in self._waiting if not queued.is_card)
             self._waiting.append(Waiting(encode_item(item), None, is_card))
-        untracked = [each for each in self._waiting if each.ticket is None]
+        untracked = [queued for queued in self._waiting if queued.ticket is None]
         count = len(untracked)
-        size = sum(len(each.data) for each in untracked)
+        size = sum(len(queued.data) for queued in untracked)
         dropped: set[int] = set()
-        for each in untracked:
+        for queued in untracked:
             if count <= ITEMS_WAITING_MAX and size <= ITEMS_WAITING_BYTES_MAX:
                 break
-            dropped.add(id(each))
+            dropped.add(id(queued))
             count = count - 1
-            size = size - len(each.data)
+            size = size - len(queued.data)
         if dropped:
-            self._waiting = deque(each for each in self._waiting if id(each) not in dropped)
+            self._waiting = deque(queued for queued in self._waiting if id(queued) not in dropped)
 
     def put_tracked(self, item: Item) -> Ticket:
         """Queue an item that is never dropped, and return a ticket to wait on. Raises
@@ -102,14 +102,14 @@ class Outbox:
 
     def withdraw(self, ticket: Ticket) -> None:
         """Take an item back if it still waits."""
-        kept = deque(each for each in self._waiting if each.ticket is not ticket)
-        self._tickets -= len(self._waiting) - len(kept)
-        self._waiting = kept
+        remaining = deque(queued for queued in self._waiting if queued.ticket is not ticket)
+        self._tickets -= len(self._waiting) - len(remaining)
+        self._waiting = remaining
 
     def put_back(self, taken: Sequence[Waiting]) -> None:
         """Undo `take`."""
         self._waiting.extendleft(reversed(taken))
-        self._tickets += sum(each.ticket is not None for each in taken)
+        self._tickets += sum(queued.ticket is not None for queued in taken)
 
     def take(self) -> list[Waiting]:
         """The items of the next entry, within its bounds."""
@@ -120,5 +120,6 @@ class Outbox:
             if taken and size > ENTRY_ITEM_BYTES_MAX:
                 break
             taken.append(self._waiting.popleft())
-            self._tickets -= taken[-1].ticket is not None
+            if taken[-1].ticket is not None:
+                self._tickets -= 1
         return taken

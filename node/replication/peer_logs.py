@@ -192,8 +192,8 @@ class Logs:
     def _choose(self, lines: tuple[HeadLine, ...]) -> tuple[HeadLine, ...]:
         return tuple(line for line in lines if self._is_account(line.author))
 
-    def _choose_range(self, told: Range) -> Range:
-        return Range(told.prefix, told.shorts, self._choose(told.lines))
+    def _choose_range(self, range_: Range) -> Range:
+        return Range(range_.prefix, range_.shorts, self._choose(range_.lines))
 
     def append(self, items: Sequence[Item]) -> None:
         """Queue items for this node's log. They are written once that cannot fork the log. If too
@@ -245,7 +245,7 @@ class Logs:
 
     def list_alarms(self) -> list[str]:
         """Messages for the owner about a frozen own log, and peers' logs that are not kept here."""
-        return [each for each in (self._freeze_alarm, self.replica.describe_shortage()) if each]
+        return [alarm for alarm in (self._freeze_alarm, self.replica.describe_shortage()) if alarm]
 
     def take_fork(self, data: bytes) -> ForkProof:
         """Verify a proof that an author forked its log, and ignore that log from the fork on.
@@ -297,7 +297,9 @@ class Logs:
 
     def _renew_if_ended(self) -> None:
         obstacle = self._try_renewal() if self._own.has_ended else ""
-        alarm = obstacle and f"this node's own log is frozen, so it publishes nothing: {obstacle}"
+        alarm = ""
+        if obstacle:
+            alarm = f"this node's own log is frozen, so it publishes nothing: {obstacle}"
         if alarm and alarm != self._freeze_alarm:
             logger.error("%s", alarm, extra=about("own_log_frozen"))
         self._freeze_alarm = alarm
@@ -354,9 +356,9 @@ class Logs:
             if is_full:
                 return
 
-    def _write_entry(self, taken: Sequence[Waiting]) -> bool:
-        tickets = [each.ticket for each in taken if each.ticket is not None]
-        items = [each.data for each in taken]
+    def _write_entry(self, batch: Sequence[Waiting]) -> bool:
+        tickets = [queued.ticket for queued in batch if queued.ticket is not None]
+        items = [queued.data for queued in batch]
         try:
             try:
                 position = self._append(items)
@@ -364,7 +366,7 @@ class Logs:
                 self._shorten(is_full=True)
                 position = self._append(items)
         except LogEnded:
-            self._outbox.put_back(taken)  # for the new log
+            self._outbox.put_back(batch)  # for the new log
             return False
         except ReplicaFull as full:
             logger.warning(
@@ -405,16 +407,16 @@ class Logs:
         if self.may_write():
             return
         me = self._key.public
-        unheard = set(self._get_committee().members) - self._heard - {me}
-        asked = sorted(unheard | self._unasked)
+        unconfirmed = set(self._get_committee().members) - self._heard - {me}
+        asked = sorted(unconfirmed | self._unasked)
         self._unasked = set()
         self._send([(peer, self._exchange.ask_for(me)) for peer in asked])
 
-    def _note_held(self, peer: bytes, held: int | None) -> None:
-        """Record that a peer has `held` entries of this node's log. If this node has at least as
+    def _note_held(self, peer: bytes, count: int | None) -> None:
+        """Record that a peer has `count` entries of this node's log. If this node has at least as
         many, the peer counts towards the confirmations that are needed before writing.
         """
-        if held is None or self._own.lacks_entries(held):
+        if count is None or self._own.lacks_entries(count):
             return
         if self._get_committee().is_member(peer):
             self._heard.add(peer)

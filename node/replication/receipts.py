@@ -63,21 +63,21 @@ class Receipts:
         """Answer a request for a receipt, or record a receipt. Raises InvalidBytes if invalid."""
         match message:
             case WantReceipt():
-                held = [digest for digest in message.blobs if self._blobs.store.store.has(digest)]
-                if not held or not self._committee.is_member(self._key.public):
+                stored = [digest for digest in message.blobs if self._blobs.store.store.has(digest)]
+                if not stored or not self._committee.is_member(self._key.public):
                     return
-                if message.blobs == (held[0], name_with_files(held[0])):
-                    self.on_delivery(peer, held[0])
+                if message.blobs == (stored[0], name_with_files(stored[0])):
+                    self.on_delivery(peer, stored[0])
                 else:
-                    self.give(peer, held)
+                    self.give(peer, stored)
             case GiveReceipt():
                 signer, receipt = check_receipt(self._committee, message.receipt)
                 if signer == peer and peer in self._answers:
                     self._answers[peer][message.receipt] = receipt
                     self._arrived.set()
 
-    def give(self, peer: bytes, held: Iterable[bytes]) -> None:
-        self._send(peer, GiveReceipt(committee=self._committee.id, receipt=self._sign(held).data))
+    def give(self, peer: bytes, stored: Iterable[bytes]) -> None:
+        self._send(peer, GiveReceipt(committee=self._committee.id, receipt=self._sign(stored).data))
 
     async def gather(
         self, blobs: Mapping[bytes, int], members: Collection[bytes], *, with_files: bool = False
@@ -89,42 +89,46 @@ class Receipts:
         receipts also cover the files that the output names.
         """
         needed = self._committee.f + 1
-        own = self._committee.is_member(self._key.public)
-        more = tuple(map(name_with_files, blobs)) if with_files else ()
-        receipts = [self._sign([*sorted(blobs), *more]).data] if own else []
-        if own and needed == 1:
+        is_member = self._committee.is_member(self._key.public)
+        with_files_digests = tuple(map(name_with_files, blobs)) if with_files else ()
+        receipts = [self._sign([*sorted(blobs), *with_files_digests]).data] if is_member else []
+        if is_member and needed == 1:
             return receipts
-        holders = await self._push(blobs, members, needed + 1 - own)
+        others_wanted = needed if is_member else needed + 1  # one is a spare
+        holders = await self._push(blobs, members, others_wanted)
         async with self._asking:  # concurrent calls would share `_answers`
-            return receipts + await self._ask(blobs, holders, members, receipts, more)
+            return receipts + await self._ask(blobs, holders, members, receipts, with_files_digests)
 
     async def _ask(
         self,
         blobs: Mapping[bytes, int],
         holders: Mapping[bytes, set[bytes]],
         members: Collection[bytes],
-        own: list[bytes],
-        more: tuple[bytes, ...],
+        own_receipts: list[bytes],
+        with_files_digests: tuple[bytes, ...],
     ) -> list[bytes]:
         needed = self._committee.f + 1
         self._answers = {peer: {} for peer in members}
         for peer in members:
-            held = tuple(digest for digest in sorted(blobs) if peer in holders[digest])
-            if held:
-                self._send(peer, WantReceipt(committee=self._committee.id, blobs=held + more))
-        possible = len(own) + min(map(len, holders.values()), default=0)
+            stored = tuple(digest for digest in sorted(blobs) if peer in holders[digest])
+            if stored:
+                self._send(
+                    peer,
+                    WantReceipt(committee=self._committee.id, blobs=stored + with_files_digests),
+                )
+        possible = len(own_receipts) + min(map(len, holders.values()), default=0)
         spare = min(needed + 1, possible)
         for wanted, seconds in ((needed, ANSWER_SECONDS_MAX), (spare, SPARE_SECONDS_MAX)):
             with trio.move_on_after(seconds):
-                while not self._is_covered((*blobs, *more), own, wanted):
+                while not self._is_covered((*blobs, *with_files_digests), own_receipts, wanted):
                     self._arrived = trio.Event()
                     await self._arrived.wait()
-        found = [answer for answers in self._answers.values() for answer in answers]
-        is_covered = self._is_covered((*blobs, *more), own, needed)
+        receipts = [answer for answers in self._answers.values() for answer in answers]
+        is_covered = self._is_covered((*blobs, *with_files_digests), own_receipts, needed)
         self._answers = {}
         if not is_covered:
             raise NotHeld(f"fewer than {needed} members confirmed that they stored every input")
-        return found
+        return receipts
 
     async def _push(
         self, blobs: Mapping[bytes, int], members: Collection[bytes], needed: int
@@ -141,12 +145,12 @@ class Receipts:
                 nursery.start_soon(push, digest, size)
         return holders
 
-    def _is_covered(self, blobs: Iterable[bytes], own: list[bytes], needed: int) -> bool:
-        """Whether each blob has `needed` holders. `own` holds this node's receipt, if any."""
+    def _is_covered(self, blobs: Iterable[bytes], own_receipts: list[bytes], needed: int) -> bool:
+        """Whether each blob has `needed` holders. `own_receipts` has this node's, if any."""
         holders: Counter[bytes] = Counter()
         for answers in self._answers.values():
             holders.update({digest for receipt in answers.values() for digest in receipt.blobs})
-        return all(len(own) + holders[digest] >= needed for digest in blobs)
+        return all(len(own_receipts) + holders[digest] >= needed for digest in blobs)
 
     def _sign(self, blobs: Iterable[bytes]) -> Statement:
         committee = self._committee

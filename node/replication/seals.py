@@ -45,14 +45,16 @@ class Seals:
         if not box:
             return None, blob
         key = sealing.open_box(self._key, box)
-        return key, file_sealing.split_keys(sealing.unseal(key, blob))[1]
+        _, content = file_sealing.split_keys(sealing.unseal(key, blob))
+        return key, content
 
     def open_file_keys(self, box: bytes, blob: bytes) -> tuple[bytes, dict[bytes, bytes]]:
         """Return the key in `box`, and the keys of the encrypted files that the sealed input `blob`
         names. Raises InvalidSeal.
         """
         key = sealing.open_box(self._key, box)
-        return key, file_sealing.split_keys(sealing.unseal(key, blob))[0]
+        file_keys, _ = file_sealing.split_keys(sealing.unseal(key, blob))
+        return key, file_keys
 
     def open_own_input(self, blob: bytes) -> bytes:
         """Decrypt an input that this node sealed, without file keys; empty for any other blob."""

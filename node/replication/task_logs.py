@@ -101,9 +101,9 @@ class TaskLogs:
         """
         if isinstance(message, WantTaskLog):
             self._take_question(peer, message)
-        elif (waiting := self._waiting.get(message.nonce)) and waiting.peer == peer:
-            waiting.answer = message
-            waiting.arrived.set()
+        elif (pending := self._waiting.get(message.nonce)) and pending.peer == peer:
+            pending.answer = message
+            pending.arrived.set()
         elif requester := self._passed_on.pop((peer, message.nonce), None):
             self._transport.send(requester, encode_frame(message))
 
@@ -114,13 +114,14 @@ class TaskLogs:
         obstacle: Obstacle | None = "unlinked"
         for peer in routes:
             nonce = secrets.token_bytes(16)
-            asked = WantTaskLog(task, me, agent, nonce, offset, committee=committee)
+            question = WantTaskLog(task, me, agent, nonce, offset, committee=committee)
             with trio.move_on_after(ANSWER_SECONDS_MAX / len(routes)) as timer:
-                found = await self._ask_through(peer, asked)
-                if isinstance(found, RunReport):
-                    return found
-                obstacle = found
-            obstacle = None if timer.cancelled_caught else obstacle
+                outcome = await self._ask_through(peer, question)
+                if isinstance(outcome, RunReport):
+                    return outcome
+                obstacle = outcome
+            if timer.cancelled_caught:
+                obstacle = None
         raise ReportUnavailable(_WHY[obstacle])
 
     async def list_absent(self, committee: bytes, agents: Sequence[bytes]) -> list[bytes]:
@@ -130,79 +131,84 @@ class TaskLogs:
         """
         absent = []
 
-        async def look(agent: bytes) -> None:
+        async def probe(agent: bytes) -> None:
             for peer in self._list_routes(committee, agent):
                 nonce = secrets.token_bytes(16)
                 me = self._key.public
-                asked = WantTaskLog(bytes(32), me, agent, nonce, 0, committee=committee)
-                if peer == agent or await self._ask_through(peer, asked) != "unlinked":
+                question = WantTaskLog(bytes(32), me, agent, nonce, 0, committee=committee)
+                if peer == agent or await self._ask_through(peer, question) != "unlinked":
                     return
             absent.append(agent)
 
         with trio.move_on_after(_PRESENCE_SECONDS):
             async with trio.open_nursery() as nursery:
                 for agent in agents[:SOUGHT_MAX]:
-                    nursery.start_soon(look, agent)
+                    nursery.start_soon(probe, agent)
         return sorted(absent)
 
     def _list_routes(self, committee: bytes, agent: bytes) -> list[bytes]:
-        linked = {link.peer for link in self._transport.links() if link.connected}
-        members = linked.intersection(self._list_members(committee))
-        return [agent] if agent in linked else sorted(members)[:ROUTES_MAX]
+        connected = {link.peer for link in self._transport.links() if link.connected}
+        members = connected.intersection(self._list_members(committee))
+        return [agent] if agent in connected else sorted(members)[:ROUTES_MAX]
 
-    async def _ask_through(self, peer: bytes, asked: WantTaskLog) -> RunReport | Obstacle | None:
+    async def _ask_through(self, peer: bytes, question: WantTaskLog) -> RunReport | Obstacle | None:
         if obstacle := await self._find_obstacle(peer):
             return obstacle
-        waiting = self._waiting[asked.nonce] = _Waiting(peer)
+        pending = self._waiting[question.nonce] = _Waiting(peer)
         try:
-            self._transport.send(peer, encode_frame(asked))
-            await waiting.arrived.wait()
+            self._transport.send(peer, encode_frame(question))
+            await pending.arrived.wait()
         finally:
-            del self._waiting[asked.nonce]
-        assert waiting.answer is not None
+            del self._waiting[question.nonce]
+        assert pending.answer is not None
         try:
-            return waiting.answer.obstacle or open_report(self._key, asked, waiting.answer.sealed)
+            return pending.answer.obstacle or open_report(
+                self._key, question, pending.answer.sealed
+            )
         except (InvalidSeal, InvalidBytes):
             return None
 
     async def _find_obstacle(self, peer: bytes) -> Obstacle | None:
-        has_it = await self._transport.features.ask(peer, FEATURE)
-        if has_it:
+        has_feature = await self._transport.features.ask(peer, FEATURE)
+        if has_feature:
             return None
-        if has_it is None:
+        if has_feature is None:
             return "unlinked"
         return "outdated"
 
-    def _take_question(self, peer: bytes, asked: WantTaskLog) -> None:
-        members = self._list_members(asked.committee)
+    def _take_question(self, peer: bytes, question: WantTaskLog) -> None:
+        members = self._list_members(question.committee)
         me = self._key.public
-        is_direct = peer == asked.requester
-        is_allowed = (
-            (is_direct or peer in members) if asked.agent == me else is_direct and me in members
-        )
+        is_direct = peer == question.requester
+        if question.agent == me:
+            is_allowed = is_direct or peer in members
+        else:
+            is_allowed = is_direct and me in members
         if not is_allowed or self._nursery is None:
             return
-        rate = self._rates.get(asked.requester)
+        rate = self._rates.get(question.requester)
         if rate is None:
             rate = RateLimit(QUESTIONS_PER_SECOND_MAX, QUESTIONS_PER_SECOND_MAX)
-            put_newest(self._rates, asked.requester, rate, REQUESTERS_MAX)
+            put_newest(self._rates, question.requester, rate, REQUESTERS_MAX)
         if rate.take(trio.current_time()) and len(self._nursery.child_tasks) < QUESTIONS_MAX:
             self._nursery.start_soon(
-                self._answer if asked.agent == me else self._pass_on, peer, asked
+                self._answer if question.agent == me else self._pass_on, peer, question
             )
 
-    async def _answer(self, peer: bytes, asked: WantTaskLog) -> None:
-        report = await self._report(asked)
+    async def _answer(self, peer: bytes, question: WantTaskLog) -> None:
+        report = await self._report(question)
         if report is not None:
-            sealed = seal_report(self._key, asked, report)
-            answer = GiveTaskLog(asked.nonce, sealed, committee=asked.committee)
+            sealed = seal_report(self._key, question, report)
+            answer = GiveTaskLog(question.nonce, sealed, committee=question.committee)
             self._transport.send(peer, encode_frame(answer))
 
-    async def _pass_on(self, requester: bytes, asked: WantTaskLog) -> None:
+    async def _pass_on(self, requester: bytes, question: WantTaskLog) -> None:
         with trio.move_on_after(ANSWER_SECONDS_MAX):
-            if obstacle := await self._find_obstacle(asked.agent):
-                answer = GiveTaskLog(asked.nonce, b"", obstacle, committee=asked.committee)
+            if obstacle := await self._find_obstacle(question.agent):
+                answer = GiveTaskLog(question.nonce, b"", obstacle, committee=question.committee)
                 self._transport.send(requester, encode_frame(answer))
             else:
-                put_newest(self._passed_on, (asked.agent, asked.nonce), requester, PASSED_ON_MAX)
-                self._transport.send(asked.agent, encode_frame(asked))
+                put_newest(
+                    self._passed_on, (question.agent, question.nonce), requester, PASSED_ON_MAX
+                )
+                self._transport.send(question.agent, encode_frame(question))

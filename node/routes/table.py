@@ -9,14 +9,14 @@ from node.routes.route import JSON_BYTES_MAX, Right, Route
 
 
 def _collect() -> dict[tuple[str, str], Route[Any]]:
-    found: dict[tuple[str, str], Route[Any]] = {}
+    routes: dict[tuple[str, str], Route[Any]] = {}
     for module in (core, *import_from_features("routes")):
         for route in vars(module).values():
             if isinstance(route, Route):
-                first = found.setdefault((route.method, route.path), route)
+                first = routes.setdefault((route.method, route.path), route)
                 if first is not route:
                     raise ValueError(f"the route {route.method} {route.path} is declared twice")
-    return found
+    return routes
 
 
 def _compile(path: str) -> re.Pattern[str]:
@@ -34,6 +34,7 @@ RIGHTS = {
 }
 """For each access right, the routes that need it, as "METHOD PATH"."""
 ADDING = frozenset(route.path for route in ROUTES.values() if route.repeat == "adds")
+"""The paths on which a repeated request pays or creates again."""
 _WITH_NAMES = [(_compile(route.path), route) for route in ROUTES.values() if "{" in route.path]
 _OWN_LIMITS = [
     (_compile(route.path), route.body_bytes_max)
@@ -52,9 +53,12 @@ def get_right(method: str, path: str) -> Right:
 
 def find_route(method: str, path: str) -> Route[Any] | None:
     """The route that a request to this path reaches, if any."""
-    return ROUTES.get((method, path)) or next(
-        (x for pattern, x in _WITH_NAMES if x.method == method and pattern.fullmatch(path)), None
-    )
+    if exact := ROUTES.get((method, path)):
+        return exact
+    for pattern, route in _WITH_NAMES:
+        if route.method == method and pattern.fullmatch(path):
+            return route
+    return None
 
 
 def compute_body_bytes_max(method: str, path: str) -> int:

@@ -69,8 +69,8 @@ def _describe(kind: inspect.Type, schemas: dict[str, Any], *, is_key: bool) -> d
     match kind:
         case inspect.BytesType():
             return ACCOUNT_SCHEMA if is_key else HEX_SCHEMA
-        case inspect.IntType(ge=least, le=most):
-            bounds = {"minimum": least, "maximum": most}
+        case inspect.IntType(ge=minimum, le=maximum):
+            bounds = {"minimum": minimum, "maximum": maximum}
             return {"type": "integer", **{k: v for k, v in bounds.items() if v is not None}}
         case inspect.StrType():
             return {"type": "string"}

@@ -56,16 +56,16 @@ def describe_fact(fact: Fact) -> dict[str, Any]:
     return {"kind": fact.__struct_config__.tag, **plain}
 
 
-def _describe(value: Any, *, key: bool = False) -> Any:
+def _describe(value: Any, *, is_key: bool = False) -> Any:
     kind = type(value)
     if kind is bytes:
-        return name_account(value) if key else value.hex()
+        return name_account(value) if is_key else value.hex()
     if kind is tuple:
-        return [_describe(item, key=key) for item in value]
+        return [_describe(item, is_key=is_key) for item in value]
     if not isinstance(value, msgspec.Struct):
         return value
     return {
-        name: held if type(held) in _PLAIN else _describe(held, key=name in PEER_FIELDS)
-        for name, held in zip(value.__struct_fields__, astuple(value), strict=True)
-        if held is not msgspec.UNSET
+        name: field if type(field) in _PLAIN else _describe(field, is_key=name in PEER_FIELDS)
+        for name, field in zip(value.__struct_fields__, astuple(value), strict=True)
+        if field is not msgspec.UNSET
     }

@@ -43,9 +43,9 @@ class KeptAnswer(msgspec.Struct, frozen=True):
     is_routine: bool = False
 
 
-def make_done(request: bytes, why: str, remedy: str) -> KeptAnswer:
+def make_done(request: bytes, reason: str, remedy: str) -> KeptAnswer:
     """The error `done-already`, stored in place of a successful response that cannot be kept."""
-    detail = f"the request with this Idempotency-Key was carried out, and {why}"
+    detail = f"the request with this Idempotency-Key was carried out, and {reason}"
     problem = Problem("done-already", detail, where="Idempotency-Key", remedy=remedy, status=409)
     body = msgspec.json.encode(problem.to_document())
     return KeptAnswer(request, problem.status, "application/problem+json", body)

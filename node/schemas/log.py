@@ -57,4 +57,8 @@ def choose_gaps(
 ) -> tuple[Gap, ...]:
     """Select the gaps (first and last position) to report with the page that begins at `start`."""
     last = entries[-1].position if len(entries) >= limit else U63_MAX
-    return tuple(Gap(start=a, end=b) for a, b in gaps if b >= start and a <= last)
+    return tuple(
+        Gap(start=gap_start, end=gap_end)
+        for gap_start, gap_end in gaps
+        if gap_end >= start and gap_start <= last
+    )

@@ -37,9 +37,11 @@ def read_needs(written: Mapping[str, Written] | None) -> Needs | UnsetType:
     for key in written:
         if key not in _KEYS:
             names = [*_KEYS, *_OTHER_NAMES]
-            near = difflib.get_close_matches(key.lower(), names, n=1, cutoff=0.5)
-            meant = f"did you mean {_OTHER_NAMES.get(near[0], near[0])}?" if near else ""
-            raise _refuse(key[:64], f"one of {', '.join(_KEYS)}", key, meant)
+            similar = difflib.get_close_matches(key.lower(), names, n=1, cutoff=0.5)
+            suggestion = (
+                f"did you mean {_OTHER_NAMES.get(similar[0], similar[0])}?" if similar else ""
+            )
+            raise _refuse(key[:64], f"one of {', '.join(_KEYS)}", key, suggestion)
     needs = Needs(
         _read_memory(written.get("memory", 0)),
         _read_count("cores", written.get("cores", 0), CORES_MAX),
@@ -67,32 +69,32 @@ def _read_memory(value: Written) -> int:
     return size
 
 
-def _read_count(key: str, value: Written, most: int) -> int:
-    expected = f"a whole number from 0 to {most}"
+def _read_count(key: str, value: Written, maximum: int) -> int:
+    expected = f"a whole number from 0 to {maximum}"
     try:
         count = read_whole(value) if isinstance(value, str) else value
     except Unclear:
         raise _refuse(key, expected, value) from None
-    if not isinstance(count, int) or not 0 <= count <= most:
+    if not isinstance(count, int) or not 0 <= count <= maximum:
         raise _refuse(key, expected, value)
     return count
 
 
 def _read_labels(value: Written) -> tuple[str, ...]:
-    named = [each.strip() for each in value.split(",")] if isinstance(value, str) else value
-    if isinstance(named, int) or len(set(named)) > LABELS_MAX:
+    labels = [part.strip() for part in value.split(",")] if isinstance(value, str) else value
+    if isinstance(labels, int) or len(set(labels)) > LABELS_MAX:
         raise _refuse("labels", f"a list of at most {LABELS_MAX} labels", value)
-    for label in named:
+    for label in labels:
         if not re.fullmatch(LABEL_PATTERN, label):
             expected = "1 to 32 of a-z 0-9 . _ - that begin with a letter or digit"
             raise _refuse("labels", expected, label)
-    return tuple(sorted(set(named)))
+    return tuple(sorted(set(labels)))
 
 
 def split_needs(options: Sequence[str]) -> dict[str, Written]:
     """The needs in options such as `memory=4GB` or `cores=2,labels=eu,ssd`. Raises Problem."""
     written: dict[str, Written] = {}
-    for pair in (x for option in options for x in re.split(r",(?=\s*\w+\s*=)", option)):
+    for pair in (part for option in options for part in re.split(r",(?=\s*\w+\s*=)", option)):
         key, sign, value = map(str.strip, pair.partition("="))
         if not sign or (key in written and key != "labels"):
             raise _refuse(key[:64], "KEY=VALUE, each key once", pair)
@@ -120,21 +122,27 @@ def tell_size(size: int, like: int | None = None) -> str:
     defaults to `size`; pass another size to show both in the same kind of unit.
     """
     like = size if like is None else like
-    units = _UNITS if like % 10**6 == 0 and like % (1 << 27) else _BINARY_UNITS
+    is_round_decimal = like % 10**6 == 0
+    is_round_binary = like % (1 << 27) == 0
+    units = _UNITS if is_round_decimal and not is_round_binary else _BINARY_UNITS
     name, factor = next((unit for unit in units if size >= unit[1]), units[-1])
     return f"{size * 100 // factor / 100:g} {name}"
 
 
-def tell_amounts(stated: Needs | Resources | Machine | None) -> str:
+def tell_amounts(resources: Needs | Resources | Machine | None) -> str:
     """Format resources, such as "4 GB, 2 cores, 1 GPU, labels: eu"; empty if none is stated."""
-    if stated is None:
+    if resources is None:
         return ""
-    parts = [tell_size(stated.memory_bytes)] if stated.memory_bytes else []
-    parts += [tell_count(stated.cores, "core")] if stated.cores else []
-    parts += [tell_count(stated.gpus, "GPU")] if stated.gpus else []
-    parts += [f"labels: {' '.join(stated.labels)}"] if stated.labels else []
+    parts = [tell_size(resources.memory_bytes)] if resources.memory_bytes else []
+    if resources.cores:
+        parts.append(tell_count(resources.cores, "core"))
+    if resources.gpus:
+        parts.append(tell_count(resources.gpus, "GPU"))
+    if resources.labels:
+        parts.append(f"labels: {' '.join(resources.labels)}")
     return ", ".join(parts)
 
 
 def tell_count(count: int, noun: str) -> str:
-    return f"{count} {noun}{'s' * (count != 1)}"
+    plural = "" if count == 1 else "s"
+    return f"{count} {noun}{plural}"

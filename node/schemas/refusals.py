@@ -291,8 +291,8 @@ def explain_reason(reason: str, detail: str = "", remedy: str = "", *, where: st
 
     `detail` and `remedy` replace the standard texts for `reason`.
     """
-    known, usual = EXPLAINED.get(reason, (reason.replace("_", " "), ""))
-    return _make(reason, detail or known, remedy or usual, where)
+    default_detail, default_remedy = EXPLAINED.get(reason, (reason.replace("_", " "), ""))
+    return _make(reason, detail or default_detail, remedy or default_remedy, where)
 
 
 def _make(reason: str, detail: str, remedy: str, where: str = "") -> Problem:

@@ -48,16 +48,16 @@ def compile_module(engine: wasmtime.Engine, code: bytes) -> wasmtime.Module:
     """
     command = [*make_command("node.scripts.compiler"), str(CPU_S_MAX)]
     # Give the compiler the same import path that worker processes get.
-    found = os.environ | {"PYTHONPATH": str(Path(__file__).parents[2])}
-    done = subprocess.run(command, input=code, env=found, capture_output=True, check=False)
-    said = " ".join(done.stdout[:300].decode(errors="replace").split())
-    if done.returncode == INVALID:
-        raise InvalidModule(said)
-    if done.returncode < 0:
+    environment = os.environ | {"PYTHONPATH": str(Path(__file__).parents[2])}
+    process = subprocess.run(command, input=code, env=environment, capture_output=True, check=False)
+    message = " ".join(process.stdout[:300].decode(errors="replace").split())
+    if process.returncode == INVALID:
+        raise InvalidModule(message)
+    if process.returncode < 0:
         raise RuntimeError(f"compiling the module takes over {CPU_S_MAX} s, or too much memory")
-    if done.returncode:
-        raise RuntimeError(f"the compiler failed: {done.stderr[-300:].decode(errors='replace')}")
-    return wasmtime.Module.deserialize(engine, done.stdout)
+    if process.returncode:
+        raise RuntimeError(f"the compiler failed: {process.stderr[-300:].decode(errors='replace')}")
+    return wasmtime.Module.deserialize(engine, process.stdout)
 
 
 def main(cpu_s: int) -> int:

@@ -149,22 +149,22 @@ class Disk:
         folder, name = self.locate(start, path)
         return folder.get(name)
 
-    def open(self, start: Folder, path: str, how: int, *, to_write: bool) -> File | Folder:
+    def open(self, start: Folder, path: str, flags: int, *, to_write: bool) -> File | Folder:
         """Find or create an entry.
 
         A caller that keeps it open calls `hold`, and later `release`.
         """
         folder, name = self.locate(start, path)
-        if how & CREATE and (how & EXCLUSIVE or (name and name not in folder.entries)):
-            if how & DIRECTORY or path.endswith("/"):
+        if flags & CREATE and (flags & EXCLUSIVE or (name and name not in folder.entries)):
+            if flags & DIRECTORY or path.endswith("/"):
                 raise Denied(Errno.ISDIR)
             self.make_file(folder, name)
         entry = folder.get(name)
-        if how & DIRECTORY:
+        if flags & DIRECTORY:
             need_folder(entry)
-        if to_write or how & CREATE:
+        if to_write or flags & CREATE:
             need_file(entry)
-        if how & TRUNCATE:
+        if flags & TRUNCATE:
             self.resize(need_file(entry), 0)
         return entry
 
@@ -182,15 +182,16 @@ class Disk:
         return file
 
     def make_folder(self, folder: Folder, name: str) -> None:
-        made = Folder(self._take_number(folder, name), f"{folder.path}{name}/")
-        self._enter(folder, name, made)
-        made.accessed_ns = made.modified_ns = folder.modified_ns
+        subfolder = Folder(self._take_number(folder, name), f"{folder.path}{name}/")
+        self._enter(folder, name, subfolder)
+        subfolder.accessed_ns = subfolder.modified_ns = folder.modified_ns
 
     def resize(self, file: File, size: int) -> None:
         if isinstance(file, Device):
             return
-        self._take_room(more := size - len(file.data))
-        file.data[size:] = bytes(max(0, more))
+        growth = size - len(file.data)
+        self._take_room(growth)
+        file.data[size:] = bytes(max(0, growth))
         file.modified_ns = self.tick()
 
     def remove_file(self, folder: Folder, name: str) -> None:
@@ -209,10 +210,11 @@ class Disk:
 
         For a folder, `burn` gets the number of entries below it, to charge fuel.
         """
-        (folder, name), (target, new) = self.locate(start, path), self.locate(to_start, to_path)
+        folder, name = self.locate(start, path)
+        target, new_name = self.locate(to_start, to_path)
         entry = folder.get(name)
-        replaced = target.entries.get(new)
-        if not name or not new:
+        replaced = target.entries.get(new_name)
+        if not name or not new_name:
             raise Denied(Errno.INVAL)
         if entry is replaced:
             return
@@ -220,25 +222,28 @@ class Disk:
             raise Denied(Errno.NOENT)
         if isinstance(entry, Folder) or to_path.endswith("/"):
             moved = need_folder(entry)
-            old = f"{folder.path}{name}/"
-            there = f"{target.path}{new}/"
-            burn(len(below := dict(moved.walk())))
-            if target.path.startswith(old):
+            old_prefix = f"{folder.path}{name}/"
+            new_prefix = f"{target.path}{new_name}/"
+            descendants = dict(moved.walk())
+            burn(len(descendants))
+            if target.path.startswith(old_prefix):
                 raise Denied(Errno.INVAL)
-            if any(len((there + each[len(old) :]).encode()) > PATH_BYTES_MAX for each in below):
+            new_paths = (new_prefix + old_path[len(old_prefix) :] for old_path in descendants)
+            if any(len(new_path.encode()) > PATH_BYTES_MAX for new_path in new_paths):
                 raise Denied(Errno.NAMETOOLONG)
             if replaced:
-                self.remove_folder(target, new)
-            for each in (moved, *below.values()):
-                if isinstance(each, Folder):
-                    each.path = there + each.path[len(old) :]
+                self.remove_folder(target, new_name)
+            for moved_entry in (moved, *descendants.values()):
+                if isinstance(moved_entry, Folder):
+                    moved_entry.path = new_prefix + moved_entry.path[len(old_prefix) :]
         elif replaced:
-            self.remove_file(target, new)
-        self._enter(target, new, folder.entries.pop(name))
+            self.remove_file(target, new_name)
+        self._enter(target, new_name, folder.entries.pop(name))
         folder.modified_ns = target.modified_ns
 
     def _enter(self, folder: Folder, name: str, entry: File | Folder) -> None:
-        folder.entries[name], folder.modified_ns = entry, self.tick()
+        folder.entries[name] = entry
+        folder.modified_ns = self.tick()
 
     def _remove(self, folder: Folder, name: str) -> None:
         entry = folder.entries.pop(name)

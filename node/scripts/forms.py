@@ -71,7 +71,10 @@ def refuse_unpaid(target: str, data: bytes, lease_ms: int) -> bytes | None:
         return None
     kind, rate = FUELLED[target]
     request = read_request(data, kind)
-    if request is None or lease_ms >= 1_000 * (needed_s := rate.compute_lease_s(request.fuel)):
+    if request is None:
+        return None
+    needed_s = rate.compute_lease_s(request.fuel)
+    if lease_ms >= 1_000 * needed_s:
         return None
     return refuse(2, f"so much fuel takes a task with a lease of {needed_s} s", 0)
 
@@ -89,4 +92,5 @@ def refuse(exit_code: int, errors: str, fuel: int) -> bytes:
 
 
 def spell_answer(answer: Mapping[str, Any]) -> bytes:
+    """Encode a run's result as canonical JSON, which is the same on every machine."""
     return json.dumps(answer, ensure_ascii=False, sort_keys=True, separators=(",", ":")).encode()

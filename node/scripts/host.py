@@ -40,27 +40,27 @@ class Host:
         self._seed = seed
         self._draws = itertools.count()
 
-    def _view(self, at: int, size: int) -> memoryview:
+    def _view(self, address: int, size: int) -> memoryview:
         """Return a range of the guest's memory.
 
         Every access to that memory goes through this method, which checks bounds and charges fuel.
         """
-        if at + size > len(self.memory):
+        if address + size > len(self.memory):
             raise Denied(Errno.FAULT)
         self._burn(PIECE_FUEL + BYTE_FUEL * size)
-        return self.memory[at : at + size]
+        return self.memory[address : address + size]
 
-    def _put(self, out: int, data: bytes | bytearray | memoryview) -> None:
-        self._view(out, len(data))[:] = data
+    def _put(self, address: int, data: bytes | bytearray | memoryview) -> None:
+        self._view(address, len(data))[:] = data
 
-    def _pack(self, out: int, layout: str, *values: int) -> None:
-        self._put(out, struct.pack(f"<{layout}", *values))
+    def _pack(self, address: int, layout: str, *values: int) -> None:
+        self._put(address, struct.pack(f"<{layout}", *values))
 
-    def _read_path(self, at: int, size: int) -> str:
+    def _read_path(self, address: int, size: int) -> str:
         if size > PATH_BYTES_MAX:
             raise Denied(Errno.NAMETOOLONG)
         try:
-            path = str(self._view(at, size), "utf-8")
+            path = str(self._view(address, size), "utf-8")
         except UnicodeDecodeError:
             raise Denied(Errno.ILSEQ) from None
         self._burn(PIECE_FUEL * path.count("/"))
@@ -84,4 +84,6 @@ class Host:
         self._burn(max(0, len(file.data) - before))
 
     def _rename(self, start: Folder, path: str, to_start: Folder, to_path: str) -> None:
-        self._disk.rename(start, path, to_start, to_path, lambda n: self._burn(PIECE_FUEL * n))
+        self._disk.rename(
+            start, path, to_start, to_path, lambda count: self._burn(PIECE_FUEL * count)
+        )

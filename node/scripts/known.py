@@ -48,12 +48,19 @@ def make_module() -> bytes:
 
     steps = []
     for kind in ("f32", "f64", "f32x4", "f64x2"):
-        value, size = ("v128", 16) if "x" in kind else (kind, int(kind[1:]) // 8)
-        loads = [f"({value}.load (i32.const {16 + at}))" for at in range(0, 48, size)]
-        results = [f"({kind}.{name} {each})" for name in _UNARY for each in loads]
-        results += [f"({kind}.{name} {each} {loads[1]})" for name in _BINARY for each in loads]
-        steps += [(value, each) for each in results]
-    stores = (f"({kind}.store (i32.const {64 + 16 * n}) {x})" for n, (kind, x) in enumerate(steps))
+        is_vector = "x" in kind
+        value_type = "v128" if is_vector else kind
+        size = 16 if is_vector else int(kind[1:]) // 8
+        loads = [f"({value_type}.load (i32.const {16 + offset}))" for offset in range(0, 48, size)]
+        results = [f"({kind}.{name} {expression})" for name in _UNARY for expression in loads]
+        results += [
+            f"({kind}.{name} {expression} {loads[1]})" for name in _BINARY for expression in loads
+        ]
+        steps += [(value_type, expression) for expression in results]
+    stores = (
+        f"({kind}.store (i32.const {64 + 16 * index}) {result})"
+        for index, (kind, result) in enumerate(steps)
+    )
     text = f"""(module
       (import "wasi_snapshot_preview1" "fd_write"
         (func $write (param i32 i32 i32 i32) (result i32)))
@@ -76,11 +83,11 @@ def compute_answer(name: str) -> bytes:
 
 def main(names: list[str]) -> None:
     for name in names or DIGESTS:
-        found = hashlib.sha256(compute_answer(name)).hexdigest()
+        digest = hashlib.sha256(compute_answer(name)).hexdigest()
         if not names:
-            sys.stdout.write(f"{name} {found}\n")
-        elif found != DIGESTS[name]:
-            raise SystemExit(f"expected an answer with SHA-256 {DIGESTS[name]}, got {found}")
+            sys.stdout.write(f"{name} {digest}\n")
+        elif digest != DIGESTS[name]:
+            raise SystemExit(f"expected an answer with SHA-256 {DIGESTS[name]}, got {digest}")
 
 
 if __name__ == "__main__":

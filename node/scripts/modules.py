@@ -50,11 +50,11 @@ def _load(code: bytes) -> wasmtime.Module:
     module = compile_module(_get_engine(), code)
     if len(module.imports) > IMPORTS_MAX:
         raise InvalidModule(f"it has more than {IMPORTS_MAX} imports")
-    for wanted in module.imports:
-        if wanted.module != WASI or not _is_call(wanted.name or "", wanted.type):
-            name = f"{wanted.module}.{wanted.name}"[:100]
+    for imported in module.imports:
+        if imported.module != WASI or not _is_call(imported.name or "", imported.type):
+            name = f"{imported.module}.{imported.name}"[:100]
             raise InvalidModule(f"it imports {name!a}, which WASI preview 1 has not in this form")
-    start = next((each.type for each in module.exports if each.name == "_start"), None)
+    start = next((export.type for export in module.exports if export.name == "_start"), None)
     if not isinstance(start, FuncType) or start.params or start.results:
         raise InvalidModule("it exports no plain function _start; build a program, not a library")
     return module
@@ -67,13 +67,13 @@ def _is_call(name: str, kind: object) -> bool:
     """
     if not isinstance(kind, FuncType):
         return False
-    taken = list(map(str, kind.params))
-    given = list(map(str, kind.results))
-    if given != ([] if name == "proc_exit" else ["i32"]):
+    parameters = list(map(str, kind.params))
+    results = list(map(str, kind.results))
+    if results != ([] if name == "proc_exit" else ["i32"]):
         return False
     if name in SIGNATURES:
-        return taken == [f"i{_BITS[letter]}" for letter in SIGNATURES[name]]
-    return len(taken) <= PARAMETERS_MAX and set(taken) <= {"i32", "i64"}
+        return parameters == [f"i{_BITS[letter]}" for letter in SIGNATURES[name]]
+    return len(parameters) <= PARAMETERS_MAX and set(parameters) <= {"i32", "i64"}
 
 
 class _Run(Run):
@@ -91,16 +91,16 @@ class _Run(Run):
         module = self._module
         store.set_limits(MEMORY_BYTES_MAX, wasm.TABLE_ELEMENTS_MAX, tables=wasm.TABLES_MAX)
         calls = [
-            wasmtime.Func(store, kind, functools.partial(self._call, each.name or ""), True)
-            for each in module.imports
-            if isinstance(kind := each.type, FuncType)
+            wasmtime.Func(store, kind, functools.partial(self._call, imported.name or ""), True)
+            for imported in module.imports
+            if isinstance(kind := imported.type, FuncType)
         ]
         try:
             start = wasmtime.Instance(store, module, calls).exports(store)["_start"]
             assert isinstance(start, wasmtime.Func)
             start(store)
         except wasmtime.WasmtimeError as error:
-            if any(words in str(error) for words in _LIMITS):
+            if any(phrase in str(error) for phrase in _LIMITS):
                 raise InvalidModule("it begins with more memory or tables than allowed") from None
             raise
         return 0
@@ -114,7 +114,7 @@ class _Run(Run):
                 self.show_memory(memory)
             sized = zip(values, SIGNATURES[name], strict=True)
             try:
-                getattr(self.host, name)(*(value % (1 << _BITS[each]) for value, each in sized))
+                getattr(self.host, name)(*(value % (1 << _BITS[letter]) for value, letter in sized))
             except Denied as denied:
                 return denied.errno
         return 0

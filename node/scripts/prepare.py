@@ -58,8 +58,8 @@ def is_whole(path: Path) -> bool:
     """Whether a compiled file matches its recorded SHA-256. wasmtime would run a damaged file."""
     try:
         with path.open("rb") as file:
-            found = hashlib.file_digest(file, "sha256").hexdigest()
-        return found.encode() == get_digest_path(path).read_bytes()
+            digest = hashlib.file_digest(file, "sha256").hexdigest()
+        return digest.encode() == get_digest_path(path).read_bytes()
     except OSError:
         return False
 
@@ -89,25 +89,27 @@ def can_run_scripts() -> bool:
 def prepare_scripts(config: "Config") -> None:
     """Prepare the capabilities `python` and `wasm`, if `config` offers them. Raises Problem."""
     for target, (_, prepare) in _PREPARATIONS.items():
-        if any(each.target == target for each in config.capability):
+        if any(capability.target == target for capability in config.capability):
             prepare()
 
 
-def keep_ready(config: "Config", more: Mapping[str, _Preparation] | None = None) -> "Config":
+def keep_ready(config: "Config", extra: Mapping[str, _Preparation] | None = None) -> "Config":
     """Like `prepare_scripts`, but return `config` without the capabilities that fail to prepare.
 
-    Each failure is logged, and the node continues without offering that capability. `more` has the
+    Each failure is logged, and the node continues without offering that capability. `extra` has the
     names and preparation functions of further capabilities, by target.
     """
-    for target, (name, prepare) in {**_PREPARATIONS, **(more or {})}.items():
-        others = tuple(each for each in config.capability if each.target != target)
+    for target, (name, prepare) in {**_PREPARATIONS, **(extra or {})}.items():
+        others = tuple(
+            capability for capability in config.capability if capability.target != target
+        )
         try:
             if len(others) < len(config.capability):
                 prepare()
         except Problem as problem:
-            told = f"{problem.detail}; {problem.remedy}"
-            said = "capability %s is not offered until the next start: %s"
-            logger.error(said, name, told, extra=about("capability_away"))
+            reason = f"{problem.detail}; {problem.remedy}"
+            template = "capability %s is not offered until the next start: %s"
+            logger.error(template, name, reason, extra=about("capability_away"))
             config = msgspec.structs.replace(config, capability=others)
     return config
 
@@ -132,8 +134,8 @@ def compile_python() -> None:
         with open(f"{path}.lock", "w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)  # another node may be compiling it
             if not _is_right(path):
-                if said := _run("node.scripts.engine", str(path)):
-                    detail = f"Python cannot be compiled for scripts: {said}"
+                if failure := _run("node.scripts.engine", str(path)):
+                    detail = f"Python cannot be compiled for scripts: {failure}"
                     raise Problem(_CANNOT, detail, remedy=_describe_remedy(python.NAME))
                 _check_answers(python.NAME)
                 _remove_unused(path.parent)
@@ -162,8 +164,8 @@ def _is_right(path: Path) -> bool:
 
 
 def _check_answers(name: str) -> None:
-    if said := _run("node.scripts.known", name):
-        detail = f"this machine does not give the known answers of `{name}`: {said}"
+    if failure := _run("node.scripts.known", name):
+        detail = f"this machine does not give the known answers of `{name}`: {failure}"
         raise Problem(_CANNOT, detail, remedy=_describe_remedy(name))
 
 
@@ -173,20 +175,22 @@ def _describe_remedy(name: str) -> str:
 
 def _run(module: str, argument: str) -> str:
     """Run one of Econode's modules in a subprocess. Returns its error, or "" on success."""
-    found = os.environ | {"PYTHONPATH": str(Path(__file__).parents[2])}  # as for a worker process
+    environment = os.environ | {
+        "PYTHONPATH": str(Path(__file__).parents[2])
+    }  # as for a worker process
     try:
-        done = subprocess.run(
+        process = subprocess.run(
             [*make_command(module), argument],
-            env=found,
+            env=environment,
             capture_output=True,
             timeout=COMPILE_S_MAX,
             check=False,
         )
     except (subprocess.TimeoutExpired, OSError) as error:
         return str(error)
-    said = done.stderr.decode(errors="replace").strip().rpartition("\n")[2][-300:]
-    if done.returncode:
-        return said or f"exit code {done.returncode}"
+    last_line = process.stderr.decode(errors="replace").strip().rpartition("\n")[2][-300:]
+    if process.returncode:
+        return last_line or f"exit code {process.returncode}"
     return ""
 
 

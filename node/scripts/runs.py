@@ -51,9 +51,9 @@ class Run(abc.ABC):
             try:
                 self.give(name, read_content(request.files.pop(name)))
             except Denied as denied:
-                why = FULL if denied.errno is Errno.NOSPC else f"E{denied}"
-                said = f"the file {name[:100]!a} cannot be given to a {subject}: {why}"
-                raise Refused(said) from None
+                reason = FULL if denied.errno is Errno.NOSPC else f"E{denied}"
+                message = f"the file {name[:100]!a} cannot be given to a {subject}: {reason}"
+                raise Refused(message) from None
         self._input = read_content(request.input)
         request.input = ""
         files = {path: digest.hex() for path, digest in self._given.items()}
@@ -69,7 +69,8 @@ class Run(abc.ABC):
 
         It is part of the result only if the run changes it. Raises Denied.
         """
-        self.disk.put(path := posixpath.join(self._folder, name), data)
+        path = posixpath.join(self._folder, name)
+        self.disk.put(path, data)
         self._given[posixpath.normpath(path.lstrip("/"))] = _digest(data)
 
     def take_input(self) -> bytes:
@@ -93,7 +94,8 @@ class Run(abc.ABC):
         try:
             with wasmtime.Store(engine) as self.store:
                 self.store.set_fuel(self.fuel)
-                return self._spell(*self._end(), self.fuel - self.store.get_fuel())
+                code, reason = self._end()
+                return self._spell(code, reason, self.fuel - self.store.get_fuel())
         finally:
             # Drop all references now. A worker process lacks the memory for two runs, and the
             # host's view of the guest's memory must not outlive the wasmtime store.
@@ -143,12 +145,12 @@ class Run(abc.ABC):
     def _explain(self, trap: TrapCode | None) -> tuple[int, str]:
         if trap is TrapCode.OUT_OF_FUEL:
             return OUT_OF_FUEL, f"the {self._subject} used up its fuel of {self.fuel}"
-        why = trap.name.lower().replace("_", " ") if trap else "an unknown trap"
+        reason = trap.name.lower().replace("_", " ") if trap else "an unknown trap"
         if trap in (None, TrapCode.STACK_OVERFLOW):  # stack use depends on the processor
-            raise RuntimeError(f"{ENDED_BY_SANDBOX} the {self._subject}: {why}")
-        return TRAPPED, f"the {self._subject} was stopped: {why}"
+            raise RuntimeError(f"{ENDED_BY_SANDBOX} the {self._subject}: {reason}")
+        return TRAPPED, f"the {self._subject} was stopped: {reason}"
 
-    def _spell(self, code: int, why: str, used: int) -> bytes:
+    def _spell(self, code: int, reason: str, fuel_used: int) -> bytes:
         files = {
             name: file.data
             for path, file in self.disk.root.list_files()
@@ -162,15 +164,15 @@ class Run(abc.ABC):
                 {
                     "exit_code": code,
                     "output": spell(bytes(output)),
-                    "errors": spell(bytes(errors) + (f"{why}\n".encode() if why else b"")),
+                    "errors": spell(bytes(errors) + (f"{reason}\n".encode() if reason else b"")),
                     "files": {name: spell(bytes(data)) for name, data in files.items()},
-                    "fuel": used,
+                    "fuel": fuel_used,
                 }
             )
             if (size := len(answer)) <= OUTPUT_BYTES_MAX:
                 return answer
-        said = f"the {self._subject} wrote {size} bytes, {OUTPUT_BYTES_MAX} bytes are allowed"
-        return refuse(code or 1, f"{why}\n{said}".lstrip(), used)
+        message = f"the {self._subject} wrote {size} bytes, {OUTPUT_BYTES_MAX} bytes are allowed"
+        return refuse(code or 1, f"{reason}\n{message}".lstrip(), fuel_used)
 
 
 def _digest(data: bytes | bytearray) -> bytes:

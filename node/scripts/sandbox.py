@@ -55,15 +55,15 @@ def run(data: bytes) -> bytes:
 def _load() -> tuple[wasmtime.Engine, wasmtime.Module, list[Import]]:
     engine, module = load_python(get_compiled_path())
     imports = [
-        (each.module.partition("@")[0], each.name or "", kind, _list_bits(kind))
-        for each in module.imports
-        if isinstance(kind := each.type, wasmtime.FuncType)
+        (imported.module.partition("@")[0], imported.name or "", kind, _list_bits(kind))
+        for imported in module.imports
+        if isinstance(kind := imported.type, wasmtime.FuncType)
     ]
     return engine, module, imports
 
 
 def _list_bits(kind: wasmtime.FuncType) -> list[int]:
-    return [int(str(each).removeprefix("i")) for each in kind.params]
+    return [int(str(parameter).removeprefix("i")) for parameter in kind.params]
 
 
 class _Run(Run):
@@ -71,11 +71,11 @@ class _Run(Run):
 
     def __init__(self, request: ScriptRequest) -> None:
         self._source = request.script.encode()
-        has_name = NAME in request.files
+        has_script_file = NAME in request.files
         super().__init__(request, self._source, python.RATE.most, System.subject, WORK)
         disk = self.disk
         try:
-            if not has_name:
+            if not has_script_file:
                 self.give(NAME, self._source)
             for name in (TEMPORARY, DEVICES):
                 disk.locate(disk.root, f"{name}/.", make_folders=True)
@@ -127,6 +127,6 @@ class _Run(Run):
 
     def _allocate(self, size: int) -> int:
         self.burn(python.CALL_FUEL)
-        at = self.call_back(self._realloc, 0, 0, ALIGNMENT, size) if size else ALIGNMENT
+        address = self.call_back(self._realloc, 0, 0, ALIGNMENT, size) if size else ALIGNMENT
         self.show_memory(self._memory)
-        return at % (1 << 32)
+        return address % (1 << 32)

@@ -34,6 +34,7 @@ from node.scripts.python import PIECE_FUEL
 OPEN_MAX = 256
 PIECES_MAX = 1_024
 RANDOM_BYTES_MAX = 16 << 20
+_SUBSCRIPTION_BYTES = 48
 ROOT_FD = 3
 APPEND = ABSOLUTE = 1
 READ = 1 << 1
@@ -52,11 +53,11 @@ F = TypeVar("F", bound=Callable[..., None])
 
 
 def call(parameters: str) -> Callable[[F], F]:
-    def note(method: F) -> F:
+    def register(method: F) -> F:
         SIGNATURES[method.__name__] = parameters
         return method
 
-    return note
+    return register
 
 
 @dataclass(slots=True)
@@ -80,7 +81,7 @@ class System(Host):
         seed: bytes = b"",
     ) -> None:
         super().__init__(data, disk, burn, seed)
-        self._arguments = [each.encode() + b"\0" for each in arguments]
+        self._arguments = [argument.encode() + b"\0" for argument in arguments]
         self._open = {
             0: Opened(self.input, READ),
             1: Opened(self.output, WRITE, APPEND),
@@ -124,8 +125,8 @@ class System(Host):
     def random_get(self, out: int, size: int) -> None:
         if size > RANDOM_BYTES_MAX:
             raise Denied(Errno.INVAL)
-        place = self._view(out, size)
-        place[:] = self._draw(size)
+        buffer = self._view(out, size)
+        buffer[:] = self._draw(size)
 
     @call("ii")
     def clock_res_get(self, _clock: int, out: int) -> None:
@@ -145,13 +146,18 @@ class System(Host):
             raise Denied(Errno.INVAL)
         waits = []
         for number in range(count):
-            asked = self._view(at + 48 * number, 48)
-            name, kind, clock, ns, flags = struct.unpack("<QB7xI4xQ8xH6x", asked)
-            ns -= self._read_clock(clock) if flags & ABSOLUTE else 0
-            waits.append((0 if kind else max(ns, 0), name, kind))
+            subscription = self._view(at + _SUBSCRIPTION_BYTES * number, _SUBSCRIPTION_BYTES)
+            userdata, kind, clock, ns, flags = struct.unpack("<QB7xI4xQ8xH6x", subscription)
+            if flags & ABSOLUTE:
+                ns -= self._read_clock(clock)
+            waits.append((0 if kind else max(ns, 0), userdata, kind))
         first_ns = min(waits)[0]
         self._disk.passed_ns += first_ns
-        events = [struct.pack("<Q2xB21x", name, kind) for ns, name, kind in waits if ns == first_ns]
+        events = [
+            struct.pack("<Q2xB21x", userdata, kind)
+            for ns, userdata, kind in waits
+            if ns == first_ns
+        ]
         self._put(out, b"".join(events))
         self._pack(count_out, "I", len(events))
 
@@ -181,7 +187,10 @@ class System(Host):
     def fd_seek(self, fd: int, offset: int, whence: int, out: int) -> None:
         opened = self._get(fd)
         starts = (0, opened.position, len(self._get_file(fd).data))
-        if whence >= len(starts) or (position := (starts[whence] + offset) % (1 << 64)) >> 63:
+        if whence >= len(starts):
+            raise Denied(Errno.INVAL)
+        position = (starts[whence] + offset) % (1 << 64)
+        if position >> 63:  # negative as a signed number
             raise Denied(Errno.INVAL)
         opened.position = position
         self._pack(out, "Q", position)
@@ -268,15 +277,15 @@ class System(Host):
         folder = self._get_folder(fd)
         listed = bytearray()
         self._burn(PIECE_FUEL * (len(folder.entries) + folder.path.count("/")))
-        above = self._disk.root
+        parent = self._disk.root
         if folder.path and folder.is_named:
-            above = self._disk.locate(above, folder.path[:-1])[0]
-        found = sorted((entry.number + 2, name, entry) for name, entry in folder.entries.items())
-        for place, name, entry in ((1, ".", folder), (2, "..", above), *found):
-            if place > after:
+            parent = self._disk.locate(parent, folder.path[:-1])[0]
+        entries = sorted((entry.number + 2, name, entry) for name, entry in folder.entries.items())
+        for cookie, name, entry in ((1, ".", folder), (2, "..", parent), *entries):
+            if cookie > after:
                 text = name.encode()
                 kind = FILE_TYPES[type(entry)]
-                listed += struct.pack("<QQIB3x", place, entry.number, len(text), kind) + text
+                listed += struct.pack("<QQIB3x", cookie, entry.number, len(text), kind) + text
         self._put(out, listed[:size])
         self._pack(size_out, "I", min(size, len(listed)))
 
@@ -284,19 +293,19 @@ class System(Host):
 
     @call("iiiiiIIii")
     def path_open(self, *given: int) -> None:
-        fd, _, at, size, how, rights, inherited, flags, out = given
+        fd, _, at, size, open_flags, rights, inherited, flags, out = given
         if len(self._open) >= OPEN_MAX:
             raise Denied(Errno.MFILE)
-        if how & TRUNCATE and not self._get(fd).rights & PATH_SET_SIZE:
+        if open_flags & TRUNCATE and not self._get(fd).rights & PATH_SET_SIZE:
             self._get_folder(fd)
             raise Denied(Errno.NOTCAPABLE)
         # Some libraries request all rights on anything they open, even the right to write a folder.
         to_write = bool(rights & WRITE) and rights & FOLDER_RIGHTS != FOLDER_RIGHTS
-        entry = self._disk.open(*self._name(fd, at, size), how, to_write=to_write)
-        new = next(number for number in range(OPEN_MAX) if number not in self._open)
-        self._pack(out, "I", new)
+        entry = self._disk.open(*self._name(fd, at, size), open_flags, to_write=to_write)
+        new_fd = next(number for number in range(OPEN_MAX) if number not in self._open)
+        self._pack(out, "I", new_fd)
         rights &= FOLDER_RIGHTS if isinstance(entry, Folder) else ALL_RIGHTS
-        self._open[new] = Opened(entry, rights, flags, inherited=inherited)
+        self._open[new_fd] = Opened(entry, rights, flags, inherited=inherited)
         self._disk.hold(entry)
 
     @call("iiiii")
@@ -339,9 +348,9 @@ class System(Host):
     def _read(self, fd: int, at: int, count: int, start: int, out: int) -> int:
         data = self._get_file(fd, READ).data
         position = start
-        for place, size in self._list_buffers(at, count):
+        for address, size in self._list_buffers(at, count):
             with memoryview(data)[position : position + size] as piece:
-                self._put(place, piece)
+                self._put(address, piece)
                 position += len(piece)
         self._pack(out, "I", position - start)
         return position
@@ -365,13 +374,15 @@ class System(Host):
         self._pack(out, "8xQB7x5Q", entry.number, FILE_TYPES[type(entry)], *counts)
 
     def _set_times(self, entry: File | Folder, accessed: int, modified: int, flags: int) -> None:
-        first = flags & 3
-        second = flags >> 2 & 3
+        access_flags = flags & 3
+        modify_flags = flags >> 2 & 3
         now = self._disk.tick()
-        if TIME_GIVEN | TIME_NOW in (first, second):
+        if TIME_GIVEN | TIME_NOW in (access_flags, modify_flags):
             raise Denied(Errno.INVAL)
-        entry.accessed_ns = (entry.accessed_ns, accessed, now)[first]
-        entry.modified_ns = (entry.modified_ns, modified, now)[second]
+        if access_flags:
+            entry.accessed_ns = now if access_flags == TIME_NOW else accessed
+        if modify_flags:
+            entry.modified_ns = now if modify_flags == TIME_NOW else modified
 
     def _check_root(self, fd: int) -> None:
         if fd != ROOT_FD or self._get(fd).entry is not self._disk.root:

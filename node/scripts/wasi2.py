@@ -1,7 +1,7 @@
 """A deterministic implementation of the WASI 0.2 calls that the sandboxed CPython makes.
 
 The guest is that CPython; its files are in memory (`disk.py`). Methods that are marked as a `call`
-take their arguments as the canonical ABI passes them: unsigned numbers, handles, and `at` and
+take their arguments as the canonical ABI passes them: unsigned numbers, handles, and `address` and
 `size` for a text or bytes in the guest's memory.
 """
 
@@ -81,17 +81,19 @@ CALLS: dict[tuple[str, str], Call] = {}
 """The implemented calls, by interface and function name."""
 
 
-def call(interface: str, *names: str, gives: str | None = None, at: int = 0) -> Callable[[F], F]:
-    def note(method: F) -> F:
-        CALLS.update({(interface, name): Call(method, gives, at) for name in names})
+def call(
+    interface: str, *names: str, returns: str | None = None, error_at: int = 0
+) -> Callable[[F], F]:
+    def register(method: F) -> F:
+        CALLS.update({(interface, name): Call(method, returns, error_at) for name in names})
         return method
 
-    return note
+    return register
 
 
-def on_file(*names: str, gives: str = "", at: int = 1) -> Callable[[F], F]:
+def on_file(*names: str, returns: str = "", error_at: int = 1) -> Callable[[F], F]:
     methods = (f"[method]descriptor.{name}" for name in names)
-    return call("wasi:filesystem/types", *methods, gives=gives, at=at)
+    return call("wasi:filesystem/types", *methods, returns=returns, error_at=error_at)
 
 
 @dataclass(slots=True)
@@ -149,23 +151,23 @@ class System(Host):
         if name.startswith("[resource-drop]"):
             self._drop(*values)
             return None
-        if (found := CALLS.get((interface, name))) is None:
+        if (function := CALLS.get((interface, name))) is None:
             raise Ended(1, f"the sandbox has no {interface} for the script")
         try:
-            if found.layout is None:
-                return found.method(self, *values)
-            self._answer(found, found.layout, values[:-1], values[-1])
+            if function.layout is None:
+                return function.method(self, *values)
+            self._answer(function, function.layout, values[:-1], values[-1])
         except Denied as denied:  # only a guest that has damaged its own memory gets here
             raise Ended(TRAPPED, f"the script was stopped: E{denied} in {name}") from None
         return None
 
-    def _answer(self, found: Call, layout: str, given: Sequence[int], out: int) -> None:
-        if not found.error_at:
-            self._pack(out, layout, *found.method(self, *given))
+    def _answer(self, function: Call, layout: str, arguments: Sequence[int], out: int) -> None:
+        if not function.error_at:
+            self._pack(out, layout, *function.method(self, *arguments))
             return
-        tag = f"B{found.error_at - 1}x"
+        tag = f"B{function.error_at - 1}x"
         try:
-            values = found.method(self, *given) or ()
+            values = function.method(self, *arguments) or ()
         except _Closed:
             self._pack(out, f"{tag}B", FAILED, CLOSED)
         except Denied as denied:
@@ -177,17 +179,17 @@ class System(Host):
 
     def give(self, data: bytes | bytearray | memoryview) -> tuple[int, int]:
         """Copy bytes into the guest, which frees them later. Returns their address and size."""
-        at = self._allocate(len(data))
-        self._put(at, data)
-        return at, len(data)
+        address = self._allocate(len(data))
+        self._put(address, data)
+        return address, len(data)
 
     # --- the process --------------------------------------------------------------------------
 
-    @call("wasi:cli/environment", "get-arguments", gives="2I")
+    @call("wasi:cli/environment", "get-arguments", returns="2I")
     def get_arguments(self) -> tuple[int, int]:
         return self._give_texts(self._arguments), len(self._arguments)
 
-    @call("wasi:cli/environment", "get-environment", gives="2I")
+    @call("wasi:cli/environment", "get-environment", returns="2I")
     def get_environment(self) -> tuple[int, int]:
         texts = [text for pair in self._environment.items() for text in pair]
         return self._give_texts(texts), len(self._environment)
@@ -197,18 +199,18 @@ class System(Host):
     def end(self, code: int) -> None:
         raise Ended(code & 0xFF)
 
-    @call("wasi:random/random", "get-random-bytes", gives="2I")
+    @call("wasi:random/random", "get-random-bytes", returns="2I")
     def get_random_bytes(self, size: int) -> tuple[int, int]:
         if size > len(self.memory):
             raise Denied(Errno.FAULT)
         self._burn(BYTE_FUEL * size)
         return self.give(self._draw(size))
 
-    @call("wasi:clocks/wall-clock", "now", gives="QI")
+    @call("wasi:clocks/wall-clock", "now", returns="QI")
     def read_date(self) -> tuple[int, int]:
         return divmod(self._disk.tick(), NS_PER_S)
 
-    @call("wasi:clocks/wall-clock", "resolution", gives="QI")
+    @call("wasi:clocks/wall-clock", "resolution", returns="QI")
     def get_date_resolution(self) -> tuple[int, int]:
         return 0, TICK_NS
 
@@ -234,10 +236,10 @@ class System(Host):
         """Wait until a pollable is ready, which only sets the simulated clocks forward."""
         self._disk.passed_ns = max(self._disk.passed_ns, self._get(handle, Pollable).ready_ns)
 
-    @call("wasi:io/poll", "poll", gives="2I")
-    def poll(self, at: int, count: int) -> tuple[int, int]:
+    @call("wasi:io/poll", "poll", returns="2I")
+    def poll(self, address: int, count: int) -> tuple[int, int]:
         self._burn(PIECE_FUEL * count)
-        handles = struct.unpack(f"<{count}I", self._view(at, 4 * count))
+        handles = struct.unpack(f"<{count}I", self._view(address, 4 * count))
         times = [self._get(handle, Pollable).ready_ns for handle in handles]
         now = self._disk.passed_ns = max(self._disk.passed_ns, min(times, default=0))
         ready = [number for number, ns in enumerate(times) if ns <= now]
@@ -257,9 +259,9 @@ class System(Host):
     def get_stderr(self) -> int:
         return self._add(Stream(self.errors, None))
 
-    @call("wasi:cli/terminal-stdin", "get-terminal-stdin", gives="B")
-    @call("wasi:cli/terminal-stdout", "get-terminal-stdout", gives="B")
-    @call("wasi:cli/terminal-stderr", "get-terminal-stderr", gives="B")
+    @call("wasi:cli/terminal-stdin", "get-terminal-stdin", returns="B")
+    @call("wasi:cli/terminal-stdout", "get-terminal-stdout", returns="B")
+    @call("wasi:cli/terminal-stderr", "get-terminal-stderr", returns="B")
     def get_terminal(self) -> tuple[int]:
         """Report that no standard stream is a terminal."""
         return (0,)
@@ -268,25 +270,27 @@ class System(Host):
     def subscribe(self, _handle: int) -> int:
         return self._add(Pollable(0))
 
-    @call("wasi:io/streams", "[method]input-stream.read", gives="2I", at=4)
+    @call("wasi:io/streams", "[method]input-stream.read", returns="2I", error_at=4)
     def read_stream(self, handle: int, size: int) -> tuple[int, int]:
         stream = self._get(handle, Stream)
         start = stream.position or 0
         if start >= len(stream.entry.data):
             raise _Closed
-        at, size = self._read(stream.entry, start, size)
+        address, size = self._read(stream.entry, start, size)
         stream.position = start + size
-        return at, size
+        return address, size
 
-    @call("wasi:io/streams", "[method]output-stream.check-write", gives="Q", at=8)
+    @call("wasi:io/streams", "[method]output-stream.check-write", returns="Q", error_at=8)
     def check_write(self, _handle: int) -> tuple[int]:
         return (len(self.memory),)
 
-    @call("wasi:io/streams", "[method]output-stream.write", gives="", at=4)
-    @call("wasi:io/streams", "[method]output-stream.blocking-write-and-flush", gives="", at=4)
-    def write_stream(self, handle: int, at: int, size: int) -> None:
+    @call("wasi:io/streams", "[method]output-stream.write", returns="", error_at=4)
+    @call(
+        "wasi:io/streams", "[method]output-stream.blocking-write-and-flush", returns="", error_at=4
+    )
+    def write_stream(self, handle: int, address: int, size: int) -> None:
         stream = self._get(handle, Stream)
-        piece = self._view(at, size)
+        piece = self._view(address, size)
         start = len(stream.entry.data) if stream.position is None else stream.position
         try:
             self._store(stream.entry, start, piece)
@@ -295,32 +299,33 @@ class System(Host):
         if stream.position is not None:
             stream.position += size
 
-    @call("wasi:io/streams", "[method]output-stream.blocking-flush", gives="", at=4)
+    @call("wasi:io/streams", "[method]output-stream.blocking-flush", returns="", error_at=4)
     def flush(self, _handle: int) -> None:
         """Do nothing, since writes are not buffered."""
 
     # --- open files ---------------------------------------------------------------------------
 
-    @call("wasi:filesystem/preopens", "get-directories", gives="2I")
+    @call("wasi:filesystem/preopens", "get-directories", returns="2I")
     def get_directories(self) -> tuple[int, int]:
         root = self._add(Descriptor(self._disk.root, READ | WRITE | CHANGE_FOLDER))
         return self.give(struct.pack("<3I", root, *self.give(b"/")))[0], 1
 
-    @on_file("read-via-stream", gives="I", at=4)
+    @on_file("read-via-stream", returns="I", error_at=4)
     def read_via_stream(self, handle: int, position: int) -> tuple[int]:
         return (self._add(Stream(self._get_file(handle, READ), position)),)
 
-    @on_file("write-via-stream", "append-via-stream", gives="I", at=4)
+    @on_file("write-via-stream", "append-via-stream", returns="I", error_at=4)
     def write_via_stream(self, handle: int, position: int | None = None) -> tuple[int]:
         return (self._add(Stream(self._get_file(handle, WRITE), position)),)
 
-    @on_file("read", gives="2I?", at=4)
+    @on_file("read", returns="2I?", error_at=4)
     def read(self, handle: int, size: int, start: int) -> tuple[int, int, bool]:
         file = self._get_file(handle, READ)
         return *self._read(file, start, size), start + size >= len(file.data)
 
-    @on_file("write", gives="Q", at=8)
+    @on_file("write", returns="Q", error_at=8)
     def write(self, handle: int, at: int, size: int, start: int) -> tuple[int]:
+        """Write the guest's bytes from the address `at` into a file, at the offset `start`."""
         self._store(self._get_file(handle, WRITE), start, self._view(at, size))
         return (size,)
 
@@ -328,7 +333,7 @@ class System(Host):
     def sync(self, handle: int, *_: int) -> None:
         self._get(handle, Descriptor)
 
-    @on_file("get-flags", gives="B")
+    @on_file("get-flags", returns="B")
     def get_flags(self, handle: int) -> tuple[int]:
         return (self._get(handle, Descriptor).flags,)
 
@@ -336,30 +341,31 @@ class System(Host):
     def set_size(self, handle: int, size: int) -> None:
         self._resize(self._get_file(handle, WRITE), size)
 
-    @on_file("stat", "stat-at", gives=STAT, at=8)
-    def stat(self, *given: int) -> tuple[int, ...]:
-        entry = self._find(*given)
+    @on_file("stat", "stat-at", returns=STAT, error_at=8)
+    def stat(self, *arguments: int) -> tuple[int, ...]:
+        entry = self._find(*arguments)
         size = len(entry.data) if type(entry) is File else 0
         times = (entry.accessed_ns, entry.modified_ns, entry.modified_ns)
         dates = [part for ns in times for part in (1, *divmod(ns, NS_PER_S))]
         return FILE_TYPES[type(entry)], entry.is_named, size, *dates
 
-    @on_file("metadata-hash", "metadata-hash-at", gives="2Q", at=8)
-    def identify(self, *given: int) -> tuple[int, int]:
-        return self._find(*given).number, 0
+    @on_file("metadata-hash", "metadata-hash-at", returns="2Q", error_at=8)
+    def identify(self, *arguments: int) -> tuple[int, int]:
+        return self._find(*arguments).number, 0
 
     @on_file("set-times", "set-times-at")
-    def set_times(self, *given: int) -> None:
-        entry = self._find(*given[:-6])
+    def set_times(self, *arguments: int) -> None:
+        """Set an entry's times. The last six arguments are two of (mode, seconds, ns)."""
+        entry = self._find(*arguments[:-6])
         now = self._disk.tick()
 
-        def choose(old: int, how: int, seconds: int, ns: int) -> int:
-            return {NO_CHANGE: old, NOW: now}.get(how, (seconds * NS_PER_S + ns) % (1 << 64))
+        def choose(old: int, mode: int, seconds: int, ns: int) -> int:
+            return {NO_CHANGE: old, NOW: now}.get(mode, (seconds * NS_PER_S + ns) % (1 << 64))
 
-        entry.accessed_ns = choose(entry.accessed_ns, *given[-6:-3])
-        entry.modified_ns = choose(entry.modified_ns, *given[-3:])
+        entry.accessed_ns = choose(entry.accessed_ns, *arguments[-6:-3])
+        entry.modified_ns = choose(entry.modified_ns, *arguments[-3:])
 
-    @on_file("read-directory", gives="I", at=4)
+    @on_file("read-directory", returns="I", error_at=4)
     def list_folder(self, handle: int) -> tuple[int]:
         """Open a listing of a folder, sorted by name."""
         folder = need_folder(self._find(handle))
@@ -369,8 +375,8 @@ class System(Host):
     @call(
         "wasi:filesystem/types",
         "[method]directory-entry-stream.read-directory-entry",
-        gives="B3xB3x2I",
-        at=4,
+        returns="B3xB3x2I",
+        error_at=4,
     )
     def read_entry(self, handle: int) -> tuple[int, ...]:
         listing = self._get(handle, Listing)
@@ -381,34 +387,36 @@ class System(Host):
 
     # --- paths --------------------------------------------------------------------------------
 
-    @on_file("open-at", gives="I", at=4)
-    def open(self, *given: int) -> tuple[int]:
-        handle, _, at, size, how, flags = given
+    @on_file("open-at", returns="I", error_at=4)
+    def open(self, *arguments: int) -> tuple[int]:
+        handle, _, address, size, mode, flags = arguments
         if self._opened >= OPEN_MAX:
             raise Denied(Errno.MFILE)
-        entry = self._disk.open(*self._name(handle, at, size), how, to_write=bool(flags & WRITE))
+        entry = self._disk.open(
+            *self._name(handle, address, size), mode, to_write=bool(flags & WRITE)
+        )
         return (self._add(Descriptor(entry, flags & 0xFF)),)
 
     @on_file("create-directory-at")
-    def make_folder(self, *given: int) -> None:
-        self._disk.make_folder(*self._disk.locate(*self._name(*given)))
+    def make_folder(self, *arguments: int) -> None:
+        self._disk.make_folder(*self._disk.locate(*self._name(*arguments)))
 
     @on_file("remove-directory-at")
-    def remove_folder(self, *given: int) -> None:
-        self._disk.remove_folder(*self._disk.locate(*self._name(*given)))
+    def remove_folder(self, *arguments: int) -> None:
+        self._disk.remove_folder(*self._disk.locate(*self._name(*arguments)))
 
     @on_file("unlink-file-at")
-    def remove_file(self, *given: int) -> None:
-        self._disk.remove_file(*self._disk.locate(*self._name(*given)))
+    def remove_file(self, *arguments: int) -> None:
+        self._disk.remove_file(*self._disk.locate(*self._name(*arguments)))
 
     @on_file("rename-at")
-    def rename(self, *given: int) -> None:
-        self._rename(*self._name(*given[:3]), *self._name(*given[3:]))
+    def rename(self, *arguments: int) -> None:
+        self._rename(*self._name(*arguments[:3]), *self._name(*arguments[3:]))
 
-    @on_file("readlink-at", gives="2I", at=4)
-    def read_link(self, *given: int) -> None:
+    @on_file("readlink-at", returns="2I", error_at=4)
+    def read_link(self, *arguments: int) -> None:
         """Always fails, as there are no links. Resolving a path calls this for each component."""
-        self._disk.find(*self._name(*given))
+        self._disk.find(*self._name(*arguments))
         raise Denied(Errno.INVAL)
 
     @on_file("link-at", "symlink-at")
@@ -417,23 +425,26 @@ class System(Host):
 
     # --- helpers ------------------------------------------------------------------------------
 
-    def _add(self, thing: Descriptor | Stream | Listing | Pollable) -> int:
-        if isinstance(thing, Descriptor | Stream):
-            self._disk.hold(thing.entry)
-        self._opened += isinstance(thing, Descriptor)
-        self._handles[handle := next(self._numbers)] = thing
+    def _add(self, resource: Descriptor | Stream | Listing | Pollable) -> int:
+        if isinstance(resource, Descriptor | Stream):
+            self._disk.hold(resource.entry)
+        if isinstance(resource, Descriptor):
+            self._opened += 1
+        handle = next(self._numbers)
+        self._handles[handle] = resource
         return handle
 
     def _drop(self, handle: int) -> None:
-        thing = self._handles.pop(handle, None)
-        if isinstance(thing, Descriptor | Stream):
-            self._disk.release(thing.entry)
-        self._opened -= isinstance(thing, Descriptor)
+        resource = self._handles.pop(handle, None)
+        if isinstance(resource, Descriptor | Stream):
+            self._disk.release(resource.entry)
+        if isinstance(resource, Descriptor):
+            self._opened -= 1
 
     def _get(self, handle: int, kind: type[T]) -> T:
-        if not isinstance(thing := self._handles.get(handle), kind):
+        if not isinstance(resource := self._handles.get(handle), kind):
             raise Denied(Errno.FAULT)
-        return thing
+        return resource
 
     def _get_file(self, handle: int, flag: int) -> File:
         opened = self._get(handle, Descriptor)
@@ -442,9 +453,9 @@ class System(Host):
             raise Denied(Errno.BADF)
         return file
 
-    def _name(self, handle: int, at: int, size: int) -> tuple[Folder, str]:
+    def _name(self, handle: int, address: int, size: int) -> tuple[Folder, str]:
         """Read a path from the guest's memory; return its base folder and the path."""
-        return need_folder(self._find(handle)), self._read_path(at, size)
+        return need_folder(self._find(handle)), self._read_path(address, size)
 
     def _find(self, handle: int, _flags: int = 0, *path: int) -> File | Folder:
         """The open file or folder, or the one that a path from there leads to."""
@@ -457,5 +468,5 @@ class System(Host):
             return self.give(piece)
 
     def _give_texts(self, texts: Sequence[str]) -> int:
-        given = [struct.pack("<2I", *self.give(text.encode())) for text in texts]
-        return self.give(b"".join(given))[0]
+        pointers = [struct.pack("<2I", *self.give(text.encode())) for text in texts]
+        return self.give(b"".join(pointers))[0]

@@ -102,7 +102,9 @@ class Deliveries:
         """
         place = self._place
         blob = {output: size}
-        needed = place.committee.f + 1 - place.committee.is_member(place.node.key.public)
+        needed = place.committee.f + 1
+        if place.committee.is_member(place.node.key.public):
+            needed -= 1
         try:
             files = await self._read(output) if needed else set()
         except BlobAbsent as error:
@@ -118,11 +120,13 @@ class Deliveries:
             with suppress(NotHeld):
                 return await place.receipts.gather(blob, holders, with_files=True)
             needed = len(holders) + 1
-        if (away := silent.difference(holders)) and len(away) + len(holders) == len(ranked):
-            raise NotHeld(f"{len(away)} members do not answer, and are asked again")
+        if (unreachable := silent.difference(holders)) and len(unreachable) + len(holders) == len(
+            ranked
+        ):
+            raise NotHeld(f"{len(unreachable)} members do not answer, and are asked again")
         raise FileUnavailable(
-            f"too few members took its files of {sum(x.size for x in files)} bytes: they are away,"
-            " or lack room ([storage] file_store_bytes_max)"
+            f"too few members took its files of {sum(file.size for file in files)} bytes: they are"
+            " away, or lack room ([storage] file_store_bytes_max)"
         )
 
     async def _find_holders(
@@ -137,36 +141,37 @@ class Deliveries:
 
         Returns whether that succeeded. Members that do not answer are added to `silent`.
         """
-        waiting = deque(key for key in ranked if key not in holders)
-        working = 0
-        pause_s = SPARE_SECONDS + needed * sum(x.size for x in files) / SPARE_BYTES_PER_SECOND
+        candidates = deque(key for key in ranked if key not in holders)
+        active_searches = 0
+        pause_s = SPARE_SECONDS + needed * sum(file.size for file in files) / SPARE_BYTES_PER_SECOND
 
         async def find_one() -> None:
-            nonlocal working
-            working += 1
-            while waiting:
-                if await self._hand(files, member := waiting.popleft(), silent):
+            nonlocal active_searches
+            active_searches += 1
+            while candidates:
+                member = candidates.popleft()
+                if await self._hand(files, member, silent):
                     holders.append(member)
                     break
-            working -= 1
-            if len(holders) >= needed or not (working or waiting):
+            active_searches -= 1
+            if len(holders) >= needed or not (active_searches or candidates):
                 nursery.cancel_scope.cancel()
 
-        linked = {link.peer for link in self._place.node.transport.links() if link.connected}
-        waiting = deque(sorted(waiting, key=lambda key: key not in linked))
+        connected = {link.peer for link in self._place.node.transport.links() if link.connected}
+        candidates = deque(sorted(candidates, key=lambda key: key not in connected))
         async with trio.open_nursery() as nursery:
             for _ in range(needed - len(holders)):
                 nursery.start_soon(find_one)
-            while waiting:
+            while candidates:
                 await trio.sleep(pause_s)
                 nursery.start_soon(find_one)
         return len(holders) >= needed
 
     async def _hand(self, files: set[FileRef], member: bytes, silent: set[bytes]) -> bool:
-        waiting = iter(files)
+        remaining = iter(files)
 
-        async def work() -> None:
-            for file in waiting:
+        async def offer_remaining() -> None:
+            for file in remaining:
                 if not (is_held := await self._offer(file, member)):
                     if is_held is None:
                         silent.add(member)
@@ -175,16 +180,16 @@ class Deliveries:
 
         async with trio.open_nursery() as nursery:
             for _ in range(min(len(files), HOLDS_AT_ONCE)):
-                nursery.start_soon(work)
+                nursery.start_soon(offer_remaining)
         return not nursery.cancel_scope.cancel_called
 
     async def _offer(self, file: FileRef, member: bytes) -> bool | None:
         """Whether the member takes the file; None if it does not answer."""
-        silent = 0
-        while silent < TRIES:
+        unanswered = 0
+        while unanswered < TRIES:
             answer = await self._files.transfers.offer(file, member, SPARE_SECONDS)
             if answer is None:
-                silent += 1
+                unanswered += 1
                 await trio.sleep(_AGAIN_SECONDS)
             elif answer is not False:  # True, or a refusal with its free bytes
                 return answer is True

@@ -35,11 +35,13 @@ class DirectScores:
     @cached_property
     def own(self) -> dict[bytes, WorkTally]:
         """This node's tallies by seller, the latest last. They continue its published summary."""
-        return {each.seller: each for each in self._read(self._node.key.public)}
+        return {tally.seller: tally for tally in self._read(self._node.key.public)}
 
     def add(self, outcome: WorkTally) -> None:
-        known = self.own.get(outcome.seller)
-        put_newest(self.own, outcome.seller, known.add(outcome) if known else outcome, TALLIES_MAX)
+        previous = self.own.get(outcome.seller)
+        put_newest(
+            self.own, outcome.seller, previous.add(outcome) if previous else outcome, TALLIES_MAX
+        )
 
     def read_score(self, seller: bytes) -> int:
         """A seller's recent score in millionths; 0 for an unknown seller."""

@@ -26,5 +26,5 @@ async def read_fact_page(
         task=about,
         newest_first=newest_first,
     )
-    following = make_place(rows[-1].position, rows[-1].item) if len(rows) == limit else None
-    return rows, following
+    next_cursor = make_place(rows[-1].position, rows[-1].item) if len(rows) == limit else None
+    return rows, next_cursor

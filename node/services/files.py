@@ -114,10 +114,12 @@ class Files:
         """Store a file of the owner. Raises NoRoom or OSError."""
         me = self._node.key.public
         with self.store.draft(size, me) as name:
-            await _receive(draft := Draft(self.store.locate(name)), pieces, size)
+            draft = Draft(self.store.locate(name))
+            await _receive(draft, pieces, size)
             if sealed:
                 return await self.keep(self.store.locate(name), me, self._node.seals.make_file_head)
-            self.store.adopt(name, file := await trio.to_thread.run_sync(draft.finish))
+            file = await trio.to_thread.run_sync(draft.finish)
+            self.store.adopt(name, file)
         return file
 
     async def keep(self, path: Path, sponsor: bytes, make_head: MakeHead | None) -> FileRef:
@@ -126,12 +128,17 @@ class Files:
         Raises NoRoom, OSError.
         """
         with open(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb") as source:
-            found = os.fstat(source.fileno())
-            if not stat.S_ISREG(found.st_mode):
+            status = os.fstat(source.fileno())
+            if not stat.S_ISREG(status.st_mode):
                 raise OSError(0, "it is not a regular file")
-            with self.store.draft(file_sealing.compute_sealed_size(found.st_size), sponsor) as name:
-                given = (Draft(self.store.locate(name)), source, found.st_size, make_head)
-                self.store.adopt(name, file := await trio.to_thread.run_sync(_copy, *given))
+            with self.store.draft(
+                file_sealing.compute_sealed_size(status.st_size), sponsor
+            ) as name:
+                draft = Draft(self.store.locate(name))
+                file = await trio.to_thread.run_sync(
+                    _copy, draft, source, status.st_size, make_head
+                )
+                self.store.adopt(name, file)
         return file
 
     async def open_sealed(self, file: FileRef, key: bytes, task: bytes) -> Path:
@@ -162,7 +169,7 @@ class Files:
         the committees in `places`. Waits `away_s` for unreachable holders. Raises FileUnavailable
         or NoRoom.
         """
-        ranks = zip_longest(*(rank_holders(file.root, x.committee.members) for x in places))
+        ranks = zip_longest(*(rank_holders(file.root, place.committee.members) for place in places))
         holders = [*parties, *(key for rank in ranks for key in rank if key is not None)]
         others = [key for key in holders if key != self._node.key.public]
         return await self.transfers.fetch(file, others, sponsor, away_s=away_s)
@@ -174,10 +181,10 @@ class Files:
         for a large file's transfer.
         """
         faults = list[str]()
-        waiting = iter(dict.fromkeys(files))
+        remaining = iter(dict.fromkeys(files))
 
-        async def work() -> None:
-            for file in waiting:
+        async def spread_remaining() -> None:
+            for file in remaining:
                 if self._held.get((place.id, file), 0) <= trio.current_time():
                     with self.store.pin(file):
                         try:
@@ -187,31 +194,32 @@ class Files:
 
         async with trio.open_nursery() as nursery:
             for _ in range(HOLDS_AT_ONCE):
-                nursery.start_soon(work)
+                nursery.start_soon(spread_remaining)
         return faults
 
     async def _spread(self, place: Place, file: FileRef, wait_s: float) -> None:
         committee = place.committee
         me = self._node.key.public
-        wait_s = max(wait_s, SMALL_SECONDS * (file.size <= SMALL_BYTES))
-        answers: list[bool | int | None] = [True] * committee.is_member(me)
+        wait_s = max(wait_s, SMALL_SECONDS if file.size <= SMALL_BYTES else 0.0)
+        answers: list[bool | int | None] = [True] if committee.is_member(me) else []
         ranked = (key for key in rank_holders(file.root, committee.members) if key != me)
 
         async def find_one() -> None:
             for member in ranked:
-                answers.append(answer := await self.transfers.offer(file, member, wait_s))
-                if isinstance(answer, bool):
+                answer = await self.transfers.offer(file, member, wait_s)
+                answers.append(answer)
+                if isinstance(answer, bool):  # the member has the file, or is fetching it
                     return
 
         async with trio.open_nursery() as nursery:
             for _ in range(committee.f + 1 - len(answers)):
                 nursery.start_soon(find_one)
-        taken = [each for each in answers if isinstance(each, bool)]
-        if not taken:
-            rooms = [each for each in answers if each is not None]
-            why = f"the most room is {max(rooms)} bytes" if rooms else "none answers"
-            raise FileUnavailable(f"no member holds a file of {file.size} bytes: {why}")
-        seconds = HELD_SECONDS if all(taken) else LOOK_SECONDS
+        acceptances = [answer for answer in answers if isinstance(answer, bool)]
+        if not acceptances:
+            free_bytes = [answer for answer in answers if answer is not None]
+            reason = f"the most room is {max(free_bytes)} bytes" if free_bytes else "none answers"
+            raise FileUnavailable(f"no member holds a file of {file.size} bytes: {reason}")
+        seconds = HELD_SECONDS if all(acceptances) else LOOK_SECONDS
         put_newest(self._held, (place.id, file), trio.current_time() + seconds, REMEMBERED_MAX)
 
     async def _expire(self) -> None:
@@ -268,14 +276,23 @@ class Spreader(Woken):
             while True:
                 with trio.move_on_after(LOOK_SECONDS):
                     await self._news.wait()
-                self._news, due, self._due = trio.Event(), self._due, set()
+                self._news = trio.Event()
+                due = self._due
+                self._due = set()
                 if due:
                     self._sending += 1
                     nursery.start_soon(self._send, due)
                     continue
                 tasks = place.chain.state.books.tasks
-                self.returned = {x: files for x, files in self.returned.items() if x in tasks}
-                own = {f for x in tasks.values() if x.requester == me for f in x.terms.files or ()}
+                self.returned = {
+                    task: files for task, files in self.returned.items() if task in tasks
+                }
+                own = {
+                    file
+                    for task in tasks.values()
+                    if task.requester == me
+                    for file in task.terms.files or ()
+                }
                 if own:
                     await self._files.spread(place, filter(self._files.store.find, own))
 
@@ -313,16 +330,16 @@ async def _receive(draft: Draft, pieces: AsyncIterable[bytes], size: int) -> Non
         async with trio.open_nursery() as nursery, send:
             nursery.start_soon(write)
             gathered = list[bytes]()
-            seen = 0
+            received = 0
             sent = 0
             async for piece in pieces:
                 gathered.append(piece)
-                if (seen := seen + len(piece)) > size:
+                if (received := received + len(piece)) > size:
                     raise OSError(0, f"it has more than the {size} bytes that were announced")
-                if seen - sent >= _WRITE_BYTES or len(gathered) >= _WRITE_PIECES:
+                if received - sent >= _WRITE_BYTES or len(gathered) >= _WRITE_PIECES:
                     await send.send(gathered)
                     gathered = []
-                    sent = seen
+                    sent = received
             await send.send(gathered)
     except ExceptionGroup as group:
         raise group.exceptions[0] from None
@@ -335,7 +352,7 @@ def _copy(draft: Draft, source: BinaryIO, size: int, make_head: MakeHead | None)
     """
     step = file_sealing.SEGMENT_BYTES
     pieces: Iterable[bytes] = (
-        source.read(min(step, size - at)) for at in range(0, size or 1, step)
+        source.read(min(step, size - offset)) for offset in range(0, size or 1, step)
     )
     if make_head is not None:
         head, key = make_head(digest_file(source))

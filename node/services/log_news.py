@@ -33,7 +33,7 @@ class LogNews:
         The cache of the newest batches spares a caller that follows the log the wait for the
         ledger.
         """
-        later = [each for each in self._recent if each.position >= position]
+        later = [batch for batch in self._recent if batch.position >= position]
         return later[:limit] if later and later[0].position == position else []
 
     def on_executed(self, executed: Executed) -> None:

@@ -73,15 +73,15 @@ async def submit(place: Place, body: AnyBody, keep: purse.Keep | None = None) ->
     """Sign and submit an operation. For a repeated API request, return the operation of its earlier
     attempt instead. `keep` is awaited with a newly signed operation before it is sent.
     """
-    keeps = [each for each in (_find_keep(place), keep) if each]
+    savers = [save for save in (_find_keep(place), keep) if save]
 
-    async def keep_all(ordered: Ordered) -> None:
-        for each in keeps:
-            await each(ordered)
+    async def save_all(ordered: Ordered) -> None:
+        for save in savers:
+            await save(ordered)
 
-    return await _recall_asked(place) or await purse.submit(
-        place, body, keep_all if keeps else None
-    )
+    if earlier := await _recall_asked(place):
+        return earlier
+    return await purse.submit(place, body, save_all if savers else None)
 
 
 async def pay(place: Place, transfer: Transfer) -> Ordered:
@@ -90,48 +90,54 @@ async def pay(place: Place, transfer: Transfer) -> Ordered:
 
 
 async def _recall_asked(place: Place) -> Ordered | None:
-    asked = ASKED.get()
-    if asked is None or asked.begun is None or asked.is_known or asked.begun.committee != place.id:
+    api_request = ASKED.get()
+    if (
+        api_request is None
+        or api_request.begun is None
+        or api_request.is_known
+        or api_request.begun.committee != place.id
+    ):
         return None
-    found = await recall(place, asked.begun)
-    asked.is_known = True
-    return found and find_own(found, asked.begun.index)
+    earlier = await recall(place, api_request.begun)
+    api_request.is_known = True
+    return earlier and find_own(earlier, api_request.begun.index)
 
 
 async def forget_lost(place: Place) -> None:
     """Treat the request as a new one if its earlier operation never took effect."""
-    asked = ASKED.get()
-    begun = asked.begun if asked and not asked.is_known else None
-    if asked and begun and begun.committee == place.id and await recall(place, begun) is None:
-        asked.begun = None
-        asked.is_known = True
+    api_request = ASKED.get()
+    if api_request is None or api_request.is_known or api_request.begun is None:
+        return
+    if api_request.begun.committee == place.id and await recall(place, api_request.begun) is None:
+        api_request.begun = None
+        api_request.is_known = True
 
 
 def _find_keep(place: Place) -> Callable[..., Awaitable[None]] | None:
-    asked = ASKED.get()
-    return None if asked is None else partial(asked.note, place)
+    api_request = ASKED.get()
+    return None if api_request is None else partial(api_request.note, place)
 
 
 def name_request(about: bytes) -> bytes:
     """An id for the object that this request creates; a retry with its key gets the same id."""
-    asked = ASKED.get()
-    if asked is None or not asked.key:
+    api_request = ASKED.get()
+    if api_request is None or not api_request.key:
         return secrets.token_bytes(32)
-    return hashlib.sha256(about + asked.key.encode()).digest()
+    return hashlib.sha256(about + api_request.key.encode()).digest()
 
 
 def is_repeated() -> bool:
     """Whether an earlier attempt at the running request has signed an operation."""
-    asked = ASKED.get()
-    return asked is not None and asked.begun is not None
+    api_request = ASKED.get()
+    return api_request is not None and api_request.begun is not None
 
 
 def get_begun_committee() -> bytes | None:
     """The committee for which an earlier attempt at the running request has signed an operation."""
-    asked = ASKED.get()
-    if asked is None or asked.begun is None:
+    api_request = ASKED.get()
+    if api_request is None or api_request.begun is None:
         return None
-    return asked.begun.committee
+    return api_request.begun.committee
 
 
 def take_begun() -> bytes | None:
@@ -140,18 +146,18 @@ def take_begun() -> bytes | None:
     The caller must look up the outcome in its own records: this module then treats the outcome as
     known, and returns the digest only once.
     """
-    asked = ASKED.get()
-    if asked is None or asked.begun is None or asked.is_known:
+    api_request = ASKED.get()
+    if api_request is None or api_request.begun is None or api_request.is_known:
         return None
-    asked.is_known = True
-    return hashlib.sha256(asked.begun.statement).digest()
+    api_request.is_known = True
+    return hashlib.sha256(api_request.begun.statement).digest()
 
 
 async def note(place: Place, ordered: Ordered) -> None:
     """Store a prepared operation under the present request's key, before it is sent."""
-    asked = ASKED.get()
-    if asked is not None:
-        await asked.note(place, ordered)
+    api_request = ASKED.get()
+    if api_request is not None:
+        await api_request.note(place, ordered)
 
 
 async def recall(place: Place, begun: Begun) -> Ordered | None:

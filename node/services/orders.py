@@ -84,11 +84,12 @@ async def order_fact(place: Place, body: AnyBody, is_told: Callable[[Fact], bool
 
 
 def tell_fact(ordered: Ordered, is_told: Callable[[Fact], bool]) -> Executed:
-    found = [fact for fact in ordered.facts if is_told(fact)]
+    """Describe an executed operation by the last of its facts that `is_told` selects."""
+    selected = [fact for fact in ordered.facts if is_told(fact)]
     return Executed(
         operation=ordered.request.digest.hex(),
         position=ordered.position,
-        fact=describe_fact(found[-1]),
+        fact=describe_fact(selected[-1]),
     )
 
 
@@ -105,12 +106,12 @@ async def finish(place: Place, ordered: Ordered, *, must_flush: bool = True) -> 
 
 def require_rules(place: Place, since: int, what: str) -> None:
     """Raise Problem if the committee's rules predate version `since`, which added `what`."""
-    now = place.committee.semantics
-    if now < since:
+    current = place.committee.semantics
+    if current < since:
         raise Problem(
             "rules-too-old",
-            f"committee {place.name} needs an upgrade for this request: it follows version {now}"
-            f" of the rules, but {what} only from version {since} on",
+            f"committee {place.name} needs an upgrade for this request: it follows version"
+            f" {current} of the rules, but {what} only from version {since} on",
             remedy="have the members upgrade first: econode upgrade status",
             status=409,
         )

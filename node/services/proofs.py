@@ -70,8 +70,10 @@ class ProofService:
         """
         await self._settle(committee)
         if committee != self._anchor.committee:
-            asked = (committee, about, id_, item, time.time_ns() // 1_000_000)
-            return await trio.to_thread.run_sync(prove_formed, self._path, self._trust, *asked)
+            now_ms = time.time_ns() // 1_000_000
+            return await trio.to_thread.run_sync(
+                prove_formed, self._path, self._trust, committee, about, id_, item, now_ms
+            )
         return await trio.to_thread.run_sync(self._prove, about, id_, item)
 
     def _prove(self, about: About, id_: str, item: ProvenItem | None) -> Proven:
@@ -102,6 +104,6 @@ class ProofService:
                 remedy="get the proof again; it must come from this network's founding committee",
                 status=422,
             ) from None
-        plain = describe(proven)
-        del plain["proven"]
-        return ProofChecked(**{**plain, "facts": tuple(plain["facts"])})
+        fields = describe(proven)
+        del fields["proven"]
+        return ProofChecked(**{**fields, "facts": tuple(fields["facts"])})

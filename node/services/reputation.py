@@ -43,10 +43,13 @@ class Explainer:
         last = await self._ledger.get_last(self._committee)
         end = -1 if last is None else last[0]
         gaps = await self._ledger.read_gaps(self._committee)
-        held = gaps[-1][1] + 1 if gaps else 0
-        newest = await self._read_snapshots(agent, held, end, snapshots + 1)
-        whole = not gaps and len(newest) <= snapshots
-        if not newest and not whole:
+        first_stored = 0
+        if gaps:
+            _, last_missing = gaps[-1]
+            first_stored = last_missing + 1
+        newest = await self._read_snapshots(agent, first_stored, end, snapshots + 1)
+        is_from_genesis = not gaps and len(newest) <= snapshots
+        if not newest and not is_from_genesis:
             raise Problem(
                 "not-held",
                 "this node cannot explain the score yet: it skipped part of the log while catching"
@@ -54,13 +57,15 @@ class Explainer:
                 remedy="ask a node that has the whole log, or try again after the next snapshot",
                 status=409,
             )
-        begin = None if whole else newest.pop(0)
-        fold = Explanation(agent, None if begin is None else begin[1])
-        after = (-1, 0) if begin is None else begin[0]
-        facts = [(place, fact) async for place, fact in self._read_facts(after, end)]
-        for place, fact in sorted([*facts, *newest], key=lambda each: each[0]):
-            fold.apply(*place, fact)
-        return end, whole, fold.get_periods()
+        after: _Place = (-1, 0)
+        baseline: Snapshot | None = None
+        if not is_from_genesis:
+            after, baseline = newest.pop(0)
+        explanation = Explanation(agent, baseline)
+        facts = [(location, fact) async for location, fact in self._read_facts(after, end)]
+        for location, fact in sorted([*facts, *newest], key=lambda pair: pair[0]):
+            explanation.apply(*location, fact)
+        return end, is_from_genesis, explanation.get_periods()
 
     async def _read_snapshots(
         self, agent: bytes, start: int, end: int, count: int
@@ -69,12 +74,12 @@ class Explainer:
 
         Each is reduced to the score of `agent`.
         """
-        found: list[tuple[_Place, Snapshot]] = []
+        snapshots: list[tuple[_Place, Snapshot]] = []
         after = (end + 1, 0)
-        while len(found) < count:
+        while len(snapshots) < count:
             rows = await self._ledger.read_facts(
                 self._committee,
-                count_max=min(SNAPSHOTS_PER_READ, count - len(found)),
+                count_max=min(SNAPSHOTS_PER_READ, count - len(snapshots)),
                 after=after,
                 kind="snapshot",
                 newest_first=True,
@@ -82,16 +87,16 @@ class Explainer:
             for row in rows:
                 fact = decode_fact(row.data)
                 if row.position < start or not isinstance(fact, Snapshot):
-                    return found[::-1]
+                    return snapshots[::-1]
                 after = (row.position, row.item)
                 if not fact.covers(agent):
                     continue
                 score = find_score(fact, agent)
-                line = msgspec.structs.replace(fact, scores=() if score is None else (score,))
-                found.append((after, line))
+                reduced = msgspec.structs.replace(fact, scores=() if score is None else (score,))
+                snapshots.append((after, reduced))
             if not rows:
                 break
-        return found[::-1]
+        return snapshots[::-1]
 
     async def _read_facts(self, after: _Place, end: int) -> AsyncIterator[tuple[_Place, Fact]]:
         """The facts from `after` up to position `end` that affect any account's score.
@@ -101,10 +106,10 @@ class Explainer:
         """
         count = 0
         for kind in _KINDS:
-            place: _Place | None = after
-            while place is not None:
+            location: _Place | None = after
+            while location is not None:
                 rows = await self._ledger.read_facts(
-                    self._committee, count_max=FACTS_PER_READ, after=place, kind=kind
+                    self._committee, count_max=FACTS_PER_READ, after=location, kind=kind
                 )
                 count += len(rows)
                 if count > FACTS_READ_MAX:
@@ -118,8 +123,8 @@ class Explainer:
                 for row in rows:
                     if row.position <= end:
                         yield (row.position, row.item), decode_fact(row.data)
-                full = len(rows) == FACTS_PER_READ and rows[-1].position <= end
-                place = (rows[-1].position, rows[-1].item) if full else None
+                has_more = len(rows) == FACTS_PER_READ and rows[-1].position <= end
+                location = (rows[-1].position, rows[-1].item) if has_more else None
 
 
 def describe_period(period: Period) -> ScorePeriod:

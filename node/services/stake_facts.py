@@ -40,16 +40,16 @@ class StakeFactsReader:
             newest_first=True,
         )
         certificates: dict[str, str] = {}
-        found: list[StakeFact] = []
+        facts: list[StakeFact] = []
         for position, entry in groupby(rows, lambda row: row.position):
-            found += await self._describe(position, list(entry), certificates)
+            facts += await self._describe(position, list(entry), certificates)
         gaps = await self._ledger.read_gaps(self._committee)
-        last = make_place(rows[-1].position, rows[-1].item) if len(rows) == limit else None
+        next_cursor = make_place(rows[-1].position, rows[-1].item) if len(rows) == limit else None
         return StakeFacts(
             account=name_account(account),
-            facts=tuple(found),
+            facts=tuple(facts),
             certificates=certificates,
-            next=last,
+            next=next_cursor,
             not_held=tuple(gaps),
         )
 
@@ -57,8 +57,8 @@ class StakeFactsReader:
         self, position: int, rows: Sequence[FactRow], certificates: dict[str, str]
     ) -> list[StakeFact]:
         """Describe facts of one entry, each with its proof."""
-        places = [row.item for row in rows]
-        proofs = await self._ledger.prove_facts(self._committee, position, places)
+        items = [row.item for row in rows]
+        proofs = await self._ledger.prove_facts(self._committee, position, items)
         if proofs is None:
             raise LedgerError(f"the entry at {position} is not in the ledger")
         headers, certified = await self._link(proofs[0].header, certificates)
@@ -70,7 +70,7 @@ class StakeFactsReader:
                 count=proof.count,
                 fact=describe_fact(decode_fact(row.data)),
                 data=proof.data.hex(),
-                path=tuple(each.hex() for each in proof.path),
+                path=tuple(digest.hex() for digest in proof.path),
                 headers=described,
                 certified=certified,
             )
@@ -85,10 +85,10 @@ class StakeFactsReader:
         The certificate is added to `certificates`. The position is None if no certificate follows
         within LINK_HEADERS_MAX entries, or if a gap of the log lies before it.
         """
-        found = await self._ledger.find_certificate(self._committee, header.position)
-        if found is None or found[0] - header.position >= LINK_HEADERS_MAX:
+        nearest = await self._ledger.find_certificate(self._committee, header.position)
+        if nearest is None or nearest[0] - header.position >= LINK_HEADERS_MAX:
             return [header], None
-        certified, certificate = found
+        certified, certificate = nearest
         rest = await self._ledger.read_headers(self._committee, header.position + 1, certified)
         if len(rest) != certified - header.position:  # a gap lies between
             return [header], None

@@ -116,9 +116,9 @@ def _is_far_behind(place: Place) -> bool:
 def _find_missing_members(place: Place, now_ms: int) -> Problem | None:
     node = place.node
     committee = place.committee
-    linked = {link.peer for link in node.transport.links() if link.connected} | {node.key.public}
-    absent = [member for member in committee.members if member not in linked]
-    paused = [member for member in place.seat.catch_up.list_paused(now_ms) if member in linked]
+    connected = {link.peer for link in node.transport.links() if link.connected} | {node.key.public}
+    absent = [member for member in committee.members if member not in connected]
+    paused = [member for member in place.seat.catch_up.list_paused(now_ms) if member in connected]
     if committee.n - len(absent) - len(paused) >= committee.q:
         return None
     if committee.n - len(absent) >= committee.q:
@@ -135,19 +135,19 @@ def _find_missing_members(place: Place, now_ms: int) -> Problem | None:
             f"committee {place.name} needs {committee.q} of its {committee.n} members, and these"
             f" are not connected: {_name(absent)}"
         )
-    way_out = _WAY_OUT if place.id == node.main_id else ""
+    advice = _WAY_OUT if place.id == node.main_id else ""
     if node.observed_address and not node.transport.reach.addresses:
-        way_out = _NEW_ADDRESS + way_out
+        advice = _NEW_ADDRESS + advice
     return Problem(
         "members-away",
         detail,
         remedy="payments and tasks wait meanwhile, and nothing is lost. Have the owner run"
         " `econode up`; if its node runs, `econode peers` here shows why it is not reached"
-        + way_out,
+        + advice,
     )
 
 
 def _name(members: list[bytes]) -> str:
     named = ", ".join(map(compute_peer_id, members[:_NAMED_MAX]))
-    more = len(members) - _NAMED_MAX
-    return f"{named} and {more} more" if more > 0 else named
+    omitted = len(members) - _NAMED_MAX
+    return f"{named} and {omitted} more" if omitted > 0 else named

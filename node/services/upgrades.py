@@ -33,27 +33,27 @@ class UpgradeService:
     async def show(self) -> service.Upgrades:
         answers = await self._ask_partners()
         state = self._place.chain.state
-        now = state.committee
+        committee = state.committee
         announced = state.announced()
         consents = state.consents()
-        first = state.founding_semantics
+        founding_version = state.founding_semantics
         return service.Upgrades(
             committee=self._place.name,
-            semantics=now.semantics,
-            epoch=now.epoch,
-            start=now.start,
+            semantics=committee.semantics,
+            epoch=committee.epoch,
+            start=committee.start,
             program=get_version(),
             supported=SUPPORTED,
-            n=now.n,
-            q=now.q,
+            n=committee.n,
+            q=committee.q,
             members=tuple(
                 service.UpgradeMember(
                     peer_id=compute_peer_id(key),
-                    semantics=announced[key].semantics if key in announced else first,
+                    semantics=announced[key].semantics if key in announced else founding_version,
                     program=announced[key].program if key in announced else "",
                     consents=consents.get(key),
                 )
-                for key in now.members
+                for key in committee.members
             ),
             versions=tuple(self._list_versions()),
             too_old=tuple(peer for peer, answer in answers.items() if answer is False),
@@ -69,7 +69,8 @@ class UpgradeService:
         others = (
             key
             for key in accounts
-            if key != node.key.public and any(books.stake.get(key, x) for x in ("free", "bonded"))
+            if key != node.key.public
+            and any(books.stake.get(key, bucket) for bucket in ("free", "bonded"))
         )
         answers: dict[bytes, bool | None] = dict.fromkeys(islice(others, _PARTNERS_MAX))
 
@@ -99,14 +100,18 @@ class UpgradeService:
 
     def _list_versions(self) -> list[service.Version]:
         state = self._place.chain.state
-        changes: dict[int, str] = {each.number: each.changes for each in VERSIONS}
-        first = state.founding_semantics
-        began = {first: 0} | {version: epoch for epoch, version in state.switches()}
-        found = []
-        for number in sorted(each for each in {*changes, *began} if each >= first):
-            epoch = began.get(number)
+        changes: dict[int, str] = {version.number: version.changes for version in VERSIONS}
+        founding_version = state.founding_semantics
+        first_epochs = {founding_version: 0} | {
+            version: epoch for epoch, version in state.switches()
+        }
+        versions = []
+        for number in sorted(
+            version for version in {*changes, *first_epochs} if version >= founding_version
+        ):
+            epoch = first_epochs.get(number)
             committee = None if epoch is None else self._place.chain.find_committee(epoch)
-            found.append(
+            versions.append(
                 service.Version(
                     semantics=number,
                     changes=changes.get(number),
@@ -114,7 +119,7 @@ class UpgradeService:
                     position=None if committee is None else committee.start,
                 )
             )
-        return found
+        return versions
 
 
 def _is_about(fact: Fact, consented: UpgradeConsented) -> bool:

@@ -47,12 +47,12 @@ class ViewsService:
         """Scores of all sellers or of one, the best first; at most `limit`."""
         await trio.lowlevel.checkpoint()
         state = self._place.chain.state
-        fixed = state.reputation.scores()
+        all_scores = state.reputation.scores()
         wanted = None if agent is None else parse_peer_id(agent)
-        found = [score for score in fixed if wanted in (None, score.agent)]
-        found.sort(key=lambda score: (-score.score_ppm, score.agent))
-        page, following = cut_page(
-            found, lambda score: score.agent.hex(), limit or len(found), cursor
+        matches = [score for score in all_scores if wanted in (None, score.agent)]
+        matches.sort(key=lambda score: (-score.score_ppm, score.agent))
+        page, next_cursor = cut_page(
+            matches, lambda score: score.agent.hex(), limit or len(matches), cursor
         )
         scores = tuple(
             service.Score(
@@ -66,9 +66,9 @@ class ViewsService:
         )
         return service.Reputation(
             snapshot=state.reputation.number,
-            root=compute_root([schema.encode(score) for score in fixed]).hex(),
+            root=compute_root([schema.encode(score) for score in all_scores]).hex(),
             scores=scores,
-            next=following,
+            next=next_cursor,
             direct=() if cursor else self._list_direct(wanted)[:limit],
         )
 
@@ -78,8 +78,14 @@ class ViewsService:
             return ()
         state = self._place.chain.state
         scores = (
-            Score(compute_peer_id(key), each.good, each.bad, each.score_ppm(), state.is_banned(key))
-            for key, each in self._node.services[DirectScores].list_masses(age_s_max=1.0).items()
+            Score(
+                compute_peer_id(key),
+                masses.good,
+                masses.bad,
+                masses.score_ppm(),
+                state.is_banned(key),
+            )
+            for key, masses in self._node.services[DirectScores].list_masses(age_s_max=1.0).items()
             if wanted in (None, key) and self._place.is_account(key)
         )
         return tuple(sorted(scores, key=lambda score: (-score.score_ppm, score.peer_id)))
@@ -90,8 +96,8 @@ class ViewsService:
         """
         key = parse_peer_id(agent)
         await self._node.ledger.flush()
-        found = Explainer(self._node.ledger, self._committee)
-        position, whole, periods = await found.explain(key, snapshots)
+        explainer = Explainer(self._node.ledger, self._committee)
+        position, whole, periods = await explainer.explain(key, snapshots)
         score = periods[-1].before.score_ppm()
         return service.Explanation(
             peer_id=compute_peer_id(key),
@@ -116,10 +122,10 @@ class ViewsService:
         await trio.lowlevel.checkpoint()
         id_, name = _read_capability(capability)
         query = Query(id_, name, score_min, bond_min, price_max)
-        found = self._node.logs.directory.find(read_clock_ms(), query, self._get_standing)
-        page, following = cut_page(found, lambda each: each[0].agent.hex(), limit, cursor)
-        cards = tuple(self._describe_card(*each) for each in page)
-        return service.Cards(cards=cards, found=len(found), next=following)
+        matches = self._node.logs.directory.find(read_clock_ms(), query, self._get_standing)
+        page, next_cursor = cut_page(matches, lambda match: match[0].agent.hex(), limit, cursor)
+        cards = tuple(self._describe_card(offer, standing) for offer, standing in page)
+        return service.Cards(cards=cards, found=len(matches), next=next_cursor)
 
     async def card(self, agent: str) -> service.Card:
         """A seller's card, even if it has expired or the seller forked its log. Problem:
@@ -159,27 +165,30 @@ class ViewsService:
     def _describe_card(self, offer: Offer, standing: Standing) -> service.Card:
         directory = self._node.logs.directory
         card = offer.card
-        good = directory.is_good(offer, read_clock_ms())
-        bad: service.CardState = "frozen" if directory.is_frozen(offer.agent) else "expired"
+        is_valid = directory.is_good(offer, read_clock_ms())
+        invalid_state: service.CardState = (
+            "frozen" if directory.is_frozen(offer.agent) else "expired"
+        )
         entry = self._node.logs.replica.get_hash(offer.agent, offer.position) or b""
         agent = self._place.chain.state.books.agents.get(offer.agent)
+        resources = agent.resources if agent else None
         return service.Card(
             peer_id=compute_peer_id(offer.agent),
-            state="good" if good else bad,
+            state="good" if is_valid else invalid_state,
             score_ppm=standing.score_ppm,
             bonded=standing.bonded,
             price_hint=card.price_hint,
             expires_ms=card.expires_ms,
             addresses=card.addresses,
             capabilities=tuple(
-                service.CardCapability(id=each.id.hex(), name=each.name, version=each.version)
-                for each in card.capabilities
+                service.CardCapability(
+                    id=capability.id.hex(), name=capability.name, version=capability.version
+                )
+                for capability in card.capabilities
             ),
             position=offer.position,
             entry=entry.hex(),
-            resources=service.Machine(*astuple(stated))
-            if (stated := agent and agent.resources)
-            else None,
+            resources=service.Machine(*astuple(resources)) if resources else None,
         )
 
 

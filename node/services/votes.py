@@ -28,11 +28,11 @@ class VoteService:
         already-member, already-voted.
         """
         require_rules(self._place, SINCE.member_votes, "members can vote on each other")
-        wanted = None if successor is None else parse_peer_id(successor)
+        successor_key = None if successor is None else parse_peer_id(successor)
         me = self._place.node.key.public
         return await order_fact(
             self._place,
-            VoteMember(parse_peer_id(member), wanted),
+            VoteMember(parse_peer_id(member), successor_key),
             lambda fact: isinstance(fact, MemberVoted) and fact.account == me,
         )
 

@@ -14,16 +14,21 @@ def show_both(one: bytes, other: bytes) -> tuple[str, str]:
     """For each of two results, an escaped excerpt around the first differing byte, and its
     digest.
     """
-    at = 0
-    shorter = min(len(one), len(other))
-    while at < shorter and one[at : at + _BLOCK_BYTES] == other[at : at + _BLOCK_BYTES]:
-        at += _BLOCK_BYTES
-    at = next((i for i in range(at, shorter) if one[i] != other[i]), shorter)
-    start = max(0, at - SHOWN_BYTES_MAX // 2)
+    offset = 0
+    common_size = min(len(one), len(other))
+    while (
+        offset < common_size
+        and one[offset : offset + _BLOCK_BYTES] == other[offset : offset + _BLOCK_BYTES]
+    ):
+        offset += _BLOCK_BYTES
+    offset = next((i for i in range(offset, common_size) if one[i] != other[i]), common_size)
+    start = max(0, offset - SHOWN_BYTES_MAX // 2)
 
     def show(data: bytes) -> str:
         end = start + SHOWN_BYTES_MAX
-        text = f"{'…' * bool(start)}{repr(data[start:end])[1:]}{'…' * (end < len(data))}"
+        prefix = "…" if start else ""
+        suffix = "…" if end < len(data) else ""
+        text = prefix + repr(data[start:end])[1:] + suffix  # without the b of b'...'
         return f"{text} ({show_digest(hashlib.sha256(data).digest())})"
 
     return show(one), show(other)

@@ -33,9 +33,9 @@ def decode_text(data: bytes, where: str, size_max: int) -> str:
     try:
         text = decode(data)
     except NotText as error:
-        place = f"{where}, line {error.line}"
+        location = f"{where}, line {error.line}"
         remedy = "save it as UTF-8"
-        raise Problem("not-text", str(error), where=place, remedy=remedy) from None
+        raise Problem("not-text", str(error), where=location, remedy=remedy) from None
     if len(text.encode(errors="replace")) > size_max:
         raise Problem(
             "too-large", f"the text is too large: more than {size_max} bytes", where=where
@@ -47,22 +47,22 @@ def find_typeset(line: str) -> str:
     """Describe a typographic quote, no-break space or code fence in `line`; empty if none."""
     if line.startswith("```"):
         return "a code fence from a chat or a web page, ```"
-    return next((f"{_TYPESET[each]}, {each!r}" for each in line if each in _TYPESET), "")
+    return next((f"{_TYPESET[char]}, {char!r}" for char in line if char in _TYPESET), "")
 
 
 def explain_json(text: str, message: str) -> str:
     """Add the line number and the likely cause to a JSON parser's error message about `text`."""
     if not text.strip():
         return "the file is empty"
-    found = re.search(r"\(byte (\d+)\)", message)
-    if found is None:
+    match = re.search(r"\(byte (\d+)\)", message)
+    if match is None:
         return message
-    before = text.encode()[: int(found[1])].decode(errors="ignore")
-    line = text.split("\n")[before.count("\n")]
+    before = text.encode()[: int(match[1])].decode(errors="ignore")
+    line_index = before.count("\n")
+    line = text.split("\n")[line_index]
     typeset = find_typeset(line)
-    return f"{message}, line {before.count(chr(10)) + 1}" + (
-        f": it holds {typeset}" * bool(typeset)
-    )
+    cause = f": it holds {typeset}" if typeset else ""
+    return f"{message}, line {line_index + 1}{cause}"
 
 
 def explain_binary(data: bytes, message: str) -> str:
@@ -71,10 +71,10 @@ def explain_binary(data: bytes, message: str) -> str:
     Detects a file that an editor or a shell corrupted by saving it as text: that leaves a byte
     order mark, CR LF line ends or replacement characters.
     """
-    marked = any(data.startswith(mark) for mark, _ in MARKS)
-    ends = data.count(b"\n")
-    has_new_ends = ends >= _ENDS_MIN and data.count(b"\r\n") == ends
-    if marked or has_new_ends or _DAMAGED in data[:LOOKED_AT_BYTES]:
+    has_bom = any(data.startswith(mark) for mark, _ in MARKS)
+    line_ends = data.count(b"\n")
+    has_only_crlf = line_ends >= _ENDS_MIN and data.count(b"\r\n") == line_ends
+    if has_bom or has_only_crlf or _DAMAGED in data[:LOOKED_AT_BYTES]:
         return "the file was opened and saved as text, which corrupts it: copy the original file"
     if not data:
         return "the file is empty"
@@ -90,9 +90,9 @@ def parse_json(text: str) -> Any:
     """Parse JSON. Raises ValueError, also for a duplicate key, on which parsers may disagree."""
 
     def collect(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-        found = dict(pairs)
-        if len(found) < len(pairs):
+        members = dict(pairs)
+        if len(members) < len(pairs):
             raise ValueError("a key appears twice in an object")
-        return found
+        return members
 
     return json.loads(text, object_pairs_hook=collect)

@@ -68,48 +68,48 @@ class OutputFolder:
 
     def check(self, name: Path) -> None:
         """Raise Problem if no file of this name may be written now."""
-        where = self._path / name
-        if ".." in name.parts or not where.parent.resolve().is_relative_to(self._path.resolve()):
-            raise _refuse(where, "the file would be written outside the folder")
-        above = next(each for each in where.parents if os.path.lexists(each))
-        if not above.is_dir() or not os.access(above, os.W_OK | os.X_OK):
-            raise _refuse(above, "this is not a writable folder")
-        if not os.path.lexists(where):
+        target = self._path / name
+        if ".." in name.parts or not target.parent.resolve().is_relative_to(self._path.resolve()):
+            raise _refuse(target, "the file would be written outside the folder")
+        ancestor = next(parent for parent in target.parents if os.path.lexists(parent))
+        if not ancestor.is_dir() or not os.access(ancestor, os.W_OK | os.X_OK):
+            raise _refuse(ancestor, "this is not a writable folder")
+        if not os.path.lexists(target):
             return
-        found = where.lstat()
-        if not stat.S_ISREG(found.st_mode) or found.st_nlink > 1:
-            raise _refuse(where, "the path is a link, a device or a folder")
+        status = target.lstat()
+        if not stat.S_ISREG(status.st_mode) or status.st_nlink > 1:
+            raise _refuse(target, "the path is a link, a device or a folder")
         if not self._replaces:
             remedy = "name another folder, or add --force; finished tasks are paid again if rerun"
-            raise _refuse(where, "the file already exists", remedy)
+            raise _refuse(target, "the file already exists", remedy)
 
     def write(self, name: Path, data: bytes | Path) -> Path:
         """Write these bytes, or a copy of this file, as `name`.
 
         Returns the path. Raises Problem.
         """
-        where = self.prepare(name)
-        with open_output(where) as file:
+        target = self.prepare(name)
+        with open_output(target) as file:
             if isinstance(data, Path):
                 with data.open("rb") as source:
                     shutil.copyfileobj(source, file)
             else:
                 file.write(data)
-        return where
+        return target
 
     def prepare(self, name: Path) -> Path:
         """Check a file's name, create its folder, and return its path. Raises Problem."""
         self.check(name)
-        where = self._path / name
+        target = self._path / name
         try:
-            where.parent.mkdir(parents=True, exist_ok=True)
+            target.parent.mkdir(parents=True, exist_ok=True)
         except OSError as error:
-            raise _refuse(where.parent, f"cannot make the folder: {error.strerror}") from None
-        return where
+            raise _refuse(target.parent, f"cannot make the folder: {error.strerror}") from None
+        return target
 
 
-def _refuse(where: Path, detail: str, remedy: str = "name another folder") -> Problem:
-    return Problem("unwritable", detail, where=str(where), remedy=remedy)
+def _refuse(target: Path, detail: str, remedy: str = "name another folder") -> Problem:
+    return Problem("unwritable", detail, where=str(target), remedy=remedy)
 
 
 def is_replaced(path: Path) -> bool:
@@ -118,12 +118,12 @@ def is_replaced(path: Path) -> bool:
     A writable file may be in a folder in which no new file can be created.
     """
     try:
-        found = path.stat()
+        status = path.stat()
     except FileNotFoundError:
         return True
     return (
-        stat.S_ISREG(found.st_mode)
-        and found.st_nlink == 1
+        stat.S_ISREG(status.st_mode)
+        and status.st_nlink == 1
         and not _is_held(path)
         and os.access(path.resolve().parent, os.W_OK)
     )

@@ -64,33 +64,33 @@ def tidy(text: str) -> str:
 
 def read_whole(text: str, least: int = 0, most: int = WHOLE_MAX) -> int:
     """A whole number from `least` to `most`. Raises Unclear."""
-    plain = tidy(text)
-    sign = -1 if plain.startswith("-") else 1
-    value = sign * _read_digits(plain.removeprefix("-" if sign < 0 else "+"), text)
+    cleaned = tidy(text)
+    sign = -1 if cleaned.startswith("-") else 1
+    value = sign * _read_digits(cleaned.removeprefix("-" if sign < 0 else "+"), text)
     if not least <= value <= most:
         bound = f"at least {least}" if value < least else f"at most {most}"
         raise Unclear(f"{_quote(text)} is out of range: {bound}")
     return value
 
 
-def _read_digits(plain: str, text: str) -> int:
-    if not plain:
+def _read_digits(cleaned: str, text: str) -> int:
+    if not cleaned:
         raise Unclear("the value is empty: give a whole number such as 250")
-    if len(plain) > _TEXT_CHARS_MAX:
+    if len(cleaned) > _TEXT_CHARS_MAX:
         raise Unclear(f"{_quote(text)} is too long for a number")
-    if unclear := _UNCLEAR.fullmatch(plain):
-        whole, rest = unclear.groups()
+    if ambiguous := _UNCLEAR.fullmatch(cleaned):
+        whole, rest = ambiguous.groups()
         raise Unclear(
             f"{_quote(text)} could mean {whole}{rest} or {_join(whole, rest)}: write {whole}{rest}"
             f" or {_join(whole, rest)}"
         )
-    cents = _CENTS.fullmatch(plain)
-    whole, point = (cents[1], cents[2]) if cents else (plain, "")
+    cents = _CENTS.fullmatch(cleaned)
+    whole, point = (cents[1], cents[2]) if cents else (cleaned, "")
     grouped = _GROUPED.fullmatch(whole)
     if grouped and grouped[1] != point:
         return int(re.sub(r"[^0-9]", "", whole))
     if not _UNDERSCORES.fullmatch(whole):
-        raise Unclear(f"{_quote(text)} is not a whole number{_suggest(plain)}")
+        raise Unclear(f"{_quote(text)} is not a whole number{_suggest(cleaned)}")
     return int(whole)
 
 
@@ -100,12 +100,14 @@ def _join(whole: str, rest: str) -> str:
     return f"{whole}.{rest}" if rest else whole
 
 
-def _suggest(plain: str) -> str:
+def _suggest(cleaned: str) -> str:
     """The end of an error message: the digits for a whole number such as 1e6, or an example."""
-    found = re.fullmatch(r"([0-9]{1,18})(?:[.,]([0-9]{1,18}))?[eE]\+?([0-9]{1,2})", plain)
-    zeros = int(found[3]) - len(found[2] or "") if found else -1
-    if found and zeros >= 0:
-        return f": write {int(found[1] + (found[2] or '')) * 10**zeros}"
+    scientific = re.fullmatch(r"([0-9]{1,18})(?:[.,]([0-9]{1,18}))?[eE]\+?([0-9]{1,2})", cleaned)
+    if scientific:
+        whole, fraction, exponent = scientific.groups(default="")
+        zeros = int(exponent) - len(fraction)
+        if zeros >= 0:
+            return f": write {int(whole + fraction) * 10**zeros}"
     return " such as 250"
 
 
@@ -125,10 +127,10 @@ def read_size(text: str) -> int:
 
     Raises Unclear.
     """
-    plain = tidy(text)
-    if re.fullmatch(r"[+-]?[0-9 '.,_]*", plain):
+    cleaned = tidy(text)
+    if re.fullmatch(r"[+-]?[0-9 '.,_]*", cleaned):
         return read_whole(text)
-    short = re.fullmatch(r"([0-9 '.,_]+?) ?([kKmMgGtT])", plain)
+    short = re.fullmatch(r"([0-9 '.,_]+?) ?([kKmMgGtT])", cleaned)
     if short:
         number = short[1]
         unit = short[2].upper()
@@ -140,30 +142,30 @@ def read_size(text: str) -> int:
 
 def _read_parts(text: str, units: Mapping[tuple[str, ...], int], example: str) -> int:
     """Add up numbers with units, as in 1h30m. Larger units must come first, and each only once."""
-    plain = tidy(text)
+    cleaned = tidy(text)
     total = 0
-    at = 0
+    offset = 0
     factors = {name: factor for names, factor in units.items() for name in names}
-    before = max(factors.values()) + 1
-    while at < len(plain) <= _TEXT_CHARS_MAX:
-        part = _PART.match(plain, at)
+    previous_factor = max(factors.values()) + 1
+    while offset < len(cleaned) <= _TEXT_CHARS_MAX:
+        part = _PART.match(cleaned, offset)
         factor = 0 if part is None else factors.get(part[2], 0)
-        if part is None or not 0 < factor < before:
+        if part is None or not 0 < factor < previous_factor:
             break
         total += _multiply(part[1].strip(), part[2], factor, text)
-        before = factor
-        at = part.end()
-    if not plain:
+        previous_factor = factor
+        offset = part.end()
+    if not cleaned:
         raise Unclear(f"the value is empty: give {example}")
-    if at < len(plain):
+    if offset < len(cleaned):
         raise Unclear(f"{_quote(text)} is not {example}")
     return total
 
 
 def _multiply(number: str, unit: str, factor: int, text: str) -> int:
     """Multiply `number`, which may have decimal places, by its unit's `factor`. Raises Unclear."""
-    if unclear := _UNCLEAR.fullmatch(number):
-        whole, rest = unclear.groups()
+    if ambiguous := _UNCLEAR.fullmatch(number):
+        whole, rest = ambiguous.groups()
         raise Unclear(
             f"{_quote(text)} could mean {whole}{rest} {unit} or {_join(whole, rest)} {unit}: write"
             " one of them"
@@ -171,8 +173,9 @@ def _multiply(number: str, unit: str, factor: int, text: str) -> int:
     decimals = re.fullmatch(r"([0-9]+)[.,]([0-9]+)", number)
     if decimals is None:
         return _read_digits(number, text) * factor
-    value, left = divmod(int(decimals[1] + decimals[2]) * factor, 10 ** len(decimals[2]))
-    if left:
+    whole, fraction = decimals.groups()
+    value, remainder = divmod(int(whole + fraction) * factor, 10 ** len(fraction))
+    if remainder:
         raise Unclear(
             f"{_quote(text)} is too precise: it has more decimal places than this setting can hold"
         )

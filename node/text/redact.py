@@ -25,13 +25,18 @@ def hide_secrets(text: str) -> str:
     return _BEARER.sub(rf"\1 {REMOVED}", text)
 
 
-def _hide_in_url(found: re.Match[str]) -> str:
-    rest = found[2]
-    end = next((index for index, char in enumerate(rest) if char in "/?#"), len(rest))
-    user, at, host = rest[:end].rpartition("@")
-    where = (REMOVED if user else "") + at + host
-    start = next((index for index, char in enumerate(rest) if char in "?#"), len(rest))
-    return found[1] + where + rest[end:start] + _VALUE.sub(f"={REMOVED}", rest[start:])
+def _hide_in_url(match: re.Match[str]) -> str:
+    rest = match[2]
+    path_start = next((index for index, char in enumerate(rest) if char in "/?#"), len(rest))
+    user, at, host = rest[:path_start].rpartition("@")
+    authority = (REMOVED if user else "") + at + host
+    query_start = next((index for index, char in enumerate(rest) if char in "?#"), len(rest))
+    return (
+        match[1]
+        + authority
+        + rest[path_start:query_start]
+        + _VALUE.sub(f"={REMOVED}", rest[query_start:])
+    )
 
 
 def show_url(url: str) -> str:
@@ -47,13 +52,13 @@ def list_secrets(url: str) -> set[str]:
     """The parts of a URL that must stay secret, each both percent-encoded and decoded."""
     try:
         parts = urlsplit(url)
-        found = {parts.username or "", parts.password or "", parts.query, parts.fragment}
+        secrets = {parts.username or "", parts.password or "", parts.query, parts.fragment}
     except ValueError:  # not a valid URL: any part of it may be a mistyped secret
         return {url}
-    for each in (*parts.query.split("&"), *parts.fragment.split("&")):
-        found.add(each.partition("=")[2])
-    found |= {part for part in parts.path.split("/") if len(part) >= TOKEN_CHARS_MIN}
-    return found | {unquote(part) for part in found}
+    for pair in (*parts.query.split("&"), *parts.fragment.split("&")):
+        secrets.add(pair.partition("=")[2])
+    secrets |= {part for part in parts.path.split("/") if len(part) >= TOKEN_CHARS_MIN}
+    return secrets | {unquote(part) for part in secrets}
 
 
 TOKEN_CHARS_MIN = 16

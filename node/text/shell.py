@@ -20,11 +20,11 @@ def quote(argument: object) -> str:
     text = str(argument)
     if can_be_seen(text):
         return shlex.quote(text)
-    spelled = "".join(
+    escaped = "".join(
         c if can_be_seen(c) and c not in "\\'" else "".join(f"\\x{b:02x}" for b in os.fsencode(c))
         for c in text
     )
-    return f"$'{spelled}'"
+    return f"$'{escaped}'"
 
 
 def render_command(
@@ -56,31 +56,31 @@ def remember_command(arguments: Sequence[str]) -> None:
 
 def find_option(name: str) -> str | None:
     """The value that the user typed for the option `name`; the last one if it was repeated."""
-    found = None
+    last_value = None
     for argument, value in zip(_typed, [*_typed, ""][1:], strict=True):
         if argument == name:
-            found = value
+            last_value = value
         elif argument.startswith(f"{name}="):
-            found = argument.removeprefix(f"{name}=")
-    return found
+            last_value = argument.removeprefix(f"{name}=")
+    return last_value
 
 
 def find_name(value: str) -> str | None:
     """The first option that was typed with this value, in quotes as usage errors name it."""
     for argument, following in zip(_typed, [*_typed, ""][1:], strict=True):
-        name, _, given = argument.partition("=")
-        if name.startswith("--") and value in (following, given):
+        name, _, inline_value = argument.partition("=")
+        if name.startswith("--") and value in (following, inline_value):
             return repr(name)
     return None
 
 
 def repeat_command(option: str, value: object) -> str:
     """The command that the user typed, with `option` set to `value`."""
-    kept: list[str] = []
+    other_arguments: list[str] = []
     arguments = iter(_typed)
     for argument in arguments:
         if argument == option:
             next(arguments, None)
         elif not argument.startswith(f"{option}="):
-            kept.append(argument)
-    return " ".join(["econode", *map(quote, kept), option, quote(value)])
+            other_arguments.append(argument)
+    return " ".join(["econode", *map(quote, other_arguments), option, quote(value)])

@@ -32,14 +32,14 @@ class TerminalFilter:
         self._held = text[end:]
         return _UP_OR_LINE.sub(self._move, _SEQUENCE.sub(self._judge, text[:end]))
 
-    def _judge(self, found: re.Match[str]) -> str:
-        is_allowed = _ALLOWED.fullmatch(found[0]) or _UP_OR_LINE.fullmatch(found[0])
-        return found[0] if is_allowed and not self._is_plain else ""
+    def _judge(self, match: re.Match[str]) -> str:
+        is_allowed = _ALLOWED.fullmatch(match[0]) or _UP_OR_LINE.fullmatch(match[0])
+        return match[0] if is_allowed and not self._is_plain else ""
 
-    def _move(self, found: re.Match[str]) -> str:
-        if found[0] == "\n":
+    def _move(self, match: re.Match[str]) -> str:
+        if match[0] == "\n":
             self._line += 1
             return "\n"
-        lines = min(self._line, int(found[1] or 1))
+        lines = min(self._line, int(match[1] or 1))
         self._line -= lines
         return f"\x1b[{lines}A" if lines else ""

@@ -23,12 +23,14 @@ def read_resources(settings: Config) -> Resources:
     detected on this machine.
     """
     agent = settings.agent
-    most = read_limits(settings).memory_bytes
-    whole = agent.memory_bytes or _round_down(read_memory_bytes())
-    is_named = agent.memory_bytes or settings.limits.memory_bytes
+    run_bytes_max = read_limits(settings).memory_bytes
+    total_bytes = agent.memory_bytes or _round_down(read_memory_bytes())
+    is_configured = agent.memory_bytes or settings.limits.memory_bytes
     return Resources(
-        memory_bytes=min(whole, most if is_named else _round_down(most)),
-        memory_total_bytes=whole,
+        memory_bytes=min(
+            total_bytes, run_bytes_max if is_configured else _round_down(run_bytes_max)
+        ),
+        memory_total_bytes=total_bytes,
         cores=agent.cores or count_cores(),
         gpus=len(list_gpus()) if agent.gpus < 0 else agent.gpus,
         labels=tuple(sorted(set(agent.labels))),
@@ -84,10 +86,10 @@ class Admission:
         """The memory, cores and GPUs that remain after the needs of all runs. An amount is negative
         if waiting runs need more than there is.
         """
-        left = self.resources.amounts
+        remaining = self.resources.amounts
         for claim in self._claims:
-            left = subtract(left, claim.amounts)
-        return left
+            remaining = subtract(remaining, claim.amounts)
+        return remaining
 
     @asynccontextmanager
     async def hold(self, needs: Needs | UnsetType) -> AsyncIterator[None]:
@@ -112,10 +114,11 @@ class Admission:
             self._grant()
 
     def _grant(self) -> None:
-        left = self.resources.amounts
+        remaining = self.resources.amounts
         for claim in self._claims:
-            if not claim.granted.is_set() and is_within(claim.amounts, left):
-                taken = {name for each in self._claims for name in each.gpus}
-                claim.gpus = tuple(x for x in self._gpus if x not in taken)[: claim.amounts[2]]
+            if not claim.granted.is_set() and is_within(claim.amounts, remaining):
+                taken = {name for other in self._claims for name in other.gpus}
+                _, _, gpu_count = claim.amounts
+                claim.gpus = tuple(gpu for gpu in self._gpus if gpu not in taken)[:gpu_count]
                 claim.granted.set()
-            left = subtract(left, claim.amounts)
+            remaining = subtract(remaining, claim.amounts)

@@ -55,7 +55,7 @@ class _Line:
             if size > bytes_max + _FAILURE_BYTES_MAX:
                 raise fail_in_output(None, bytes_max)
             reply = await self._read(size)
-            if reply[:1] != b"p":
+            if reply[:1] != b"p":  # the final reply, rather than a piece of output
                 rest = read_reply(reply, bytes_max)
                 return b"".join((output, rest)) if isinstance(rest, bytes) else rest
             output += reply[1:]
@@ -71,9 +71,9 @@ class _Line:
         return data
 
     async def _receive(self) -> None:
-        if not (more := await self.stream.receive_some()):
+        if not (chunk := await self.stream.receive_some()):
             raise trio.BrokenResourceError
-        self._unread += more
+        self._unread += chunk
 
 
 class CallLines:
@@ -125,7 +125,9 @@ class CallLines:
         is_open = False
         try:
             line = _Line(await trio.open_tcp_stream(url.hostname or "", url.port or 80))
-            self._has_lines = is_open = await line.upgrade(unquote(url.netloc.rpartition("@")[0]))
+            credentials, _, _ = url.netloc.rpartition("@")
+            is_open = await line.upgrade(unquote(credentials))
+            self._has_lines = is_open
         except (OSError, trio.BrokenResourceError) as error:
             raise RunFailed("unreachable", name_cause(error), True) from None
         finally:

@@ -50,14 +50,17 @@ def _compare_arrays(reference: bytes, other: bytes, tolerance: float) -> str | N
     """Compare `.npy` files. The header's length field has 2 bytes in version 1 of that format, and
     4 bytes in later versions.
     """
-    first = 10 if reference[6:7] == b"\1" else 12
-    end = first + int.from_bytes(reference[8:first], "little")
-    if reference[:end] != other[:end] or len(reference) != len(other):
+    header_start = 10 if reference[6:7] == b"\1" else 12
+    header_end = header_start + int.from_bytes(reference[8:header_start], "little")
+    if reference[:header_end] != other[:header_end] or len(reference) != len(other):
         return "the arrays have different types or shapes"
-    floats = _NPY_TYPE.search(reference, first, end)
-    if floats is None:
+    float_type = _NPY_TYPE.search(reference, header_start, header_end)
+    if float_type is None:
         return "the arrays differ, and do not hold floats"
-    arrays = (write_tree(["array", floats[1].decode(), 0, x[end:]]) for x in (reference, other))
+    arrays = (
+        write_tree(["array", float_type[1].decode(), 0, data[header_end:]])
+        for data in (reference, other)
+    )
     return values.find_difference(next(arrays), next(arrays), tolerance)
 
 
@@ -70,8 +73,8 @@ def _compare_texts(reference: str, other: str, tolerance: float) -> str | None:
         if text != other_text:
             return _show_texts(text, other_text)
         if not _BETWEEN_NUMBERS.fullmatch(text):
-            if found := values.compare_numbers(row, other_row, tolerance):
-                return found
+            if difference := values.compare_numbers(row, other_row, tolerance):
+                return difference
             row = []
             other_row = []
         if number and other_number and (is_float or is_other_float):
@@ -85,14 +88,14 @@ def _compare_texts(reference: str, other: str, tolerance: float) -> str | None:
 def _split(text: str) -> Iterator[tuple[str, str, bool]]:
     """Each number with the text before it and whether it is a float; then the rest of the text."""
     end = 0
-    for found in _NUMBER.finditer(text):
-        yield text[end : found.start()], found[0], found.lastindex is not None
-        end = found.end()
+    for match in _NUMBER.finditer(text):
+        yield text[end : match.start()], match[0], match.lastindex is not None
+        end = match.end()
     yield text[end:], "", False
 
 
 def _show_texts(first: str, second: str) -> str:
     pairs = enumerate(zip(first, second, strict=False))
-    at = next((at for at, (a, b) in pairs if a != b), min(len(first), len(second)))
-    shown = slice(max(0, at - _SHOWN_CHARS // 2), at + _SHOWN_CHARS // 2)
+    index = next((index for index, (a, b) in pairs if a != b), min(len(first), len(second)))
+    shown = slice(max(0, index - _SHOWN_CHARS // 2), index + _SHOWN_CHARS // 2)
     return f"the text {first[shown]!r} against {second[shown]!r}"

@@ -144,7 +144,9 @@ class Executor:
         self._shop = Shop(
             folder, scratch.absolute(), limits, workers, environment_bytes_max, self.guests
         )
-        self._shop.runners += (resolve_name(f"node.work.runners.{x}")(self._shop) for x in RUNNERS)
+        self._shop.runners += (
+            resolve_name(f"node.work.runners.{name}")(self._shop) for name in RUNNERS
+        )
         self.health = Health(self._specs.values(), folder)
         self._pace = Pace()
         self.admission = Admission()
@@ -161,7 +163,7 @@ class Executor:
         try:
             async with trio.open_nursery() as nursery:
                 for runner in self._shop.runners:
-                    specs = [each for each in self.list_specs() if self._shop.find(each) is runner]
+                    specs = [spec for spec in self.list_specs() if self._shop.find(spec) is runner]
                     await runner.start(specs, nursery)
                     started.append(runner)
                 nursery.start_soon(self.guests.run)
@@ -185,8 +187,8 @@ class Executor:
 
     def _clear_scratch(self) -> None:
         self._shop.scratch.mkdir(mode=0o700, parents=True, exist_ok=True)
-        for left in self._shop.scratch.iterdir():
-            remove_tree(left)
+        for leftover in self._shop.scratch.iterdir():
+            remove_tree(leftover)
 
     def lend(self, spec: CapabilitySpec, jobs: int, limits: Limits | None = None) -> None:
         """Add or replace a lent capability, an HTTP service that takes `jobs` calls at a time.
@@ -209,7 +211,9 @@ class Executor:
     async def prepare_for(self, spec: CapabilitySpec) -> None:
         """Start the capability's runner, unless it runs others of that kind already."""
         runner = self._shop.find(spec)
-        if self._nursery and not any(self._shop.find(x) is runner for x in self.list_specs()):
+        if self._nursery and not any(
+            self._shop.find(other) is runner for other in self.list_specs()
+        ):
             await runner.start([spec], self._nursery)
 
     async def resize(self, settings: Config) -> None:
@@ -255,12 +259,12 @@ class Executor:
     @asynccontextmanager
     async def occupy(self, needs: Needs) -> AsyncIterator[None]:
         """Hold these resources, and one worker for each core, during the block."""
-        with ExitStack() as held:
+        with ExitStack() as stack:
             async with self.admission.hold(needs):
                 async with self._gathering:  # else two runs could each hold half of what they need
                     for borrower in (object() for _ in range(needs.cores)):
                         await self._slots.acquire_on_behalf_of(borrower)
-                        held.callback(self._slots.release_on_behalf_of, borrower)
+                        stack.callback(self._slots.release_on_behalf_of, borrower)
                 yield
 
     def count_busy(self) -> int:
@@ -293,7 +297,7 @@ class Executor:
             return 0
         finally:
             os.close(descriptor)
-        if percent == percent:
+        if percent == percent:  # not NaN
             return int(min(max(percent, 0.0), 100.0) * 10_000)
         return 0
 
@@ -314,8 +318,8 @@ class Executor:
         """
 
         async def work(runner: Runner, run: Run) -> Outcome:
-            if (ran := _refuse(runner, run, data)) is not None:  # without waiting for a worker
-                return _make_outcome(ran)
+            if (result := _refuse(runner, run, data)) is not None:  # without waiting for a worker
+                return _make_outcome(result)
 
             async def call() -> Outcome:
                 return _make_outcome(await self._call(runner, run, data))
@@ -357,8 +361,8 @@ class Executor:
             context.turn.on_worker()
             if (refusal := _refuse(runner, run, items[0])) is not None:
                 return TurnRun([refusal])
-            ran = await runner.call_several(run, items)
-            return TurnRun(ran or [await self._call(runner, run, items[0])])
+            results = await runner.call_several(run, items)
+            return TurnRun(results or [await self._call(runner, run, items[0])])
 
         async def work(runner: Runner, run: Run) -> TurnRun | Failed:
             return await self._hold_worker(run, partial(call, runner, run))
@@ -389,20 +393,20 @@ class Executor:
             return outcome
 
     async def _call(self, runner: Runner, run: Run, data: bytes) -> Ran:
-        ran = None
+        result = None
         wall_s = runner.get_wall_s(run)
         with trio.move_on_after(wall_s) as run.timer:
             try:
-                ran = await runner.call(run, data)
+                result = await runner.call(run, data)
             except RunFailed as failed:
-                ran = failed
+                result = failed
             # OSError: no process could be started (out of files or memory, or a bad program).
             # UnicodeError: the service's host name is invalid.
             except (OSError, UnicodeError) as error:
-                ran = RunFailed("unreachable", f"cannot start the task's program: {error}", True)
-        ran = fail_in_time(wall_s) if ran is None else ran
-        self._note_health(runner, run, ran)
-        return ran
+                result = RunFailed("unreachable", f"cannot start the task's program: {error}", True)
+        result = fail_in_time(wall_s) if result is None else result
+        self._note_health(runner, run, result)
+        return result
 
     async def _call_items(
         self, runner: Runner, run: Run, items: Sequence[bytes]
@@ -413,22 +417,24 @@ class Executor:
                 return await self._call(runner, run, data)
             return refusal
 
-        async def run_some(some: Sequence[bytes]) -> list[Ran]:
-            ran: list[Ran] | None = []
+        async def run_some(batch: Sequence[bytes]) -> list[Ran]:
+            results: list[Ran] | None = []
             with trio.move_on_after(runner.get_wall_s(run)) as run.timer, suppress(OSError):
-                ran = await runner.call_several(run, some)
-            if ran:
-                self._note_health(runner, run, ran[-1])
-            return [await run_one(some[0])] if ran is None else ran
+                results = await runner.call_several(run, batch)
+            if results:
+                self._note_health(runner, run, results[-1])
+            return [await run_one(batch[0])] if results is None else results
 
         try:
             return await run_items(items, run_one, run_some, run.log)
         except RunFailed as failed:
             return convert_failure(failed)
 
-    def _note_health(self, runner: Runner, run: Run, ran: Ran) -> None:
-        if runner.shows_health(ran):
-            self.health.note(run.spec.id, None if isinstance(ran, bytes) else convert_failure(ran))
+    def _note_health(self, runner: Runner, run: Run, result: Ran) -> None:
+        if runner.shows_health(result):
+            self.health.note(
+                run.spec.id, None if isinstance(result, bytes) else convert_failure(result)
+            )
 
     async def _hold_worker(
         self, run: Run, work: Callable[[], Awaitable[Timed | Failed]]
@@ -474,15 +480,15 @@ class Executor:
 
 def _refuse(runner: Runner, run: Run, data: bytes) -> Ran | None:
     if len(data) > run.limits.input_bytes_max:
-        what = f"its input is too large: {len(data)} bytes"
-        return fail_at_limit("refused", what, "input_bytes_max", run.limits)
+        cause = f"its input is too large: {len(data)} bytes"
+        return fail_at_limit("refused", cause, "input_bytes_max", run.limits)
     return runner.refuse(run, data)
 
 
-def _make_outcome(ran: Ran) -> Outcome:
-    if isinstance(ran, bytes):
-        return Completed(ran)
-    return convert_failure(ran)
+def _make_outcome(result: Ran) -> Outcome:
+    if isinstance(result, bytes):
+        return Completed(result)
+    return convert_failure(result)
 
 
 def convert_failure(failed: RunFailed) -> Failed:

@@ -69,15 +69,16 @@ class Health:
         self._states = {id_: _State() for id_ in self._specs}
         self.on_change: list[Callable[[], None]] = []
         for id_, spec in self._specs.items():
-            first = "not checked yet" if spec.kind == "http" else find_flaw(spec.target, folder)
-            if first:
-                self._states[id_].obstacle = first
+            obstacle = "not checked yet" if spec.kind == "http" else find_flaw(spec.target, folder)
+            if obstacle:
+                self._states[id_].obstacle = obstacle
                 if spec.kind != "http":
                     self._tell(id_)
 
     def add(self, spec: "CapabilitySpec") -> None:
         """Add a capability, which counts as able to run."""
-        self._specs[spec.id], self._states[spec.id] = spec, _State()
+        self._specs[spec.id] = spec
+        self._states[spec.id] = _State()
         self._changed(spec.id)
 
     def remove(self, capability: bytes) -> None:
@@ -112,9 +113,9 @@ class Health:
         if state is None:
             return  # it was removed meanwhile
         if failed is None:
-            was_out = bool(state.obstacle)
+            was_unavailable = bool(state.obstacle)
             self._states[capability] = _State()
-            if was_out:
+            if was_unavailable:
                 self._changed(capability)
             return
         if failed.rejection or failed.limit or failed.reason == NO_FILE:
@@ -143,14 +144,14 @@ class Health:
         if spec is None or state is None or trio.current_time() < state.until:
             return
         if spec.kind == "http":
-            found = await find_silence(str(spec.target)) if state.obstacle else None
+            obstacle = await find_silence(str(spec.target)) if state.obstacle else None
         else:
-            found = await trio.to_thread.run_sync(self._find_flaw, spec)
-        if self._states.get(id_) is state and (found or "") != state.obstacle:
+            obstacle = await trio.to_thread.run_sync(self._find_flaw, spec)
+        if self._states.get(id_) is state and (obstacle or "") != state.obstacle:
             # The failure counts are kept, so that one more failure pauses it again, for longer.
             if not state.obstacle:
                 state.since = trio.current_time()
-            state.obstacle = found or ""
+            state.obstacle = obstacle or ""
             self._changed(id_)
 
     def _find_flaw(self, spec: "CapabilitySpec") -> str | None:
@@ -169,8 +170,8 @@ class Health:
 
     def tell_change(self) -> None:
         """Call the `on_change` callbacks, so that the sellers update their offers."""
-        for call in self.on_change:
-            call()
+        for callback in self.on_change:
+            callback()
 
     def _tell(self, id_: bytes) -> None:
         name = self._specs[id_].name

@@ -46,38 +46,50 @@ async def run_items(
 ) -> ItemsRun:
     """Run all items. Items whose outputs no longer fit into one blob are left out. Raises RunFailed
     if the capability or a file cannot be reached, since that is no item's fault."""
-    done = ItemsRun()
-    room = BLOB_BYTES_MAX - count_result_overhead(len(items))
-    at_once = FIRST_ITEMS
-    alone = 0
+    pack_run = ItemsRun()
+    bytes_left = BLOB_BYTES_MAX - count_result_overhead(len(items))
+    batch_size = FIRST_ITEMS
+    singles_left = (
+        0  # after a batch has failed as a whole, its items run singly to find the bad one
+    )
     failures = 0
-    while (start := len(done.results)) < len(items):
-        if alone:
-            ran = [await run_one(items[start])]
-            alone = max(0, alone - 1) if isinstance(ran[0], bytes) or ran[0].rejection else 0
+    while (start := len(pack_run.results)) < len(items):
+        if singles_left:
+            outcomes = [await run_one(items[start])]
+            singles_left = (
+                max(0, singles_left - 1)
+                if isinstance(outcomes[0], bytes) or outcomes[0].rejection
+                else 0
+            )
         else:
-            ran = await run_some(items[start : start + at_once])
-            alone = 0 if ran else at_once
-            at_once = max(FIRST_ITEMS, GROWTH * len(ran))
-        for number, each in enumerate(ran, start):
-            result = (OUTPUT, each) if isinstance(each, bytes) else _note(done, number, each, log)
-            room = room - len(result[1])
-            failures = failures + (result[0] == LEFT_OUT)
-            if room < 0 or failures > FAILURES_MAX:
-                done.results += [(LEFT_OUT, b"")] * (len(items) - number)
-                return done
-            done.results.append(result)
-        log.progress_ppm = _PPM * len(done.results) // len(items)
-    return done
+            outcomes = await run_some(items[start : start + batch_size])
+            singles_left = 0 if outcomes else batch_size
+            batch_size = max(FIRST_ITEMS, GROWTH * len(outcomes))
+        for number, outcome in enumerate(outcomes, start):
+            result = (
+                (OUTPUT, outcome)
+                if isinstance(outcome, bytes)
+                else _note(pack_run, number, outcome, log)
+            )
+            status, data = result
+            bytes_left -= len(data)
+            if status == LEFT_OUT:
+                failures += 1
+            if bytes_left < 0 or failures > FAILURES_MAX:
+                pack_run.results += [(LEFT_OUT, b"")] * (len(items) - number)
+                return pack_run
+            pack_run.results.append(result)
+        log.progress_ppm = _PPM * len(pack_run.results) // len(items)
+    return pack_run
 
 
-def _note(done: ItemsRun, number: int, failed: RunFailed, log: RunLog) -> ItemResult:
+def _note(pack_run: ItemsRun, number: int, failed: RunFailed, log: RunLog) -> ItemResult:
     """Record a failed item, and return its entry for the pack's result. The error's text goes only
     to the log, because it differs between machines.
     """
     if failed.reason in ("unreachable", NO_FILE):
         raise failed
-    done.failure = done.failure or failed
+    pack_run.failure = pack_run.failure or failed
     detail = " ".join(failed.detail[:_DETAIL_CHARS_MAX].split())
     log.errors.write(f"\nitem {number}: {detail}\n".encode(errors="replace"))
     if failed.rejection:

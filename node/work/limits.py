@@ -38,18 +38,18 @@ class Limits:
 
 def read_limits(settings: Config, own: Mapping[str, float] | None = None) -> Limits:
     """The limits of a task's run: those of config.toml, overridden by the capability's `own`."""
-    found: dict[str, Any] = {
-        each.name: getattr(settings.limits, each.name) for each in fields(Limits)
+    values: dict[str, Any] = {
+        field.name: getattr(settings.limits, field.name) for field in fields(Limits)
     }
-    found |= own or {}
-    found["wall_s"] = found["wall_s"] or TASK_SECONDS
-    found["cpu_s"] = found["cpu_s"] or NO_CPU_LIMIT
-    found["memory_bytes"] = (
-        found["memory_bytes"]
+    values |= own or {}
+    values["wall_s"] = values["wall_s"] or TASK_SECONDS
+    values["cpu_s"] = values["cpu_s"] or NO_CPU_LIMIT
+    values["memory_bytes"] = (
+        values["memory_bytes"]
         or settings.agent.memory_bytes
         or max(read_memory_bytes() // 2, AUTOMATIC_BYTES_MIN)
     )
-    return Limits(**found)
+    return Limits(**values)
 
 
 def read_method_limits(settings: Config) -> Limits:

@@ -36,14 +36,18 @@ async def repeat(
     start time and result. No attempt begins later than `patience_s` after the first failure.
     """
     pause_s = PAUSE_SECONDS_MIN
-    last_s = inf
+    give_up_at_s = inf
     while True:
         began_s = trio.current_time()
-        result, is_passing = await run()
+        result, is_transient = await run()
         tell(began_s, result)
         needed_s = trio.current_time() - began_s + pause_s + REPORT_SECONDS
-        last_s = min(last_s, trio.current_time() + patience_s)
-        if not is_passing or needed_s > get_left_s() or trio.current_time() + pause_s > last_s:
+        give_up_at_s = min(give_up_at_s, trio.current_time() + patience_s)
+        if (
+            not is_transient
+            or needed_s > get_left_s()
+            or trio.current_time() + pause_s > give_up_at_s
+        ):
             return result
         await trio.sleep(pause_s)
         pause_s = min(2 * pause_s, PAUSE_SECONDS_MAX)
@@ -102,5 +106,5 @@ def compute_patience_s(state: EconomyState, duty: Duty) -> float:
     retries. Otherwise they stop after `work_phase_ms`, the time that the committee gives an
     unresponsive seller, so that another seller can take over.
     """
-    is_named = duty.lease_ms and not duty.is_lease_chosen and duty.phase == "lease"
-    return inf if is_named else state.parameters.work_phase_ms / 1000
+    is_set_by_buyer = duty.lease_ms and not duty.is_lease_chosen and duty.phase == "lease"
+    return inf if is_set_by_buyer else state.parameters.work_phase_ms / 1000

@@ -41,7 +41,7 @@ LOG_SECONDS_MAX = 2.0
 """The timeout of one such request."""
 
 _PASSING_STATUSES = (429, 502, 503, 504)
-_LIMITS = frozenset(each.name for each in fields(Limits))
+_LIMITS = frozenset(field.name for field in fields(Limits))
 _REPLY_BYTES = 32
 _Failure = tuple[str, str, bool, str | None, str | None]
 _PLAIN = {"accept-encoding": "identity"}
@@ -87,7 +87,7 @@ async def call_hosted(
     run: Run,
     data: bytes,
     bytes_max: int,
-    told: httpx.Headers,
+    response_headers: httpx.Headers,
     items: int = 0,
 ) -> bytes:
     """`call_service` for a hosted program, whose standard error is copied into the run's log."""
@@ -98,13 +98,15 @@ async def call_hosted(
     async with trio.open_nursery() as nursery:
         nursery.start_soon(follower.follow)
         try:
-            outcome = await call_service(client, url, data, name, bytes_max, told, items)
+            outcome = await call_service(
+                client, url, data, name, bytes_max, response_headers, items
+            )
         # re-raised below, so that it is not wrapped in a group
         except (RunFailed, OSError) as failed:
             outcome = failed
         nursery.cancel_scope.cancel()
-    run.takes_several |= ITEMS_HEADER in told
-    if _read_number(told, LOG_HEADER) > follower.offset:
+    run.takes_several |= ITEMS_HEADER in response_headers
+    if _read_number(response_headers, LOG_HEADER) > follower.offset:
         await follower.fetch()
     if isinstance(outcome, Exception):
         raise outcome
@@ -119,11 +121,13 @@ async def call_hosted_several(
     Returns [] if the call failed as a whole.
     """
     bytes_max = run.limits.output_bytes_max
-    told = httpx.Headers()
+    response_headers = httpx.Headers()
     size_max = ITEMS_BYTES + bytes_max + _REPLY_BYTES * (len(items) + 1)
     try:
-        call = (client, run, encode_items(items), size_max, told, len(items))
-        replies = decode_items(await call_hosted(*call), _read_number(told, ITEMS_HEADER))
+        body = await call_hosted(
+            client, run, encode_items(items), size_max, response_headers, len(items)
+        )
+        replies = decode_items(body, _read_number(response_headers, ITEMS_HEADER))
         return [read_reply(reply, bytes_max) for reply in replies[: len(items)]]
     except (RunFailed, ValueError):
         return []
@@ -135,9 +139,9 @@ def read_reply(reply: bytes, bytes_max: int) -> bytes | RunFailed:
         if len(reply) <= bytes_max + 1:
             return reply[1:]
         return fail_in_output(None, bytes_max)
-    reason, detail, is_passing, code, limit = msgspec.json.decode(reply[1:], type=_Failure)
+    reason, detail, is_transient, code, limit = msgspec.json.decode(reply[1:], type=_Failure)
     rejection = make_code(code) if code else None
-    return RunFailed(reason, detail, is_passing, rejection, limit if limit in _LIMITS else None)
+    return RunFailed(reason, detail, is_transient, rejection, limit if limit in _LIMITS else None)
 
 
 async def call_service(
@@ -146,37 +150,39 @@ async def call_service(
     data: bytes,
     name: bytes | None,
     output_bytes_max: int,
-    told: httpx.Headers | None = None,
+    response_headers: httpx.Headers | None = None,
     items: int = 0,
     emit: Emit | None = None,
 ) -> bytes:
     """POST `data` to a service, and return the response's body. Raises RunFailed.
 
-    `told` receives the response's headers, and `emit` the body's pieces as they arrive. If `items`
-    is not 0, `data` holds that many inputs.
+    `response_headers` receives the response's headers, and `emit` the body's pieces as they arrive.
+    If `items` is not 0, `data` holds that many inputs.
     """
     headers = _PLAIN | {"content-type": "application/octet-stream"}
-    headers |= {TASK_HEADER: name.hex()} if name else {}
-    headers |= {ITEMS_HEADER: str(items)} if items else {}
-    has_begun = False
+    if name:
+        headers[TASK_HEADER] = name.hex()
+    if items:
+        headers[ITEMS_HEADER] = str(items)
+    is_streaming = False
     try:
         async with client.stream("POST", url, content=data, headers=headers) as response:
-            if told is not None:
-                told.update(response.headers)
-            is_plain = response.headers.get("content-encoding", "identity") == "identity"
+            if response_headers is not None:
+                response_headers.update(response.headers)
+            is_uncompressed = response.headers.get("content-encoding", "identity") == "identity"
             if not response.is_success:
-                is_told = is_plain and _explains(response)
-                said = await _read_body(response, DETAIL_CHARS_MAX) if is_told else b""
-                raise _read_refusal(response, said[:DETAIL_CHARS_MAX].decode(errors="replace"))
-            if not is_plain:
+                may_forward = is_uncompressed and _explains(response)
+                body = await _read_body(response, DETAIL_CHARS_MAX) if may_forward else b""
+                raise _read_refusal(response, body[:DETAIL_CHARS_MAX].decode(errors="replace"))
+            if not is_uncompressed:
                 raise RunFailed("refused", "the service compressed its answer")
-            has_begun = emit is not None
+            is_streaming = emit is not None
             output = await _read_body(response, output_bytes_max, emit)
     except httpx.TimeoutException as error:
-        is_passing = isinstance(error, httpx.ConnectTimeout)
-        raise RunFailed("timeout", f"{type(error).__name__}: {error}", is_passing) from None
+        is_transient = isinstance(error, httpx.ConnectTimeout)
+        raise RunFailed("timeout", f"{type(error).__name__}: {error}", is_transient) from None
     except httpx.TransportError as error:
-        if has_begun:
+        if is_streaming:
             raise RunFailed("crashed", "the program failed in the middle of its output") from None
         raise RunFailed("unreachable", name_cause(error), True) from None
     if len(output) > output_bytes_max:
@@ -187,13 +193,13 @@ async def call_service(
 async def _read_body(response: httpx.Response, size_max: int, emit: Emit | None = None) -> bytes:
     """The body; it is cut off soon after `size_max` bytes."""
     body = bytearray()
-    with trio.CancelScope() as enough:
+    with trio.CancelScope() as read_scope:
         async for chunk in response.aiter_raw():
             body.extend(chunk)
             if len(body) > size_max:
                 # Cancel the read instead of breaking out of the loop, which would leave httpx's
                 # inner generators unclosed.
-                enough.cancel()
+                read_scope.cancel()
             elif emit is not None:
                 await emit(chunk)
     return bytes(body)
@@ -212,19 +218,19 @@ def _read_refusal(response: httpx.Response, body: str) -> RunFailed:
     """
     headers = response.headers
     status = response.status_code
-    answered = f"the service answered {status}"
-    is_passing = status in _PASSING_STATUSES
+    status_text = f"the service answered {status}"
+    is_transient = status in _PASSING_STATUSES
     if FAILURE_HEADER not in headers:
         rejection = f"http {status}" if status in REJECTING_STATUSES else None
         return RunFailed(
-            "refused", f"{answered}: {body}" if body else answered, is_passing, rejection
+            "refused", f"{status_text}: {body}" if body else status_text, is_transient, rejection
         )
     code = headers.get(REJECTION_HEADER)
     limit = headers.get(LIMIT_HEADER)
     return RunFailed(
         headers[FAILURE_HEADER],
-        body or answered,
-        is_passing,
+        body or status_text,
+        is_transient,
         make_code(code) if code else None,
         limit if limit in _LIMITS else None,
     )

@@ -61,7 +61,8 @@ class WorkerProcess:
         self._process = process
         self._stdin = process.stdin
         self._stdout = process.stdout
-        self._pipes = cast("list[trio.lowlevel.FdStream]", [process.stdin, process.stdout])
+        self._stdin_pipe = cast("trio.lowlevel.FdStream", process.stdin)
+        self._stdout_pipe = cast("trio.lowlevel.FdStream", process.stdout)
         self._stderr = cast("trio.lowlevel.FdStream", process.stderr)
         self._unread = bytearray()
         self._control = control
@@ -86,10 +87,10 @@ class WorkerProcess:
         """
         with trio.CancelScope(shield=True):  # cancelling would orphan a half-started worker
             folder.mkdir(mode=0o700, parents=True)
-            ours, theirs = socket.socketpair()
+            node_end, worker_end = socket.socketpair()
             try:
                 config = {
-                    "control": theirs.fileno(),
+                    "control": worker_end.fileno(),
                     "argv": None if argv is None else list(argv),
                     "sys_path": list(sys_path),
                     "limits": limits,
@@ -100,7 +101,7 @@ class WorkerProcess:
                     stdin=subprocess.PIPE,
                     stdout=subprocess.PIPE,
                     stderr=subprocess.PIPE,
-                    pass_fds=(theirs.fileno(),),
+                    pass_fds=(worker_end.fileno(),),
                     cwd=folder,
                     env=environment(folder),
                     start_new_session=True,  # Ctrl-C must reach only the node
@@ -108,12 +109,12 @@ class WorkerProcess:
                 if priority != NORMAL:  # at once: the supervisor's child inherits it
                     await trio.to_thread.run_sync(apply_priority, priority, process.pid)
             except BaseException:  # whatever ends the start, nothing of it stays behind
-                ours.close()
+                node_end.close()
                 remove_tree(folder)
                 raise
             finally:
-                theirs.close()
-        return cls(process, trio.SocketStream(trio.socket.from_stdlib_socket(ours)), folder)
+                worker_end.close()
+        return cls(process, trio.SocketStream(trio.socket.from_stdlib_socket(node_end)), folder)
 
     async def call(
         self, target: str, data: bytes, output_bytes_max: int, listen: Listen = _ignore
@@ -176,7 +177,8 @@ class WorkerProcess:
     async def _ask(self, target: str, data: bytes, output_bytes_max: int) -> tuple[bytes, bytes]:
         head = worker.make_head(target, len(data))
         try:
-            for part in (head + data,) if len(data) < _READ_BYTES else (head, data):
+            parts = (head + data,) if len(data) < _READ_BYTES else (head, data)
+            for part in parts:
                 if rest := self.send_now(part):
                     await self.send(rest)
         except trio.BrokenResourceError:
@@ -194,8 +196,8 @@ class WorkerProcess:
         Raises OutputFlood once more than `output_bytes_max` bytes came; then close the worker.
         """
         output = bytearray()
-        complaint = bytearray()
-        flood = False
+        stderr_tail = bytearray()
+        is_flooded = False
 
         async def feed() -> None:
             # A command need not read its input.
@@ -206,8 +208,8 @@ class WorkerProcess:
         async def follow() -> None:
             while chunk := await self._stderr.receive_some(_READ_BYTES):
                 listen(chunk)
-                complaint.extend(chunk)
-                del complaint[:-STDERR_BYTES_MAX]
+                stderr_tail.extend(chunk)
+                del stderr_tail[:-STDERR_BYTES_MAX]
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(feed)
@@ -215,17 +217,17 @@ class WorkerProcess:
             while chunk := await self._stdout.receive_some(_READ_BYTES):
                 output.extend(chunk)
                 if len(output) > output_bytes_max:
-                    flood = True
+                    is_flooded = True
                     nursery.cancel_scope.cancel()
                     break
-        if flood:
+        if is_flooded:
             raise OutputFlood(f"more than {output_bytes_max} bytes")
-        return bytes(output), complaint.decode(errors="replace"), await self._ended()
+        return bytes(output), stderr_tail.decode(errors="replace"), await self._ended()
 
     def send_now(self, data: bytes) -> bytes:
         """Write as much as the pipe takes without waiting. Returns the rest, for `send`."""
         try:
-            return data[os.write(self._pipes[0].fileno(), data) :]
+            return data[os.write(self._stdin_pipe.fileno(), data) :]
         except OSError:  # full, or broken: `send` tells which
             return data
 
@@ -235,8 +237,8 @@ class WorkerProcess:
 
     async def receive(self) -> bytes:
         """Read the next output of a long-running command. Raises WorkerEnded."""
-        await trio.lowlevel.wait_readable(self._pipes[1])
-        if data := os.read(self._pipes[1].fileno(), _READ_BYTES):
+        await trio.lowlevel.wait_readable(self._stdout_pipe)
+        if data := os.read(self._stdout_pipe.fileno(), _READ_BYTES):
             return data
         raise WorkerEnded(await self._ended())
 

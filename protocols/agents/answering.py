@@ -24,18 +24,20 @@ def select_offerable(
     rules. Options that this version lacks are removed.
     """
     if not state.committee.rules.prices_by_time:
-        capabilities = tuple(replace(each, second_price=UNSET) for each in capabilities)
+        capabilities = tuple(replace(capability, second_price=UNSET) for capability in capabilities)
     if not state.committee.rules.packs:
         capabilities = tuple(
-            replace(each, packs=UNSET, files=UNSET)
-            for each in capabilities
+            replace(capability, packs=UNSET, files=UNSET)
+            for capability in capabilities
             # Capabilities with a tolerance, and "native-accepted", need files. The rules gained
             # files together with packs (tasks with many inputs).
-            if each.way != "tolerance" and each.name != "native-accepted"
+            if capability.way != "tolerance" and capability.name != "native-accepted"
         )
     if state.committee.rules.voted_results:
         return capabilities
-    return tuple(each for each in capabilities if not WAYS[each.verification].is_voted)
+    return tuple(
+        capability for capability in capabilities if not WAYS[capability.verification].is_voted
+    )
 
 
 def list_answering(
@@ -55,6 +57,6 @@ def seal_answers(
     committee: Committee, place: tuple[bytes, int], me: bytes, answers: bytes, salt: bytes
 ) -> SealedAnswers:
     """Encrypt `answers` and commit to them. `place` is the task and the round."""
-    where = (committee.network, committee.id, *place, me)
-    seal = compute_vote_commitment(where, answers, salt)
-    return SealedAnswers(*place, seal, hide(answers, seal, salt))
+    context = (committee.network, committee.id, *place, me)
+    commitment = compute_vote_commitment(context, answers, salt)
+    return SealedAnswers(*place, commitment, hide(answers, commitment, salt))

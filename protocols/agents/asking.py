@@ -30,17 +30,22 @@ def plan_asking(
     no task waits. `agree` gives the secret that the buyer shares with a seller.
     """
     bodies = (operation.body for operation in pending)
-    said = {(a.task, a.round) for body in bodies if isinstance(body, AskVoters) for a in body.asked}
+    already_asked = {
+        (request.task, request.round)
+        for body in bodies
+        if isinstance(body, AskVoters)
+        for request in body.asked
+    }
     tasks = [
         state.books.tasks[duty.task]
         for duty in state.duties(requester)
-        if duty.kind == "ask" and (duty.task, duty.round) not in said
+        if duty.kind == "ask" and (duty.task, duty.round) not in already_asked
     ]
-    asked = [
+    requests = [
         AskedVoters(task.id, task.round, _choose_more(state, task, agree))
         for task in tasks[:VOTES_MAX]
     ]
-    return AskVoters(tuple(asked)) if asked else None
+    return AskVoters(tuple(requests)) if requests else None
 
 
 def _choose_more(state: EconomyState, task: Task, agree: Callable[[bytes], bytes]) -> int:
@@ -60,9 +65,11 @@ def _read_votes(state: EconomyState, task: Task, agree: Callable[[bytes], bytes]
     terms = task.terms.votes
     votes = []
     assert terms
-    for party, said in task.answers.items():
+    for party, committed in task.answers.items():
         salt = derive_salt(agree(party), task.id, task.round)
-        answers = open_hidden(get_place(state.books, task, party), said.hidden, said.seal, salt)
+        answers = open_hidden(
+            get_place(state.books, task, party), committed.hidden, committed.seal, salt
+        )
         if answers is None:
             continue
         try:

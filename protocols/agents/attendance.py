@@ -37,7 +37,7 @@ class Attendance:
         now_ms: int,
         members: Collection[bytes],
         applicants: Collection[bytes],
-        linked: Container[bytes],
+        connected: Container[bytes],
     ) -> None:
         """Record who is connected now.
 
@@ -46,16 +46,19 @@ class Attendance:
         """
         self._discount_outage(now_ms)
         watched = {*members, *applicants}
-        self._broken_ms = {k: min(ms, now_ms) for k, ms in self._broken_ms.items() if k in watched}
+        self._broken_ms = {
+            key: min(ms, now_ms) for key, ms in self._broken_ms.items() if key in watched
+        }
         self._broken_ms |= {key: now_ms for key in watched if self._is_long_absent(key, now_ms)}
-        absent = (key for key in watched if key not in linked)
+        absent = (key for key in watched if key not in connected)
         self._missed_since = {
             key: min(self._missed_since.get(key, now_ms), now_ms) for key in absent
         }
         self.silent_since = {
             key: self.silent_since.get(key, self._missed_since[key])
             for key in members
-            if key not in linked and (key in self.silent_since or self._is_long_absent(key, now_ms))
+            if key not in connected
+            and (key in self.silent_since or self._is_long_absent(key, now_ms))
         }
 
     def note_outage(self, now_ms: int) -> None:

@@ -49,9 +49,8 @@ def find_turn(poll: Poll, now_ms: int) -> int | None:
     if len(poll.choices) <= FEW_VOTERS or not poll.is_whole or now_ms >= poll.ends_ms - OWN_MS:
         return None
     closing_ms = max(0, now_ms - (poll.ends_ms - CLOSING_MS))
-    long_turns = (now_ms - closing_ms - poll.opened_ms) // _measure_turn(
-        poll.opened_ms, poll.ends_ms
-    )
+    turn_ms = _measure_turn(poll.opened_ms, poll.ends_ms)
+    long_turns = (now_ms - closing_ms - poll.opened_ms) // turn_ms
     return long_turns + closing_ms // TURN_MS_MIN
 
 
@@ -66,8 +65,8 @@ def choose_own_ms(opened_ms: int, ends_ms: int, voters: int, cast_ms: int) -> in
     """
     if voters <= FEW_VOTERS:
         return cast_ms
-    patient_ms = cast_ms + TURNS_MISSED * _measure_turn(opened_ms, ends_ms)
-    return max(cast_ms, min(patient_ms, ends_ms - OWN_MS + TURN_MS_MIN))
+    timeout_at_ms = cast_ms + TURNS_MISSED * _measure_turn(opened_ms, ends_ms)
+    return max(cast_ms, min(timeout_at_ms, ends_ms - OWN_MS + TURN_MS_MIN))
 
 
 def gather(
@@ -79,8 +78,10 @@ def gather(
     and yields None if all of them were invalid.
     """
     waiting = (key for key in poll.list_waiting() if key not in books.closed)
-    found = [ballot for key in waiting if (ballot := decode_ballot(key, read(key)))]
-    for start in range(0, len(found), BALLOTS_MAX):
-        part = found[start : start + BALLOTS_MAX]
-        valid = tuple(each for each in part if is_valid(each, books.committee, poll))
+    ballots = [ballot for key in waiting if (ballot := decode_ballot(key, read(key)))]
+    for start in range(0, len(ballots), BALLOTS_MAX):
+        batch = ballots[start : start + BALLOTS_MAX]
+        valid = tuple(
+            candidate for candidate in batch if is_valid(candidate, books.committee, poll)
+        )
         yield CarryBallots(poll.id, valid) if valid else None

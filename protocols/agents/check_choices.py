@@ -46,17 +46,17 @@ def list_choices(
 ) -> tuple[Choice, Choice]:
     """The choices "check all" and "spot checks", for `count` tasks with one input each."""
     rules = books.parameters
-    needed = books.agreeing_min
+    checkers = books.agreeing_min
     fees = count * compute_check_fee(rules, terms, budget)
     if read_checking(terms).admits_any_pair:
         return _list_within_tolerance(books, capability, requester, terms, fees)
     checks = choose_checks(books, capability, requester, terms)
-    promise = f"every result is right: {needed} members agree on it"
+    promise = f"every result is right: {checkers} members agree on it"
     obstacle = "" if checks == "spot" else "too_few_verifiers"
-    every = Choice("all", promise, needed * fees, needed * PPM, STAGES, obstacle)
+    check_all = Choice("all", promise, checkers * fees, checkers * PPM, STAGES, obstacle)
     eligible = books.select_able(books.list_eligible(capability, requester), capability, terms)
     if checks == "spot_by_workers":
-        needed = min(WORKERS_DRAWN, len(eligible) - 1)
+        checkers = min(WORKERS_DRAWN, len(eligible) - 1)
         obstacle = ""
         promise = (
             f"too few members offer the work, so workers each run one input in {ONE_IN} again; "
@@ -70,8 +70,9 @@ def list_choices(
             f"a lie is a loss, but no single result is proven: verifiers each run one input in "
             f"{ONE_IN} again, and a wrong one costs {compute_spot_fine(1, 1)} times its price"
         )
-    costs = (-(-needed * fees // ONE_IN), needed * PPM // ONE_IN, STAGES + 1)
-    return every, Choice(checks or "spot", promise, *costs, obstacle)
+    spot_fees = -(-checkers * fees // ONE_IN)  # rounded up
+    runs_ppm = checkers * PPM // ONE_IN
+    return check_all, Choice(checks or "spot", promise, spot_fees, runs_ppm, STAGES + 1, obstacle)
 
 
 def _list_within_tolerance(
@@ -81,7 +82,7 @@ def _list_within_tolerance(
     tasks again.
     """
     sellers = books.list_eligible(capability, requester, terms.verification)
-    drawn = min(WORKERS_DRAWN, max(0, len(books.select_able(sellers, capability, terms)) - 1))
+    checkers = min(WORKERS_DRAWN, max(0, len(books.select_able(sellers, capability, terms)) - 1))
     obstacle = "" if has_comparers(books, capability, requester, terms) else "too_few_to_compare"
 
     def describe(checks: str, inputs: str, one_in: int) -> Choice:
@@ -89,8 +90,9 @@ def _list_within_tolerance(
             f"verifiers each run {inputs} again and compare within the tolerance; that finds wrong "
             "results but does not deter them, since nobody is fined"
         )
-        costs = (-(-drawn * fees // one_in), drawn * PPM // one_in, STAGES + 1)
-        return Choice(checks, promise, *costs, obstacle)
+        total_fees = -(-checkers * fees // one_in)  # rounded up
+        runs_ppm = checkers * PPM // one_in
+        return Choice(checks, promise, total_fees, runs_ppm, STAGES + 1, obstacle)
 
-    every = describe("all_within_tolerance", "every input", 1)
-    return every, describe("spot_within_tolerance", f"one input in {ONE_IN}", ONE_IN)
+    check_all = describe("all_within_tolerance", "every input", 1)
+    return check_all, describe("spot_within_tolerance", f"one input in {ONE_IN}", ONE_IN)

@@ -57,22 +57,22 @@ def list_held(
     """The inventories that member `me` must submit, built from others' `executable` operations.
     `said` names the inventories that it has submitted already.
     """
-    known = set(said)
-    asked = [
+    submitted = set(said)
+    duties = [
         duty
         for duty in state.auction_duties(me)
-        if duty.kind == "inventory" and (duty.auction, duty.phase) not in known
+        if duty.kind == "inventory" and (duty.auction, duty.phase) not in submitted
     ]
-    if not asked:
+    if not duties:
         return []
-    speakers: dict[tuple[AuctionPhase, bytes], set[bytes]] = {}
+    signers_by_phase: dict[tuple[AuctionPhase, bytes], set[bytes]] = {}
     for signer, operation in executable:
-        word = find_word(operation)
-        if word is not None:
-            speakers.setdefault(word, set()).add(signer)
+        phase_key = find_word(operation)
+        if phase_key is not None:
+            signers_by_phase.setdefault(phase_key, set()).add(signer)
     items = []
-    for duty in asked:
-        named = sorted(speakers.get((duty.phase, duty.auction), ()))
-        parties = [party for party in named if state.may_speak(duty.auction, party)]
+    for duty in duties:
+        signers = sorted(signers_by_phase.get((duty.phase, duty.auction), ()))
+        parties = [party for party in signers if state.may_speak(duty.auction, party)]
         items.append(Held(duty.auction, 0, duty.phase, tuple(parties[:PARTIES_MAX])))
     return items

@@ -32,7 +32,7 @@ def list_wanted_keys(
 ) -> list[WantedKey]:
     """Keys that `requester` should give now, without those that its `pending` operations give."""
     bodies = (operation.body for operation in pending)
-    given = {
+    pending_keys = {
         (key.task, key.round, key.reader)
         for body in bodies
         if isinstance(body, GiveKeys)
@@ -43,7 +43,7 @@ def list_wanted_keys(
         for task in state.books.tasks.values()
         if task.terms.sealed and task.requester == requester and task.stage in COMMIT_STAGES
         for reader in task.waiting
-        if reader not in task.keys and (task.id, task.round, reader) not in given
+        if reader not in task.keys and (task.id, task.round, reader) not in pending_keys
     ]
 
 
@@ -57,7 +57,9 @@ def sum_key_fees(state: EconomyState, requester: bytes) -> int:
     Before version 6 of the rules these fees are not in escrow. If the buyer cannot afford to give a
     key, the task fails and the buyer pays for it.
     """
-    own = (task for task in state.books.tasks.values() if task.requester == requester)
+    own_tasks = (task for task in state.books.tasks.values() if task.requester == requester)
     return sum(
-        compute_key_fees(state, task.terms) for task in own if not task.rules.escrowed_key_fees
+        compute_key_fees(state, task.terms)
+        for task in own_tasks
+        if not task.rules.escrowed_key_fees
     )

@@ -48,7 +48,7 @@ class Shop:
     runners: list["Runner"] = field(default_factory=list)
 
     def find(self, spec: CapabilitySpec, but: "Runner | None" = None) -> "Runner":
-        return next(each for each in self.runners if each is not but and each.takes(spec))
+        return next(runner for runner in self.runners if runner is not but and runner.takes(spec))
 
     async def start_process(
         self, argv: Sequence[str] | None = None, bounds_addresses: bool = False
@@ -91,15 +91,15 @@ class Run:
     def fit(self, items: Sequence[bytes]) -> Sequence[bytes]:
         """The longest prefix of `items` that fits into one request to the program."""
         sizes = list(accumulate(len(item) + _ITEM_BYTES for item in items))
-        room = min(worker.SEVERAL_BYTES, self.limits.input_bytes_max) - _ITEM_BYTES
-        return items[: bisect_right(sizes, room)]
+        bytes_max = min(worker.SEVERAL_BYTES, self.limits.input_bytes_max) - _ITEM_BYTES
+        return items[: bisect_right(sizes, bytes_max)]
 
 
 class Runner(ABC):
     """Runs one kind of program. The executor queues, times and cancels its calls."""
 
-    def __init__(self, shop: Shop) -> None:
-        self.shop = shop
+    def __init__(self, shared: Shop) -> None:
+        self.shop = shared
 
     @abstractmethod
     def takes(self, spec: CapabilitySpec) -> bool:
@@ -123,7 +123,7 @@ class Runner(ABC):
     def get_wall_s(self, run: Run) -> float:
         return run.limits.wall_s
 
-    def shows_health(self, ran: Ran) -> bool:
+    def shows_health(self, result: Ran) -> bool:
         """Whether the outcome counts when deciding if the capability is broken.
 
         False for a failure that a buyer can cause at will. Rejected inputs and exceeded limits need

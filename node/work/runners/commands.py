@@ -24,9 +24,9 @@ class Commands(Runner):
         start = partial(self.run_words, run, b"")
         return await run_call(run.spec.command, self.shop.folder, start, data)
 
-    async def run_words(self, run: Run, data: bytes, words: Sequence[str]) -> bytes:
+    async def run_words(self, run: Run, data: bytes, argv: Sequence[str]) -> bytes:
         """The output of a command, which runs within the limits. Raises RunFailed."""
-        program, *arguments = words
+        program, *arguments = argv
         program = resolve_program(program, self.shop.folder)
         if shutil.which(program) is None:
             raise RunFailed("unreachable", f"no program {program}", True)
@@ -35,7 +35,7 @@ class Commands(Runner):
         run.folder = process.folder
         try:
             with self.shop.guests.watch(run.visit, process.pid):
-                output, complaint, ended = await process.command(
+                output, stderr_tail, ended = await process.command(
                     data, run.limits.output_bytes_max, run.log.errors.write
                 )
         except OutputFlood:
@@ -43,7 +43,7 @@ class Commands(Runner):
         finally:
             await process.close()
         if ended.code != 0:
-            raise explain_end(ended, complaint, run.limits)
+            raise explain_end(ended, stderr_tail, run.limits)
         if ended.strays:
             raise RunFailed("crashed", "left a child process running")
         return output

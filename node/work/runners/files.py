@@ -62,30 +62,35 @@ async def _run_staged(runner: Runner, run: Run, data: bytes) -> Ran:
     """
     context = run.context.pausing(run.timer)
     output_bytes_max = run.limits.output_bytes_max
-    named = find_files(data)
+    input_files = find_files(data)
     folder = runner.shop.scratch / token_hex(8)
     try:
-        body = decode_with_files(data)[1] if named else b""
+        body = decode_with_files(data)[1] if input_files else b""
         params = msgspec.json.decode(body or b"{}", type=dict[str, str])
     except ValueError as error:
         raise _reject("InvalidParameter", f"expected a JSON object of texts: {error}") from None
-    if len(named) > 1:
-        raise _reject("InvalidInput", f"expected one file, got {len(named)}")
+    if len(input_files) > 1:
+        raise _reject("InvalidInput", f"expected one file, got {len(input_files)}")
     folder.mkdir(mode=0o700)
     try:
-        if named:
-            await trio.to_thread.run_sync(_copy, await context.fetch(named[0]), folder / _SOURCE)
+        if input_files:
+            await trio.to_thread.run_sync(
+                _copy, await context.fetch(input_files[0]), folder / _SOURCE
+            )
         else:
             await trio.to_thread.run_sync((folder / _SOURCE).write_bytes, data)
         (folder / _SOURCE).chmod(0o644)
         os.utime(folder / _SOURCE, (_SOURCE_TIME_S, _SOURCE_TIME_S))
-        wanted = _Call(str(folder), find_extension(named[0].name) if named else "", params)
-        if isinstance(name := await runner.call(run, msgspec.json.encode(wanted)), RunFailed):
+        request = _Call(
+            str(folder), find_extension(input_files[0].name) if input_files else "", params
+        )
+        name = await runner.call(run, msgspec.json.encode(request))
+        if isinstance(name, RunFailed):
             return name
         output = folder / Path(name.decode(errors="replace")).name
         if output.is_symlink() or not output.is_file():
             raise _reject("NoOutput", "the command wrote no output file")
-        if named:
+        if input_files:
             return encode_with_files([await context.keep(output)], b"")
         if (size := output.stat().st_size) > output_bytes_max:
             raise fail_in_output(size, output_bytes_max)
@@ -102,7 +107,9 @@ def _copy(stored: Path, target: Path) -> None:
     treat links specially.
     """
     try:
-        if Reserve(target.parent).is_touched(size := stored.stat().st_size):
+        reserve = Reserve(target.parent)
+        size = stored.stat().st_size
+        if reserve.is_touched(size):
             detail = f"the worker's disk has no room for a copy of the input's {size} bytes"
             raise RunFailed(NO_FILE, detail)
         with stored.open("rb") as source, target.open("xb") as copy:
@@ -125,7 +132,7 @@ async def run_call(
     """
     call = msgspec.json.decode(data, type=_Call)
     try:
-        (program, *words), source, output = command.fill(call.extension, call.params)
+        (program, *arguments), source, output = command.fill(call.extension, call.params)
     except InvalidParameter as error:
         raise _reject("InvalidParameter", str(error)) from None
     program = str(folder / program) if "/" in program else program
@@ -133,9 +140,9 @@ async def run_call(
         raise RunFailed("unreachable", f"no program {program}", True)
     Path(call.folder, _SOURCE).rename(Path(call.folder, source))
     if command.is_redirected:
-        await run(("/bin/sh", "-c", _INTO_FILE, "sh", call.folder, output, program, *words))
+        await run(("/bin/sh", "-c", _INTO_FILE, "sh", call.folder, output, program, *arguments))
     else:
-        await run(("/bin/sh", "-c", _IN_FOLDER, "sh", call.folder, program, *words))
+        await run(("/bin/sh", "-c", _IN_FOLDER, "sh", call.folder, program, *arguments))
     return output.encode()
 
 
@@ -145,10 +152,10 @@ def run_measured(run: Callable[[bytes], bytes], data: bytes) -> bytes:
     """
     folder = Path(msgspec.json.decode(data, type=_Call).folder)
     control = get_control()
-    read = _measure(folder / _SOURCE)
-    control.file_sizes = read, 0
+    input_bytes = _measure(folder / _SOURCE)
+    control.file_sizes = input_bytes, 0
     name = run(data)
-    control.file_sizes = read, _measure(folder / name.decode())
+    control.file_sizes = input_bytes, _measure(folder / name.decode())
     return name
 
 

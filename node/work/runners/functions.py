@@ -25,8 +25,8 @@ IDLE_SECONDS_MAX = 60.0
 class Functions(Runner):
     bounds_addresses = False
 
-    def __init__(self, shop: Shop) -> None:
-        super().__init__(shop)
+    def __init__(self, shared: Shop) -> None:
+        super().__init__(shared)
         self._idle: list[tuple[float, WorkerProcess]] = []
         self._generations = WeakKeyDictionary[WorkerProcess, int]()
 
@@ -41,7 +41,8 @@ class Functions(Runner):
     async def end_idle(self) -> None:
         async with trio.open_nursery() as nursery:
             while self._idle:
-                nursery.start_soon(self._idle.pop()[1].close)
+                _, process = self._idle.pop()
+                nursery.start_soon(process.close)
 
     async def call(self, run: Run, data: bytes) -> Ran:
         process = await self._take()
@@ -81,7 +82,8 @@ class Functions(Runner):
         memory.
         """
         if self._idle and not GIVEN_GPUS.get():
-            return self._idle.pop()[1]
+            _, process = self._idle.pop()
+            return process
         generation = self.shop.generation
         process = await self.shop.start_process(None, self.bounds_addresses)
         self._generations[process] = generation
@@ -98,5 +100,9 @@ class Functions(Runner):
         while True:
             await await_beat(IDLE_SECONDS_MAX / 4)
             oldest_s = trio.current_time() - IDLE_SECONDS_MAX
-            while len(self._idle) > self.shop.kept and self._idle[0][0] < oldest_s:
-                await self._idle.pop(0)[1].close()
+            while len(self._idle) > self.shop.kept:
+                idle_since_s, process = self._idle[0]
+                if idle_since_s >= oldest_s:
+                    break
+                del self._idle[0]
+                await process.close()

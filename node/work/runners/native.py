@@ -112,12 +112,12 @@ def _choose_bounds(run: Run, priority: Priority) -> Bounds:
 class Native(Runner):
     """The runner of buyers' functions. It caches package environments and idle sandboxes."""
 
-    def __init__(self, shop: Shop) -> None:
-        super().__init__(shop)
-        folder = shop.folder / NATIVE_NAME
+    def __init__(self, shared: Shop) -> None:
+        super().__init__(shared)
+        folder = shared.folder / NATIVE_NAME
         self._runs = folder / "runs"
-        self._idle_max = shop.workers + SPARE_IDLE_MAX
-        self.environments = Environments(folder, shop.environment_bytes_max, self.end_idle)
+        self._idle_max = shared.workers + SPARE_IDLE_MAX
+        self.environments = Environments(folder, shared.environment_bytes_max, self.end_idle)
         self._idle: list[_Warm] = []
         """The idle sandboxes, the oldest first."""
         self.find_containers: Callable[[bytes], Containers | None] = lambda _buyer: None
@@ -129,7 +129,7 @@ class Native(Runner):
     def get_wall_s(self, run: Run) -> float:
         return float("inf")  # the sandbox times each call, without the build of its environment
 
-    def shows_health(self, ran: Ran) -> bool:
+    def shows_health(self, result: Ran) -> bool:
         return False
 
     async def start(self, specs: Sequence[CapabilitySpec], nursery: trio.Nursery) -> None:
@@ -143,7 +143,7 @@ class Native(Runner):
         while True:
             await await_beat(IDLE_SECONDS_MAX / 4)
             now_s = trio.current_time()
-            while old := next((x for x in self._idle if x.kept_until_s < now_s), None):
+            while old := next((idle for idle in self._idle if idle.kept_until_s < now_s), None):
                 self._idle.remove(old)
                 await self._end(old)
 
@@ -158,13 +158,14 @@ class Native(Runner):
     async def call_several(self, run: Run, items: Sequence[bytes]) -> list[Ran]:
         limits = run.limits
         context = run.context
-        if not (items := list(takewhile(lambda data: len(data) <= limits.input_bytes_max, items))):
+        items = list(takewhile(lambda data: len(data) <= limits.input_bytes_max, items))
+        if not items:
             return []
         if context.terms.needs and context.terms.needs.gpus:
             return [reject("NoGpus", f"{NO_GPUS}; submit the task without that need")]
         bounds = _choose_bounds(run, self.shop.guests.priority)
         warm = None
-        is_done = False
+        is_reusable = False
         try:
             (lock, function), calls, sources = await gather(items, context)
             wanted = await find_layout(sources)
@@ -178,20 +179,20 @@ class Native(Runner):
                 self.shop.guests.watch(run.visit, sandbox.pid, lambda: sandbox.memory_bytes),
             ):
                 replies = await sandbox.call(calls, run.log.errors.write, context.turn)
-            ran = [await _wrap(each, warm, context) for each in replies]
+            results = [await _wrap(reply, warm, context) for reply in replies]
             if context.turn is not None and sandbox.suspended_call is not None:
                 context.turn.awaits_files = True
-                is_done = sandbox.is_sound
+                is_reusable = sandbox.is_sound
             elif sandbox.is_sound:
-                is_done = await sandbox.files.tidy()
-            return ran
+                is_reusable = await sandbox.files.tidy()
+            return results
         except RunFailed as failed:
             return [failed]
         except OSError as error:
             detail = f"this worker cannot use its sandbox: {error.strerror}"
             return [RunFailed("unreachable", detail, is_passing=True)]
         finally:
-            if warm is not None and is_done:
+            if warm is not None and is_reusable:
                 await self._put(warm, limits.memory_bytes // 2)
             elif warm is not None:
                 await self._end(warm)
@@ -199,8 +200,12 @@ class Native(Runner):
     async def _take(self, key: _Key, call: bytes, wanted: Wanted | None) -> _Warm | None:
         """The sandbox in which this call is suspended, or else one without a call."""
         for suspended in (call, None):
-            fitting = (x for x in self._idle[::-1] if x.sandbox.suspended_call == suspended)
-            if warm := next((x for x in fitting if x.key == key and x.sandbox.is_alive()), None):
+            fitting = (
+                idle for idle in self._idle[::-1] if idle.sandbox.suspended_call == suspended
+            )
+            if warm := next(
+                (idle for idle in fitting if idle.key == key and idle.sandbox.is_alive()), None
+            ):
                 self._idle.remove(warm)
                 if suspended is None or warm.sandbox.files.can_resume(wanted):
                     return warm
@@ -213,17 +218,17 @@ class Native(Runner):
         path = _read_buyers_folder(function)
         executable = key.interpreter.executable
         self.environments.priority = key.bounds.priority
-        held = await self.environments.hold(lock, executable, key.buyer)
+        environment = await self.environments.hold(lock, executable, key.buyer)
 
         async def start(make: Callable[[Path, Bounds], Sandbox]) -> _Warm:
             sandbox = make(self._runs / token_hex(8), key.bounds)
             try:
-                await sandbox.start(held.packages, held.bytecode, executable)
+                await sandbox.start(environment.packages, environment.bytecode, executable)
                 await trio.to_thread.run_sync(folders.link, function, sandbox.function_path)
             except BaseException:  # a cancelled start must leave no process either
                 await sandbox.close()
                 raise
-            return _Warm(key, sandbox, held, may_suspend=bool(path))
+            return _Warm(key, sandbox, environment, may_suspend=bool(path))
 
         try:
             if context.turn is not None:  # stopped at its very start, it could outlive the node
@@ -239,19 +244,20 @@ class Native(Runner):
                     )
             return await start(LandlockSandbox)
         except BaseException:  # whatever ends the start, nothing of it stays behind
-            await self.environments.release(held)
+            await self.environments.release(environment)
             raise
 
     async def _put(self, warm: _Warm, bytes_max: int) -> None:
         """Keep a sandbox for reuse; end older ones while idle sandboxes use over `bytes_max`."""
-        kept_s = IDLE_SECONDS_MAX
+        keep_s = IDLE_SECONDS_MAX
         if warm.sandbox.suspended_call is not None:
-            kept_s = max(SUSPENDED_SECONDS_MAX, warm.sandbox.taken_s)
+            keep_s = max(SUSPENDED_SECONDS_MAX, warm.sandbox.taken_s)
         warm.used_s = trio.current_time()
-        warm.kept_until_s = warm.used_s + kept_s
+        warm.kept_until_s = warm.used_s + keep_s
         self._idle.append(warm)
         while len(self._idle) > self._idle_max or (
-            len(self._idle) > 1 and sum(x.sandbox.memory_bytes for x in self._idle) > bytes_max
+            len(self._idle) > 1
+            and sum(idle.sandbox.memory_bytes for idle in self._idle) > bytes_max
         ):
             old = min(self._idle[:-1], key=_rank_for_keeping)
             self._idle.remove(old)
@@ -263,7 +269,7 @@ class Native(Runner):
 
 
 def find_native(runners: Iterable[Runner]) -> Native:
-    return next(each for each in runners if isinstance(each, Native))
+    return next(runner for runner in runners if isinstance(runner, Native))
 
 
 def _rank_for_keeping(warm: _Warm) -> float:
@@ -287,7 +293,9 @@ async def _provide_files(
         await sandbox.files.fill(wanted)
     else:
         warm.suspensions = 0
-        shared = (x for x in sources if wanted is None or not x.name.startswith(NAME_PREFIX))
+        shared = (
+            file for file in sources if wanted is None or not file.name.startswith(NAME_PREFIX)
+        )
         await sandbox.files.share({locate(file): sources[file] for file in shared})
         await sandbox.files.lay_out(wanted)
     has_waits_left = warm.suspensions < SUSPENSIONS_FREE + sandbox.taken_s / SUSPENSION_SECONDS

@@ -97,16 +97,18 @@ async def gather(
             break
         try:
             files, arguments = _decode(item)
-            if calls and (files[:2] != code or _find(LISTING_NAME, [*files[2:], *sources])):
+            item_code = files[:2]  # the lock and the function
+            data_files = files[2:]
+            if calls and (item_code != code or _find(LISTING_NAME, [*data_files, *sources])):
                 break
-            if new := [file for file in files[2:] if file not in sources]:
+            if new := [file for file in data_files if file not in sources]:
                 later = items[number + 1 : number + _AHEAD_ITEMS]
                 sources |= await _fetch_together(new, later, context)
         except RunFailed:
             if calls:
                 break
             raise
-        code = files[:2]
+        code = item_code
         calls.append(arguments)
     return code, calls, sources
 
@@ -131,13 +133,13 @@ async def _fetch_together(
         else:
             paths[file] = path
             if paths.keys() >= wanted:
-                waiting.cancel()
+                prefetch_scope.cancel()
 
-    waiting = trio.CancelScope()
+    prefetch_scope = trio.CancelScope()
     async with trio.open_nursery() as nursery:
         for file in wanted:
             nursery.start_soon(fetch, file)
-        with waiting:
+        with prefetch_scope:
             await trio.sleep(_LOCAL_SECONDS)
             for file in _list_small_files(later) - wanted:
                 nursery.start_soon(fetch, file)
@@ -147,15 +149,16 @@ async def _fetch_together(
 
 
 def _list_small_files(items: Sequence[bytes]) -> set[NamedFile]:
-    found: set[NamedFile] = set()
+    small_files: set[NamedFile] = set()
     with suppress(RunFailed):  # that input fails in its own turn
         for item in items:
-            found.update(x for x in _decode(item)[0][2:] if x.size <= _AHEAD_FILE_BYTES)
-    return found
+            (_lock, _function, *data_files), _ = _decode(item)
+            small_files.update(file for file in data_files if file.size <= _AHEAD_FILE_BYTES)
+    return small_files
 
 
 def _find(name: str, files: Iterable[NamedFile]) -> NamedFile | None:
-    return next((each for each in files if each.name == name), None)
+    return next((file for file in files if file.name == name), None)
 
 
 def _read_list(file: NamedFile, path: Path) -> bytes:
@@ -169,7 +172,7 @@ def _read_listing(file: NamedFile, path: Path) -> tuple[Listing, dict[str, str]]
     each file's content travels to that file's path in the folder.
     """
     listing = decode_listing(_read_list(file, path))
-    return listing, {name_content(x): x for x, entry in listing.items() if entry != FOLDER}
+    return listing, {name_content(name): name for name, entry in listing.items() if entry != FOLDER}
 
 
 @lru_cache(4)
@@ -178,9 +181,9 @@ def _read_executables(file: NamedFile, path: Path) -> frozenset[str]:
     return frozenset(filter(is_listable, names))
 
 
-def _read_wanted(listed: NamedFile, sources: Mapping[NamedFile, Path]) -> Wanted:
+def _read_wanted(listing_file: NamedFile, sources: Mapping[NamedFile, Path]) -> Wanted:
     with _READING:  # else each worker would decode a new listing for itself
-        listing, paths = _read_listing(listed, sources[listed])
+        listing, paths = _read_listing(listing_file, sources[listing_file])
     contents: dict[str, Content] = {}
     executables = _NO_EXECUTABLES
     for file, path in sources.items():
@@ -199,9 +202,9 @@ def _read_wanted(listed: NamedFile, sources: Mapping[NamedFile, Path]) -> Wanted
 
 async def find_layout(sources: Mapping[NamedFile, Path]) -> Wanted | None:
     """The buyer's files that a call is to find in its folder, if any. Raises RunFailed."""
-    if (listed := _find(LISTING_NAME, sources)) is None:
+    if (listing_file := _find(LISTING_NAME, sources)) is None:
         return None
     try:
-        return await trio.to_thread.run_sync(_read_wanted, listed, sources)
+        return await trio.to_thread.run_sync(_read_wanted, listing_file, sources)
     except InvalidFileList as error:
         raise reject("InvalidFileList", f"the input's listing is invalid: {error}") from None

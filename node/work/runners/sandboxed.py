@@ -21,9 +21,9 @@ class Sandboxed(Functions):
         return spec.target in FUELLED
 
     async def call(self, run: Run, data: bytes) -> Ran:
-        if isinstance(ran := await super().call(run, data), RunFailed):
-            ran.rejection = None  # a script's errors are part of its result
-        return ran
+        if isinstance(result := await super().call(run, data), RunFailed):
+            result.rejection = None  # a script's errors are part of its result
+        return result
 
     def refuse(self, run: Run, data: bytes) -> Ran | None:
         return refuse_unpaid(str(run.spec.target), data, run.lease_ms)
@@ -31,5 +31,5 @@ class Sandboxed(Functions):
     def get_wall_s(self, run: Run) -> float:
         return run.limits.wall_s + compute_sold_s(run.spec.target, run.lease_ms)
 
-    def shows_health(self, ran: Ran) -> bool:
-        return isinstance(ran, bytes) or ENDED_BY_SANDBOX not in ran.detail
+    def shows_health(self, result: Ran) -> bool:
+        return isinstance(result, bytes) or ENDED_BY_SANDBOX not in result.detail

@@ -18,21 +18,21 @@ HTTP_CONNECT_S_MAX = 10.0
 
 
 class Services(Runner):
-    def __init__(self, shop: Shop) -> None:
-        super().__init__(shop)
+    def __init__(self, shared: Shop) -> None:
+        super().__init__(shared)
         self._lines: dict[bytes, CallLines] = {}
 
     def takes(self, spec: CapabilitySpec) -> bool:
         return spec.kind == "http"
 
     async def start(self, specs: Sequence[CapabilitySpec], nursery: trio.Nursery) -> None:
-        is_plain = all(str(spec.target).startswith("http:") for spec in specs)
+        is_all_plain_http = all(str(spec.target).startswith("http:") for spec in specs)
         self._client = httpx.AsyncClient(
             trust_env=False,  # a proxy variable must not redirect calls to the user's own service
             follow_redirects=False,
             timeout=httpx.Timeout(None, connect=HTTP_CONNECT_S_MAX),  # wall_s bounds the rest
             limits=httpx.Limits(max_keepalive_connections=0),
-            verify=not is_plain and _choose_trust(),  # certificates take 30 ms to read
+            verify=not is_all_plain_http and _choose_trust(),  # certificates take 30 ms to read
         )
 
     def forget(self, capability_id: bytes) -> None:
@@ -59,8 +59,8 @@ class Services(Runner):
     async def call_several(self, run: Run, items: Sequence[bytes]) -> list[Ran] | None:
         if not run.takes_several:
             return None
-        if fit := run.fit(items):
-            return await call_hosted_several(self._client, run, fit)
+        if batch := run.fit(items):
+            return await call_hosted_several(self._client, run, batch)
         return []
 
 
