@@ -128,13 +128,13 @@ class UnknownMembers(InvalidBytes):
 
 def list_double_signers(evidence: Evidence, network: bytes) -> Sequence[Evidence]:
     """Split two conflicting certificates into evidence against each member that signed both."""
-    signed = [
-        {each.signer: each.data for each in _read_certificate(data, network).rebuild_statements()}
+    first, second = [
+        {vote.signer: vote.data for vote in _read_certificate(data, network).rebuild_statements()}
         for data in (evidence.first, evidence.second)
     ]
     return [
-        Evidence("votes", evidence.subject, signed[0][signer], signed[1][signer])
-        for signer in sorted(signed[0].keys() & signed[1].keys())
+        Evidence("votes", evidence.subject, first[signer], second[signer])
+        for signer in sorted(first.keys() & second.keys())
     ]
 
 
@@ -168,12 +168,12 @@ def _read_fork(evidence: Evidence, network: bytes) -> Claim:
     is_log = evidence.kind == "log"
     if is_peer(subject) != is_log or len(subject) not in (16, 32):
         raise InvalidSchema("a peer has a key of 32 bytes, a committee an id of 16")
-    read = _read_peer_head if is_log else _read_committee_head
-    found = [read(data, network) for data in (evidence.first, evidence.second)]
-    heads: Collection[log.Head] = [head for head, _ in found]
+    read_head = _read_peer_head if is_log else _read_committee_head
+    heads_and_epochs = [read_head(data, network) for data in (evidence.first, evidence.second)]
+    heads: Collection[log.Head] = [head for head, _ in heads_and_epochs]
     if any(head.author != subject for head in heads):
         raise InvalidSchema("heads of another log than the one that is named")
-    (one, epoch), (other, other_epoch) = found
+    (one, epoch), (other, other_epoch) = heads_and_epochs
     if one.position != other.position or epoch != other_epoch:
         raise InvalidSchema("heads at different positions contradict nothing")
     if one.hash == other.hash:

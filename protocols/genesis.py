@@ -212,8 +212,8 @@ class Founding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     def compute_supply(self) -> int:
         """All credits of the network that this committee belongs to."""
         members = sum(member.bond + member.free for member in self.members)
-        former = self.get_predecessor()
-        carried = former.count_credits() if former else 0
+        predecessor = self.get_predecessor()
+        carried = predecessor.count_credits() if predecessor else 0
         return members + carried + sum(allotment.free for allotment in self.accounts)
 
     def get_semantics(self) -> int:
@@ -248,8 +248,8 @@ class Genesis(Founding, frozen=True, forbid_unknown_fields=True):
 
     def compute_origin(self) -> bytes:
         """The id of the first network in the line of predecessors; without any, the network's."""
-        former = self.get_predecessor()
-        return former.origin if former else self.compute_network_id()
+        predecessor = self.get_predecessor()
+        return predecessor.origin if predecessor else self.compute_network_id()
 
     def get_semantics(self) -> int:
         return 1 if self.semantics is msgspec.UNSET else self.semantics
@@ -321,7 +321,10 @@ def decode_genesis(data: bytes) -> Genesis:
 def _check(genesis: Genesis) -> None:
     """Check beyond the schema: keys are valid and unique, and the supply fits into 63 bits."""
     seen: set[bytes] = set()
-    for peer in (*(m.peer for m in genesis.members), *(a.peer for a in genesis.accounts)):
+    for peer in (
+        *(member.peer for member in genesis.members),
+        *(account.peer for account in genesis.accounts),
+    ):
         try:
             key = keys.parse_peer_id(peer)
             keys.check_public_key(key)
@@ -332,10 +335,10 @@ def _check(genesis: Genesis) -> None:
         if key in seen:
             raise InvalidGenesis(f"peer {peer} stands twice")
         seen.add(key)
-    if former := genesis.get_predecessor():
+    if predecessor := genesis.get_predecessor():
         if not get_rules(genesis.get_semantics()).successors:
             raise InvalidGenesis(f"predecessor: since version {SINCE.successors} of the rules only")
-        if flaw := former.find_flaw(seen):
+        if flaw := predecessor.find_flaw(seen):
             raise InvalidGenesis(f"predecessor: {flaw}")
     if genesis.compute_supply() > schema.U63_MAX:
         raise InvalidGenesis("the credits add up to more than 2^63 - 1")

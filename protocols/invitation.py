@@ -62,9 +62,9 @@ def read_line(text: str) -> Invitation:
     line = "".join(text.split()).strip("\"'`<>").rstrip("=")
     if len(line) > LINE_CHARS_MAX or not line.startswith(PREFIX):
         raise InvalidInvitation(f"an invitation begins with {PREFIX}")
-    coded = line.removeprefix(PREFIX)
+    encoded = line.removeprefix(PREFIX)
     try:
-        data = urlsafe_b64decode(coded + "=" * (-len(coded) % 4))
+        data = urlsafe_b64decode(encoded + "=" * (-len(encoded) % 4))
     except ValueError:
         data = b""
     body = data[:-CHECK_BYTES]
@@ -79,5 +79,5 @@ def read_line(text: str) -> Invitation:
 
 
 def _write(body: bytes) -> str:
-    check = hashlib.sha256(body).digest()[:CHECK_BYTES]
-    return PREFIX + urlsafe_b64encode(body + check).decode().rstrip("=")
+    checksum = hashlib.sha256(body).digest()[:CHECK_BYTES]
+    return PREFIX + urlsafe_b64encode(body + checksum).decode().rstrip("=")

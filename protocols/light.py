@@ -158,7 +158,9 @@ def verify_bundle(bundle: Bundle, anchor: Anchor, now_ms: int) -> Proven:
     """
     check_anchor(anchor, bundle.network, bundle.committee, now_ms)
     committee, followed = follow_epochs(anchor, bundle.epochs)
-    time_ms = followed[-1][1] if followed else anchor.time_ms
+    time_ms = anchor.time_ms
+    if followed:
+        _, time_ms = followed[-1]
     certified = _check_chain(bundle)
     signers = _check_head(committee, certified, bundle.certificate)
     facts = _check_items(bundle.entry)
@@ -246,8 +248,8 @@ def _follow(committee: Committee, end: EpochEnd, began: EpochBegan) -> tuple[Com
         raise InvalidSchema(f"epoch {began.epoch} goes back to former semantics")
     parts = (committee.network, committee.id, began.epoch, began.members)
     try:
-        next_ = Committee(*parts, header.position, semantics=began.semantics)
-        return next_, header.time_ms
+        successor = Committee(*parts, header.position, semantics=began.semantics)
+        return successor, header.time_ms
     except ValueError as error:
         raise InvalidSchema(f"epoch {began.epoch}: {error}") from None
 
@@ -256,8 +258,8 @@ def _check_head(committee: Committee, header: log.Header, proof: bytes) -> int:
     """Verify that `proof` certifies `header`, and return the number of its signers."""
     prover = Prover(committee.network, {committee.id: (committee.make_voters(),)})
     prover.check(get_head(header), proof)
-    found = Certificate.decode(proof, committee.network, size_max=CERTIFICATE_BYTES_MAX)
-    return len(found.signatures)
+    certificate = Certificate.decode(proof, committee.network, size_max=CERTIFICATE_BYTES_MAX)
+    return len(certificate.signatures)
 
 
 def _check_chain(bundle: Bundle) -> log.Header:

@@ -82,12 +82,14 @@ def verify_state(bundle: StateBundle, anchor: Anchor, now_ms: int) -> ProvenStat
     """
     check_anchor(anchor, bundle.network, bundle.committee, now_ms)
     committee, _ = follow_epochs(anchor, bundle.epochs)
-    found = Certificate.decode(bundle.certificate, anchor.network, size_max=CERTIFICATE_BYTES_MAX)
-    context = (found.context.kind, found.context.committee, found.context.epoch)
+    certificate = Certificate.decode(
+        bundle.certificate, anchor.network, size_max=CERTIFICATE_BYTES_MAX
+    )
+    context = (certificate.context.kind, certificate.context.committee, certificate.context.epoch)
     if context != (CHECKPOINT_KIND, committee.id, committee.epoch):
         raise InvalidCertificate("not the certificate of a checkpoint of this epoch")
-    found.check(committee.members, committee.q)
-    checkpoint = schema.decode(found.payload, Checkpoint, size_max=VOTE_BYTES_MAX)
+    certificate.check(committee.members, committee.q)
+    checkpoint = schema.decode(certificate.payload, Checkpoint, size_max=VOTE_BYTES_MAX)
     if checkpoint.state != digest_state(bundle.state):
         raise InvalidSchema("the certificate is of another state")
-    return ProvenState(checkpoint.seq, checkpoint.head, committee, len(found.signatures))
+    return ProvenState(checkpoint.seq, checkpoint.head, committee, len(certificate.signatures))

@@ -141,14 +141,14 @@ VOTE_TYPES: dict[str, type[PrePrepare | Prepare | Commit | Checkpoint | Head]] =
 def decode_vote(kind: str, payload: bytes) -> Any:
     """The payload of a statement whose type is in `VOTE_TYPES`. Cached because a COMMIT arrives as
     a vote, and again in proposals and proofs. Raises InvalidBytes."""
-    form = VOTE_TYPES[kind]
-    if (found := usual.read_slot_vote(payload)) is not None:
-        view, seq, digest, clock_ms = found
-        if form is Commit and clock_ms is not None:
+    vote_type = VOTE_TYPES[kind]
+    if (fields := usual.read_slot_vote(payload)) is not None:
+        view, seq, digest, clock_ms = fields
+        if vote_type is Commit and clock_ms is not None:
             return Commit(view, seq, digest, clock_ms)
-        if (form is Prepare or form is PrePrepare) and clock_ms is None:
-            return form(view, seq, digest)
-    return schema.decode(payload, form, size_max=VOTE_BYTES_MAX)
+        if (vote_type is Prepare or vote_type is PrePrepare) and clock_ms is None:
+            return vote_type(view, seq, digest)
+    return schema.decode(payload, vote_type, size_max=VOTE_BYTES_MAX)
 
 
 def compute_batch_digest(time_ms: int, operation_digests: Sequence[bytes]) -> bytes:

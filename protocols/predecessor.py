@@ -59,24 +59,24 @@ class Predecessor(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
     writers: Annotated[tuple[CarriedWriter, ...], _Bounded]
 
     def count_credits(self) -> int:
-        deposits = sum(each.deposit for each in self.cells) + RECORD_DEPOSIT * len(self.writers)
-        return self.treasury + self.burned + deposits + sum(each.amount for each in self.bonds)
+        deposits = sum(cell.deposit for cell in self.cells) + RECORD_DEPOSIT * len(self.writers)
+        return self.treasury + self.burned + deposits + sum(bond.amount for bond in self.bonds)
 
     def find_flaw(self, accounts: Set[bytes]) -> str | None:
         """The reason why no network with these accounts can begin so, or None."""
-        named = {each.account for each in self.bonds}
-        named.update(key for each in self.cells for key in (each.owner, each.holder))
-        named.update(key for each in self.writers for key in (each.owner, each.writer))
-        if not named <= accounts:
+        referenced = {bond.account for bond in self.bonds}
+        referenced.update(key for cell in self.cells for key in (cell.owner, cell.holder))
+        referenced.update(key for grant in self.writers for key in (grant.owner, grant.writer))
+        if not referenced <= accounts:
             return "it names an account that the genesis lacks"
-        if len({(each.owner, each.name) for each in self.cells}) < len(self.cells):
+        if len({(cell.owner, cell.name) for cell in self.cells}) < len(self.cells):
             return "a cell stands twice"
         if len(set(self.writers)) < len(self.writers):
             return "a writer stands twice"
         for cell in self.cells:
             if cell.revision > self.cell_revision:
                 return f"the revision of the cell {cell.name} is above cell_revision"
-            is_sum = cell.value.isdigit() and len(cell.value) == PREPAID_DIGITS
-            if cell.name.startswith(PREPAID) and not is_sum:
+            is_prepaid_total = cell.value.isdigit() and len(cell.value) == PREPAID_DIGITS
+            if cell.name.startswith(PREPAID) and not is_prepaid_total:
                 return f"the cell {cell.name} does not hold {PREPAID_DIGITS} digits"
         return None

@@ -78,5 +78,5 @@ def read_reply(text: str, network: bytes) -> JoinReply:
 
 
 def _write(body: bytes, network: bytes) -> str:
-    check = hashlib.sha256(network + body).digest()[:_CHECK_BYTES]
-    return REPLY_PREFIX + urlsafe_b64encode(body + check).decode().rstrip("=")
+    checksum = hashlib.sha256(network + body).digest()[:_CHECK_BYTES]
+    return REPLY_PREFIX + urlsafe_b64encode(body + checksum).decode().rstrip("=")

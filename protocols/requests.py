@@ -49,7 +49,7 @@ def load_admissible(
     An operation that is merely late or unfunded is no fault. A forged signature ends the loop: an
     honest peer verifies operations before it forwards them, and verifying is the costliest step.
     """
-    found: list[Request] = []
+    requests: list[Request] = []
     fault: InvalidBytes | None = None
     for data in operations:
         if core.pool.get(hashlib.sha256(data).digest()) is not None:
@@ -58,12 +58,12 @@ def load_admissible(
             request, statement = parse_request(data, core.committee)
             if core.application.admit(request.signer, request.operation) is None:
                 core.check(statement)
-                found.append(request)
+                requests.append(request)
         except ForgedSignature as error:
-            return found, error
+            return requests, error
         except InvalidBytes as error:
             fault = fault or error
-    return found, fault
+    return requests, fault
 
 
 def _load(core: Core, data: bytes) -> Request:

@@ -123,10 +123,10 @@ class Seat:
         """
         rows = list(rows)
         committee = self.core.committee
-        entered = [row for row in rows if row.kind == "epoch"]
+        epoch_rows = [row for row in rows if row.kind == "epoch"]
         if committee.epoch and self.core.executed == committee.start:
             former = self.core.application.find_committee(committee.epoch - 1)
-            if former is not None and not any(r.epoch >= committee.epoch for r in entered):
+            if former is not None and not any(row.epoch >= committee.epoch for row in epoch_rows):
                 self._set_core(make_core(self.core, former))
         if self.core.committee.semantics > SUPPORTED:  # a newer program entered this epoch
             self.halt()
@@ -134,7 +134,7 @@ class Seat:
         epoch = self.core.committee.epoch
         self._later_rows = [row for row in rows if row.epoch > epoch]
         step = restore(self.core, rows, self.load, now_ms)
-        for row in entered:  # the ledger may have lost these certificates
+        for row in epoch_rows:  # the ledger may have lost these certificates
             proof = Certificate.decode(row.data, committee.network, size_max=CERTIFICATE_BYTES_MAX)
             if row.seq <= self.core.executed:
                 step.certified.append(Certified(committee.id, row.seq, proof))
@@ -317,7 +317,7 @@ class Seat:
 
     def _on_votes(self, peer: bytes, message: Votes, now_ms: int) -> Step:
         step = Step()
-        other = None
+        other_epoch = None
         forged = 0
         for data in message.statements:
             if forged == FORGED_MAX:
@@ -334,10 +334,10 @@ class Seat:
                 step.faults.append(Fault(peer, str(error), violations=1))
             except InvalidBytes as error:
                 step.faults.append(Fault(peer, str(error)))
-            except _OtherEpoch as found:
-                other = found
-        if other is not None:
-            step.extend(self.catch_up.on_other_epoch(peer, other.epoch, now_ms))
+            except _OtherEpoch as error:
+                other_epoch = error
+        if other_epoch is not None:
+            step.extend(self.catch_up.on_other_epoch(peer, other_epoch.epoch, now_ms))
         return step
 
     def _on_propose(self, message: Propose, now_ms: int) -> Step:
@@ -450,7 +450,8 @@ def decode_frame(frame: bytes) -> AnyHop:
     the rest, since msgspec prepares an ad-hoc union anew at each call.
     """
     if (votes := usual.read_votes(frame)) is not None:
-        return Votes(committee=votes[0], statements=votes[1])
+        committee, statements = votes
+        return Votes(committee=committee, statements=statements)
     value = cbor.decode_hop(frame, size_max=FRAME_BYTES_MAX)
     return schema.convert_tagged(value, _HOPS, "a hop message")
 

@@ -58,9 +58,12 @@ class Search:
         """
         start = self.position
         assert start is not None
-        numbered = enumerate(answer.batches, start)
-        pairs = takewhile(lambda pair: pair[1].seq == pair[0] and pair[0] in own, numbered)
-        if shared := [batch for _, batch in pairs]:
+        shared = []
+        for position, batch in enumerate(answer.batches, start):
+            if batch.seq != position or position not in own:
+                break
+            shared.append(batch)
+        if shared:
             self._narrow(shared, answer.previous, own)
         else:
             self._low = start  # one side has pruned this batch and all before it
@@ -71,15 +74,18 @@ class Search:
         self, shared: list[CommittedBatch], previous: bytes, own: Mapping[int, OwnBatch]
     ) -> None:
         start = shared[0].seq
-        equal = list(takewhile(lambda x: compute_digest(x) == own[x.seq].digest, shared))
+        equal = list(
+            takewhile(lambda batch: compute_digest(batch) == own[batch.seq].digest, shared)
+        )
         if len(equal) < len(shared):
             self.found = shared[len(equal)]
         # Peers with an earlier release send no `previous` hash. Equal batches are then taken as
         # proof of a common past, except the empty batch without a time, which can occur anywhere in
         # any history.
-        has_common_past = (
-            previous == own[start].previous if previous else any(x.time_ms for x in equal)
-        )
+        if previous:
+            has_common_past = previous == own[start].previous
+        else:
+            has_common_past = any(batch.time_ms for batch in equal)
         if not has_common_past and start > self._agreed + 1:
             self._high = start
             return

@@ -23,7 +23,8 @@ _HASH_BYTES = 32
 def cut(data: bytes) -> list[bytes]:
     """`data` in chunks; at least one."""
     return [
-        data[at : at + STATE_CHUNK_BYTES] for at in range(0, max(1, len(data)), STATE_CHUNK_BYTES)
+        data[start : start + STATE_CHUNK_BYTES]
+        for start in range(0, max(1, len(data)), STATE_CHUNK_BYTES)
     ]
 
 
@@ -70,8 +71,9 @@ class StateTree:
         """The audit path (RFC 6962 section 2.1.1) of the chunk at `index`, from the leaf up."""
         path = []
         for level in self._levels[:-1]:
-            if index ^ 1 < len(level):
-                path.append(level[index ^ 1])
+            sibling = index ^ 1
+            if sibling < len(level):
+                path.append(level[sibling])
             index //= 2
         return tuple(path)
 

@@ -88,14 +88,14 @@ class Submitter:
         nonce = request.operation.nonce
         if not 0 <= nonce - self._next_nonce < IN_FLIGHT_MAX - len(self._in_flight):
             return []
-        sent: list[Request] = []
+        fillers: list[Request] = []
         while self._next_nonce < nonce:
             filler = self.sign(Transfer(self.account, 1))
             assert filler is not None
-            sent.append(filler)
+            fillers.append(filler)
         self._next_nonce += 1
         self._in_flight[request.digest] = request
-        return [*sent, request]
+        return [*fillers, request]
 
     def withdraw(self, next_nonce: int) -> bool:
         """Forget all operations in flight, and sign from `next_nonce` again. Reusing nonces is safe
@@ -110,7 +110,12 @@ class Submitter:
     def on_executed(self, next_nonce: int) -> None:
         """Forget the operations below `next_nonce`, the account's next nonce in the committed
         state."""
-        for digest in [d for d, r in self._in_flight.items() if r.operation.nonce < next_nonce]:
+        executed = [
+            digest
+            for digest, request in self._in_flight.items()
+            if request.operation.nonce < next_nonce
+        ]
+        for digest in executed:
             del self._in_flight[digest]
             self._held.discard(digest)
         self.skip_to(next_nonce)
@@ -123,7 +128,9 @@ class Submitter:
             self._resend_at_ms = now_ms + RESEND_MS
         elif now_ms >= self._resend_at_ms:
             self._resend_at_ms = now_ms + RESEND_MS
-            return [r for r in self._in_flight.values() if r.digest not in self._held]
+            return [
+                request for request in self._in_flight.values() if request.digest not in self._held
+            ]
         return []
 
 
@@ -154,13 +161,16 @@ def join_submits(sends: list[Send]) -> list[Send]:
     for send in sends[1:]:
         first = joined[-1].message
         second = send.message
-        is_for_all = joined[-1].to is None and send.to is None
-        is_alike = is_for_all and joined[-1].is_repeat == send.is_repeat
-        if is_alike and type(first) is Submit and type(second) is Submit:
-            both = first.operations + second.operations
-            fits = len(both) <= BATCH_OPERATIONS_MAX and sum(map(len, both)) <= JOINED_BYTES_MAX
+        are_broadcasts = joined[-1].to is None and send.to is None
+        can_merge = are_broadcasts and joined[-1].is_repeat == send.is_repeat
+        if can_merge and type(first) is Submit and type(second) is Submit:
+            operations = first.operations + second.operations
+            fits = (
+                len(operations) <= BATCH_OPERATIONS_MAX
+                and sum(map(len, operations)) <= JOINED_BYTES_MAX
+            )
             if fits and first.committee == second.committee:
-                submit = Submit(committee=first.committee, operations=both)
+                submit = Submit(committee=first.committee, operations=operations)
                 joined[-1] = Send(None, submit, send.is_repeat)
                 continue
         joined.append(send)

@@ -62,15 +62,15 @@ class RunReport(msgspec.Struct, frozen=True):
     limit: Annotated[str, msgspec.Meta(max_length=64)] = ""
 
 
-def seal_report(agent: PrivateKey, asked: WantTaskLog, report: RunReport) -> bytes:
-    return sealing.seal(_derive_secret(agent, asked.requester, asked), schema.encode(report))
+def seal_report(agent: PrivateKey, request: WantTaskLog, report: RunReport) -> bytes:
+    return sealing.seal(_derive_secret(agent, request.requester, request), schema.encode(report))
 
 
-def open_report(requester: PrivateKey, asked: WantTaskLog, sealed: bytes) -> RunReport:
+def open_report(requester: PrivateKey, request: WantTaskLog, sealed: bytes) -> RunReport:
     """Decrypt a report. Raises InvalidSeal unless the seller encrypted it for this request, or
     InvalidBytes.
     """
-    key = sealing.derive_key(_derive_secret(requester, asked.agent, asked), sealed)
+    key = sealing.derive_key(_derive_secret(requester, request.agent, request), sealed)
     return decode_report(sealing.unseal(key, sealed))
 
 
@@ -79,6 +79,6 @@ def decode_report(data: bytes) -> RunReport:
     return schema.decode(data, RunReport, size_max=REPORT_BYTES_MAX)
 
 
-def _derive_secret(me: PrivateKey, other: bytes, asked: WantTaskLog) -> bytes:
-    about = b"econode/task-log" + asked.task + asked.nonce
-    return hmac.digest(sealing.agree(me, other), about, "sha256")
+def _derive_secret(me: PrivateKey, other: bytes, request: WantTaskLog) -> bytes:
+    context = b"econode/task-log" + request.task + request.nonce
+    return hmac.digest(sealing.agree(me, other), context, "sha256")

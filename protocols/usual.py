@@ -41,13 +41,13 @@ def read_votes(frame: bytes) -> tuple[bytes, tuple[bytes, ...]] | None:
     if not frame.startswith(_VOTES_START) or frame[_COMMITTEE_END:_ARRAY_AT] != _STATEMENTS:
         return None
     statements: list[bytes] = []
-    at = _ARRAY_AT + 1
+    offset = _ARRAY_AT + 1
     end = len(frame)
-    while at + 2 <= end and frame[at] == _SHORT_BYTES and len(statements) < _IN_HEAD_MAX:
-        start = at + 2
-        at = at + 2 + frame[at + 1]
-        statements.append(frame[start:at])
-    if at != end or frame[_ARRAY_AT] != _ARRAY + len(statements):
+    while offset + 2 <= end and frame[offset] == _SHORT_BYTES and len(statements) < _IN_HEAD_MAX:
+        start = offset + 2
+        offset = offset + 2 + frame[offset + 1]
+        statements.append(frame[start:offset])
+    if offset != end or frame[_ARRAY_AT] != _ARRAY + len(statements):
         return None
     return frame[len(_VOTES_START) : _COMMITTEE_END], tuple(statements)
 
@@ -55,9 +55,9 @@ def read_votes(frame: bytes) -> tuple[bytes, tuple[bytes, ...]] | None:
 def read_slot_vote(payload: bytes) -> tuple[int, int, bytes, int | None] | None:
     """Decode a PRE-PREPARE, PREPARE or COMMIT as (view, sequence number, digest, clock reading).
     Only a COMMIT has a clock reading."""
-    found = _SLOT_VOTE.fullmatch(payload)
-    if found is None:
+    matched = _SLOT_VOTE.fullmatch(payload)
+    if matched is None:
         return None
-    _, seq, view, digest, clock = found.groups()
+    _, seq, view, digest, clock = matched.groups()
     clock_ms = None if clock is None else read_usual_uint(clock)
     return read_usual_uint(view), read_usual_uint(seq), digest, clock_ms

@@ -13,7 +13,7 @@ def is_match(pattern: str, name: str) -> bool:
     if start > end or not (name.startswith(first) and name.endswith(last)):
         return False
     for part in middle:
-        if (found := name.find(part, start, end)) < 0:
+        if (index := name.find(part, start, end)) < 0:
             return False
-        start = found + len(part)
+        start = index + len(part)
     return True

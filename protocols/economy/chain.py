@@ -76,6 +76,7 @@ class Chain:
         return self.state.admit(signer, operation)
 
     def awaits_company(self, requests: Iterable[Request]) -> bool:
+        """Whether the primary should wait for related operations before it proposes these."""
         pairs = ((request.signer, request.operation) for request in requests)
         return awaits_company(self.state.books, pairs, self._last_facts)
 
@@ -88,7 +89,10 @@ class Chain:
         semantics = self.state.committee.semantics
         if semantics > SUPPORTED:
             raise UnsupportedSemantics(semantics, self.state.position)
-        operations = [OrderedOperation(r.digest, r.signer, r.operation) for r in requests]
+        operations = [
+            OrderedOperation(request.digest, request.signer, request.operation)
+            for request in requests
+        ]
         entry_ms = max(self.state.time_ms, time_ms)  # the batch may set the state's time back
         facts = self._last_facts = self.state.execute(position, time_ms, digest, operations)
         items = [encode_fact(fact) for fact in facts]
@@ -117,7 +121,9 @@ class Chain:
 
     def list_formed(self) -> list[tuple[int, CommitteeFormed]]:
         """The committees that this one formed: the log position and the fact of each formation."""
-        return [(each.position, self.state.describe_formed(each)) for each in self.state.formed()]
+        return [
+            (formed.position, self.state.describe_formed(formed)) for formed in self.state.formed()
+        ]
 
     def list_tasks(self) -> tuple[TaskRow, ...]:
         return tuple(map(make_task_row, self.state.books.tasks.values()))

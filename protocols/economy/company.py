@@ -29,16 +29,16 @@ def awaits_company(
     """Whether the primary should wait. True if all `operations`, given as (signer, operation), are
     responses to tasks or auctions, and one of those, or a task in the facts of the `last` batch,
     still waits for another account."""
-    said: dict[bytes, set[bytes]] = {}
+    responders: dict[bytes, set[bytes]] = {}
     for signer, operation in operations:
         subjects = _list_subjects(operation.body)
         if not subjects:
             return False
         for subject in subjects:
-            said.setdefault(subject, set()).add(signer)
+            responders.setdefault(subject, set()).add(signer)
     for subject in filter(None, map(get_task, last)):
-        said.setdefault(subject, set())
-    return any(_waits_for_more(stages, subject, parties) for subject, parties in said.items())
+        responders.setdefault(subject, set())
+    return any(_waits_for_more(stages, subject, parties) for subject, parties in responders.items())
 
 
 def _waits_for_more(stages: Stages, subject: bytes, parties: set[bytes]) -> bool:

@@ -27,20 +27,20 @@ _READING: tuple[DutyKind, ...] = ("work", "judge", "sample")
 """The duties that need the task's input, and so the key if the input is encrypted."""
 
 
-def list_kinds(task: Task, me: bytes) -> list[DutyKind]:
+def list_kinds(task: Task, party: bytes) -> list[DutyKind]:
     """The duties of a party that the task waits for."""
     kind = _DUTIES[task.stage]
     if kind == "reveal_work":
         kind = task.checking.opening
     elif kind == "work" and task.stage != "lease":
         kind = task.checking.sealing
-    can_read = not task.terms.sealed or me in task.keys
+    can_read = not task.terms.sealed or party in task.keys
     kinds = [kind] if can_read or kind not in _READING else []
     if task.rules.heartbeats:
-        is_beating = can_read and task.needs_beats
+        needs_heartbeats = can_read and task.needs_beats
     else:
-        is_beating = task.stage == "lease" and task.terms.heartbeat_ms > 0
-    return [*kinds, "beat"] if is_beating else kinds
+        needs_heartbeats = task.stage == "lease" and task.terms.heartbeat_ms > 0
+    return [*kinds, "beat"] if needs_heartbeats else kinds
 
 
 def make_duty(rules: Parameters, now_ms: int, task: Task, kind: DutyKind, me: bytes) -> Duty:

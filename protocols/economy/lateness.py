@@ -24,6 +24,7 @@ def excuse(books: Books, accounts: Iterable[bytes]) -> None:
 
 
 def take_excuse(books: Books, account: bytes) -> bool:
+    """Use up one of the account's fee waivers; False if it has none."""
     count = books.excuses.pop(account, 0)
     if count > 1:
         books.excuses[account] = count - 1
@@ -49,9 +50,11 @@ def deserves_patience(books: Books, task: Task) -> bool:
     if task.stage == "bid_reveal":
         return task.due_ms < books.last_bidding_ms(task)
     members = filter(books.committee.is_member, {*task.inventories, *task.waiting})
-    is_fragile = len(list(members)) <= books.committee.q
+    has_no_spare_member = len(list(members)) <= books.committee.q
     if task.stage in COMMIT_STAGES:
-        return is_fragile and task.stage_deadline_ms < task.result_due_ms
+        return has_no_spare_member and task.stage_deadline_ms < task.result_due_ms
     if task.stage == "delivery":
-        return is_fragile or task.checking.compute_withholding(books.parameters, task)[0] > 0
+        return (
+            has_no_spare_member or task.checking.compute_withholding(books.parameters, task)[0] > 0
+        )
     return task.stage in REVEAL_STAGES and task.executor in task.waiting

@@ -104,15 +104,17 @@ def record_inventories(
     if not books.committee.is_member(ordered.signer):
         raise Refused("not_a_member")
     rejected = []
-    for index, held in enumerate(body.held):
-        task = books.find_staged(held.task)
-        if task is None or not _is_asked(task, held):
+    for index, inventory in enumerate(body.held):
+        task = books.find_staged(inventory.task)
+        if task is None or not _is_asked(task, inventory):
             rejected.append((index, "not_overdue"))
             continue
         if books.rules.free_answers and ordered.signer in task.inventories:
             rejected.append((index, "already_told"))  # repeats would be free and unlimited
             continue
-        parties = tuple(sorted(key for key in set(held.parties) if _may_speak(books, task, key)))
+        parties = tuple(
+            sorted(key for key in set(inventory.parties) if _may_speak(books, task, key))
+        )
         task.inventories[ordered.signer] = parties
         books.touch(task)
     return rejected
@@ -147,7 +149,8 @@ def take_snapshot(books: Books) -> None:
         needed = max(needed, books.reputation.count_agents() // SCORES_PER_SETTLEMENT)
     if settled >= needed:
         snapshot = books.reputation.compute_snapshot()
-        for part in split_snapshot(snapshot) if books.rules.compact_state else (snapshot,):
+        parts = split_snapshot(snapshot) if books.rules.compact_state else (snapshot,)
+        for part in parts:
             books.emit(part)
         books.snapshot_ms = books.time_ms
 
@@ -169,8 +172,8 @@ def _look_at_queued(books: Books, task: Task) -> None:
         books.schedule(task, min(books.time_ms + LOOK_MS, task.stage_deadline_ms))
 
 
-def _is_asked(task: Staged, held: Held) -> bool:
-    return task.overdue and task.round == held.round and task.stage == held.phase
+def _is_asked(task: Staged, inventory: Held) -> bool:
+    return task.overdue and task.round == inventory.round and task.stage == inventory.phase
 
 
 def _may_speak(books: Books, task: Staged, party: bytes) -> bool:
@@ -183,7 +186,9 @@ def _may_close(books: Books, task: Task) -> bool:
     if lateness.deserves_patience(books, task):
         return False
     committee = books.committee
-    inventories = {key: held for key, held in task.inventories.items() if committee.is_member(key)}
+    inventories = {
+        key: inventory for key, inventory in task.inventories.items() if committee.is_member(key)
+    }
     return may_close(inventories, task.waiting, committee.q, committee.f)
 
 

@@ -73,7 +73,7 @@ class Variable(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fiel
 
 def find_right(variables: Iterable[Variable], auction: bytes) -> Variable | None:
     """The variable for which `auction` sells the right to set the value, or None."""
-    return next((each for each in variables if each.auction == auction), None)
+    return next((variable for variable in variables if variable.auction == auction), None)
 
 
 def compute_variable_id(network: bytes, committee: bytes, sponsor: bytes, nonce: int) -> bytes:

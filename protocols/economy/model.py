@@ -188,12 +188,12 @@ class Agent:
     def list_buyers(self, capability: bytes) -> tuple[bytes, ...]:
         """The only buyers to which the seller offers the capability; empty if it serves
         everybody."""
-        return tuple(each.buyer for each in self.buyers if each.capability == capability)
+        return tuple(served.buyer for served in self.buyers if served.capability == capability)
 
     def serves(self, capability: bytes, buyer: bytes) -> bool:
         """Whether the seller offers the capability to `buyer`. Always true for an empty `buyer`."""
-        named = self.list_buyers(capability) if self.buyers and buyer else ()
-        return not named or buyer in named
+        allowed_buyers = self.list_buyers(capability) if self.buyers and buyer else ()
+        return not allowed_buyers or buyer in allowed_buyers
 
 
 @dataclass(slots=True)
@@ -554,6 +554,7 @@ def compute_task_id(
 
 
 def view_task(task: Task) -> TaskView:
+    result = get_result(task) if task.holders else None
     return TaskView(
         task=task.id,
         requester=task.requester,
@@ -573,7 +574,7 @@ def view_task(task: Task) -> TaskView:
         terms=task.terms,
         lease_ms=task.lease_ms if task.executor is not None else 0,
         progress_ppm=task.progress_ppm,
-        output=result[0] if task.holders and (result := get_result(task)) else None,
+        output=result[0] if result else None,
     )
 
 

@@ -40,14 +40,16 @@ def find_pulse_ms(books: Books) -> int | None:
     deadlines = (
         books.next_staged_ms(),
         books.unbondings.next_due_ms(),
-        *(each.deadline_ms for each in books.proposals.values()),
+        *(proposal.deadline_ms for proposal in books.proposals.values()),
         *(rules.next_due_ms(books) for rules in (variables, polls, tabs, votes)),
     )
-    due_ms: int | None = min((each for each in deadlines if each is not None), default=None)
+    due_ms: int | None = min(
+        (deadline for deadline in deadlines if deadline is not None), default=None
+    )
     if due_ms is None:
         return None
-    left_ms = max(0, due_ms - books.time_ms)
-    return books.time_ms + min(left_ms, max(left_ms // 2, PULSE_MS_MIN), PULSE_MS_MAX)
+    remaining_ms = max(0, due_ms - books.time_ms)
+    return books.time_ms + min(remaining_ms, max(remaining_ms // 2, PULSE_MS_MIN), PULSE_MS_MAX)
 
 
 def find_missed_pulse_ms(books: Books, time_ms: int) -> int | None:
@@ -77,7 +79,7 @@ def excuse_outage(books: Books, time_ms: int) -> None:
 
 
 def _postpone_task(books: Books, task: Task, delay_ms: int) -> None:
-    """The times at which runs began stay as they are: the runs went on, and are paid for that."""
+    """Postpone a task's deadlines. Start times stay: the runs continued, and are paid for that."""
     task.deadline_ms += delay_ms
     task.stage_deadline_ms += delay_ms
     task.queued_ms += delay_ms
@@ -110,8 +112,12 @@ def move_long_deadlines(books: Books, by_ms: int) -> None:
         replace(tab, ends_ms=move(tab.ends_ms), closes_ms=tab.closes_ms and move(tab.closes_ms))
         for tab in books.tabs
     )
-    books.unbondings = Unbondings(replace(x, due_ms=move(x.due_ms)) for x in books.unbondings)
-    books.amending = [replace(each, until_ms=move(each.until_ms)) for each in books.amending]
+    books.unbondings = Unbondings(
+        replace(unbonding, due_ms=move(unbonding.due_ms)) for unbonding in books.unbondings
+    )
+    books.amending = [
+        replace(consent, until_ms=move(consent.until_ms)) for consent in books.amending
+    ]
     for id_, proposal in books.proposals.items():
         books.proposals[id_] = replace(proposal, deadline_ms=move(proposal.deadline_ms))
     for id_, poll in books.polls.items():

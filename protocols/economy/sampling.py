@@ -81,8 +81,8 @@ class Spot(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
 
 def list_sample(salt: bytes, items: int) -> list[int]:
     """The numbers of the items that a checker with this secret runs, ascending."""
-    dice = hashlib.shake_256(b"econode/sample" + salt).digest(items)
-    return [number for number, each in enumerate(dice) if each < 256 // ONE_IN]
+    random_bytes = hashlib.shake_256(b"econode/sample" + salt).digest(items)
+    return [number for number, byte in enumerate(random_bytes) if byte < 256 // ONE_IN]
 
 
 def choose_challenge(output: bytes, salt: bytes, sampled: int) -> int:
@@ -128,7 +128,9 @@ def compute_bond_at_risk(rules: Parameters, price: int, items: int, free: int | 
     """The part of the seller's fine that its deposit does not cover, and that its bond must. If
     `free` is given, the deposit is at most that many credits."""
     deposit = price * rules.deposit_ppm // PPM
-    return max(0, compute_spot_fine(price, items) - min(deposit, deposit if free is None else free))
+    if free is not None:
+        deposit = min(deposit, free)
+    return max(0, compute_spot_fine(price, items) - deposit)
 
 
 def count_items_min(rules: Parameters, item_budget: int, bond: int) -> int:

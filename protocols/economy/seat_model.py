@@ -88,8 +88,8 @@ def load_seating(record: SeatingRecord | None) -> Seating:
     if record is None:
         return Seating()
     return Seating(
-        {each.account: each for each in record.applicants},
-        {each.member: each for each in record.votes},
+        {applicant.account: applicant for applicant in record.applicants},
+        {vote.member: vote for vote in record.votes},
         dict(record.sponsors),
-        {each.account: each for each in record.successions},
+        {succession.account: succession for succession in record.successions},
     )

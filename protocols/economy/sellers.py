@@ -83,6 +83,11 @@ class _Shelf:
     by_memory: list[tuple[int, Seller]] = field(default_factory=list)
     """Empty, except in the index for tasks with needs."""
 
+    def get_largest_machine(self) -> Seller:
+        """The seller with the most memory."""
+        _, seller = self.by_memory[-1]
+        return seller
+
 
 class _Span:
     """The part of a shelf that holds all its sellers that fit a task, and perhaps others."""
@@ -93,36 +98,41 @@ class _Span:
         by_price = shelf.by_price
         by_bond = shelf.by_bond
         cheapest = by_price[0]
-        least = by_bond[0][0]
-        most = by_bond[-1][0]
-        cheap = rich = len(by_price)
-        if not fits(by_price[-1], least):
-            cheap = bisect_left(by_price, True, key=lambda each: not fits(each, most))
-            if cheap and not fits(cheapest, least):
-                rich -= bisect_left(by_bond, True, key=lambda each: fits(cheapest, each[0]))
-        self.count = min(cheap, rich)
-        self.ceiling = max(1, most)
+        smallest_bond, _ = by_bond[0]
+        largest_bond, _ = by_bond[-1]
+        fitting_by_price = fitting_by_bond = len(by_price)
+        if not fits(by_price[-1], smallest_bond):
+            fitting_by_price = bisect_left(
+                by_price, True, key=lambda seller: not fits(seller, largest_bond)
+            )
+            if fitting_by_price and not fits(cheapest, smallest_bond):
+                fitting_by_bond -= bisect_left(
+                    by_bond, True, key=lambda entry: fits(cheapest, entry[0])
+                )
+        self.count = min(fitting_by_price, fitting_by_bond)
+        self.ceiling = max(1, largest_bond)
         self._shelf = shelf
         self._memory_bytes = memory_bytes
-        self._largest = by_bond if rich < cheap else None
+        self._largest = by_bond if fitting_by_bond < fitting_by_price else None
         """The sorted list whose last `count` entries are the span. None if the span is the first
         `count` entries of `by_price`."""
         if memory_bytes:
-            small = bisect_left(shelf.by_memory, memory_bytes, key=lambda each: each[0])
-            if len(by_price) - small < self.count:
-                self.count = len(by_price) - small
+            too_small = bisect_left(shelf.by_memory, memory_bytes, key=lambda entry: entry[0])
+            if len(by_price) - too_small < self.count:
+                self.count = len(by_price) - too_small
                 self._largest = shelf.by_memory
         self._moved: dict[int, int] = {}
 
     def get(self, index: int) -> Seller:
         index = self._moved.get(index, index)
         if self._largest:
-            return self._largest[-1 - index][1]
+            _, seller = self._largest[-1 - index]
+            return seller
         return self._shelf.by_price[index]
 
     def admits(self, seller: Seller, fits: Fits, barred: Container[bytes]) -> bool:
-        is_small = self._memory_bytes and seller.memory_bytes < self._memory_bytes
-        return not is_small and seller.key not in barred and fits(seller, seller.bond)
+        lacks_memory = self._memory_bytes and seller.memory_bytes < self._memory_bytes
+        return not lacks_memory and seller.key not in barred and fits(seller, seller.bond)
 
     def take(self, index: int) -> Seller:
         """Take a seller out of the span; the last one gets its index. The shelf does not change."""
@@ -143,10 +153,10 @@ def _find_hit(spans: list[_Span], point: int) -> tuple[int, int] | None:
     """Find the seller at `point` on the line of the draw, and return the indexes of its span and of
     the seller in that span. Each seller has a segment as long as its shelf's largest bond. Its own
     bond covers more than half of that; a point in the rest is a miss and gives None."""
-    for place, span in enumerate(spans):
+    for span_index, span in enumerate(spans):
         if point < span.count * span.ceiling:
-            index, height = divmod(point, span.ceiling)
-            return (place, index) if height < max(1, span.get(index).bond) else None
+            index, offset = divmod(point, span.ceiling)
+            return (span_index, index) if offset < max(1, span.get(index).bond) else None
         point -= span.count * span.ceiling
     raise AssertionError("the point lies beyond the line")
 
@@ -156,21 +166,23 @@ _Racks = dict[tuple[bytes, Status, bytes], dict[_ShelfName, _Shelf]]
 """Shelves by capability, status and buyer. Sellers that serve everybody are under the buyer b""."""
 
 
-def _put(racks: _Racks, name: _ShelfName, seller: Seller, status: Status, is_sized: bool) -> None:
+def _put(
+    index: _Racks, name: _ShelfName, seller: Seller, status: Status, sorts_by_memory: bool
+) -> None:
     for buyer in seller.buyers or (b"",):
-        shelves = racks.setdefault((seller.offered.id, status, buyer), {})
+        shelves = index.setdefault((seller.offered.id, status, buyer), {})
         shelf = shelves.get(name)
         if shelf is None:
             shelf = shelves[name] = _Shelf()
         insort(shelf.by_price, seller)
         insort(shelf.by_bond, (seller.bond, seller))
-        if is_sized:
+        if sorts_by_memory:
             insort(shelf.by_memory, (seller.memory_bytes, seller))
 
 
-def _take(racks: _Racks, name: _ShelfName, seller: Seller, status: Status) -> None:
+def _take(index: _Racks, name: _ShelfName, seller: Seller, status: Status) -> None:
     for buyer in seller.buyers or (b"",):
-        shelves = racks[seller.offered.id, status, buyer]
+        shelves = index[seller.offered.id, status, buyer]
         shelf = shelves[name]
         del shelf.by_price[bisect_left(shelf.by_price, seller)]
         del shelf.by_bond[bisect_left(shelf.by_bond, (seller.bond, seller))]
@@ -179,14 +191,15 @@ def _take(racks: _Racks, name: _ShelfName, seller: Seller, status: Status) -> No
         if not shelf.by_price:
             del shelves[name]
         if not shelves:
-            del racks[seller.offered.id, status, buyer]
+            del index[seller.offered.id, status, buyer]
 
 
 def _name_sized_shelf(seller: Seller) -> _ShelfName:
     assert seller.resources is not None
     magnitude = seller.memory_bytes.bit_length()
-    alike = replace(seller.resources, memory_bytes=magnitude, memory_total_bytes=0)
-    return seller.shelf[0], seller.shelf[1] + _encode_resources(alike)
+    hardware_class = replace(seller.resources, memory_bytes=magnitude, memory_total_bytes=0)
+    bond_class, terms = seller.shelf
+    return bond_class, terms + _encode_resources(hardware_class)
 
 
 class Sellers:
@@ -209,17 +222,17 @@ class Sellers:
 
     def add(self, seller: Seller, status: Status) -> None:
         _put(self._racks, seller.shelf, seller, status, False)
-        counted = (seller.offered.id, status)
-        self._counts[counted] = self._counts.get(counted, 0) + 1
+        count_key = (seller.offered.id, status)
+        self._counts[count_key] = self._counts.get(count_key, 0) + 1
         if seller.resources is not None:
             self._due[seller.key, seller.offered.id] = (seller, status)
 
     def remove(self, seller: Seller, status: Status) -> None:
         _take(self._racks, seller.shelf, seller, status)
-        counted = (seller.offered.id, status)
+        count_key = (seller.offered.id, status)
         offer = (seller.key, seller.offered.id)
-        if left := self._counts.pop(counted) - 1:
-            self._counts[counted] = left
+        if remaining := self._counts.pop(count_key) - 1:
+            self._counts[count_key] = remaining
         if offer in self._placed:
             self._due[offer] = None
         else:
@@ -285,10 +298,11 @@ class Sellers:
             hits = set()
             for part in range(parts):
                 seed = hashlib.sha256(seed).digest()
-                hits.add(_find_hit(spans, (part * total + int.from_bytes(seed) % total) // parts))
-            for place, index in sorted(filter(None, hits), reverse=True):
-                seller = spans[place].take(index)
-                if spans[place].admits(seller, fits, barred):
+                point = (part * total + int.from_bytes(seed) % total) // parts
+                hits.add(_find_hit(spans, point))
+            for span_index, index in sorted(filter(None, hits), reverse=True):
+                seller = spans[span_index].take(index)
+                if spans[span_index].admits(seller, fits, barred):
                     drawn.append(seller)
                 else:
                     misses += 1
@@ -303,14 +317,16 @@ class Sellers:
         buyer: bytes,
         needs: Needs | UnsetType,
     ) -> Iterator[_Span]:
-        racks = self._update_sized() if needs else self._racks
+        index = self._update_sized() if needs else self._racks
+        buyers = (b"", buyer) if buyer else (b"",)
         for status in statuses:
-            for served in (b"", buyer) if buyer else (b"",):
-                shelves = racks.get((capability, status, served))
+            for served in buyers:
+                shelves = index.get((capability, status, served))
                 for _, shelf in sorted(shelves.items()) if shelves else ():
-                    if needs and not shelf.by_memory[-1][1].meets(needs):
+                    if needs and not shelf.get_largest_machine().meets(needs):
                         continue
-                    if fits(shelf.by_price[0], shelf.by_bond[-1][0]):
+                    largest_bond, _ = shelf.by_bond[-1]
+                    if fits(shelf.by_price[0], largest_bond):
                         yield _Span(shelf, fits, needs.memory_bytes if needs else 0)
 
     def _update_sized(self) -> _Racks:

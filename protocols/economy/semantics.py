@@ -135,44 +135,62 @@ ADDED: tuple[Added, ...] = (
     Added(WithdrawPoll, None, SINCE.withdrawn_polls),
     Added(ConsentAmendment, None, SINCE.rules_by_vote),
     Added(SetAllowance, None, SINCE.allowances),
-    *(Added(each, None, SINCE.escrowed_tabs) for each in (FundTab, ClaimTab, CloseTab)),
-    *(Added(each, None, SINCE.seats_by_consent) for each in (Volunteer, ConsentSeat, VoteSeats)),
+    *(Added(body, None, SINCE.escrowed_tabs) for body in (FundTab, ClaimTab, CloseTab)),
+    *(Added(body, None, SINCE.seats_by_consent) for body in (Volunteer, ConsentSeat, VoteSeats)),
     Added(VetoSuccession, None, SINCE.delayed_succession),
     Added(ReportClock, None, SINCE.corrected_time),
 )
 _ADDED_TO_ITEMS: tuple[tuple[type[msgspec.Struct], str, int, str, Callable[[Any], object]], ...] = (
-    (OpenTasks, "tasks", SINCE.sealed_inputs, "sealed inputs", lambda x: x.terms.sealed),
-    (OpenTasks, "tasks", SINCE.voted_results, "votes on results", lambda x: x.terms.votes),
+    (OpenTasks, "tasks", SINCE.sealed_inputs, "sealed inputs", lambda item: item.terms.sealed),
+    (OpenTasks, "tasks", SINCE.voted_results, "votes on results", lambda item: item.terms.votes),
     (
         OpenTasks,
         "tasks",
         SINCE.voted_results,
         "votes on results",
-        lambda x: x.terms.verification == "votes",
+        lambda item: item.terms.verification == "votes",
     ),
     (
         Offer,
         "capabilities",
         SINCE.voted_results,
         "votes on results",
-        lambda x: x.answers or x.verification == "votes",
+        lambda item: item.answers or item.verification == "votes",
     ),
-    (OpenTasks, "tasks", SINCE.check_fees, "check_fee", lambda x: x.terms.check_fee is not UNSET),
-    (CommitBids, "bids", SINCE.waiting_for_room, "slots", lambda x: x.slots),
-    (RevealWork, "works", SINCE.paid_rejections, "rejection", lambda x: x.rejection),
-    (OpenTasks, "tasks", SINCE.packs, "items", lambda x: x.terms.items),
-    (OpenTasks, "tasks", SINCE.spot_checks, "checks", lambda x: x.terms.checks),
-    (OpenTasks, "tasks", SINCE.tolerances, "tolerance", lambda x: x.terms.tolerance is not UNSET),
-    (Offer, "capabilities", SINCE.tolerances, "tolerance", lambda x: x.way == "tolerance"),
-    (OpenTasks, "tasks", SINCE.files, "files", lambda x: x.terms.files),
-    (OpenTasks, "tasks", SINCE.needs, "needs and avoid", lambda x: x.terms.needs or x.terms.avoid),
-    (Offer, "capabilities", SINCE.packs, "packs", lambda x: x.packs),
-    (Offer, "capabilities", SINCE.files, "files", lambda x: x.files),
-    (CommitWork, "works", SINCE.packs, "run_us", lambda x: x.run_us is not UNSET),
-    (RevealWork, "works", SINCE.packs, "pack", lambda x: x.pack),
-    (OpenTasks, "tasks", SINCE.prices_by_time, "run_us", lambda x: x.terms.run_us),
-    (Offer, "capabilities", SINCE.prices_by_time, "second_price", lambda x: x.second_price),
-    (OpenTasks, "tasks", SINCE.paid_by_time, "meter", lambda x: x.terms.meter),
+    (
+        OpenTasks,
+        "tasks",
+        SINCE.check_fees,
+        "check_fee",
+        lambda item: item.terms.check_fee is not UNSET,
+    ),
+    (CommitBids, "bids", SINCE.waiting_for_room, "slots", lambda item: item.slots),
+    (RevealWork, "works", SINCE.paid_rejections, "rejection", lambda item: item.rejection),
+    (OpenTasks, "tasks", SINCE.packs, "items", lambda item: item.terms.items),
+    (OpenTasks, "tasks", SINCE.spot_checks, "checks", lambda item: item.terms.checks),
+    (
+        OpenTasks,
+        "tasks",
+        SINCE.tolerances,
+        "tolerance",
+        lambda item: item.terms.tolerance is not UNSET,
+    ),
+    (Offer, "capabilities", SINCE.tolerances, "tolerance", lambda item: item.way == "tolerance"),
+    (OpenTasks, "tasks", SINCE.files, "files", lambda item: item.terms.files),
+    (
+        OpenTasks,
+        "tasks",
+        SINCE.needs,
+        "needs and avoid",
+        lambda item: item.terms.needs or item.terms.avoid,
+    ),
+    (Offer, "capabilities", SINCE.packs, "packs", lambda item: item.packs),
+    (Offer, "capabilities", SINCE.files, "files", lambda item: item.files),
+    (CommitWork, "works", SINCE.packs, "run_us", lambda item: item.run_us is not UNSET),
+    (RevealWork, "works", SINCE.packs, "pack", lambda item: item.pack),
+    (OpenTasks, "tasks", SINCE.prices_by_time, "run_us", lambda item: item.terms.run_us),
+    (Offer, "capabilities", SINCE.prices_by_time, "second_price", lambda item: item.second_price),
+    (OpenTasks, "tasks", SINCE.paid_by_time, "meter", lambda item: item.terms.meter),
 )
 """Like ADDED, for features of an operation's items. Each entry holds the operation type, the field
 with its items, the first version, the feature's name for the error message, and a function that
@@ -199,8 +217,12 @@ def check_operation(operation: Operation, semantics: int) -> None:
     """Raises InvalidSchema for an operation that `semantics` does not know: a program of that
     version alone could not read it, so no member may order it."""
     body = operation.body
-    for kind, items, since, name, uses in _ADDED_TO_ITEMS:
-        if since > semantics and isinstance(body, kind) and any(map(uses, getattr(body, items))):
+    for kind, items_field, since, name, uses_feature in _ADDED_TO_ITEMS:
+        if (
+            since > semantics
+            and isinstance(body, kind)
+            and any(map(uses_feature, getattr(body, items_field)))
+        ):
             raise InvalidSchema(f"{name}: since version {since} of the semantics only")
     for added in ADDED:
         if added.since <= semantics or not isinstance(body, added.body):

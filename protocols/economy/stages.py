@@ -101,7 +101,8 @@ class Stages:
         due_ms = self.next_staged_ms()
         if due_ms is None or due_ms > time_ms:
             return None
-        return self.find_staged(heapq.heappop(self._due)[2])
+        _, _, id_ = heapq.heappop(self._due)
+        return self.find_staged(id_)
 
     def list_todo(self, party: bytes) -> list[Staged]:
         """The tasks and auctions that wait for `party`, in the order they were opened."""
@@ -134,9 +135,9 @@ class Stages:
                 self._changed.add(party)
 
     def _forget_todo(self, party: bytes, staged: Staged) -> None:
-        mine = self._todo[party]
-        del mine[staged.number]
-        if not mine:
+        awaiting = self._todo[party]
+        del awaiting[staged.number]
+        if not awaiting:
             del self._todo[party]
         if isinstance(staged, Task) and staged.stage in COMMIT_STAGES:
             runs = self._runs[party, staged.capability]

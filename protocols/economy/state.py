@@ -82,8 +82,8 @@ class EconomyState:
         """The ledger state, for reading only; `restore` replaces this object."""
         if isinstance(genesis, committees.FormedGenesis):
             self.books.borders[genesis.border.committee] = genesis.border
-        if former := genesis.get_predecessor():
-            self.books.cells = inheritance.make_cells(former)
+        if predecessor := genesis.get_predecessor():
+            self.books.cells = inheritance.make_cells(predecessor)
         self._genesis_facts = tuple(accounts.mint(genesis))
         for fact in self._genesis_facts:
             self.books.emit(fact)
@@ -222,8 +222,8 @@ class EconomyState:
 
     def get_task(self, task: bytes) -> TaskView | None:
         """A view of a task under way; None once the task has ended."""
-        found = self.books.tasks.get(task)
-        return None if found is None else view_task(found)
+        record = self.books.tasks.get(task)
+        return None if record is None else view_task(record)
 
     def tasks(self) -> Iterator[TaskView]:
         """Tasks under way, in the order they were opened."""
@@ -232,12 +232,12 @@ class EconomyState:
     def get_auction(self, auction: bytes) -> AuctionView | None:
         """A view of a general auction (one that is not for a task); None once the auction has
         ended."""
-        found = self.books.auctions.get(auction)
-        return None if found is None else view_auction(self.books, found)
+        record = self.books.auctions.get(auction)
+        return None if record is None else view_auction(self.books, record)
 
     def auctions(self) -> Iterator[AuctionView]:
         """General auctions under way, in the order they were opened."""
-        return (view_auction(self.books, each) for each in self.books.auctions.values())
+        return (view_auction(self.books, auction) for auction in self.books.auctions.values())
 
     def auction_duties(self, me: bytes) -> list[AuctionDuty]:
         """The actions that general auctions await from account `me` now; compare `duties`."""
@@ -251,15 +251,15 @@ class EconomyState:
     def quote(self, auction: bytes, bidder: bytes, now_ms: int) -> int | None:
         """The price that `bidder` would have to bid next in an English auction, or would get at
         `now_ms` in a Dutch auction. None for an unknown auction, or one without such a price."""
-        found = self.books.auctions.get(auction)
-        if found is None:
+        record = self.books.auctions.get(auction)
+        if record is None:
             return None
-        return quote_price(self.books, found, bidder, now_ms)
+        return quote_price(self.books, record, bidder, now_ms)
 
     def may_speak(self, auction: bytes, party: bytes) -> bool:
         """True when an auction's present phase may still take an answer of `party`."""
-        found = self.books.auctions.get(auction)
-        return found is not None and found.may_speak(party)
+        record = self.books.auctions.get(auction)
+        return record is not None and record.may_speak(party)
 
     def proposals(self) -> Iterator[Proposal]:
         """The proposed committees that wait for their members' consent, in ascending order of

@@ -241,7 +241,9 @@ def dump(books: Books) -> bytes:
         position=books.position,
         time_ms=books.time_ms,
         opened_count=books.opened_count,
-        epochs=tuple(EpochRecord(each.epoch, each.start, each.members) for each in books.epochs),
+        epochs=tuple(
+            EpochRecord(epoch.epoch, epoch.start, epoch.members) for epoch in books.epochs
+        ),
         **_dump_accounts(books),
         snapshot_ms=books.snapshot_ms,
         tasks=tuple(_dump_task(task) for task in books.tasks.values()),
@@ -255,12 +257,12 @@ def dump(books: Books) -> bytes:
         markets=tuple(market for _, market in sorted(books.markets.items())),
         bidders=tuple(sorted(books.bidders.items())),
         variables=tuple(books.variables.values()),
-        announced=tuple(told for _, told in sorted(books.announced.items())),
+        announced=tuple(announcement for _, announcement in sorted(books.announced.items())),
         consents=tuple(sorted(books.consents.items())),
         switches=tuple(books.switches),
         newcomers=tuple(sorted(books.newcomers)),
         away=tuple((task.id, task.away) for task in books.tasks.values() if task.away),
-        vouched=tuple(each for _, each in sorted(books.vouched.items())),
+        vouched=tuple(statement for _, statement in sorted(books.vouched.items())),
         votes=tuple((*pair, successor) for pair, successor in sorted(books.votes.items())),
         closed=tuple(books.closed.items()),
         seating=dump_seating(books.seating),
@@ -275,7 +277,7 @@ def dump(books: Books) -> bytes:
         answers=tuple(
             (task.id, _dump_answers(task)) for task in books.tasks.values() if task.answers
         ),
-        key_fees=tuple((x.id, x.key_fees) for x in books.tasks.values() if x.key_fees),
+        key_fees=tuple((task.id, task.key_fees) for task in books.tasks.values() if task.key_fees),
         **_dump_version_6(books),
         clocks=tuple(report for _, report in sorted(books.clocks.items())),
         excuses=tuple(sorted(books.excuses.items())),
@@ -295,12 +297,14 @@ def _dump_version_6(books: Books) -> dict[str, Any]:
 
 
 def _load_version_6(record: StateRecord, books: Books) -> None:
-    books.polls = {each.id: each for each in record.polls}
+    books.polls = {poll.id: poll for poll in record.polls}
     books.delegates = dict(record.delegates)
     books.set_rates(record.rates)
     books.tabs = HeldTabs(record.tabs)
     books.amending = list(record.amending)
-    books.allowances = {(each.payer, each.terms.to): each for each in record.allowances}
+    books.allowances = {
+        (allowance.payer, allowance.terms.to): allowance for allowance in record.allowances
+    }
 
 
 def _dump_accounts(books: Books) -> dict[str, Any]:
@@ -332,9 +336,9 @@ def _encode(record: StateRecord) -> bytes:
     searched for keys to sort."""
     to_plain = cache(_to_plain)  # many tasks have the same terms
     tasks = [replace(task, terms=to_plain(task.terms)) for task in record.tasks]
-    long = {name: getattr(record, name) for name in _FIELDS_WITHOUT_MAPS} | {"tasks": tasks}
-    plain = _to_plain(replace(record, **dict.fromkeys(long, ())))
-    plain |= {name: _to_builtins(value) for name, value in long.items() if value}
+    long_fields = {name: getattr(record, name) for name in _FIELDS_WITHOUT_MAPS} | {"tasks": tasks}
+    plain = _to_plain(replace(record, **dict.fromkeys(long_fields, ())))
+    plain |= {name: _to_builtins(value) for name, value in long_fields.items() if value}
     return cbor.encode_ordered({name: plain[name] for name in cbor.order_keys(plain)})
 
 
@@ -348,7 +352,11 @@ def _to_plain(value: Any) -> Any:
 
 def _add_pacing(record: StateRecord, books: Books) -> StateRecord:
     """Return `record` with the fields that version 5 and later added to the state."""
-    refusals = [(key, a.refused_ms) for key, a in books.agents.items() if a.refused_ms is not None]
+    refusals = [
+        (key, agent.refused_ms)
+        for key, agent in books.agents.items()
+        if agent.refused_ms is not None
+    ]
     roll = None
     if books.rules.drawn_bidders:
         books.get_sellers()
@@ -362,8 +370,12 @@ def _add_pacing(record: StateRecord, books: Books) -> StateRecord:
             _dump_pacing(task) for task in books.tasks.values() if task.rules.kept_by_tasks
         ),
         refusals=tuple(sorted(refusals)),
-        readings=tuple((x.id, _dump_readings(x)) for x in books.tasks.values() if x.readings),
-        carried=tuple(sorted((key, x.carried) for key, x in books.agents.items() if x.carried)),
+        readings=tuple(
+            (task.id, _dump_readings(task)) for task in books.tasks.values() if task.readings
+        ),
+        carried=tuple(
+            sorted((key, agent.carried) for key, agent in books.agents.items() if agent.carried)
+        ),
         strikes=tuple(books.strikes.values()),
     )
 
@@ -377,7 +389,7 @@ def load(data: bytes, books: Books) -> None:
     books.time_ms = record.time_ms
     books.opened_count = record.opened_count
     books.switches = list(record.switches)
-    books.epochs = [_load_epoch(each, books) for each in record.epochs]
+    books.epochs = [_load_epoch(epoch, books) for epoch in record.epochs]
     if not books.epochs:
         raise InvalidSchema("the state names no members")
     books.committee = books.epochs[-1]
@@ -408,7 +420,7 @@ def load(data: bytes, books: Books) -> None:
     _load_version_6(record, books)
     books.pools = {pool.id: pool for pool in record.pools}
     books.tasks = {task.id: _load_task(task) for task in record.tasks}
-    books.auctions = {each.id: load_auction(each) for each in record.auctions}
+    books.auctions = {auction.id: load_auction(auction) for auction in record.auctions}
     try:
         for id_, agents in record.away:
             books.tasks[id_].away = agents
@@ -428,10 +440,12 @@ def load(data: bytes, books: Books) -> None:
 
 def _load_members(record: StateRecord, books: Books) -> None:
     """Load the members' announcements, and their votes on versions, bridges and each other."""
-    books.announced = {told.member: told for told in record.announced}
+    books.announced = {announcement.member: announcement for announcement in record.announced}
     books.consents = dict(record.consents)
     books.newcomers = set(record.newcomers)
-    books.vouched = {(each.committee, each.member): each for each in record.vouched}
+    books.vouched = {
+        (statement.committee, statement.member): statement for statement in record.vouched
+    }
     books.votes = {(voter, member): successor for voter, member, successor in record.votes}
     books.closed = dict(record.closed)
     books.seating = load_seating(record.seating)
@@ -440,8 +454,8 @@ def _load_members(record: StateRecord, books: Books) -> None:
 
 def _load_pacing(record: StateRecord, books: Books) -> None:
     """The inverse of `_add_pacing`. Raises KeyError."""
-    for each in record.pacings:
-        _pace_task(books.tasks[each.task], each)
+    for pacing in record.pacings:
+        _pace_task(books.tasks[pacing.task], pacing)
     for id_, credits in record.key_fees:
         books.tasks[id_].key_fees = credits
     for id_, readings in record.readings:
@@ -476,10 +490,22 @@ def _pace_task(task: Task, record: PacingRecord) -> None:
 
 def dump_task(task: Task) -> bytes:
     """The encoding of one task between two batches, for a node that holds no whole state."""
-    more = (task.away, tuple(sorted(task.keys.items())), _dump_answers(task))
-    later = (task.key_fees, _dump_readings(task))
-    plain = _to_plain(LoneTask(_dump_task(task), _dump_pacing(task), *more, *later))
-    return cbor.encode_ordered(plain if task.readings else plain[: -1 if task.key_fees else -2])
+    record = LoneTask(
+        task=_dump_task(task),
+        pacing=_dump_pacing(task),
+        away=task.away,
+        keys=tuple(sorted(task.keys.items())),
+        answers=_dump_answers(task),
+        key_fees=task.key_fees,
+        readings=_dump_readings(task),
+    )
+    fields = _to_plain(record)
+    # Leave out the trailing fields that have their defaults.
+    if not task.readings:
+        fields = fields[:-1]
+        if not task.key_fees:
+            fields = fields[:-1]
+    return cbor.encode_ordered(fields)
 
 
 def load_task(data: bytes) -> Task:
@@ -524,9 +550,9 @@ def _read_record(value: Any) -> StateRecord:
 def _load_epoch(record: EpochRecord, books: Books) -> Committee:
     committee = books.committee
     semantics = books.get_semantics_of(record.epoch)
-    at = (committee.network, committee.id, record.epoch, record.members, record.start)
+    fields = (committee.network, committee.id, record.epoch, record.members, record.start)
     try:
-        return Committee(*at, semantics=semantics)
+        return Committee(*fields, semantics=semantics)
     except ValueError as error:
         raise InvalidSchema(f"epoch {record.epoch}: {error}") from None
 
@@ -536,11 +562,11 @@ def _check_border(border: Border, committee: Committee) -> None:
     committee."""
     if not border.epochs:
         raise InvalidSchema("a border names no members")
-    for each in border.epochs:
+    for epoch in border.epochs:
         try:
-            Committee(committee.network, border.committee, each.epoch, each.members, each.start)
+            Committee(committee.network, border.committee, epoch.epoch, epoch.members, epoch.start)
         except ValueError as error:
-            raise InvalidSchema(f"epoch {each.epoch} beyond a border: {error}") from None
+            raise InvalidSchema(f"epoch {epoch.epoch} beyond a border: {error}") from None
 
 
 def _dump_task(task: Task) -> TaskRecord:
@@ -572,7 +598,9 @@ def _dump_task(task: Task) -> TaskRecord:
         waiting=tuple(sorted(task.waiting)),
         inventories=tuple(sorted(task.inventories.items())),
         invited=tuple(sorted(task.invited.items())),
-        bids=tuple(BidRecord(k, b.commitment, b.price) for k, b in sorted(task.bids.items())),
+        bids=tuple(
+            BidRecord(key, bid.commitment, bid.price) for key, bid in sorted(task.bids.items())
+        ),
         seed=task.seed,
         executor=task.executor,
         price=task.price,
@@ -585,8 +613,8 @@ def _dump_task(task: Task) -> TaskRecord:
         holders=task.holders,
         verifiers=task.verifiers,
         works=tuple(
-            WorkRecord(k, w.commitment, w.output, w.output_bytes, w.score)
-            for k, w in sorted(task.works.items())
+            WorkRecord(key, work.commitment, work.output, work.output_bytes, work.score)
+            for key, work in sorted(task.works.items())
         ),
     )
 
@@ -600,8 +628,12 @@ def _dump_pacing(task: Task) -> PacingRecord:
         busy=tuple(sorted(key for key, bid in task.bids.items() if bid.is_busy)),
         checks_ms=task.checks_ms,
         beats=tuple(sorted(task.beats.items())),
-        rejections=tuple(sorted((k, w.rejection) for k, w in task.works.items() if w.rejection)),
-        packs=tuple((k, _to_plain(w.pack)) for k, w in sorted(task.works.items()) if w.pack),
+        rejections=tuple(
+            sorted((key, work.rejection) for key, work in task.works.items() if work.rejection)
+        ),
+        packs=tuple(
+            (key, _to_plain(work.pack)) for key, work in sorted(task.works.items()) if work.pack
+        ),
         spot=task.spot,
         quotes=tuple(sorted(task.quotes.items())),
         stalled_by=task.stalled_by,
@@ -614,12 +646,14 @@ def _dump_readings(task: Task) -> tuple[tuple[bytes, Reading], ...]:
 
 
 def _dump_answers(task: Task) -> tuple[AnswersRecord, ...]:
-    said = sorted(task.answers.items())
-    return tuple(AnswersRecord(key, each.seal, each.hidden, each.opened) for key, each in said)
+    answers = sorted(task.answers.items())
+    return tuple(
+        AnswersRecord(key, answer.seal, answer.hidden, answer.opened) for key, answer in answers
+    )
 
 
 def _load_answers(records: tuple[AnswersRecord, ...]) -> dict[bytes, Answered]:
-    return {each.party: Answered(each.seal, each.hidden, each.opened) for each in records}
+    return {record.party: Answered(record.seal, record.hidden, record.opened) for record in records}
 
 
 def _load_task(record: TaskRecord) -> Task:

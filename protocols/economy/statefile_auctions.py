@@ -69,8 +69,8 @@ def dump_auction(auction: Auction) -> AuctionRecord:
         placed=tuple(auction.placed.values()),
         seed=auction.seed,
         agreements=tuple(
-            AgreementRecord(each.award, each.deposit, each.delivered)
-            for _, each in sorted(auction.agreements.items())
+            AgreementRecord(agreement.award, agreement.deposit, agreement.delivered)
+            for _, agreement in sorted(auction.agreements.items())
         ),
         solution=auction.solution,
         proof=auction.proof,
@@ -79,17 +79,17 @@ def dump_auction(auction: Auction) -> AuctionRecord:
 
 
 def load_auction(record: AuctionRecord) -> Auction:
-    plain = {name: getattr(record, name) for name in record.__struct_fields__}
-    plain["waiting"] = dict.fromkeys(record.waiting)
-    plain["inventories"] = dict(record.inventories)
-    plain["solvers"] = dict.fromkeys(record.solvers)
-    plain["weights"] = dict(record.weights)
-    plain["bids"] = {
+    fields = {name: getattr(record, name) for name in record.__struct_fields__}
+    fields["waiting"] = dict.fromkeys(record.waiting)
+    fields["inventories"] = dict(record.inventories)
+    fields["solvers"] = dict.fromkeys(record.solvers)
+    fields["weights"] = dict(record.weights)
+    fields["bids"] = {
         bid.bidder: SealedBid(bid.weight_ppm, bid.commitment, bid.bundles) for bid in record.bids
     }
-    plain["placed"] = {bid.bidder: bid for bid in record.placed}
-    plain["agreements"] = {
-        each.award.winner: Agreement(each.award, each.deposit, each.delivered)
-        for each in record.agreements
+    fields["placed"] = {bid.bidder: bid for bid in record.placed}
+    fields["agreements"] = {
+        agreement.award.winner: Agreement(agreement.award, agreement.deposit, agreement.delivered)
+        for agreement in record.agreements
     }
-    return Auction(**plain)
+    return Auction(**fields)

@@ -81,7 +81,8 @@ def dump_changes(changed: Mapping[bytes, Entry]) -> Changes:
     offers = [tuple(map(_get_offer, entry)) for entry in entries]
     indexes = {offer: index for index, offer in enumerate(dict.fromkeys(offers))}
     bonds = _pack([entry[0].bond if entry else 0 for entry in entries])
-    return Changes((b"".join(keys), bonds, _pack(map(indexes.__getitem__, offers))), tuple(indexes))
+    offer_indexes = _pack(map(indexes.__getitem__, offers))
+    return Changes(agents=(b"".join(keys), bonds, offer_indexes), offers=tuple(indexes))
 
 
 def load_changes(changes: Changes) -> dict[bytes, Entry]:
@@ -93,7 +94,7 @@ def load_changes(changes: Changes) -> dict[bytes, Entry]:
     for key, bond, index in _read_rows(changes.agents):
         if not 0 <= index < len(offers):
             raise InvalidSchema(f"an agent had offer {index}, and there are {len(offers)}")
-        changed[key] = tuple(make_seller(key, bond, *each) for each in offers[index])
+        changed[key] = tuple(make_seller(key, bond, *fields) for fields in offers[index])
     return changed
 
 
@@ -132,20 +133,24 @@ def load_tables(tables: Tables, books: Books) -> None:
     for key, index in _read_rows(tables.agents):
         if not 0 <= index < len(profiles):
             raise InvalidSchema(f"an agent has profile {index}, and there are {len(profiles)}")
-        each = profiles[index]
+        profile = profiles[index]
         books.profiles[key] = tables.profiles[index]
-        agent = books.agents[key] = Agent(
-            each.capabilities, each.paused, each.banned, slots=dict(each.slots), quotes=each.quotes
+        books.agents[key] = Agent(
+            profile.capabilities,
+            profile.paused,
+            profile.banned,
+            slots=dict(profile.slots),
+            quotes=profile.quotes,
+            resources=profile.resources,
+            buyers=profile.buyers,
         )
-        agent.resources = each.resources
-        agent.buyers = each.buyers
     books.reputation.restore([Score(*row) for row in _read_rows(tables.scores)], tables.ratings)
 
 
 def _check_distinct(offered: Sequence[OfferedCapability]) -> None:
     """Raise InvalidSchema if a capability is offered twice, which the index of sellers cannot
     hold."""
-    if (count := len({each.id for each in offered})) < len(offered):
+    if (count := len({capability.id for capability in offered})) < len(offered):
         raise InvalidSchema(f"an agent has {len(offered)} offers for {count} capabilities")
 
 
@@ -170,11 +175,11 @@ def _pack(numbers: Iterable[int]) -> bytes:
 def _read_rows(columns: Sequence[bytes]) -> Iterable[tuple[Any, ...]]:
     """The rows of a table whose first column holds keys. Raises InvalidSchema."""
     count = len(columns[0]) // _KEY_BYTES
-    read = []
+    decoded = []
     for index, column in enumerate(columns):
         size = count * (_INT_BYTES if index else _KEY_BYTES)
         if len(column) != size:
             raise InvalidSchema(f"a column of the state has {len(column)} bytes instead of {size}")
-        form = ">q" if index else f"{_KEY_BYTES}s"
-        read.append([value for (value,) in struct.iter_unpack(form, column)])
-    return zip(*read, strict=True)
+        layout = ">q" if index else f"{_KEY_BYTES}s"
+        decoded.append([value for (value,) in struct.iter_unpack(layout, column)])
+    return zip(*decoded, strict=True)

@@ -37,8 +37,8 @@ def compute_chosen_lease_ms(rules: Parameters, terms: TaskTerms, duration_ms: in
     """The default lease that a buyer's node sets before version 5: half of the task's duration. The
     other half is for the queue, and for a retry by another seller.
     """
-    spare_ms = 2 * rules.bid_phase_ms + compute_key_ms(rules, terms) + terms.grace_ms
-    return min((duration_ms - spare_ms) // 2, rules.lease_ms_max)
+    overhead_ms = 2 * rules.bid_phase_ms + compute_key_ms(rules, terms) + terms.grace_ms
+    return min((duration_ms - overhead_ms) // 2, rules.lease_ms_max)
 
 
 def compute_key_ms(rules: Parameters, terms: TaskTerms) -> int:
@@ -91,13 +91,14 @@ def compute_fee_max(rules: Parameters, terms: TaskTerms, budget: int) -> int:
 
 def compute_executor_escrow(rules: Parameters, terms: TaskTerms, budget: int) -> int:
     """The part of the escrow that is kept for the seller's price and bonus."""
-    most = get_price_max(terms, budget)
-    return most + compute_bonus(rules, terms, most)
+    price_max = get_price_max(terms, budget)
+    return price_max + compute_bonus(rules, terms, price_max)
 
 
 def compute_time_price(second_price: int, run_us: int, items: int) -> int:
     """The price of `items` runs of `run_us` each, in credits. Only the sum is rounded up."""
-    return -(-second_price * run_us * items // 10**12)
+    units_per_credit = 10**12  # millionths of a credit, times microseconds in a second
+    return -(-second_price * run_us * items // units_per_credit)
 
 
 def compute_bid_deposit(rules: Parameters, task: Task) -> int:

@@ -61,9 +61,9 @@ class Unbondings:
 
     def remove(self, unbonding: Unbonding) -> None:
         del self._waiting[bisect_left(self._waiting, unbonding)]
-        mine = self._of[unbonding.account]
-        mine.remove(unbonding)
-        if not mine:
+        of_account = self._of[unbonding.account]
+        of_account.remove(unbonding)
+        if not of_account:
             del self._of[unbonding.account]
 
     def hand_over(self, account: bytes, successor: bytes) -> None:

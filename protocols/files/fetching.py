@@ -97,7 +97,7 @@ class _Fetch:
 
     def is_withheld(self) -> bool:
         """Whether every peer with a missing chunk keeps timing out. Other files then go first."""
-        offering = (peer for peer, has in self.holders.items() if has > self.first)
+        offering = (peer for peer, available in self.holders.items() if available > self.first)
         return bool(self.overdue) and all(map(self.is_overdue, offering))
 
     def is_overdue(self, peer: bytes) -> bool:
@@ -121,11 +121,13 @@ class _Line:
         delay_ms = now_ms - asked_ms
         self.latest_ms = delay_ms
         self.least_ms = min(self.least_ms, delay_ms)
-        if delay_ms <= self.least_ms + min(max(_QUEUE_MS_MIN, self.least_ms), QUEUE_MS_MAX):
+        allowed_queue_ms = min(max(_QUEUE_MS_MIN, self.least_ms), QUEUE_MS_MAX)
+        if delay_ms <= self.least_ms + allowed_queue_ms:
             self.window = min(self.window + 1, WINDOW_CHUNKS_MAX)
         elif asked_ms >= self.shrunk_ms:  # one lost packet delays a whole window of chunks
             self.shrunk_ms = now_ms
-            self.window = max(self.window * 3 // 4, 1 if self.least_ms > SLOW_MS else 2)
+            window_min = 1 if self.least_ms > SLOW_MS else 2
+            self.window = max(self.window * 3 // 4, window_min)
 
 
 class Fetches:
@@ -150,8 +152,15 @@ class Fetches:
         flags = bytearray(count_chunks(file.size))
         for index in have:
             flags[index] = 1
-        times = (now_ms, now_ms + SEARCH_MS_MAX, now_ms + ASK_MS_MIN)
-        self._fetches[file] = _Fetch(file, flags, flags.count(0), *times, first=flags.index(0))
+        self._fetches[file] = _Fetch(
+            file,
+            have=flags,
+            left=flags.count(0),
+            progress_ms=now_ms,
+            deadline_ms=now_ms + SEARCH_MS_MAX,
+            ask_ms=now_ms + ASK_MS_MIN,
+            first=flags.index(0),
+        )
 
     def add_holders(
         self, file: FileRef, peers: Iterable[bytes], now_ms: int, *, is_patient: bool
@@ -198,7 +207,9 @@ class Fetches:
     def list_coming(self, file: FileRef) -> set[int]:
         """The chunks of a running fetch for which others than co-sellers have been asked."""
         fetch = self._fetches[file]
-        return {x for x, peers in fetch.asked.items() if not all(map(fetch.is_co_seller, peers))}
+        return {
+            index for index, peers in fetch.asked.items() if not all(map(fetch.is_co_seller, peers))
+        }
 
     def cancel(self, file: FileRef) -> None:
         fetch = self._fetches.pop(file, None)
@@ -221,8 +232,8 @@ class Fetches:
             fetch.deadline_ms = now_ms + STALL_MS_MAX
         if have.coming and fetch.is_patient:
             # while a member delivers other files, this one may be queued
-            line = self._lines.get(peer)
-            fetch.progress_ms = max(fetch.progress_ms, line.chunk_ms if line else 0)
+            flow = self._lines.get(peer)
+            fetch.progress_ms = max(fetch.progress_ms, flow.chunk_ms if flow else 0)
             until_ms = min(now_ms + SEARCH_MS_MAX, fetch.progress_ms + COMING_MS_MAX)
             fetch.deadline_ms = max(fetch.deadline_ms, until_ms)
         if have.coming and have.chunks > fetch.holders[peer]:
@@ -242,11 +253,11 @@ class Fetches:
             del fetch.holders[peer]
             fetch.liars.add(peer)
             return [Lied(peer, fetch.file), *self._fill(now_ms)]
-        for asked, asked_ms in fetch.asked.pop(index, {}).items():
-            self._lines[asked].owed -= 1
+        for asked_peer, asked_ms in fetch.asked.pop(index, {}).items():
+            self._lines[asked_peer].owed -= 1
             # Another peer was faster. Ask this one for no more chunks until it reports again.
-            if asked != peer:
-                self._suspend(fetch, asked)
+            if asked_peer != peer:
+                self._suspend(fetch, asked_peer)
             elif len(chunk.data) == CHUNK_BYTES:
                 self._lines[peer].note_delay(asked_ms, now_ms)
         self._excuse_waiting(peer, now_ms)
@@ -294,22 +305,25 @@ class Fetches:
                 self.cancel(fetch.file)
                 actions.append(Failed(fetch.file, _explain(fetch)))
                 continue
-            times = (each for peers in fetch.asked.values() for each in peers.items())
-            for peer in sorted({peer for peer, ms in times if now_ms - ms >= CHUNK_MS_MAX}):
+            requests = (request for peers in fetch.asked.values() for request in peers.items())
+            timed_out = {peer for peer, asked_ms in requests if now_ms - asked_ms >= CHUNK_MS_MAX}
+            for peer in sorted(timed_out):
                 fetch.overdue[peer] = fetch.overdue.get(peer, 0) + 1
                 self._suspend(fetch, peer)
             if now_ms >= fetch.ask_ms:
                 fetch.pause_ms = min(2 * fetch.pause_ms, ASK_MS_MAX)
                 fetch.ask_ms = now_ms + fetch.pause_ms
-                lacking = (peer for peer, has in fetch.holders.items() if has < len(fetch.have))
+                lacking = (
+                    peer for peer, available in fetch.holders.items() if available < len(fetch.have)
+                )
                 actions += (Send(peer, FileAsk(fetch.file)) for peer in lacking)
         return actions + self._fill(now_ms)
 
     def _excuse_waiting(self, peer: bytes, now_ms: int) -> None:
         """After `peer` delivered a chunk, extend the deadlines of other files queued for it."""
-        if (line := self._lines.get(peer)) is None:
+        if (flow := self._lines.get(peer)) is None:
             return
-        line.chunk_ms = now_ms
+        flow.chunk_ms = now_ms
         for fetch in self._fetches.values():
             is_waiting = not fetch.asked and fetch.holders.get(peer, 0) > fetch.first
             if is_waiting and fetch.was_found and not fetch.is_overdue(peer):
@@ -320,17 +334,19 @@ class Fetches:
         the fewest missing. A file of one chunk is requested even if the window is full.
         """
         actions: list[Action] = []
-        for fetch in sorted(self._fetches.values(), key=lambda x: (x.is_withheld(), x.left)):
-            for peer, has in fetch.holders.items():
-                if has <= fetch.first and not fetch.is_co_seller(peer):
+        for fetch in sorted(
+            self._fetches.values(), key=lambda fetch: (fetch.is_withheld(), fetch.left)
+        ):
+            for peer, available in fetch.holders.items():
+                if available <= fetch.first and not fetch.is_co_seller(peer):
                     continue
-                line = self._lines.get(peer) or self._lines.setdefault(peer, _Line())
-                while line.owed < line.window or len(fetch.have) == 1:
-                    index = _choose(fetch, peer, line, now_ms)
+                flow = self._lines.get(peer) or self._lines.setdefault(peer, _Line())
+                while flow.owed < flow.window or len(fetch.have) == 1:
+                    index = _choose(fetch, peer, flow, now_ms)
                     if index is None:
                         break
                     fetch.asked.setdefault(index, {})[peer] = now_ms
-                    line.owed += 1
+                    flow.owed += 1
                     actions.append(Send(peer, FileWant(fetch.file, index)))
         return actions
 
@@ -350,28 +366,28 @@ class Fetches:
                     del fetch.asked[index]
 
 
-def _choose(fetch: _Fetch, peer: bytes, line: _Line, now_ms: int) -> int | None:
+def _choose(fetch: _Fetch, peer: bytes, flow: _Line, now_ms: int) -> int | None:
     """The next chunk to ask this holder for: an unrequested one, or else one that is late."""
-    has = fetch.holders[peer]
-    late_ms = LATE_MS + 2 * line.latest_ms
+    available = fetch.holders[peer]
+    late_ms = LATE_MS + 2 * flow.latest_ms
     if fetch.swap is None:
-        chosen = _find_unrequested(fetch, has)
+        chosen = _find_unrequested(fetch, available)
     elif fetch.is_co_seller(peer):
         chosen = fetch.swap.choose_for_seller(peer, fetch.asked)
     else:
-        chosen = fetch.swap.choose_for_buyer(fetch.first, has, fetch.asked, now_ms - late_ms)
+        chosen = fetch.swap.choose_for_buyer(fetch.first, available, fetch.asked, now_ms - late_ms)
     if chosen is not None:
         return chosen
     for index, peers in fetch.asked.items():
-        if index < has and peer not in peers and now_ms - max(peers.values()) >= late_ms:
+        if index < available and peer not in peers and now_ms - max(peers.values()) >= late_ms:
             return index
     return None
 
 
-def _find_unrequested(fetch: _Fetch, has: int) -> int | None:
-    index = fetch.have.find(0, fetch.first, has)
+def _find_unrequested(fetch: _Fetch, available: int) -> int | None:
+    index = fetch.have.find(0, fetch.first, available)
     while index in fetch.asked:
-        index = fetch.have.find(0, index + 1, has)
+        index = fetch.have.find(0, index + 1, available)
     return index if index >= 0 else None
 
 

@@ -79,10 +79,10 @@ class Swap:
         self._reported_ms: dict[int, int] = {}
         """For each missing chunk, when a co-seller first reported it as coming or held."""
 
-    def note_report(self, peer: bytes, report: FileHave, first: int, now_ms: int) -> None:
+    def note_report(self, peer: bytes, report: FileHave, first_missing: int, now_ms: int) -> None:
         states = dict(enumerate(report.further or b"", report.chunks))
         self.held[peer] = set()
-        for index in self._list_missing(first):
+        for index in self._list_missing(first_missing):
             state = HELD if index < report.chunks else states.get(index, MISSING)
             if state != MISSING:
                 self._reported_ms.setdefault(index, now_ms)
@@ -102,27 +102,38 @@ class Swap:
         return min(self.held[peer].difference(asked), default=None)
 
     def choose_for_buyer(
-        self, first: int, has: int, asked: Container[int], overdue_ms: int
+        self, first_missing: int, available: int, asked: Container[int], overdue_ms: int
     ) -> int | None:
-        """The next of the buyer's `has` chunks to ask it for: one that no co-seller has reported,
-        or else one that was reported by `overdue_ms` and has not come."""
-        wanted = [x for x in self._list_missing(first) if x < has and x not in asked]
-        if unreported := [x for x in wanted if x not in self._reported_ms]:
+        """The next of the buyer's `available` chunks to ask it for: one that no co-seller has
+        reported, or else one that was reported by `overdue_ms` and has not come."""
+        wanted = [
+            index
+            for index in self._list_missing(first_missing)
+            if index < available and index not in asked
+        ]
+        if unreported := [index for index in wanted if index not in self._reported_ms]:
             return min(unreported, key=self._rank)
-        return max((x for x in wanted if self._reported_ms[x] <= overdue_ms), default=None)
+        return max(
+            (index for index in wanted if self._reported_ms[index] <= overdue_ms), default=None
+        )
 
     def _rank(self, index: int) -> tuple[int, int]:
         """Others' stripes are taken from the end, which their owners reach last."""
         distance = (index - self.group.stripe) % (len(self.group.others) + 1)
         return distance, -index if distance else index
 
-    def _list_missing(self, first: int) -> list[int]:
-        flags = self._have[first : first + AHEAD_CHUNKS_MAX]
-        return [index for index, flag in enumerate(flags, first) if not flag]
+    def _list_missing(self, first_missing: int) -> list[int]:
+        flags = self._have[first_missing : first_missing + AHEAD_CHUNKS_MAX]
+        return [index for index, flag in enumerate(flags, first_missing) if not flag]
 
 
 def encode_states(start: int, held: Container[int], coming: Container[int]) -> bytes:
     """The field `further` of a report whose `chunks` is `start`."""
-    indexes = range(start, start + AHEAD_CHUNKS_MAX)
-    states = bytes(HELD if x in held else COMING if x in coming else MISSING for x in indexes)
+
+    def get_state(index: int) -> int:
+        if index in held:
+            return HELD
+        return COMING if index in coming else MISSING
+
+    states = bytes(map(get_state, range(start, start + AHEAD_CHUNKS_MAX)))
     return states.rstrip(bytes([MISSING]))

@@ -9,8 +9,10 @@ TRIALS = 20
 
 
 class Contest:
-    def __init__(self, first: str) -> None:
-        self.best = first
+    """Tracks each forecaster's decaying sum of errors; `best` names the one to use."""
+
+    def __init__(self, default: str) -> None:
+        self.best = default
         self._errors = dict[str, float]()
         self._count = 0
 

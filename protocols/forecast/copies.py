@@ -35,11 +35,11 @@ def find_obstacle(books: Books, task: Task) -> str:
     """Why a task cannot have a copy; empty if it can. A copy needs one further seller."""
     if task.items > 1 or task.terms.votes:
         return "packs and votes get no second copy"
-    able = books.list_eligible(task.capability, task.requester, task.terms.verification)
-    able = books.select_able(able, task.capability, task.terms)
-    avoided = (*(task.terms.avoid or ()), task.executor or min(able, default=b""))
+    sellers = books.list_eligible(task.capability, task.requester, task.terms.verification)
+    sellers = books.select_able(sellers, task.capability, task.terms)
+    avoided = (*(task.terms.avoid or ()), task.executor or min(sellers, default=b""))
     copy = dataclasses.replace(task, terms=replace(task.terms, avoid=avoided))
-    if len(able) < 2 or not can_be_checked(books, copy):
+    if len(sellers) < 2 or not can_be_checked(books, copy):
         return "a second copy needs one more seller than there are"
     return ""
 
@@ -54,8 +54,14 @@ def plan_copy(task: Task, run_ms: int, usual_ms: float | None, now_ms: int) -> T
     avoided = tuple(sorted({*(task.terms.avoid or ()), task.executor or b""}))
     if len(avoided) > AVOIDED_MAX or now_ms >= task.deadline_ms:
         return None
-    given = (task.capability, task.input, task.input_bytes, task.budget)
-    return TaskSpec(*given, task.deadline_ms - now_ms, replace(task.terms, avoid=avoided))
+    return TaskSpec(
+        task.capability,
+        task.input,
+        task.input_bytes,
+        task.budget,
+        task.deadline_ms - now_ms,
+        replace(task.terms, avoid=avoided),
+    )
 
 
 def choose_needless(first: Task | None, copy: Task | None, *, has_copy_won: bool) -> Task | None:
@@ -65,8 +71,13 @@ def choose_needless(first: Task | None, copy: Task | None, *, has_copy_won: bool
     A task is not cancelled during its auction either, because bids that arrived afterwards would
     cost their sellers a fee.
     """
-    has_first_sealed = first is None or first.stage not in _UNSEALED
-    loser = copy if has_first_sealed else first if has_copy_won else None
+    has_first_committed = first is None or first.stage not in _UNSEALED
+    if has_first_committed:
+        loser = copy
+    elif has_copy_won:
+        loser = first
+    else:
+        return None
     if loser and loser.stage in ("queued", "lease") and not loser.overdue:
         return loser
     return None

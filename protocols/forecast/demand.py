@@ -17,39 +17,45 @@ _DAY_MS = 86_400_000
 
 
 class Demand:
+    """Runs several forecasters, and sets `forecast` by the one with the least recent error."""
+
     def __init__(self, interval_ms: int) -> None:
-        day = _DAY_MS // interval_ms
-        self._cycles = {"the day before": day, "the week before": 7 * day}
-        self._values: deque[float] = deque(maxlen=7 * day + 1)
+        intervals_per_day = _DAY_MS // interval_ms
+        self._cycles = {
+            "the day before": intervals_per_day,
+            "the week before": 7 * intervals_per_day,
+        }
+        self._values: deque[float] = deque(maxlen=7 * intervals_per_day + 1)
         self._means: dict[int, float] = {}
         self._said: deque[tuple[dict[str, float], list[float], float]] = deque(maxlen=AHEAD)
-        self._net = Net(6, 0.5)
+        """The forecasts that await their outcome, each with the net's inputs and their scale."""
+        self._net = Net(inputs=6, quantile=0.5)
         self.contest = Contest(f"the mean of {_SPANS[0]} intervals")
         self.forecast = 0.0
 
     def note(self, value: float) -> None:
         """Record the demand of the interval that has just ended, and update `forecast`."""
         if len(self._said) == AHEAD:
-            said, inputs, level = self._said[0]
-            self.contest.note({name: abs(each - value) for name, each in said.items()})
-            self._net.learn(inputs, value / level - 1)
+            forecasts, inputs, scale = self._said[0]
+            self.contest.note({name: abs(forecast - value) for name, forecast in forecasts.items()})
+            self._net.learn(inputs, value / scale - 1)
         self._values.append(value)
         self._means = {n: (self._means.get(n, value) * (n - 1) + value) / n for n in _SPANS}
-        said = self._ask_plain()
-        level = self._means[_SPANS[-1]] + 1
-        inputs = [min(3.0, each / level - 1) for each in said.values()]
+        forecasts = self._ask_plain()
+        scale = self._means[_SPANS[-1]] + 1
+        inputs = [min(3.0, forecast / scale - 1) for forecast in forecasts.values()]
         latest = [self._values[-n] for n in range(1, min(len(self._values), _SPANS[-1]) + 1)]
-        said["the median of the latest intervals"] = median(latest)
-        said["a small neural net"] = max(0.0, level * (1 + self._net.predict(inputs)))
-        self._said.append((said, inputs, level))
-        self.forecast = said[self.contest.best]
+        forecasts["the median of the latest intervals"] = median(latest)
+        forecasts["a small neural net"] = max(0.0, scale * (1 + self._net.predict(inputs)))
+        self._said.append((forecasts, inputs, scale))
+        self.forecast = forecasts[self.contest.best]
 
     def _ask_plain(self) -> dict[str, float]:
         values = self._values
-        said = {LAST: values[-1]} | {
-            f"the mean of {n} intervals": x for n, x in self._means.items()
+        forecasts = {LAST: values[-1]} | {
+            f"the mean of {span} intervals": mean for span, mean in self._means.items()
         }
         for name, cycle in self._cycles.items():
             change = values[AHEAD - 1 - cycle] - values[-1 - cycle] if len(values) > cycle else 0
-            said[name] = max(0.0, values[-1] + change)
-        return said
+            forecasts[name] = max(0.0, values[-1] + change)
+        return forecasts

@@ -36,23 +36,30 @@ class Durations:
         """Each forecaster's time for an input of this size; empty while too few tasks are known."""
         if len(self._all) < ENOUGH:
             return {}
-        usual = self._pick(self._all)
-        alike = self._by_size.get(size.bit_length(), ())
-        sized = self._pick(alike) if len(alike) >= ENOUGH else usual
-        return {ALL: usual, BY_SIZE: sized, NET: sized * exp(self._net.predict(self._scale(size)))}
+        overall = self._pick(self._all)
+        same_size = self._by_size.get(size.bit_length(), ())
+        by_size = self._pick(same_size) if len(same_size) >= ENOUGH else overall
+        return {
+            ALL: overall,
+            BY_SIZE: by_size,
+            NET: by_size * exp(self._net.predict(self._scale(size))),
+        }
 
-    def note(self, size: int, ms: float) -> None:
-        ms = max(ms, 1)
-        if said := self.list_forecasts(size):
-            self.held.append(ms <= said[self.contest.best])
+    def note(self, size: int, duration_ms: float) -> None:
+        duration_ms = max(duration_ms, 1)
+        if forecasts := self.list_forecasts(size):
+            self.held.append(duration_ms <= forecasts[self.contest.best])
             self.contest.note(
-                {name: compute_loss(self._quantile, x, ms) for name, x in said.items()}
+                {
+                    name: compute_loss(self._quantile, forecast, duration_ms)
+                    for name, forecast in forecasts.items()
+                }
             )
-            self._net.learn(self._scale(size), log(ms / said[BY_SIZE]))
+            self._net.learn(self._scale(size), log(duration_ms / forecasts[BY_SIZE]))
         else:
             self._size += log2(size + 1) / ENOUGH
-        self._all.append(ms)
-        self._by_size.setdefault(size.bit_length(), deque(maxlen=KEPT)).append(ms)
+        self._all.append(duration_ms)
+        self._by_size.setdefault(size.bit_length(), deque(maxlen=KEPT)).append(duration_ms)
 
     def _scale(self, size: int) -> list[float]:
         return [max(-3.0, min(3.0, log2(size + 1) - self._size))]
@@ -63,4 +70,5 @@ class Durations:
 
 def compute_loss(quantile: float, forecast: float, actual: float) -> float:
     """The pinball loss of a forecast. Its mean is lowest when the forecast is the true quantile."""
-    return (actual - forecast) * (quantile - (actual < forecast))
+    slope = quantile - 1 if actual < forecast else quantile
+    return (actual - forecast) * slope

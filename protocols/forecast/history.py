@@ -27,9 +27,9 @@ _LATER = (Awarded, WorkCommitted, TaskEnded)
 KINDS = (TaskOpened, *_LATER)
 
 
-def believe_run_us(sealed: WorkCommitted, passed_ms: int) -> int:
+def believe_run_us(committed: WorkCommitted, passed_ms: int) -> int:
     """The run time that a seller reports, capped at the time that has passed plus the usual lag."""
-    return min(sealed.run_us or 0, 1_000 * (passed_ms + 2 * STALE_MS_MAX))
+    return min(committed.run_us or 0, 1_000 * (passed_ms + 2 * STALE_MS_MAX))
 
 
 @dataclass(slots=True)
@@ -64,8 +64,8 @@ class Track:
             self.failed.append(outcome == "failed")
         # A task that ended without a result counts only if it took unusually long: an early failure
         # does not show that the work is quick.
-        is_telling = outcome == "settled" or took_ms > (self.most.forecast(size) or took_ms)
-        if task.first_ms and items == 1 and is_telling:
+        is_informative = outcome == "settled" or took_ms > (self.most.forecast(size) or took_ms)
+        if task.first_ms and items == 1 and is_informative:
             self.half.note(size, took_ms)
             self.most.note(size, took_ms)
             self.run.note(size, (task.sealed_ms or now_ms) - task.first_ms)
@@ -75,9 +75,10 @@ class Track:
 
     def find_run_us(self, size: int | None = None) -> int:
         """The mean run time of an input of about this size, or of any; 0 if too few are known."""
-        near = [None] if size is None else [size.bit_length() + step for step in (0, -1, 1)]
-        groups = (self._runs.get(group, ()) for group in near)
-        if not (runs := next((each for each in groups if len(each) >= RUNS_MIN), ())):
+        size_classes = [None] if size is None else [size.bit_length() + step for step in (0, -1, 1)]
+        groups = (self._runs.get(group, ()) for group in size_classes)
+        runs = next((samples for samples in groups if len(samples) >= RUNS_MIN), ())
+        if not runs:
             return 0
         return max(1, sum(run_us for run_us, _ in runs) // sum(items for _, items in runs))
 
@@ -101,6 +102,8 @@ class Known:
 
 
 class History:
+    """The statistics of the capabilities that were asked for most recently."""
+
     def __init__(self, me: bytes) -> None:
         self._me = me
         self._interval = 0
@@ -108,24 +111,25 @@ class History:
         self.known: dict[bytes, Known] = {}
 
     def pass_time(self, now_ms: int) -> None:
-        if (passed := now_ms // INTERVAL_MS - self._interval) > 0:
-            self._interval += passed
-            for known in self.known.values():
-                if passed > GAP_MAX:
-                    known.demand = Demand(INTERVAL_MS)
-                    known.count = 0
-                for _ in range(passed if passed <= GAP_MAX else 0):
-                    known.demand.note(known.count)
-                    known.count = 0
+        if (intervals := now_ms // INTERVAL_MS - self._interval) > 0:
+            self._interval += intervals
+            for stats in self.known.values():
+                if intervals > GAP_MAX:
+                    stats.demand = Demand(INTERVAL_MS)
+                    stats.count = 0
+                    continue
+                for _ in range(intervals):
+                    stats.demand.note(stats.count)
+                    stats.count = 0
 
     def apply(self, facts: Iterable[Fact], now_ms: int) -> None:
         """Count the log records (facts) of one batch. Only those of the types in KINDS matter."""
         self.pass_time(now_ms)
         for fact in facts:
             if isinstance(fact, TaskOpened):
-                known = self.known.get(fact.capability) or Known()
-                known.count += fact.terms.items or 1
-                put_newest(self.known, fact.capability, known, CAPABILITIES_MAX)
+                stats = self.known.get(fact.capability) or Known()
+                stats.count += fact.terms.items or 1
+                put_newest(self.known, fact.capability, stats, CAPABILITIES_MAX)
                 put_newest(self._open, fact.task, _Open(fact), OPEN_MAX)
             elif not isinstance(fact, _LATER) or (task := self._open.get(fact.task)) is None:
                 continue
@@ -142,11 +146,14 @@ class History:
 
     def _end(self, task: _Open, outcome: str, now_ms: int) -> None:
         requester = task.opened.requester
-        known = self.known.get(task.opened.capability)
-        if known is None:
+        stats = self.known.get(task.opened.capability)
+        if stats is None:
             return
         if requester == self._me:
-            known.own.note(task, outcome, now_ms)
-        if sum(x == requester and at > now_ms - SHARE_MS for x, at in known.requesters) < SHARE:
-            known.requesters.append((requester, now_ms))
-            known.public.note(task, outcome, now_ms)
+            stats.own.note(task, outcome, now_ms)
+        recent_buyers = [
+            buyer for buyer, time_ms in stats.requesters if time_ms > now_ms - SHARE_MS
+        ]
+        if recent_buyers.count(requester) < SHARE:
+            stats.requesters.append((requester, now_ms))
+            stats.public.note(task, outcome, now_ms)

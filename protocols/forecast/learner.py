@@ -85,9 +85,9 @@ class Learner:
             weight = min(1, TINY_PARTS * share)
             self._runs = min(self._runs + weight, OWN_RUNS)
             step = weight / self._runs
-            miss = ratio - self.speed
-            self.speed += step * miss
-            self._variance = (1 - step) * (self._variance + step * miss**2)
+            deviation = ratio - self.speed
+            self.speed += step * deviation
+            self._variance = (1 - step) * (self._variance + step * deviation**2)
             self._settle_speed()
 
     def _settle_speed(self) -> None:
@@ -117,11 +117,17 @@ class Learner:
     def choose_markup(self) -> float:
         rate = self.rate * self._priced_speed / 1e6
 
+        def compute_profit(auction: _Contested, markup: float) -> float:
+            pay = markup * rate * auction.seconds if auction.at_bid else auction.rival
+            return pay - rate * auction.seconds
+
         def count_gain(markup: float) -> float:
-            won = (x for x in self._awards if markup * rate * x.seconds <= x.rival - 1)
-            return sum(
-                (markup * rate * x.seconds if x.at_bid else x.rival) - rate * x.seconds for x in won
+            won = (
+                auction
+                for auction in self._awards
+                if markup * rate * auction.seconds <= auction.rival - 1
             )
+            return sum(compute_profit(auction, markup) for auction in won)
 
         return max(MARKUPS, key=count_gain)
 
@@ -131,27 +137,29 @@ class Learner:
         """
         if self._turnover < TURNOVER_FEES * max(1, fee):
             return False
-        wanted = max(self.rate * self._priced_speed * self.choose_markup(), self.posted / RAISE_MAX)
-        wanted = min(wanted, self.posted * RAISE_MAX)
+        new_price = max(
+            self.rate * self._priced_speed * self.choose_markup(), self.posted / RAISE_MAX
+        )
+        new_price = min(new_price, self.posted * RAISE_MAX)
         if oldest_ms <= self._raised_ms:
             is_overdue = now_ms >= self._raised_ms + HOLD_MS
-            wanted = min(wanted, max(self.posted, self.rate if is_overdue else 0))
+            new_price = min(new_price, max(self.posted, self.rate if is_overdue else 0))
         # Round to two digits, so that sellers with similar prices share a bucket in the committee's
         # index of sellers.
-        wanted = max(1, int(float(f"{wanted:.2g}")))
-        if 1 / CHANGE_MIN < wanted / self.posted < CHANGE_MIN:
+        new_price = max(1, int(float(f"{new_price:.2g}")))
+        if 1 / CHANGE_MIN < new_price / self.posted < CHANGE_MIN:
             return False
-        if wanted > self.posted:
+        if new_price > self.posted:
             self._raised_ms = now_ms
-        self.posted = int(wanted)
+        self.posted = int(new_price)
         self._turnover = 0
         return True
 
     def explain(self) -> str:
         markup = self.choose_markup()
-        told = f"it asks {self.posted / 1e6:g} for a second: your rate is {self.rate / 1e6:g}"
+        text = f"it asks {self.posted / 1e6:g} for a second: your rate is {self.rate / 1e6:g}"
         if self._usual_us:
-            told += f", and this machine takes {self.speed:.2f} times the stated time"
-        return told + f"; {markup - 1:.0%} more would have earned most against rivals" * (
-            markup > 1
-        )
+            text += f", and this machine takes {self.speed:.2f} times the stated time"
+        if markup > 1:
+            text += f"; {markup - 1:.0%} more would have earned most against rivals"
+        return text

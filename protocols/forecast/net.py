@@ -26,15 +26,21 @@ class Net:
 
     def learn(self, inputs: Sequence[float], target: float) -> None:
         """Take one gradient step on the pinball loss, where outliers weigh no more than others."""
-        active = self._activate(inputs)
+        activations = self._activate(inputs)
         self._steps = self._steps + 1
-        is_above = sum(map(mul, self._out, active)) > target
-        step = (self._quantile - is_above) * max(_RATE_MIN, _RATE / sqrt(1 + self._steps / 20))
-        for weights, out, value in zip(self._hidden, self._out, active, strict=False):
-            inner = step * out * (1 - value * value)
-            weights[:] = [w + inner * x for w, x in zip(weights, active[HIDDEN:], strict=True)]
-        self._out = [w + step * x for w, x in zip(self._out, active, strict=True)]
+        is_above = sum(map(mul, self._out, activations)) > target
+        slope = self._quantile - 1 if is_above else self._quantile
+        learning_rate = max(_RATE_MIN, _RATE / sqrt(1 + self._steps / 20))
+        step = slope * learning_rate
+        for weights, output_weight, value in zip(
+            self._hidden, self._out, activations, strict=False
+        ):
+            hidden_step = step * output_weight * (1 - value * value)
+            weights[:] = [
+                w + hidden_step * x for w, x in zip(weights, activations[HIDDEN:], strict=True)
+            ]
+        self._out = [w + step * x for w, x in zip(self._out, activations, strict=True)]
 
     def _activate(self, inputs: Sequence[float]) -> list[float]:
-        given = [*inputs, 1.0]
-        return [*(tanh(sum(map(mul, weights, given))) for weights in self._hidden), *given]
+        with_bias = [*inputs, 1.0]
+        return [*(tanh(sum(map(mul, weights, with_bias))) for weights in self._hidden), *with_bias]

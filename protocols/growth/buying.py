@@ -1,7 +1,7 @@
 """Chooses the committee for a buyer's next tasks, and the credits to move there and back.
 
 The network starts with one founding committee (`main`). A grown committee is a further one, formed
-under load. Each has its own ledger, so a buyer sends credits there in lump sums. `there` is the
+under load. Each has its own ledger, so a buyer sends credits there in lump sums. `grown` is the
 state of a grown committee.
 """
 
@@ -38,9 +38,9 @@ def read_queue(
 ) -> Queue:
     """A committee's queue for one capability; it has no slots where nobody offers that."""
     books = state.books
-    usual = state.parameters.awards_active_max
+    default_slots = state.parameters.awards_active_max
     slots = sum(
-        min(books.agents[key].slots.get(capability, usual), books.count_awards_max(key))
+        min(books.agents[key].slots.get(capability, default_slots), books.count_awards_max(key))
         for key in books.list_eligible(capability, buyer, verification)
         if not books.agents[key].paused
     )
@@ -56,7 +56,7 @@ def has_verifiers(state: EconomyState, buyer: bytes, capability: bytes, items: i
 
 
 def choose_queue(
-    consent: Consent, main: Queue, grown: Sequence[Queue], count: int
+    consent: Consent, main: Queue, grown_queues: Sequence[Queue], count: int
 ) -> tuple[Queue, int]:
     """The committee for the first of `count` tasks, and how many of the tasks it gets.
 
@@ -64,38 +64,42 @@ def choose_queue(
     job moves no credits. Otherwise the committee with the shortest queue gets them; among equal
     queues, the one with the most free slots.
     """
-    if not grown:
+    if not grown_queues:
         return main, count
     best = main
     if main.tasks >= main.slots or main.waiting >= consent.queue_tasks:
-        queues = (main, *grown)
-        best = min(queues, key=lambda each: (not each.slots, each.waiting, each.tasks - each.slots))
+        queues = (main, *grown_queues)
+        best = min(
+            queues, key=lambda queue: (not queue.slots, queue.waiting, queue.tasks - queue.slots)
+        )
     return best, min(count, max(best.slots - best.tasks, best.slots // 2, 1))
 
 
-def count_spendable(consent: Consent, there: EconomyState) -> int:
+def count_spendable(consent: Consent, grown: EconomyState) -> int:
     """The credits that a buyer can spend in a grown committee: its free credits there, less one
     operation's fee and, if it also sells there, the credits that it keeps for selling.
     """
-    kept = consent.compute_share(there.parameters)[1] if has_settled(consent.me, there) else 0
-    return max(0, there.stake.get(consent.me, "free") - kept - there.parameters.operation_fee)
+    reserve = 0
+    if has_settled(consent.me, grown):
+        _bond, reserve = consent.compute_share(grown.parameters)
+    return max(0, grown.stake.get(consent.me, "free") - reserve - grown.parameters.operation_fee)
 
 
-def is_low(consent: Consent, there: EconomyState, queue: Queue, most: int) -> bool:
-    """Whether a buyer of tasks that cost up to `most` each should send a further sum."""
-    return count_spendable(consent, there) < _count_sum_tasks(queue) * most // LOW_PARTS
+def is_low(consent: Consent, grown: EconomyState, queue: Queue, cost_max: int) -> bool:
+    """Whether a buyer of tasks that cost up to `cost_max` each should send a further sum."""
+    return count_spendable(consent, grown) < _count_sum_tasks(queue) * cost_max // LOW_PARTS
 
 
 def compute_sum(
     consent: Consent,
     main: EconomyState,
-    there: EconomyState,
+    grown: EconomyState,
     queue: Queue,
-    most: int,
+    cost_max: int,
     committees: int,
     allowance: int,
 ) -> int:
-    """The credits to send to one of the grown `committees` for tasks that cost up to `most` each.
+    """The credits to send to one of the grown `committees` for tasks of up to `cost_max` each.
 
     Each committee gets at most an equal share of the owner's limit, and of the free credits.
     `allowance` is the unused part of that limit. The result is 0 if the sum would add little to the
@@ -104,20 +108,20 @@ def compute_sum(
     me = consent.me
     rules = main.parameters
     amount = min(
-        _count_sum_tasks(queue) * most,
-        consent.credits_max // committees - count_held(me, there),
+        _count_sum_tasks(queue) * cost_max,
+        consent.credits_max // committees - count_held(me, grown),
         (main.stake.get(me, "free") - compute_reserve(rules)) // (committees + 1),
         allowance,
     )
-    in_use = count_spendable(consent, there) + there.stake.get(me, "escrow")
-    least = max(most + 2 * rules.operation_fee, in_use // 2, compute_reserve(rules))
-    return amount if amount >= least else 0
+    in_use = count_spendable(consent, grown) + grown.stake.get(me, "escrow")
+    amount_min = max(cost_max + 2 * rules.operation_fee, in_use // 2, compute_reserve(rules))
+    return amount if amount >= amount_min else 0
 
 
-def compute_return(consent: Consent, there: EconomyState) -> int:
+def compute_return(consent: Consent, grown: EconomyState) -> int:
     """The credits that an idle buyer takes back from a grown committee; 0 if not worth the fee."""
-    amount = count_spendable(consent, there)
-    return amount if amount >= compute_reserve(there.parameters) else 0
+    amount = count_spendable(consent, grown)
+    return amount if amount >= compute_reserve(grown.parameters) else 0
 
 
 def _count_sum_tasks(queue: Queue) -> int:

@@ -86,14 +86,14 @@ def count_held(me: bytes, state: EconomyState) -> int:
 
 
 def compute_allowance(
-    consent: Consent, main: EconomyState, grown: Iterable[EconomyState], on_the_way: int
+    consent: Consent, main: EconomyState, grown: Iterable[EconomyState], in_transit: int
 ) -> int:
-    """The credits that the owner's limit still allows to go to grown committees. `on_the_way`
+    """The credits that the owner's limit still allows to go to grown committees. `in_transit`
     credits have been sent there and have not arrived yet.
     """
     promised = main.stake.get(consent.me, "transit")
     held = sum(count_held(consent.me, state) for state in grown)
-    return max(0, consent.credits_max - held - promised - on_the_way)
+    return max(0, consent.credits_max - held - promised - in_transit)
 
 
 def has_settled(me: bytes, state: EconomyState) -> bool:

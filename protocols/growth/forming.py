@@ -65,14 +65,17 @@ class Founder:
             return None
         if pending:
             self.pressure_ms = 0
-            fitting = (each for each in pending if self._is_acceptable(main, each, allowance))
-            return next((ConsentCommittee(each.committee) for each in fitting), None)
+            acceptable = (
+                proposal for proposal in pending if self._is_acceptable(main, proposal, allowance)
+            )
+            return next((ConsentCommittee(proposal.committee) for proposal in acceptable), None)
         grown = [reports.get(formed.committee) for formed in list_grown(consent, main)]
         is_long = all(report is not None and report.is_long for report in grown)
         is_long = is_long and count_waiting(main) >= consent.queue_tasks
         candidates = self._list_candidates(main, seated)
         turn = candidates.index(consent.me) if consent.me in candidates else 0
-        wait_ms = (consent.queue_ms << min(self._failures, DOUBLINGS_MAX)) + turn * TURN_MS
+        backoff_ms = consent.queue_ms << min(self._failures, DOUBLINGS_MAX)
+        wait_ms = backoff_ms + turn * TURN_MS
         change_ms = elapsed_ms if is_long else -elapsed_ms
         self.pressure_ms = max(0, min(self.pressure_ms + change_ms, wait_ms))
         if self.pressure_ms < wait_ms or not is_long or len(grown) >= GROWN_MAX:
@@ -85,19 +88,22 @@ class Founder:
         me = self.consent.me
         (bond, free) = self.consent.compute_share(main.parameters)
         members = [me, *(key for key in candidates if key != me)][:FORMED_MEMBERS_MIN]
-        is_whole = len(members) == FORMED_MEMBERS_MIN
-        if not is_whole or not can_spare(self.consent, main, allowance, bond + free):
+        has_enough = len(members) == FORMED_MEMBERS_MIN
+        if not has_enough or not can_spare(self.consent, main, allowance, bond + free):
             return None
-        self.pressure_ms, self._failures = 0, self._failures + 1
+        self.pressure_ms = 0
+        self._failures += 1
         return FormCommittee(_choose_name(main), tuple(members), bond, free, FORMATION_MS)
 
     def _list_pending(self, main: EconomyState) -> list[Proposal]:
         """The pending proposals of grown committees whose proposer and members are named peers."""
         peers = self.consent.peers
         return [
-            each
-            for each in main.proposals()
-            if is_grown(each.name) and each.proposer in peers and peers.issuperset(each.members)
+            proposal
+            for proposal in main.proposals()
+            if is_grown(proposal.name)
+            and proposal.proposer in peers
+            and peers.issuperset(proposal.members)
         ]
 
     def _note_ends(self, main: EconomyState, pending: list[Proposal]) -> None:
@@ -106,11 +112,12 @@ class Founder:
         if watched and not (
             watched.committee in books.proposals or watched.committee in books.formed
         ):
-            self._failures += watched.proposer != self.consent.me
+            if watched.proposer != self.consent.me:  # `_propose` has counted this node's own
+                self._failures += 1
             self._misses.update(set(watched.members).difference(watched.consented))
         self._watched = pending[0] if pending else None
-        if (standing := len(list_grown(self.consent, main))) != self._standing:
-            self._standing = standing
+        if (grown_count := len(list_grown(self.consent, main))) != self._standing:
+            self._standing = grown_count
             self._failures = 0
             self.pressure_ms = 0
 
@@ -126,21 +133,27 @@ class Founder:
         come first; among equals, those that are not already members of the founding committee.
         """
         needed = sum(self.consent.compute_share(main.parameters)) + compute_reserve(main.parameters)
-        able = (
+        eligible = (
             key
             for key in self.consent.peers - seated
             if main.stake.get(key, "free") >= needed and not main.is_banned(key)
         )
-        return sorted(able, key=lambda k: (self._misses[k], main.committee.is_member(k), k))
+        return sorted(
+            eligible, key=lambda peer: (self._misses[peer], main.committee.is_member(peer), peer)
+        )
 
 
 def _list_seated(main: EconomyState) -> set[bytes]:
     """The accounts that have founded a grown committee, or have consented to one."""
-    seated = {key for each in main.formed() if is_grown(each.name) for key in each.members}
-    return seated.union(*(each.consented for each in main.proposals() if is_grown(each.name)))
+    seated = {key for formed in main.formed() if is_grown(formed.name) for key in formed.members}
+    return seated.union(
+        *(proposal.consented for proposal in main.proposals() if is_grown(proposal.name))
+    )
 
 
 def _choose_name(main: EconomyState) -> str:
     """The first unused name. If two peers propose it at once, the committee refuses the second."""
-    taken = {each.name for each in main.formed()} | {each.name for each in main.proposals()}
+    taken = {formed.name for formed in main.formed()} | {
+        proposal.name for proposal in main.proposals()
+    }
     return next(name for number in count(1) if (name := f"grown-{number}") not in taken)

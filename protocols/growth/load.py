@@ -43,11 +43,13 @@ def decode_load_report(data: bytes) -> Report:
 
 def merge_reports(committee: bytes, reports: Iterable[Report]) -> Report | None:
     """The median of the members' reports about a committee; None without any."""
-    own = [report for report in reports if report.committee == committee]
-    if not own:
+    matching = [report for report in reports if report.committee == committee]
+    if not matching:
         return None
-    workers = sorted(report.workers for report in own)[len(own) // 2]
-    return Report(committee, workers, 2 * sum(report.is_long for report in own) >= len(own))
+    workers = sorted(report.workers for report in matching)[len(matching) // 2]
+    return Report(
+        committee, workers, 2 * sum(report.is_long for report in matching) >= len(matching)
+    )
 
 
 def count_waiting(state: EconomyState) -> int:
@@ -55,14 +57,18 @@ def count_waiting(state: EconomyState) -> int:
     nobody offers are left out, since another committee would not help them.
     """
     books = state.books
-    queued = (len(q) for id_, q in books.queue.items() if books.list_eligible(id_, b"", None))
+    queued = (
+        len(queue)
+        for capability, queue in books.queue.items()
+        if books.list_eligible(capability, b"", None)
+    )
     return sum(queued) + sum(task.stage in _WAITING for task in books.tasks.values())
 
 
-def count_workers(state: EconomyState, others: Container[bytes] = ()) -> int:
-    """The number of sellers that are neither members nor among `others`."""
+def count_workers(state: EconomyState, excluded: Container[bytes] = ()) -> int:
+    """The number of sellers that are neither members nor among `excluded`."""
     is_member = state.committee.is_member
-    return sum(not is_member(key) and key not in others for key, _ in state.offers())
+    return sum(not is_member(key) and key not in excluded for key, _ in state.offers())
 
 
 @dataclass(slots=True)
@@ -75,9 +81,10 @@ class Gauge:
 
     def read(self, state: EconomyState, elapsed_ms: int) -> Report:
         """The report, `elapsed_ms` after the last one."""
-        most_ms = self.consent.queue_ms
+        pressure_ms_max = self.consent.queue_ms
         is_long = count_waiting(state) >= self.consent.queue_tasks
         pressure_ms = self._pressure_ms + (elapsed_ms if is_long else -elapsed_ms)
-        self._pressure_ms = max(0, min(pressure_ms, most_ms))
-        self._is_long = 2 * pressure_ms >= most_ms or (self._is_long and pressure_ms > 0)
+        self._pressure_ms = max(0, min(pressure_ms, pressure_ms_max))
+        stays_long = self._is_long and pressure_ms > 0
+        self._is_long = 2 * pressure_ms >= pressure_ms_max or stays_long
         return Report(state.committee.id, count_workers(state), self._is_long)

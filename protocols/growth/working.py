@@ -53,24 +53,31 @@ class Mover:
         """
         consent = self.consent
         grown = list_grown(self.consent, main)
-        former = self._waited_ms
+        waited_before = self._waited_ms
         self._waited_ms = {}
         self._due = {}
-        others = [x for x in grown if x.committee in reports and x.committee not in joined]
-        share = sum(consent.compute_share(main.parameters))
-        is_able = main.get_offer(consent.me) and can_spare(consent, main, allowance, share)
-        if not others or not is_able:
+        candidates = [
+            formed
+            for formed in grown
+            if formed.committee in reports and formed.committee not in joined
+        ]
+        credits_needed = sum(consent.compute_share(main.parameters))
+        can_join = main.get_offer(consent.me) and can_spare(
+            consent, main, allowance, credits_needed
+        )
+        if not candidates or not can_join:
             return []
         members = {key for formed in grown for key in formed.members}
-        part = -(-count_workers(main, members) // (len(grown) + 1))
-        round_ms = max(1, (len(grown) + 1) * min(part * WORKER_MS, FILL_MS_MAX))
-        for id_ in (formed.committee for formed in others):
-            if reports[id_].workers < part:
-                waited_ms = self._waited_ms[id_] = former.get(id_, 0) + elapsed_ms
+        equal_share = -(-count_workers(main, members) // (len(grown) + 1))
+        round_ms = max(1, (len(grown) + 1) * min(equal_share * WORKER_MS, FILL_MS_MAX))
+        for id_ in (formed.committee for formed in candidates):
+            if reports[id_].workers < equal_share:
+                waited_ms = self._waited_ms[id_] = waited_before.get(id_, 0) + elapsed_ms
                 draw = int.from_bytes(hashlib.sha256(id_ + consent.me).digest())
-                if waited_ms >= (turn_ms := len(joined) * round_ms + draw % round_ms):
+                turn_ms = len(joined) * round_ms + draw % round_ms
+                if waited_ms >= turn_ms:
                     self._due[id_] = (reports[id_].workers, waited_ms - turn_ms)
-        return [formed for formed in others if formed.committee in self._due]
+        return [formed for formed in candidates if formed.committee in self._due]
 
     def choose(self, round_trips_ms: Mapping[bytes, int]) -> bytes | None:
         """Choose among the committees that `look` returned, preferring few workers and a short
@@ -86,20 +93,20 @@ class Mover:
 
 
 def plan_move(
-    consent: Consent, main: EconomyState, there: EconomyState, allowance: int, on_the_way: int
+    consent: Consent, main: EconomyState, target: EconomyState, allowance: int, in_transit: int
 ) -> Export | Bond | None:
-    """The next operation towards having a bond (locked credits) in the committee `there`.
+    """The next operation towards having a bond (locked credits) in the committee `target`.
 
     First comes an `Export`, submitted to the founding committee, which transfers the credits. Then
-    comes a `Bond`, submitted in `there`. A bond that was fined or withdrawn is never topped up.
+    comes a `Bond`, submitted in `target`. A bond that was fined or withdrawn is never topped up.
     """
-    if on_the_way or has_settled(consent.me, there):
+    if in_transit or has_settled(consent.me, target):
         return None
-    bond, free = consent.compute_share(there.parameters)
-    missing = bond + free - there.stake.get(consent.me, "free")
-    if missing <= there.parameters.operation_fee:
+    bond, free = consent.compute_share(target.parameters)
+    missing = bond + free - target.stake.get(consent.me, "free")
+    if missing <= target.parameters.operation_fee:
         return Bond(bond)
     is_allowed = can_spare(consent, main, allowance, missing)
     if is_allowed:
-        return Export(there.committee.id, consent.me, missing)
+        return Export(target.committee.id, consent.me, missing)
     return None

@@ -51,12 +51,13 @@ class Roster:
         return 1 + len(self._additions) >= MACHINES_MAX
 
     def count_uses(self, invitation: bytes) -> int:
-        return sum(each.invitation == invitation for each in self._additions)
+        return sum(addition.invitation == invitation for addition in self._additions)
 
     def is_exposed(self, invitation: bytes) -> bool:
         """Whether a removed machine has joined by this invitation, and so knows its secret."""
         return any(
-            x.invitation == invitation and x.machine in self.removed for x in self._additions
+            addition.invitation == invitation and addition.machine in self.removed
+            for addition in self._additions
         )
 
     def apply(self, data: bytes) -> None:
@@ -66,7 +67,11 @@ class Roster:
         signer, change = read_change(data, self.group.id)
         if signer not in self.machines:
             return
-        if self._add(signer, change) if isinstance(change, MachineAdded) else self._remove(change):
+        if isinstance(change, MachineAdded):
+            has_effect = self._add(signer, change)
+        else:
+            has_effect = self._remove(change)
+        if has_effect:
             self.records.append(data)
 
     def _add(self, inviter: bytes, change: MachineAdded) -> bool:

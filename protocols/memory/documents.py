@@ -69,14 +69,14 @@ class Signed:
 
 def decode_operation(data: bytes) -> Operation:
     """Decode and validate an operation on a document. Raises InvalidBytes."""
-    found: Operation = schema.decode(data, Operation, size_max=OPERATION_BYTES_MAX)  # type: ignore[arg-type]
-    if isinstance(found, Put):
-        for entry in found.entries:
-            if found.kind == "set" and write_json(_read_json(entry.key)) != entry.key:
+    decoded: Operation = schema.decode(data, Operation, size_max=OPERATION_BYTES_MAX)  # type: ignore[arg-type]
+    if isinstance(decoded, Put):
+        for entry in decoded.entries:
+            if decoded.kind == "set" and write_json(_read_json(entry.key)) != entry.key:
                 raise InvalidSchema("expected a set's member as compact JSON with sorted keys")
             if entry.value is not None:
                 _read_json(entry.value)
-    return found
+    return decoded
 
 
 def count_parts(operation: Operation) -> int:
@@ -132,38 +132,43 @@ class Document:
     @property
     def version(self) -> bytes:
         """A digest that is equal on two replicas exactly if they hold the same operations."""
-        for first in self._ids.keys() - self._digests.keys():
-            self._digests[first] = hashlib.sha256(b"".join(sorted(self._ids[first]))).digest()
-        return hashlib.sha256(b"".join(self._digests[x] for x in sorted(self._ids))).digest()
+        for first_byte in self._ids.keys() - self._digests.keys():
+            self._digests[first_byte] = hashlib.sha256(
+                b"".join(sorted(self._ids[first_byte]))
+            ).digest()
+        return hashlib.sha256(
+            b"".join(self._digests[group] for group in sorted(self._ids))
+        ).digest()
 
     def add(self, operations: Iterable[Signed]) -> None:
         """Take in more operations, in any order. Known ones are skipped. None can be taken out."""
         splices = defaultdict[str, list[Spliced]](list)
-        for each in operations:
-            if each.id in (ids := self._ids[each.id[0]]):
+        for signed in operations:
+            ids = self._ids[signed.id[0]]
+            if signed.id in ids:
                 continue
-            ids.add(each.id)
-            self._digests.pop(each.id[0], None)
-            self.authors.add(each.author)
+            ids.add(signed.id)
+            self._digests.pop(signed.id[0], None)
+            self.authors.add(signed.author)
             self.operations += 1
-            match each.operation:
+            match signed.operation:
                 case Count(field, amount):
                     self.counters[field] = self.counters.get(field, 0) + amount
                 case Put() as put:
-                    self._put(each.id, put)
+                    self._put(signed.id, put)
                 case Splice() as splice:
-                    splices[splice.field].append((each.id, each.author, splice))
-        for field, some in splices.items():
+                    splices[splice.field].append((signed.id, signed.author, splice))
+        for field, field_splices in splices.items():
             self.texts[field] = self.get_text(field)
-            self.texts[field].add(some)
+            self.texts[field].add(field_splices)
 
     def _put(self, id_: bytes, put: Put) -> None:
         keys = self.collections.setdefault((put.kind, put.field), {})
         for entry in put.entries:
             values = keys.pop(entry.key, {})
-            for former in entry.replaces:
-                self._replaced.add((put.kind, put.field, entry.key, former))
-                values.pop(former, None)
+            for replaced_id in entry.replaces:
+                self._replaced.add((put.kind, put.field, entry.key, replaced_id))
+                values.pop(replaced_id, None)
             is_replaced = (put.kind, put.field, entry.key, id_) in self._replaced
             if entry.value is not None and not is_replaced:
                 values[id_] = entry.value

@@ -112,8 +112,10 @@ class Text:
     def value(self) -> str:
         for block in self._blocks:
             if block.value is None:
-                shown = (x for x in block.pieces if x.is_shown)
-                block.value = "".join(self._texts[x.id][x.start : x.end] for x in shown)
+                shown = (piece for piece in block.pieces if piece.is_shown)
+                block.value = "".join(
+                    self._texts[piece.id][piece.start : piece.end] for piece in shown
+                )
         return "".join(block.value or "" for block in self._blocks)
 
     def add(self, splices: Sequence[Spliced]) -> None:
@@ -133,97 +135,106 @@ class Text:
             if splice.text:
                 anchor = next(filter(self._exists, splice.anchors), None)
                 # Text placed at a fallback anchor sorts before text that chose that anchor first.
-                is_first = not splice.anchors or anchor is splice.anchors[0]
-                waiting[anchor.id if anchor else None].append((is_first, id_, anchor))
-        parents = [x for x in waiting if x is None or x in self._pieces]
+                is_first_choice = not splice.anchors or anchor is splice.anchors[0]
+                waiting[anchor.id if anchor else None].append((is_first_choice, id_, anchor))
+        parents = [parent for parent in waiting if parent is None or parent in self._pieces]
         for parent in parents:  # the list grows, so siblings are placed before their descendants
-            for is_first, id_, anchor in sorted(waiting.pop(parent, ())):
-                self._place(id_, anchor, is_first)
+            for is_first_choice, id_, anchor in sorted(waiting.pop(parent, ())):
+                self._place(id_, anchor, is_first_choice)
                 parents.append(id_)
                 if self._steps > _STEPS_A_SPLICE * len(self._splices):
                     everything = self._splices
                     self._clear()
                     self.add(everything)
                     return
-        self._delete(each for _, _, splice in splices for each in splice.deleted)
+        self._delete(stretch for _, _, splice in splices for stretch in splice.deleted)
 
     def _exists(self, anchor: Anchor) -> bool:
         if anchor.id not in self._texts:
             self._missed.add(anchor.id)
         return anchor.offset < len(self._texts.get(anchor.id, ""))
 
-    def _place(self, id_: bytes, anchor: Anchor | None, is_first: bool) -> None:
+    def _place(self, id_: bytes, anchor: Anchor | None, is_first_choice: bool) -> None:
         siblings = self._children.setdefault(anchor, [])
-        number = bisect_right(siblings, (is_first, id_))
-        if number:
-            beside = self._find_edge(siblings[number - 1][1], is_end=True)
+        index = bisect_right(siblings, (is_first_choice, id_))
+        if index:
+            _, previous_id = siblings[index - 1]
+            neighbour = self._find_edge(previous_id, is_end=True)
             is_after = True
         elif siblings:
-            beside = self._find_edge(siblings[0][1], is_end=False)
+            _, next_id = siblings[0]
+            neighbour = self._find_edge(next_id, is_end=False)
             is_after = False
         elif anchor:
-            following = self._cut(anchor.id, anchor.offset + anchor.is_after)
-            beside = self._pieces[anchor.id][following - anchor.is_after]
+            if anchor.is_after:
+                piece_index = self._cut(anchor.id, anchor.offset + 1) - 1
+            else:
+                piece_index = self._cut(anchor.id, anchor.offset)
+            neighbour = self._pieces[anchor.id][piece_index]
             is_after = anchor.is_after
         else:
-            beside = None
+            neighbour = None
             is_after = False
-        siblings.insert(number, (is_first, id_))
-        block = beside.block if beside else self._blocks[0]
+        siblings.insert(index, (is_first_choice, id_))
+        block = neighbour.block if neighbour else self._blocks[0]
         piece = _Piece(id_, 0, len(self._texts[id_]), True, block)
         self._pieces[id_] = [piece]
         self._resize(block, piece.end)
-        self._insert(piece, block.pieces.index(beside) + is_after if beside else 0)
+        position = block.pieces.index(neighbour) if neighbour else 0
+        self._insert(piece, position + 1 if is_after else position)
 
     def _find_edge(self, id_: bytes, is_end: bool) -> _Piece:
         """The first or last piece of an insertion together with its descendants."""
         side = -1 if is_end else 0
-        while outer := self._children.get(
-            Anchor(id_, len(self._texts[id_]) - 1 if is_end else 0, is_end)
-        ):
-            id_ = outer[side][1]
+        while True:
+            offset = len(self._texts[id_]) - 1 if is_end else 0
+            children = self._children.get(Anchor(id_, offset, is_end))
+            if not children:
+                return self._pieces[id_][side]
+            _, id_ = children[side]
             self._steps += 1
-        return self._pieces[id_][side]
 
     def _cut(self, id_: bytes, offset: int) -> int:
         """Split the insertion so that a piece begins at `offset`; return that piece's index."""
         pieces = self._pieces[id_]
-        number = bisect_right(pieces, offset - 1, key=attrgetter("start"))
-        if number and offset < (left := pieces[number - 1]).end:
+        index = bisect_right(pieces, offset - 1, key=attrgetter("start"))
+        if index and offset < (left := pieces[index - 1]).end:
             right = _Piece(id_, offset, left.end, left.is_shown, left.block)
             left.end = offset
-            pieces.insert(number, right)
+            pieces.insert(index, right)
             self._insert(right, left.block.pieces.index(left) + 1)
-        return number
+        return index
 
-    def _insert(self, piece: _Piece, number: int) -> None:
+    def _insert(self, piece: _Piece, index: int) -> None:
         """Insert a piece into its block, and split the block if it is then too long. The caller
         must already have counted the piece in the block's `size`.
         """
         block = piece.block
-        block.pieces.insert(number, piece)
+        block.pieces.insert(index, piece)
         block.authors.add(self._authors[piece.id])
         if len(block.pieces) > _BLOCK_PIECES:
             half = len(block.pieces) // 2
-            slot = self._blocks.index(block)
+            block_index = self._blocks.index(block)
             halves = block.pieces[:half], block.pieces[half:]
-            self._blocks[slot : slot + 1] = map(self._make_block, halves)
+            self._blocks[block_index : block_index + 1] = map(self._make_block, halves)
 
     def _make_block(self, pieces: list[_Piece]) -> _Block:
-        size = sum(x.end - x.start for x in pieces if x.is_shown)
-        block = _Block(pieces, {self._authors[x.id] for x in pieces}, size)
+        size = sum(piece.end - piece.start for piece in pieces if piece.is_shown)
+        block = _Block(pieces, {self._authors[piece.id] for piece in pieces}, size)
         for piece in pieces:
             piece.block = block
         return block
 
-    def _resize(self, block: _Block, more: int) -> None:
-        self.size += more
-        block.size += more
+    def _resize(self, block: _Block, change: int) -> None:
+        self.size += change
+        block.size += change
         block.value = None
 
     def _delete(self, stretches: Iterable[Stretch]) -> None:
         reached: dict[bytes, int] = {}
-        for id_, start, end in sorted((x.id, x.start, x.end) for x in stretches):
+        for id_, start, end in sorted(
+            (stretch.id, stretch.start, stretch.end) for stretch in stretches
+        ):
             first = max(start, reached.get(id_, 0))  # overlapping stretches cost nothing more
             if id_ not in self._texts:
                 self._missed.add(id_)
@@ -241,7 +252,9 @@ class Text:
             raise IndexError(
                 f"expected positions up to {self.size}, got {start} to {start + length}"
             )
-        deleted = tuple(Stretch(x.id, *span) for x, *span in self._list_shown(start, length))
+        deleted = tuple(
+            Stretch(piece.id, *span) for piece, *span in self._list_shown(start, length)
+        )
         return Splice(self._field, deleted, self._anchor(start) if text else (), text)
 
     def _list_shown(self, start: int, length: int) -> Iterator[tuple[_Piece, int, int]]:
@@ -266,22 +279,27 @@ class Text:
         the nearest preceding text of other authors.
         """
         if not position:
-            return tuple(Anchor(x.id, x.start, False) for x in self._blocks[0].pieces[:1])
+            return tuple(
+                Anchor(piece.id, piece.start, False) for piece in self._blocks[0].pieces[:1]
+            )
         piece, offset, _ = next(self._list_shown(position - 1, 1))
-        slot = self._blocks.index(piece.block)
-        number = piece.block.pieces.index(piece)
+        block_index = self._blocks.index(piece.block)
+        index = piece.block.pieces.index(piece)
         after = Anchor(piece.id, offset, True)
         if offset + 1 < piece.end:
             first = Anchor(piece.id, offset + 1, False)
         elif offset + 1 == len(self._texts[piece.id]) and after not in self._children:
             first = after
         else:
-            rest = piece.block.pieces[number + 1 :] or self._blocks[slot + 1].pieces
+            rest = piece.block.pieces[index + 1 :] or self._blocks[block_index + 1].pieces
             first = Anchor(rest[0].id, rest[0].start, False)
         anchors = {self._authors[first.id]: first}
         anchors.setdefault(self._authors[piece.id], after)
-        for block in self._blocks[slot::-1]:
+        for block in self._blocks[block_index::-1]:
             if len(anchors) < ANCHORS_MAX and not block.authors <= anchors.keys():
-                for each in reversed(block.pieces[: number if block is piece.block else None]):
-                    anchors.setdefault(self._authors[each.id], Anchor(each.id, each.end - 1, True))
+                preceding = block.pieces[:index] if block is piece.block else block.pieces
+                for earlier in reversed(preceding):
+                    anchors.setdefault(
+                        self._authors[earlier.id], Anchor(earlier.id, earlier.end - 1, True)
+                    )
         return tuple(anchors.values())[:ANCHORS_MAX]

@@ -145,4 +145,4 @@ def pack_heads(heads: Iterable[LogHead]) -> bytes:
 
 def unpack_heads(data: bytes) -> dict[bytes, LogHead]:
     """The heads of a decoded message, by log."""
-    return {each[0]: LogHead(*each) for each in _HEAD.iter_unpack(data)}
+    return {fields[0]: LogHead(*fields) for fields in _HEAD.iter_unpack(data)}

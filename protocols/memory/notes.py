@@ -101,12 +101,12 @@ def check_note(note: Note) -> None:
     """Raise InvalidSchema if a note is too large or empty, or its validity ends before it
     begins.
     """
-    for name, text, most in (
+    for name, text, size_max in (
         ("text", note.text, TEXT_BYTES_MAX),
         ("value", note.value or "", VALUE_BYTES_MAX),
     ):
-        if (size := len(text.encode())) > most:
-            raise InvalidSchema(f"expected a {name} of at most {most} bytes, got {size}")
+        if (size := len(text.encode())) > size_max:
+            raise InvalidSchema(f"expected a {name} of at most {size_max} bytes, got {size}")
     if not note.text.strip() and note.value is None:
         raise InvalidSchema("expected a text or a value, got neither")
     start = note.valid_from_ms

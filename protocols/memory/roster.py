@@ -88,23 +88,23 @@ def compute_space_id(network: bytes, keeper: bytes, name: str) -> bytes:
 def decode_roster(data: bytes) -> Roster:
     """Decode and validate a roster. Raises InvalidBytes."""
     roster = schema.decode(data, Roster, size_max=ROSTER_BYTES_MAX)
-    if any(a.account >= b.account for a, b in pairwise(roster.members)):
+    if any(earlier.account >= later.account for earlier, later in pairwise(roster.members)):
         raise InvalidSchema("expected a roster's accounts in ascending order")
-    if (count := sum(each.role in MEMBER_ROLES for each in roster.members)) > MEMBERS_MAX:
+    if (count := sum(member.role in MEMBER_ROLES for member in roster.members)) > MEMBERS_MAX:
         raise InvalidSchema(f"expected at most {MEMBERS_MAX} members, got {count}")
     return roster
 
 
-def set_role(roster: Roster, account: bytes, role: Role, held: Iterable[Cut]) -> Roster:
-    """The roster with the account in a new role. `held` lists the entries that the account has
+def set_role(roster: Roster, account: bytes, role: Role, existing: Iterable[Cut]) -> Roster:
+    """The roster with the account in a new role. `existing` lists the entries that the account has
     written so far. They stay valid even if it loses the right to write or to edit, unless the new
     role is "closed", which revokes them all.
     """
-    members = {each.account: each for each in roster.members}
+    members = {member.account: member for member in roster.members}
     former = members.get(account, RosterMember(account, "closed"))
-    now = tuple(held)
-    written = now if former.role in WRITING_ROLES else former.written
-    edited = now if former.role == "editor" else former.edited
+    current = tuple(existing)
+    written = current if former.role in WRITING_ROLES else former.written
+    edited = current if former.role == "editor" else former.edited
     members[account] = RosterMember(
         account,
         role,

@@ -65,6 +65,7 @@ class CatchUp:
         self._followers = Followers(core.committee, core.me)
         self._shunned_until_ms: dict[bytes, int] = {}
         self._fetch: tuple[bytes, int] | None = None
+        """The outstanding request for batches: the peer that was asked, and its deadline."""
         self._late: dict[bytes, None] = {}
         """Peers whose answer to a fetch has timed out, but is still accepted."""
         self._claims: dict[bytes, int] = {}
@@ -155,28 +156,30 @@ class CatchUp:
         """Send `Status` when due, handle timeouts, and set the time of the next call."""
         step = Step()
         core = self._core
-        if self._fetch is not None and now_ms >= self._fetch[1]:
-            self._give_up(self._fetch[0], now_ms)
-            put_newest(self._late, self._fetch[0], None, FOLLOWERS_MAX)
-            self._fetch = None
+        if self._fetch is not None:
+            source, fetch_deadline_ms = self._fetch
+            if now_ms >= fetch_deadline_ms:
+                self._give_up(source, now_ms)
+                put_newest(self._late, source, None, FOLLOWERS_MAX)
+                self._fetch = None
         self._seek_state(now_ms, step)
-        before = core.executed
+        executed_before = core.executed
         self.transfer.on_timer(now_ms, step)
         self.transfer.ask_certificate(now_ms, step)
-        self._go_on_after(before, now_ms, step)
+        self._go_on_after(executed_before, now_ms, step)
         progress = (core.executed, core.heads.certified, core.checkpoints.low)
         is_stuck = (
             self._is_waiting() and progress == self._progress and now_ms >= self._stuck_after_ms
         )
         if is_stuck or progress != self._progress:
             self._stuck_after_ms = now_ms + stretch(STATUS_STUCK_MS, core.committee)
-        complained = core.view if core.suspicion.has_reason(now_ms) else None
-        if is_stuck or now_ms >= self._next_status_ms or complained != self._complained:
+        complaint_view = core.view if core.suspicion.has_reason(now_ms) else None
+        if is_stuck or now_ms >= self._next_status_ms or complaint_view != self._complained:
             status = self._get_status(is_stuck, now_ms)
             step.sends += [Send(peer, status) for peer in (None, *sorted(self.guides))]
             self._next_status_ms = now_ms + STATUS_IDLE_MS
         self._progress = progress
-        self._complained = complained
+        self._complained = complaint_view
         core.memory.on_timer(now_ms, step)
         if not self.is_behind():
             core.on_timer(now_ms, step)
@@ -295,9 +298,12 @@ class CatchUp:
     def follow(self, former: "CatchUp", now_ms: int, step: Step) -> None:
         """In a new epoch, continue with the peer that was ahead in the former one."""
         self.guides = former.guides.difference(self._core.committee.members)
-        if former._ahead is not None and former._ahead[1] > self._core.executed:
+        if former._ahead is None:
+            return
+        peer, claim = former._ahead
+        if claim > self._core.executed:
             self._ahead = former._ahead
-            self._start_fetch(self._ahead[0], now_ms, step)
+            self._start_fetch(peer, now_ms, step)
 
     def on_fetch(self, peer: bytes, fetch: FetchBatches) -> Step:
         step = Step()
@@ -374,9 +380,9 @@ class CatchUp:
         self._go_on_after(before, now_ms, step)
         return step
 
-    def _go_on_after(self, before: int, now_ms: int, step: Step) -> None:
-        """Fetch batches at once if a loaded state has moved this node beyond `before`."""
-        if self._core.executed > before:
+    def _go_on_after(self, executed_before: int, now_ms: int, step: Step) -> None:
+        """Fetch batches at once if a loaded state has moved this node beyond `executed_before`."""
+        if self._core.executed > executed_before:
             self._lacking.clear()
             self._shunned_until_ms.clear()
             for member, claim in self._claims.items():

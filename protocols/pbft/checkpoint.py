@@ -66,7 +66,8 @@ class Checkpoints:
     def on_executed(self, position: int, step: Step) -> None:
         """At a multiple of K and at the end of the epoch, remember the state there."""
         core = self._core
-        if (position % self.interval and position != core.end) or position <= self.low:
+        is_checkpoint = position % self.interval == 0 or position == core.end
+        if not is_checkpoint or position <= self.low:
             return
         self._note(Passed.make(core.application))
         self._try_stabilise(position, step)
@@ -90,7 +91,7 @@ class Checkpoints:
         """Sign the checkpoints up to `durable`, the last position that the ledger has stored
         durably."""
         core = self._core
-        for position in [s for s in sorted(self._own) if self._signed < s <= durable]:
+        for position in [seq for seq in sorted(self._own) if self._signed < seq <= durable]:
             self._signed = position
             if core.is_member:
                 statement = core.sign(CHECKPOINT_KIND, self._own[position])

@@ -80,14 +80,14 @@ class ClockReadings:
     def note(self, statement: Statement, commit: Commit, now_ms: int) -> None:
         """Keep a verified COMMIT if it is its signer's newest."""
         self._noted_ms = now_ms
-        known = self._newest.get(statement.signer)
-        if known is None or commit.seq > known[0].seq:
+        newest = self._newest.get(statement.signer)
+        if newest is None or commit.seq > newest[0].seq:
             self._newest[statement.signer] = (commit, statement)
 
     def is_known(self, statement: Statement) -> bool:
         """True when these very bytes have been verified as the signer's newest."""
-        known = self._newest.get(statement.signer)
-        return known is not None and known[1].data == statement.data
+        newest = self._newest.get(statement.signer)
+        return newest is not None and newest[1].data == statement.data
 
     def propose(self, oldest_position: int) -> tuple[int, tuple[bytes, ...]] | None:
         """Choose the time for a proposal: the median of the q newest readings, and the COMMITs that
@@ -141,7 +141,8 @@ class ClockReadings:
         proposal = self.propose(0)
         if proposal is None:
             return self.own.read(now_ms)
-        return proposal[0] + now_ms - self._noted_ms
+        median_ms, _ = proposal
+        return median_ms + now_ms - self._noted_ms
 
     def compare(self, member: bytes, wall_ms: int, now_ms: int) -> None:
         """Record how far a member's wall clock is ahead of this node's. Consensus does not use the
@@ -153,8 +154,8 @@ class ClockReadings:
         """Estimate the agreed time of a batch ordered now, from the members' wall clocks, for
         planning and display. One wrong clock, even this node's, does no harm.
         """
-        others_ms = compute_median([0, *self._ahead_ms.values()])
-        return max(self.own.go_on(now_ms), self.own.read_wall(now_ms) + others_ms)
+        offset_ms = compute_median([0, *self._ahead_ms.values()])
+        return max(self.own.go_on(now_ms), self.own.read_wall(now_ms) + offset_ms)
 
     def get_ahead_ms(self, member: bytes) -> int | None:
         """How far a member's wall clock was ahead of this node's in its last `Status`."""

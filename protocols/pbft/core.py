@@ -463,7 +463,9 @@ class Core:
         """True while a request, a proposal or a due deadline waits for the primary."""
         return self.end is None and (
             self.pool.get_oldest_ms() is not None
-            or any(slot.proposal and at > self.executed for at, slot in self.slots.items())
+            or any(
+                slot.proposal and position > self.executed for position, slot in self.slots.items()
+            )
             or self._is_deadline_due(now_ms)
         )
 

@@ -51,6 +51,7 @@ class Pair:
     statements: tuple[envelope.Statement, envelope.Statement]
 
     def name(self, network: bytes) -> Offence:
+        """The offence that this pair would prove in `network`."""
         signer = self.statements[0].signer
         context = ["econode/equivocation", network, self.committee, self.epoch]
         content = cbor.encode([*context, signer, self.kind, *self.slot])

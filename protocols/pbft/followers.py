@@ -19,7 +19,7 @@ seldom."""
 def list_notifiers(committee: Committee, follower: bytes) -> list[bytes]:
     """The f+1 members that notify a follower."""
     first = int.from_bytes(follower[:4])
-    return [committee.members[(first + step) % committee.n] for step in range(committee.f + 1)]
+    return [committee.members[(first + offset) % committee.n] for offset in range(committee.f + 1)]
 
 
 class Followers:
@@ -42,6 +42,8 @@ class Followers:
 
     def list_present(self, now_ms: int) -> list[bytes]:
         self._heard_ms = {
-            key: at for key, at in self._heard_ms.items() if now_ms < at + FOLLOWED_MS
+            key: seen_ms
+            for key, seen_ms in self._heard_ms.items()
+            if now_ms < seen_ms + FOLLOWED_MS
         }
         return list(self._heard_ms)

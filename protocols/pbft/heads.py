@@ -107,7 +107,7 @@ class Heads:
         self.certified = position
         self.certificate = certificate
         step.certified.append(Certified(core.committee.id, position, certificate))
-        for old in [p for p in self._tallies if p <= position]:
+        for old in [seq for seq in self._tallies if seq <= position]:
             del self._tallies[old]
-        for old in [p for p in self._hashes if p < position]:
+        for old in [seq for seq in self._hashes if seq < position]:
             del self._hashes[old]

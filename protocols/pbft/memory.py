@@ -142,7 +142,7 @@ class Memory:
             return step
         newest: list[bytes] = []
         for _, slot in sorted(core.slots.items(), reverse=True):
-            newest += [s.data for s in slot.get_statements() if s.signer == peer]
+            newest += [vote.data for vote in slot.get_statements() if vote.signer == peer]
             if newest:
                 break
         change = core.views.get_newest(peer)
@@ -165,8 +165,10 @@ class Memory:
         step = Step()
         if self.is_settled or not core.committee.is_member(peer):
             return step
-        for data in (*answer.statements, *filter(None, (answer.view_change,))):
+        for data in answer.statements:
             self._compare(data)
+        if answer.view_change:
+            self._compare(answer.view_change)
         self._answers[peer] = answer
         if len(self._answers) >= core.committee.q - 1:
             self.is_settled = True
@@ -177,7 +179,7 @@ class Memory:
                 core.views.leave_for(max(core.view, self._signed_view) + 1, now_ms, step)
                 return step
             if has_forgotten:
-                claims = sorted((a.highest for a in self._answers.values()), reverse=True)
+                claims = sorted((reply.highest for reply in self._answers.values()), reverse=True)
                 credible = claims[min(core.committee.f, len(claims) - 1)]
                 self._observe_until = max(credible, self._forgotten_position) + BEYOND_MAX
             core.speak(now_ms, step)

@@ -115,10 +115,7 @@ def _check_base(committee: Committee, message: ViewChange, check: Check) -> None
 
 def _parse(committee: Committee, data: bytes, kind: str) -> envelope.Statement:
     statement = envelope.parse(data, size_max=VOTE_BYTES_MAX)
-    if (statement.kind, statement.committee, statement.epoch) != (
-        kind,
-        committee.id,
-        committee.epoch,
-    ):
+    context = (statement.kind, statement.committee, statement.epoch)
+    if context != (kind, committee.id, committee.epoch):
         raise InvalidSchema(f"not a {kind} of this committee and epoch")
     return statement

@@ -103,9 +103,9 @@ class Pace:
             return GAP_MS_ALLOWED
         return max(GAP_MS_ALLOWED, min(self._gaps_ms) * PPM // self._share_ppm)
 
-    def _compute_time_allowed_ms(self, operations: int, otherwise_ms: int) -> int:
+    def _compute_time_allowed_ms(self, operations: int, default_ms: int) -> int:
         """The time that a batch with this many operations may take."""
-        best = max(self._rates, default=0)
-        if not best:
-            return otherwise_ms
-        return operations * PPM * PPM // (best * self._share_ppm)
+        best_rate = max(self._rates, default=0)
+        if not best_rate:
+            return default_ms
+        return operations * PPM * PPM // (best_rate * self._share_ppm)

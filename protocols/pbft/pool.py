@@ -105,27 +105,27 @@ class Pool:
 
     def take(self, count_max: int, bytes_max: int) -> list[Request]:
         """The next requests to propose; they stay in the pool until they are executed."""
-        taken: list[Request] = []
+        batch: list[Request] = []
         size = 0
-        idle = 0
-        while self._turns and idle < len(self._turns):
+        idle_turns = 0
+        while self._turns and idle_turns < len(self._turns):
             account = self._turns.popleft()
             if account not in self._by_account:
                 self._waiting.discard(account)
                 continue
             self._turns.append(account)
-            idle += 1
+            idle_turns += 1
             for _ in range(TURN_OPERATIONS_MAX):
                 request = self._get_next(account)
                 if request is None:
                     break
-                if len(taken) >= count_max or size + len(request.data) > bytes_max:
-                    return taken
+                if len(batch) >= count_max or size + len(request.data) > bytes_max:
+                    return batch
                 self._proposed[account] = request.operation.nonce
-                taken.append(request)
+                batch.append(request)
                 size += len(request.data)
-                idle = 0
-        return taken
+                idle_turns = 0
+        return batch
 
     def note_proposed(self, requests: Iterable[Request]) -> None:
         """Mark the requests of an accepted proposal, so that they are not proposed again."""

@@ -33,5 +33,5 @@ class Turns:
     def take(self, peer: bytes) -> bool:
         """Count a request of the member `peer`. True when it is this member's turn."""
         self._asked[peer] += 1
-        place = sum(member < self._me for member in self._members)
-        return (place + self._members.index(peer) + self._asked[peer]) % self._period == 0
+        own_index = sum(member < self._me for member in self._members)
+        return (own_index + self._members.index(peer) + self._asked[peer]) % self._period == 0

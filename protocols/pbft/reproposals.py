@@ -59,7 +59,8 @@ class Reproposals:
                 fetch = FetchBody(committee=core.committee.id, seq=position, digest=digest)
                 step.sends.append(Send(None, fetch))
             else:
-                self._propose(position, body[0], body[1], now_ms, step)
+                time_ms, requests = body
+                self._propose(position, time_ms, requests, now_ms, step)
 
     def on_fetch_body(self, peer: bytes, fetch: FetchBody) -> Step:
         step = Step()

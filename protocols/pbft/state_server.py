@@ -35,21 +35,21 @@ class StateServer:
         step = Step()
         may_have = ask.after < self._core.executed or ask.epoch is not None
         if may_have and self._may_offer(peer, now_ms):
-            asker = (self._core.committee.id, peer)
-            step.serve.append(ServeOffer(*asker, ask.after, ask.epoch))
+            step.serve.append(ServeOffer(self._core.committee.id, peer, ask.after, ask.epoch))
         return step
 
     def on_fetch(self, peer: bytes, fetch: FetchState, now_ms: int) -> Step:
         step = Step()
         count = len(set(fetch.chunks))
-        spent, at_ms = self._spent.pop(peer, (0, now_ms))
-        spent = max(0, spent - (now_ms - at_ms) * CHUNKS_PER_SECOND)
-        is_served = spent + count * 1_000 <= BURST_CHUNKS * 1_000
-        _remember(self._spent, peer, (spent + count * 1_000 if is_served else spent, now_ms))
+        level, updated_ms = self._spent.pop(peer, (0, now_ms))
+        level = max(0, level - (now_ms - updated_ms) * CHUNKS_PER_SECOND)
+        is_served = level + count * 1_000 <= BURST_CHUNKS * 1_000
+        if is_served:
+            level += count * 1_000
+        _remember(self._spent, peer, (level, now_ms))
         if is_served and fetch.position <= self._core.executed:
             chunks = tuple(sorted(set(fetch.chunks)))
-            asked = (self._core.committee.id, peer, fetch.position)
-            step.serve.append(ServeChunks(*asked, chunks))
+            step.serve.append(ServeChunks(self._core.committee.id, peer, fetch.position, chunks))
         return step
 
     def _may_offer(self, peer: bytes, now_ms: int) -> bool:
@@ -61,10 +61,10 @@ class StateServer:
         return True
 
 
-def _remember(known: dict[bytes, T], peer: bytes, value: T) -> None:
-    known[peer] = value
-    if len(known) > PEERS_MAX:
-        del known[next(iter(known))]
+def _remember(by_peer: dict[bytes, T], peer: bytes, value: T) -> None:
+    by_peer[peer] = value
+    if len(by_peer) > PEERS_MAX:
+        del by_peer[next(iter(by_peer))]
 
 
 def give_chunks(

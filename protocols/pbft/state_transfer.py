@@ -79,6 +79,7 @@ class Target:
 
     @property
     def place(self) -> tuple[int, bytes]:
+        """The position and the digest that identify the state."""
         return self.checkpoint.seq, self.checkpoint.state
 
 
@@ -327,10 +328,9 @@ class StateTransfer:
         each."""
         assert self._target is not None
         position = self._target.checkpoint.seq
-        owed = set[int]().union(*(source.asked for source in self._sources.values()))
-        missing = iter(
-            sorted(set(range(count_chunks(self._target.size))) - owed - self._chunks.keys())
-        )
+        in_flight = set[int]().union(*(source.asked for source in self._sources.values()))
+        all_chunks = set(range(count_chunks(self._target.size)))
+        missing = iter(sorted(all_chunks - in_flight - self._chunks.keys()))
         has_source = False
         for peer, source in sorted(self._sources.items()):
             if source.target is None or source.target.place != self._target.place:
@@ -338,8 +338,8 @@ class StateTransfer:
             if now_ms < source.shunned_until_ms:
                 continue
             has_source = True
-            room = CHUNKS_PER_FETCH_MAX - len(source.asked)
-            wanted = tuple(islice(missing, room))
+            capacity = CHUNKS_PER_FETCH_MAX - len(source.asked)
+            wanted = tuple(islice(missing, capacity))
             if wanted:
                 fetch = FetchState(
                     committee=self._core.committee.id, position=position, chunks=wanted
@@ -375,19 +375,19 @@ class StateTransfer:
             self._take(source, given, now_ms, step)
         return step
 
-    def _take(self, source: _Source, given: GiveState, now_ms: int, step: Step) -> None:
+    def _take(self, source: _Source, reply: GiveState, now_ms: int, step: Step) -> None:
         """Store a verified chunk. A late one counts too, and clears its source's timeouts."""
         assert self._target is not None
-        source.asked.discard(given.chunk)
+        source.asked.discard(reply.chunk)
         source.timeout_ms = CHUNK_TIMEOUT_MS
         source.shunned_until_ms = 0
         source.deadline_ms = now_ms + source.timeout_ms
-        if given.chunk not in self._chunks:
-            self._chunks[given.chunk] = given.data
+        if reply.chunk not in self._chunks:
+            self._chunks[reply.chunk] = reply.data
             for other in self._sources.values():
-                other.asked.discard(given.chunk)
-            slot = (self._core.committee.id, given.position, given.chunk)
-            step.states.append(ChunkFetched(*slot, given.data))
+                other.asked.discard(reply.chunk)
+            slot = (self._core.committee.id, reply.position, reply.chunk)
+            step.states.append(ChunkFetched(*slot, reply.data))
         self._go_on(now_ms, step)
 
     def _go_on(self, now_ms: int, step: Step) -> None:

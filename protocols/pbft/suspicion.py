@@ -15,7 +15,7 @@ Resignations do not count towards the `EARLY_PAUSE_MS` limit, since nobody can f
 """
 
 from collections import deque
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from protocols.messages import Status
 from protocols.pbft.pace import Pace
@@ -36,6 +36,14 @@ LAG_MS_MAX = 1_000
 """Passing one deadline ends no standstill while the next is overdue by more than this."""
 
 
+class _Standstill(NamedTuple):
+    """A deadline that a batch of `view` has left pending, and when that batch was executed."""
+
+    view: int
+    deadline_ms: int
+    since_ms: int
+
+
 class Suspicion:
     """The reasons that this member, and the others, have to replace the primary."""
 
@@ -49,8 +57,7 @@ class Suspicion:
         self._left_ms: deque[int] = deque(maxlen=max(1, core.committee.f))
         """The times at which the last few views were left early."""
         self._is_stopping = False
-        self._standstill: tuple[int, int, int] | None = None
-        """A view, a deadline that one of its batches has left pending, and that batch's moment."""
+        self._standstill: _Standstill | None = None
 
     def resign(self, now_ms: int, step: Step) -> None:
         """This member is about to stop: have it replaced wherever it is primary."""
@@ -60,10 +67,13 @@ class Suspicion:
     def is_handing_over(self) -> bool:
         """True while this member resigns as primary, and enough others are there to replace it."""
         core = self._core
-        here = core.committee.n - len(self._lost_ms)
+        connected = core.committee.n - len(self._lost_ms)
         is_primary = core.is_member and core.is_primary
         return (
-            self._is_stopping and is_primary and core.committee.f > 0 and here >= core.committee.q
+            self._is_stopping
+            and is_primary
+            and core.committee.f > 0
+            and connected >= core.committee.q
         )
 
     def has_resigned(self) -> bool:
@@ -75,7 +85,9 @@ class Suspicion:
         """Take over the state of the previous epoch, such as the connections that are still
         broken."""
         is_member = self._core.committee.is_member
-        self._lost_ms = {peer: at for peer, at in former._lost_ms.items() if is_member(peer)}
+        self._lost_ms = {
+            peer: lost_ms for peer, lost_ms in former._lost_ms.items() if is_member(peer)
+        }
         self._left_ms.extend(former._left_ms)
         self._is_stopping = former._is_stopping
 
@@ -102,8 +114,8 @@ class Suspicion:
         view."""
         core = self._core
         if len(core.pool) and not core.is_primary:
-            hurry = self.has_reason(now_ms)
-            step.wake(now_ms if hurry else now_ms + RELAY_AFTER_MS)
+            is_urgent = self.has_reason(now_ms)
+            step.wake(now_ms if is_urgent else now_ms + RELAY_AFTER_MS)
 
     def on_batch(self, operations: int, since_ms: int | None, now_ms: int) -> None:
         """Measure the primary's speed after a batch was executed. `since_ms` is when the oldest
@@ -116,9 +128,9 @@ class Suspicion:
         elif not self._is_standing_still():
             since_ms = now_ms
             is_lagging = core.clock.estimate_ms(now_ms) - deadline_ms > LAG_MS_MAX
-            if is_lagging and self._standstill and self._standstill[0] == core.view:
-                since_ms = self._standstill[2]
-            self._standstill = core.view, deadline_ms, since_ms
+            if is_lagging and self._standstill and self._standstill.view == core.view:
+                since_ms = self._standstill.since_ms
+            self._standstill = _Standstill(core.view, deadline_ms, since_ms)
 
     def _is_standing_still(self) -> bool:
         if self._standstill is None:
@@ -127,7 +139,7 @@ class Suspicion:
         return view == self._core.view and self._core.application.get_time_ms() < deadline_ms
 
     def _is_too_slow(self, now_ms: int) -> bool:
-        is_long = self._standstill and now_ms - self._standstill[2] > STANDSTILL_MS_MAX
+        is_long = self._standstill and now_ms - self._standstill.since_ms > STANDSTILL_MS_MAX
         return self.pace.is_too_slow() or bool(is_long and self._is_standing_still())
 
     def on_status(self, peer: bytes, status: Status, now_ms: int, step: Step) -> None:
@@ -176,12 +188,12 @@ class Suspicion:
         if primary == core.me or not self.has_reason(now_ms):
             return False
         others = sum(self._wants_to_leave(peer) and peer != primary for peer in self._unwanted)
-        is_rested = (
+        is_within_rate_limit = (
             self.has_resigned()
             or len(self._left_ms) < (self._left_ms.maxlen or 0)
             or now_ms - self._left_ms[0] >= EARLY_PAUSE_MS
         )
-        return others >= core.committee.q - 1 and is_rested
+        return others >= core.committee.q - 1 and is_within_rate_limit
 
     def on_left(self, now_ms: int) -> None:
         """Count an early view change towards the rate limit, unless the primary resigned."""

@@ -82,12 +82,14 @@ class ViewChanger:
         self.expected: dict[int, bytes] = {}
         """Digests that the present view proposes again, by sequence number."""
         self._known: dict[int, dict[bytes, tuple[Statement, ViewChange]]] = {}
+        """The verified VIEW-CHANGEs, by view and signer."""
         self._wanted: tuple[int, frozenset[bytes]] = (-1, frozenset())
         """The view of a NEW-VIEW, and the VIEW-CHANGEs that it names but that are missing here."""
         self._named: dict[bytes, tuple[Statement, ViewChange]] = {}
         """Wanted VIEW-CHANGEs that have since arrived, by signer. Each differs from the first
         VIEW-CHANGE that its signer sent to this node for that view."""
         self._own: Statement | None = None
+        """This member's latest VIEW-CHANGE."""
         self._new_view: Statement | None = None
         self._support: tuple[Statement, ...] = ()
         self._early: dict[bytes, deque[tuple[Statement, Prepare | Commit, bool]]] = {}
@@ -150,8 +152,13 @@ class ViewChanger:
         """
         core = self._core
         if not self.is_active:
-            left = {s for view, known in self._known.items() if view >= core.view for s in known}
-            return len(left) >= core.committee.q
+            departed = {
+                signer
+                for view, signers in self._known.items()
+                if view >= core.view
+                for signer in signers
+            }
+            return len(departed) >= core.committee.q
         return self._is_connected(now_ms) and core.is_waiting(now_ms)
 
     def note_heard(self, peer: bytes, now_ms: int) -> None:
@@ -161,8 +168,8 @@ class ViewChanger:
 
     def _is_connected(self, now_ms: int) -> bool:
         """True while at least q-1 other members have sent a message within HEARD_MS_MAX."""
-        heard = sum(now_ms - at <= HEARD_MS_MAX for at in self._heard_ms.values())
-        return heard >= self._core.committee.q - 1
+        connected = sum(now_ms - seen_ms <= HEARD_MS_MAX for seen_ms in self._heard_ms.values())
+        return connected >= self._core.committee.q - 1
 
     def _relay(self, now_ms: int, step: Step) -> None:
         """Forward the oldest waiting requests to the primary, which may not have received them."""
@@ -327,15 +334,15 @@ class ViewChanger:
 
     def _compare_new_view(self, statement: Statement, message: NewView, step: Step) -> None:
         """A second NEW-VIEW for the present view is evidence against its primary."""
-        known = self._new_view
+        accepted = self._new_view
         if (
-            known is not None
+            accepted is not None
             and message.view == self._core.view
-            and statement.signer == known.signer != self._core.me
-            and statement.payload != known.payload
+            and statement.signer == accepted.signer != self._core.me
+            and statement.payload != accepted.payload
         ):
             self._core.check(statement)
-            step.evidence.append(Equivocation(known, statement))
+            step.evidence.append(Equivocation(accepted, statement))
 
     def _enter(self, support: list[ViewChange], now_ms: int, step: Step) -> None:
         """Become active in the current view; `support` holds the VIEW-CHANGEs that justify it."""
@@ -370,8 +377,8 @@ class ViewChanger:
         """
         if not direct:
             self._core.check(statement)
-        kept = self._early.setdefault(statement.signer, deque(maxlen=EARLY_VOTES_MAX))
-        kept.append((statement, vote, direct))
+        early_votes = self._early.setdefault(statement.signer, deque(maxlen=EARLY_VOTES_MAX))
+        early_votes.append((statement, vote, direct))
 
     def get_newest(self, signer: bytes) -> Statement | None:
         """The VIEW-CHANGE of a member for the highest view, if one is here."""

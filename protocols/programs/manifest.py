@@ -113,8 +113,10 @@ def decode_manifest(data: bytes) -> list[Entry]:
             raise InvalidSchema(f"expected sorted relative paths, got {entry.path[:80]!r}")
         previous = entry.path
         count_bytes(entry.recipe)
-        is_target = 0 < len(entry.content) <= _TARGET_BYTES_MAX and b"\0" not in entry.content
-        if entry.kind is Kind.LINK and not is_target:
+        has_valid_target = (
+            0 < len(entry.content) <= _TARGET_BYTES_MAX and b"\0" not in entry.content
+        )
+        if entry.kind is Kind.LINK and not has_valid_target:
             raise InvalidSchema(f"the link {entry.path[:80]!r} has no valid target")
         if entry.kind is not Kind.DELETED and not leaves.isdisjoint(list_parents(entry.path)):
             raise InvalidSchema(f"{entry.path[:80]!r} lies below a file or a link")

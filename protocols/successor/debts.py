@@ -26,14 +26,18 @@ def carry_debts(
 ) -> list[Account]:
     """The accounts of the node with `key` in the successor. `books` is the state that is taken
     over, and `totals` has the buyer and the latest total of each of the node's tabs."""
-    accounts = {(each.buyer, each.seller): drop_lost_payments(each, books) for each in debts}
+    accounts = {
+        (account.buyer, account.seller): drop_lost_payments(account, books) for account in debts
+    }
     for buyer, total in totals:
         pair = (buyer, total.seller)
         tab = books.tabs.get(*pair)
         if tab and tab.number == total.tab and (due := compute_due(tab, total.amount) * MICRO):
-            known = accounts.get(pair, Account(*pair))
-            accounts[pair] = replace(known, amount=known.amount + due, billed=known.billed + due)
-    return [replace(each, statement=_sign(each, key, successor)) for each in accounts.values()]
+            debt = accounts.get(pair, Account(*pair))
+            accounts[pair] = replace(debt, amount=debt.amount + due, billed=debt.billed + due)
+    return [
+        replace(account, statement=_sign(account, key, successor)) for account in accounts.values()
+    ]
 
 
 def _sign(account: Account, key: PrivateKey, committee: Committee) -> bytes:

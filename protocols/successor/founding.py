@@ -42,7 +42,9 @@ def count_holdings(books: Books) -> Counter[bytes]:
     """All credits of each account. Those of a replaced key count for the key that replaced it."""
     holdings = Counter[bytes]()
     for account in books.stake.accounts():
-        holdings[_find_heir(books, account)] += sum(books.stake.get(account, x) for x in _OWNED)
+        holdings[_find_heir(books, account)] += sum(
+            books.stake.get(account, bucket) for bucket in _OWNED
+        )
     return holdings
 
 
@@ -61,14 +63,17 @@ def make_successor(
         free[bond.account] -= bond.amount
     for cell in carried.cells:
         free[cell.holder] -= cell.deposit
-    for named in carried.writers:
-        free[named.owner] -= RECORD_DEPOSIT
-    own = free.pop(founder)
-    bonded = max(books.get_standing_bond(founder), min(books.parameters.member_bond_min, own // 2))
+    for grant in carried.writers:
+        free[grant.owner] -= RECORD_DEPOSIT
+    founder_credits = free.pop(founder)
+    bonded = max(
+        books.get_standing_bond(founder),
+        min(books.parameters.member_bond_min, founder_credits // 2),
+    )
     genesis = Genesis(
         name=name_after_founder(founder) if former.is_made_by_up() else former.name,
         created_ms=now_ms,
-        members=(Member(compute_peer_id(founder), address, bonded, own - bonded),),
+        members=(Member(compute_peer_id(founder), address, bonded, founder_credits - bonded),),
         accounts=tuple(Allotment(compute_peer_id(key), free[key]) for key in sorted(free)),
         parameters=books.parameters,
         semantics=SUPPORTED,
@@ -97,11 +102,11 @@ def check_successor(
     address = offered.members[0].address
     derived = make_successor(former, books, head, founder, address, offered.created_ms)
     expected = replace(derived, semantics=offered.semantics)
-    given = _list_free(offered)
+    offered_free = _list_free(offered)
     for peer, credits in _list_free(expected).items():
-        if given.get(peer, 0) != credits:
+        if offered_free.get(peer, 0) != credits:
             raise InvalidSuccessor(
-                f"expected {credits} free credits for {peer}, got {given.get(peer, 0)}"
+                f"expected {credits} free credits for {peer}, got {offered_free.get(peer, 0)}"
             )
     for field in Genesis.__struct_fields__:
         if getattr(offered, field) != getattr(expected, field):
@@ -133,7 +138,8 @@ def list_banned(books: Books) -> list[bytes]:
 
 
 def _list_free(genesis: Genesis) -> dict[str, int]:
-    return {x.peer: x.free for x in genesis.accounts} | {x.peer: x.free for x in genesis.members}
+    of_accounts = {account.peer: account.free for account in genesis.accounts}
+    return of_accounts | {member.peer: member.free for member in genesis.members}
 
 
 def _find_heir(books: Books, account: bytes) -> bytes:
@@ -148,7 +154,9 @@ def _carry(former: Genesis, books: Books, head: bytes, founder: bytes) -> Predec
     bonds = ((key, books.get_standing_bond(key)) for key in others)
     # The records of actors are signed for the former network, so their cells would lead nowhere.
     cells = (
-        x for x in books.cells if x.owner not in books.closed and not x.name.startswith(ACTORS)
+        cell
+        for cell in books.cells
+        if cell.owner not in books.closed and not cell.name.startswith(ACTORS)
     )
     writers = (pair for pair in sorted(books.cells.writers) if books.closed.keys().isdisjoint(pair))
     return Predecessor(
@@ -163,9 +171,14 @@ def _carry(former: Genesis, books: Books, head: bytes, founder: bytes) -> Predec
         bonds=tuple(CarriedBond(key, amount) for key, amount in bonds if amount > 0),
         cells=tuple(
             CarriedCell(
-                x.owner, x.name, x.value, x.revision, _find_heir(books, x.holder), x.ends_ms
+                cell.owner,
+                cell.name,
+                cell.value,
+                cell.revision,
+                _find_heir(books, cell.holder),
+                cell.ends_ms,
             )
-            for x in cells
+            for cell in cells
         ),
         writers=tuple(CarriedWriter(*pair) for pair in writers),
     )

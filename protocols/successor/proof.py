@@ -79,9 +79,9 @@ def verify_offer(offered: Genesis, proof: FinalProof, former: Genesis, now_ms: i
     """Check that `offered` follows from a certified state of `former`. Raises InvalidBytes or
     InvalidSuccessor."""
     network = former.compute_network_id()
-    named = offered.get_predecessor()
-    if named is None or named.network != network:
-        actual = named.network.hex()[:16] if named else "none"
+    predecessor = offered.get_predecessor()
+    if predecessor is None or predecessor.network != network:
+        actual = predecessor.network.hex()[:16] if predecessor else "none"
         raise InvalidSuccessor(f"expected the predecessor {network.hex()[:16]}, got {actual}")
     history = replay_proof(proof, former)
     check_successor(offered, former, history.chain.state.books, history.chain.get_head(), now_ms)
@@ -97,7 +97,8 @@ def replay_proof(proof: FinalProof, genesis: Genesis) -> History:
         # The anchor's age is ignored: `judge_history` finds a forgery by former members.
         anchor = make_anchor(genesis)
         proven = verify_state(proof.snapshot, anchor, anchor.time_ms)
-        committees |= {x.epoch: x for x, _ in follow_epochs(anchor, proof.snapshot.epochs)[1]}
+        _, later_epochs = follow_epochs(anchor, proof.snapshot.epochs)
+        committees |= {committee.epoch: committee for committee, _ in later_epochs}
         chain.load_state(proof.snapshot.state, proven.position, proven.head)
         _check_signers(proven.committee, chain)
     heads = {}
@@ -113,36 +114,48 @@ def judge_history(own: History, offered: History) -> Standing:
     """Compare an offered history with this node's. It "conflicts" if it has other entries, states
     or members, and is "outdated" if it lacks later changes of what a successor takes over."""
     shared = own.heads.keys() & offered.heads.keys()
-    if any(own.heads[at] != offered.heads[at] for at in shared) or not _held_office(own, offered):
+    if any(
+        own.heads[position] != offered.heads[position] for position in shared
+    ) or not _held_office(own, offered):
         return "conflicts"
     # Neither heads nor COMMITs cover the state, so true batches may follow a false snapshot.
     if shared and own.compute_digest(max(shared)) != offered.compute_digest(max(shared)):
         return "conflicts"
-    mine = own.chain.state.books
-    theirs = offered.chain.state.books
-    if mine.position > theirs.position and not is_same_inheritance(own.genesis, mine, theirs):
+    own_books = own.chain.state.books
+    offered_books = offered.chain.state.books
+    if own_books.position > offered_books.position and not is_same_inheritance(
+        own.genesis, own_books, offered_books
+    ):
         return "outdated"
     return "agrees"
 
 
 def _held_office(own: History, offered: History) -> bool:
     """Whether the offer's signers were the members at its positions, as far as `own` knows."""
-    epochs = own.committees.keys() & offered.committees.keys()
-    if any(own.committees[epoch] != offered.committees[epoch] for epoch in epochs):
+    shared_epochs = own.committees.keys() & offered.committees.keys()
+    if any(own.committees[epoch] != offered.committees[epoch] for epoch in shared_epochs):
         return False
-    known = own.chain.get_position()
-    if any(x.start <= known for x in offered.committees.values() if x.epoch not in epochs):
+    own_end = own.chain.get_position()
+    if any(
+        committee.start <= own_end
+        for committee in offered.committees.values()
+        if committee.epoch not in shared_epochs
+    ):
         return False
-    end = offered.chain.get_position()
-    return all(x.start > end for x in own.committees.values() if x.epoch not in epochs)
+    offered_end = offered.chain.get_position()
+    return all(
+        committee.start > offered_end
+        for committee in own.committees.values()
+        if committee.epoch not in shared_epochs
+    )
 
 
 def _check_signers(signers: Committee, chain: Chain) -> None:
     """Raise InvalidCertificate unless a snapshot lies in its signers' epoch, or ends that epoch."""
-    named = chain.get_committee()
+    committee = chain.get_committee()
     position = chain.get_position()
-    is_within = named == signers and position >= signers.start
-    is_end = named.epoch == signers.epoch + 1 and position == named.start > signers.start
+    is_within = committee == signers and position >= signers.start
+    is_end = committee.epoch == signers.epoch + 1 and position == committee.start > signers.start
     if not (is_within or is_end):
         raise InvalidCertificate(
             f"expected the members at position {position} to certify its state, got those of epoch"
@@ -162,6 +175,6 @@ def _execute(chain: Chain, batch: CommittedBatch) -> None:
         check(statement)
         requests.append(request)
     position = chain.get_position() + 1
-    digest = compute_batch_digest(batch.time_ms, [each.digest for each in requests])
+    digest = compute_batch_digest(batch.time_ms, [request.digest for request in requests])
     check_commit_proof(committee, position, digest, batch.proof, check)
     chain.execute(position, batch.time_ms, digest, requests)

@@ -64,8 +64,8 @@ def parse_form(text: str) -> AnswerForm:
     if text == "text":
         return AnswerForm("text")
     options = tuple(map(_tidy, text.split(",")))
-    is_fitting = all(1 <= len(option) <= OPTION_CHARACTERS_MAX for option in options)
-    if not (is_fitting and 2 <= len(set(options)) == len(options) <= OPTIONS_MAX):
+    lengths_fit = all(1 <= len(option) <= OPTION_CHARACTERS_MAX for option in options)
+    if not (lengths_fit and 2 <= len(set(options)) == len(options) <= OPTIONS_MAX):
         raise InvalidAnswers(
             f"answers {text[:64]!r}: give number, text, or 2 to {OPTIONS_MAX} different words of "
             f"{OPTION_CHARACTERS_MAX} characters at most, with commas between them"
@@ -113,11 +113,11 @@ def read_output(terms: VoteTerms, output: bytes) -> bytes:
 def pack(terms: VoteTerms, answers: list[Answer]) -> bytes:
     """The answers in binary form. Raises InvalidAnswers if the texts are too long together."""
     if terms.form.kind == "choice":
-        return bytes(_NO_OPTION if a is None else int(a) for a in answers)
+        return bytes(_NO_OPTION if answer is None else int(answer) for answer in answers)
     if terms.form.kind == "number":
-        numbers = (_NO_NUMBER if a is None else int(a) for a in answers)
+        numbers = (_NO_NUMBER if answer is None else int(answer) for answer in answers)
         return b"".join(number.to_bytes(NUMBER_BYTES, signed=True) for number in numbers)
-    text = "\n".join("" if a is None else str(a) for a in answers).encode()
+    text = "\n".join("" if answer is None else str(answer) for answer in answers).encode()
     size = max(1, -(-len(text) // TEXT_STEP)) * TEXT_STEP
     if size > ANSWERS_BYTES_MAX:
         raise InvalidAnswers(f"{len(text)} bytes of answers, {ANSWERS_BYTES_MAX} at most")
@@ -131,12 +131,9 @@ def unpack(terms: VoteTerms, packed: bytes) -> tuple[Answer, ...]:
     form = terms.form
     answers = tuple[Answer, ...]()
     if form.kind == "choice":
-        answers = tuple(None if place == _NO_OPTION else place for place in packed)
-        if any(
-            place is not None and place >= len(form.options) for place in packed if place != 255
-        ):
+        if any(index != _NO_OPTION and index >= len(form.options) for index in packed):
             raise InvalidAnswers("an option that there is not")
-        answers = tuple(None if place == _NO_OPTION else place for place in packed)
+        answers = tuple(None if index == _NO_OPTION else index for index in packed)
     elif form.kind == "number":
         parts = (packed[i : i + NUMBER_BYTES] for i in range(0, len(packed), NUMBER_BYTES))
         numbers = [int.from_bytes(part, signed=True) for part in parts]
@@ -176,8 +173,8 @@ def _read_number(line: str) -> int:
         number = Decimal(line)
     except InvalidOperation:
         raise InvalidAnswers(f"{line[:48]!r} is no number") from None
-    is_written = number.is_finite() and number.adjusted() < NUMBER_DIGITS
-    if not is_written or abs(number) > NUMBER_MAX // UNIT:
+    is_representable = number.is_finite() and number.adjusted() < NUMBER_DIGITS
+    if not is_representable or abs(number) > NUMBER_MAX // UNIT:
         raise InvalidAnswers(f"{line[:48]} is beyond {NUMBER_MAX // UNIT}")
     return int((number * UNIT).to_integral_value())
 
@@ -189,9 +186,9 @@ def _write(form: AnswerForm, answer: Answer) -> str:
         return form.options[int(answer)]
     if form.kind == "text":
         return str(answer)
-    whole, part = divmod(abs(int(answer)), UNIT)
+    whole, fraction = divmod(abs(int(answer)), UNIT)
     sign = "-" if int(answer) < 0 else ""
-    return f"{sign}{whole}" + (f".{part:06}".rstrip("0") if part else "")
+    return f"{sign}{whole}" + (f".{fraction:06}".rstrip("0") if fraction else "")
 
 
 def _tidy(line: str) -> str:

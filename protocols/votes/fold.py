@@ -70,12 +70,12 @@ def count_votes(terms: VoteTerms, votes: Sequence[Vote]) -> Count:
     casts = [tuple(zip(row, weights, strict=True)) for row in rows]
     answers = tuple(_combine(cast, tolerance) for cast in casts)
     total = sum(weights)
-    behind = sum(
-        sum(weight for answer, weight in cast if _agree(answer, found, tolerance)) * PPM // total
-        for cast, found in zip(casts, answers, strict=True)
+    support_ppm = sum(
+        sum(weight for answer, weight in cast if _agree(answer, winner, tolerance)) * PPM // total
+        for cast, winner in zip(casts, answers, strict=True)
     )
     agreed = _compute_agreed(casts, len(votes), tolerance)
-    return Count(answers, behind // terms.questions, agreed)
+    return Count(answers, support_ppm // terms.questions, agreed)
 
 
 def _choose_weights(
@@ -91,9 +91,9 @@ def _choose_weights(
     for _ in range(ROUNDS):
         right = [0] * len(votes)
         for row in rows:
-            found = _combine(tuple(zip(row, weights, strict=True)), tolerance)
-            for place, answer in enumerate(row):
-                right[place] += _agree(answer, found, tolerance)
+            winner = _combine(tuple(zip(row, weights, strict=True)), tolerance)
+            for index, answer in enumerate(row):
+                right[index] += _agree(answer, winner, tolerance)
         former = weights
         weights = _weigh_skill(right, len(rows), wrong_options)
         if weights == former:
@@ -106,36 +106,36 @@ def _weigh_skill(right: Sequence[int], questions: int, wrong_options: int) -> li
     answer rather than one particular wrong answer.
     """
     odds = [
-        max(0, compute_log2((r + 1) * wrong_options) - compute_log2(questions - r + 1))
-        for r in right
+        max(0, compute_log2((correct + 1) * wrong_options) - compute_log2(questions - correct + 1))
+        for correct in right
     ]
-    most = WEIGHT_RATIO * sorted(odds)[(len(odds) - 1) // 2]
-    return [min(each, most) for each in odds] if most else [1] * len(odds)
+    weight_max = WEIGHT_RATIO * sorted(odds)[(len(odds) - 1) // 2]
+    return [min(weight, weight_max) for weight in odds] if weight_max else [1] * len(odds)
 
 
 def compute_log2(number: int) -> int:
     """The binary logarithm of a positive integer in 65536ths, rounded down."""
     whole = number.bit_length() - 1
-    rest = (number << _LOG_BITS) >> whole
-    part = 0
+    mantissa = (number << _LOG_BITS) >> whole
+    fraction = 0
     for _ in range(_LOG_BITS):
-        rest = rest * rest >> _LOG_BITS
-        part <<= 1
-        if rest >> (_LOG_BITS + 1):
-            rest = rest >> 1
-            part = part | 1
-    return (whole << _LOG_BITS) | part
+        mantissa = mantissa * mantissa >> _LOG_BITS
+        fraction <<= 1
+        if mantissa >> (_LOG_BITS + 1):
+            mantissa = mantissa >> 1
+            fraction = fraction | 1
+    return (whole << _LOG_BITS) | fraction
 
 
 def _unify(row: Sequence[Answer]) -> Sequence[Answer]:
     """Replace texts that differ only in the case of A-Z by their most common spelling."""
-    spelt = Counter(answer for answer in row if isinstance(answer, str))
-    if len(spelt) < 2:
+    spellings = Counter(answer for answer in row if isinstance(answer, str))
+    if len(spellings) < 2:
         return row
     best: dict[bytes, str] = {}
-    for text, _ in sorted(spelt.items(), key=lambda each: (-each[1], each[0])):
+    for text in sorted(spellings, key=lambda text: (-spellings[text], text)):
         best.setdefault(text.encode().lower(), text)
-    return [best[a.encode().lower()] if isinstance(a, str) else a for a in row]
+    return [best[answer.encode().lower()] if isinstance(answer, str) else answer for answer in row]
 
 
 def _agree(one: Answer, other: Answer, tolerance: int | None) -> bool:
@@ -166,14 +166,14 @@ def _tally(cast: Cast) -> dict[Answer, int]:
 
 def _find_medians(cast: Cast) -> tuple[Answer, Answer]:
     """The lower and the upper weighted median."""
-    known = sorted((int(answer), weight) for answer, weight in cast if answer is not None)
-    total = sum(weight for _, weight in known)
-    passed = 0
-    for place, (number, weight) in enumerate(known):
-        passed += weight
-        if 2 * passed == total and place + 1 < len(known):
-            return number, known[place + 1][0]
-        if 2 * passed >= total:
+    numbers = sorted((int(answer), weight) for answer, weight in cast if answer is not None)
+    total = sum(weight for _, weight in numbers)
+    cumulative = 0
+    for index, (number, weight) in enumerate(numbers):
+        cumulative += weight
+        if 2 * cumulative == total and index + 1 < len(numbers):
+            return number, numbers[index + 1][0]
+        if 2 * cumulative >= total:
             return number, number
     return None, None
 
@@ -184,12 +184,14 @@ def _find_medians(cast: Cast) -> tuple[Answer, Answer]:
 def _compute_agreed(casts: Sequence[Cast], parties: int, tolerance: int | None) -> tuple[int, ...]:
     """For each party the share of its answers with which the others agree."""
     if tolerance is None:
-        heard = [_ask_others(cast) for cast in casts]
+        references = [_ask_others(cast) for cast in casts]
     else:
-        heard = [_ask_others_numbers(cast, tolerance) for cast in casts]
+        references = [_ask_others_numbers(cast, tolerance) for cast in casts]
     return tuple(
-        _compare([cast[i][0] for cast in casts], [others[i] for others in heard], tolerance)
-        for i in range(parties)
+        _compare(
+            [cast[party][0] for cast in casts], [others[party] for others in references], tolerance
+        )
+        for party in range(parties)
     )
 
 
@@ -214,34 +216,35 @@ def _ask_others(cast: Cast) -> list[Answer]:
     """For each party, the majority answer of the others; in a tie, its own answer wins."""
     tally = _tally(cast)
     ranked = sorted((-weight, answer) for answer, weight in tally.items() if weight)[:2]
-    found: list[Answer] = []
-    for mine, weight in cast:
-        rest = next((each for each in ranked if each[1] != mine), (0, None))
-        beside = tally[mine] - weight if mine is not None else 0
-        found.append(mine if beside and beside >= -rest[0] else rest[1])
-    return found
+    majorities: list[Answer] = []
+    for own_answer, weight in cast:
+        rival = next((answer for _, answer in ranked if answer != own_answer), None)
+        rival_weight = tally.get(rival, 0)
+        support = tally[own_answer] - weight if own_answer is not None else 0
+        majorities.append(own_answer if support and support >= rival_weight else rival)
+    return majorities
 
 
 def _ask_others_numbers(cast: Cast, tolerance: int) -> list[Answer]:
     """For each party, the weighted median of the others' numbers. If the lower and the upper median
     differ, the upper one is taken only if it agrees with the party's own number.
     """
-    found = []
-    for place, (mine, _) in enumerate(cast):
-        low, high = _find_medians((*cast[:place], *cast[place + 1 :]))
-        found.append(high if _agree(mine, high, tolerance) else low)
-    return found
+    medians = []
+    for index, (own_answer, _) in enumerate(cast):
+        low, high = _find_medians((*cast[:index], *cast[index + 1 :]))
+        medians.append(high if _agree(own_answer, high, tolerance) else low)
+    return medians
 
 
-def _count_pairs(mine: Sequence[Answer], others: Sequence[Answer], tolerance: int | None) -> int:
-    """The number of agreeing pairs of one of `mine` and one of `others`, across all questions."""
+def _count_pairs(own: Sequence[Answer], others: Sequence[Answer], tolerance: int | None) -> int:
+    """The number of agreeing pairs of one of `own` and one of `others`, across all questions."""
     if tolerance is None:
-        known = Counter(others)
-        return sum(known[answer] for answer in mine if answer is not None)
+        counts = Counter(others)
+        return sum(counts[answer] for answer in own if answer is not None)
     numbers = sorted(int(other) for other in others if other is not None)
     return sum(
         bisect_right(numbers, int(answer) + tolerance)
         - bisect_left(numbers, int(answer) - tolerance)
-        for answer in mine
+        for answer in own
         if answer is not None
     )

@@ -57,7 +57,10 @@ def _check(task: TaskOpened, opened: dict[bytes, bytes], counted: AnswersCounted
     if write_text(terms.form, count.answers) != counted.result:
         raise InvalidCount("another result follows from these answers")
     paid = [agreed * price // PPM for agreed in count.agreed_ppm]
-    said = [(seat.agreed_ppm, seat.paid) for seat in counted.seats]
-    if list(zip(count.agreed_ppm, paid, strict=True)) != said or count.sure_ppm != counted.sure_ppm:
+    recorded = [(seat.agreed_ppm, seat.paid) for seat in counted.seats]
+    if (
+        list(zip(count.agreed_ppm, paid, strict=True)) != recorded
+        or count.sure_ppm != counted.sure_ppm
+    ):
         raise InvalidCount("other payments follow from these answers")
     return count

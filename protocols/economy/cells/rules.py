@@ -64,19 +64,20 @@ def _write(books: Books, ordered: OrderedOperation, body: WriteCell) -> None:
     if former is not None and former.is_over(books.time_ms):
         end_cell(books, former, None)
         former = None
-    if body.expected not in (None, former.revision if former else 0):
+    current_revision = former.revision if former else 0
+    if body.expected not in (None, current_revision):
         raise Refused("wrong_revision")
     if body.value is None:
         if former is None:
             raise Refused("unknown_cell")
         end_cell(books, former, signer)
         return
-    is_same = former is not None and (former.holder, former.value) == (signer, body.value)
+    is_unchanged = former is not None and (former.holder, former.value) == (signer, body.value)
     cell = Cell(
         owner=body.owner,
         name=body.name,
         value=body.value,
-        revision=former.revision if former and is_same else cells.revision + 1,
+        revision=former.revision if former and is_unchanged else cells.revision + 1,
         holder=signer,
         ends_ms=books.time_ms + body.lasts_ms if body.lasts_ms else 0,
         deposit=compute_deposit(body.value),
@@ -120,11 +121,11 @@ def _prepay(books: Books, ordered: OrderedOperation, body: Prepay) -> None:
     signer = ordered.signer
     if not books.stake.has(body.to):
         raise Refused("unknown_account")
-    before = count_prepaid(books.cells, signer, body.to, body.purpose)
-    books.require_free(signer, body.amount + (0 if before else PREPAID_DEPOSIT))
-    if not before and books.rules.prepaid_series:
-        before = (books.cells.revision + 1) * SERIES_UNIT % 10**PREPAID_DIGITS
-    total = b"%0*d" % (PREPAID_DIGITS, before + body.amount)
+    previous_total = count_prepaid(books.cells, signer, body.to, body.purpose)
+    books.require_free(signer, body.amount + (0 if previous_total else PREPAID_DEPOSIT))
+    if not previous_total and books.rules.prepaid_series:
+        previous_total = (books.cells.revision + 1) * SERIES_UNIT % 10**PREPAID_DIGITS
+    total = b"%0*d" % (PREPAID_DIGITS, previous_total + body.amount)
     _write(books, ordered, WriteCell(signer, name_prepaid(body.to, body.purpose), total, None, 0))
     moves = compute_moves((signer, "free", body.to, "free", body.amount))
     books.emit(Paid(account=signer, to=body.to, amount=body.amount, moves=moves))
@@ -169,12 +170,12 @@ def _lock(books: Books, cell: Cell, former: Cell | None) -> tuple[Move, ...]:
     if former is None:
         _require_deposit(books, holder, amount)
         return compute_moves((holder, "free", holder, "locked", amount))
-    more = amount - former.deposit
+    increase = amount - former.deposit
     if former.holder == holder:
-        _require_deposit(books, holder, more)
+        _require_deposit(books, holder, increase)
         return compute_moves(
-            (holder, "free", holder, "locked", max(0, more)),
-            (holder, "locked", holder, "free", max(0, -more)),
+            (holder, "free", holder, "locked", max(0, increase)),
+            (holder, "locked", holder, "free", max(0, -increase)),
         )
     _require_deposit(books, holder, amount, freed=former.deposit)
     return compute_moves(

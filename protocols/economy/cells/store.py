@@ -20,6 +20,7 @@ class Cell(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=T
     deposit: int
 
     def is_over(self, time_ms: int) -> bool:
+        """Whether the cell has expired by `time_ms`."""
         return 0 < self.ends_ms <= time_ms
 
 
@@ -69,8 +70,12 @@ class Cells:
 
     def list_over(self, time_ms: int, count_max: int) -> list[Cell]:
         """Up to `count_max` cells that have expired by `time_ms`, the earliest first."""
-        end = bisect_right(self._ending, time_ms, key=lambda each: each[0])
+        end = bisect_right(self._ending, time_ms, key=lambda entry: entry[0])
         return [self._by_name[owner, name] for _, owner, name in self._ending[:end][:count_max]]
 
     def next_end_ms(self) -> int | None:
-        return self._ending[0][0] if self._ending else None
+        """The time of the earliest expiry; None if no cell expires."""
+        if not self._ending:
+            return None
+        ends_ms, _, _ = self._ending[0]
+        return ends_ms

@@ -58,8 +58,8 @@ class Checking:
         return self.reruns or self.is_scored
 
     def __init__(self) -> None:
-        named = (each for each in get_args(SpotChecks) if each == self.name)
-        self.checks: SpotChecks | UnsetType = next(named, UNSET)
+        matching = (name for name in get_args(SpotChecks) if name == self.name)
+        self.checks: SpotChecks | UnsetType = next(matching, UNSET)
         """The value of `TaskTerms.checks` for tasks that are checked this way; UNSET if it has
         none."""
 
@@ -99,7 +99,7 @@ class Checking:
 
     def compute_runs_fee(self, terms: TaskTerms, check_fee: int, runs: int) -> int:
         """The share of `check_fee` for a checker that ran `runs` items."""
-        return -(-check_fee * runs // (terms.items or 1))
+        return -(-check_fee * runs // (terms.items or 1))  # rounded up
 
     def compute_bond(self, rules: Parameters, terms: TaskTerms, budget: int) -> int:
         """The least bond with which a wrong result is an expected loss for the seller."""
@@ -112,13 +112,17 @@ class Checking:
 
     def can_decide(self, books: "Books", task: "Task") -> bool:
         """Whether the committed verdicts may suffice for a decision, without the missing ones."""
-        sealed = [key for key in task.verifiers if key in task.works and task.works[key].commitment]
-        return len(sealed) > task.terms.panel // 2
+        committed = [
+            key for key in task.verifiers if key in task.works and task.works[key].commitment
+        ]
+        return len(committed) > task.terms.panel // 2
 
     def has_rival_outputs(self, task: "Task") -> bool:
         """Whether parties have revealed different outputs for the whole task."""
         works = task.works.values()
-        return len({(w.output, w.output_bytes) for w in works if w.output is not None}) > 1
+        return (
+            len({(work.output, work.output_bytes) for work in works if work.output is not None}) > 1
+        )
 
     def list_run(self, task: "Task", salt: bytes) -> list[int]:
         """The numbers of the items that a checker with this secret runs now, ascending."""

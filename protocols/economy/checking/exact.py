@@ -34,6 +34,8 @@ class Exact(Checking):
         return 2 * budget * rules.awards_active_max * PPM // terms.audit_ppm + 1
 
     def can_decide(self, books: "Books", task: "Task") -> bool:
-        sealed = [key for key, work in task.works.items() if work.commitment is not None]
-        counted = [k for k in sealed if books.committee.is_member(k) and not books.is_banned(k)]
-        return len(counted) >= books.agreeing_min
+        committed = [key for key, work in task.works.items() if work.commitment is not None]
+        members = [
+            key for key in committed if books.committee.is_member(key) and not books.is_banned(key)
+        ]
+        return len(members) >= books.agreeing_min

@@ -83,4 +83,7 @@ class SpotByWorkers(SpotByMembers):
         return sampling.WORKERS_DRAWN
 
     def can_decide(self, books: "Books", task: "Task") -> bool:
-        return any(k != task.executor and w.commitment is not None for k, w in task.works.items())
+        return any(
+            party != task.executor and work.commitment is not None
+            for party, work in task.works.items()
+        )

@@ -55,32 +55,41 @@ class SpotWithinTolerance(SpotByWorkers):
     def read_check(
         self, task: "Task", signer: bytes, item: SampleOpening, sample: list[int]
     ) -> Check:
-        said = item.comparison or Comparison()
+        comparison = item.comparison or Comparison()
         compared = item.compared
-        ran = set(sample).difference(decode_item_set(said.skipped))
-        differing = set(decode_item_set(said.differing))
+        ran = set(sample).difference(decode_item_set(comparison.skipped))
+        differing = set(decode_item_set(comparison.differing))
         if task.terms.items:
             # This extra index stands for the format of the whole output, which every checker
             # checks.
             ran.add(task.items)
         if compared and compared.item == task.terms.items:
             differing = ran
-        is_other = bool(compared and sampling.is_contradiction(compared.found, compared.claimed))
-        state: CheckState = "differs" if differing else "close" if is_other else "agrees"
-        if differing and not (compared and is_other and compared.item in differing <= ran):
-            raise Refused("item_not_proven")
+        digests_differ = bool(
+            compared and sampling.is_contradiction(compared.found, compared.claimed)
+        )
+        state: CheckState = "close" if digests_differ else "agrees"
+        if differing:
+            state = "differs"
+            is_proven = compared and digests_differ and compared.item in differing
+            if not is_proven or not differing.issubset(ran):
+                raise Refused("item_not_proven")
         if compared and state == "close" and {compared.found[0], compared.claimed[0]} != {OUTPUT}:
             raise Refused("item_not_proven")
         group = compared.found if compared else b""
-        if said.near is not UNSET:
-            joined = [each for each in list_dissents(task) if each.party == said.near]
-            joined = [each for each in joined if compared and each.item == compared.item]
-            if state != "differs" or not joined:
+        if comparison.near is not UNSET:
+            dissents = [
+                dissent for dissent in list_dissents(task) if dissent.party == comparison.near
+            ]
+            dissents = [
+                dissent for dissent in dissents if compared and dissent.item == compared.item
+            ]
+            if state != "differs" or not dissents:
                 raise Refused("item_not_proven")
-            group = joined[0].group
-        sets = encode_item_set(ran), encode_item_set(differing)
+            group = dissents[0].group
+        item_sets = encode_item_set(ran), encode_item_set(differing)
         proven = (compared.item, compared.found) if compared else (0, b"")
-        return Check(signer, state, len(sample), *sets, *proven, said.found_bytes, group)
+        return Check(signer, state, len(sample), *item_sets, *proven, comparison.found_bytes, group)
 
     def explain_wait(self, task: "Task") -> str:
         if task.stage == "acceptance":
@@ -102,4 +111,4 @@ class AllWithinTolerance(SpotWithinTolerance):
 
 def list_dissents(task: "Task") -> list[Check]:
     """The checks whose checkers say that their proven item differs."""
-    return [each for each in task.spot.checks if each.state == "differs"]
+    return [check for check in task.spot.checks if check.state == "differs"]

@@ -46,15 +46,15 @@ def mint(genesis: Founding) -> list[Fact]:
             (COMMON, "minted", key, "free", member.free),
         )
         facts.append(Minted(account=key, founder=True, moves=moves))
-    former = genesis.get_predecessor()
+    predecessor = genesis.get_predecessor()
     for allotment in genesis.accounts:
         key = keys.parse_peer_id(allotment.peer)
         moves = compute_moves((COMMON, "minted", key, "free", allotment.free))
-        if former and not moves:  # an empty account stays known, so its node may connect
+        if predecessor and not moves:  # an empty account stays known, so its node may connect
             moves = (Move(COMMON, "minted", key, "free", 0),)
         facts.append(Minted(account=key, moves=moves))
-    if former:
-        facts.extend(inheritance.mint(former))
+    if predecessor:
+        facts.extend(inheritance.mint(predecessor))
     return facts
 
 
@@ -131,13 +131,15 @@ def transfer_each(
 
 def pay_all(books: Books, signer: bytes, body: PayAll) -> None:
     """Pay several accounts, or refuse it all. Raises Refused."""
-    added = {payment.to for payment in body.payments if not books.stake.has(payment.to)}
-    for key in added:
+    new_accounts = {payment.to for payment in body.payments if not books.stake.has(payment.to)}
+    for key in new_accounts:
         check_new_account(key)
-    if added and books.stake.count_accounts() + len(added) > ACCOUNTS_MAX:
+    if new_accounts and books.stake.count_accounts() + len(new_accounts) > ACCOUNTS_MAX:
         raise Refused("too_many_accounts")
     books.require_free(signer, sum(payment.amount for payment in body.payments))
-    moves = tuple(Move(signer, "free", each.to, "free", each.amount) for each in body.payments)
+    moves = tuple(
+        Move(signer, "free", payment.to, "free", payment.amount) for payment in body.payments
+    )
     books.emit(PaidAll(account=signer, moves=moves))
 
 
@@ -152,18 +154,22 @@ def offer(books: Books, ordered: OrderedOperation, body: Offer) -> None:
         raise Refused("bond_too_small")
     if len({capability.id for capability in body.capabilities}) < len(body.capabilities):
         raise Refused("duplicate_capability")
-    named = {capability.id for capability in body.capabilities}
-    quoted = {quote.capability: quote for quote in body.quotes or ()}
-    if len(quoted) < len(body.quotes or ()):
+    offered_ids = {capability.id for capability in body.capabilities}
+    quotes_by_id = {quote.capability: quote for quote in body.quotes or ()}
+    if len(quotes_by_id) < len(body.quotes or ()):
         raise Refused("duplicate_capability")
-    strikes.renew(books, signer, [id_ for id_ in body.again or () if id_ in named])
+    strikes.renew(books, signer, [id_ for id_ in body.again or () if id_ in offered_ids])
     capabilities = strikes.drop_struck(books, signer, body.capabilities)
     former = former or Agent()
-    slots = {id_: count for id_, count in former.slots.items() if id_ in named}
-    quotes = tuple(quoted[each.id] for each in capabilities if each.id in quoted)
+    slots = {id_: count for id_, count in former.slots.items() if id_ in offered_ids}
+    quotes = tuple(
+        quotes_by_id[capability.id] for capability in capabilities if capability.id in quotes_by_id
+    )
     agent = replace(former, capabilities=capabilities, paused=False, slots=slots, quotes=quotes)
-    kept = {each.id for each in capabilities}
-    agent.buyers = tuple(dict.fromkeys(x for x in body.buyers or () if x.capability in kept))
+    accepted_ids = {capability.id for capability in capabilities}
+    agent.buyers = tuple(
+        dict.fromkeys(buyer for buyer in body.buyers or () if buyer.capability in accepted_ids)
+    )
     agent.resources = body.resources or None
     books.set_offer(signer, agent)
     books.emit(

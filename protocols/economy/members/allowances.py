@@ -36,14 +36,18 @@ def set_own(books: Books, signer: bytes, terms: AllowanceTerms) -> None:
     books.emit(AllowanceSet(account=signer, terms=terms, moves=moves))
 
 
-def check(books: Books, payer: bytes, wanted: Sequence[AllowanceTerms]) -> None:
+def check(books: Books, payer: bytes, requested: Sequence[AllowanceTerms]) -> None:
     """Raise Refused if a receiver is invalid, or there would be too many allowances."""
-    for to in (terms.to for terms in wanted):
+    for to in (terms.to for terms in requested):
         if to in (payer, COMMON) or is_transit_account(to) or not books.stake.has(to):
             raise Refused("unknown_account")
-    if added := sum(x.amount > 0 and (payer, x.to) not in books.allowances for x in wanted):
-        alike = sum((other == COMMON) == (payer == COMMON) for other, _ in books.allowances)
-        if alike + added > (TREASURY_ALLOWANCES_MAX if payer == COMMON else ALLOWANCES_MAX):
+    if added := sum(
+        terms.amount > 0 and (payer, terms.to) not in books.allowances for terms in requested
+    ):
+        is_treasury = payer == COMMON
+        existing = sum((other == COMMON) == is_treasury for other, _ in books.allowances)
+        limit = TREASURY_ALLOWANCES_MAX if is_treasury else ALLOWANCES_MAX
+        if existing + added > limit:
             raise Refused("too_many_allowances")
 
 
@@ -66,14 +70,17 @@ def put(books: Books, payer: bytes, terms: AllowanceTerms) -> None:
 
 def forget_closed(books: Books, account: bytes) -> None:
     """End the allowances of a member whose key was replaced."""
-    for each in [each for each in books.allowances.values() if each.payer == account]:
-        set_own(books, account, replace(each.terms, amount=0))
+    ending = [allowance for allowance in books.allowances.values() if allowance.payer == account]
+    for allowance in ending:
+        set_own(books, account, replace(allowance.terms, amount=0))
 
 
 def compute_reserve(books: Books) -> int:
     """The credits that the treasury saves for its next payments, and does not share."""
     return sum(
-        x.terms.amount + x.terms.keep for x in books.allowances.values() if x.payer == COMMON
+        allowance.terms.amount + allowance.terms.keep
+        for allowance in books.allowances.values()
+        if allowance.payer == COMMON
     )
 
 
@@ -82,10 +89,11 @@ def next_due_ms(books: Books) -> int | None:
     nothing brings no fee, so it waits for the next full hour, where such allowances share one
     batch. This only schedules batches: any batch pays all allowances that are due."""
     soonest: int | None = None
-    for each in books.allowances.values():
-        if soonest is None or each.due_ms < soonest:
-            wait_ms = 0 if _compute_payment(books, each) else -each.due_ms % PERIOD_MS_MIN
-            soonest = min(each.due_ms + wait_ms, soonest or each.due_ms + wait_ms)
+    for allowance in books.allowances.values():
+        if soonest is None or allowance.due_ms < soonest:
+            wait_ms = 0 if _compute_payment(books, allowance) else -allowance.due_ms % PERIOD_MS_MIN
+            batch_ms = allowance.due_ms + wait_ms
+            soonest = min(batch_ms, soonest) if soonest else batch_ms
     return soonest
 
 
@@ -105,14 +113,17 @@ def _compute_payment(books: Books, allowance: Allowance) -> int:
 
 def pay_due(books: Books) -> None:
     """Pay what is due, in the order in which the allowances were set."""
-    for each in [each for each in books.allowances.values() if each.due_ms <= books.time_ms]:
-        payer = each.payer
-        terms = each.terms
-        periods = (books.time_ms - each.due_ms) // terms.every_ms + 1
+    due = [
+        allowance for allowance in books.allowances.values() if allowance.due_ms <= books.time_ms
+    ]
+    for allowance in due:
+        payer = allowance.payer
+        terms = allowance.terms
+        periods = (books.time_ms - allowance.due_ms) // terms.every_ms + 1
         books.allowances[payer, terms.to] = replace(
-            each, due_ms=each.due_ms + periods * terms.every_ms
+            allowance, due_ms=allowance.due_ms + periods * terms.every_ms
         )
-        if amount := _compute_payment(books, each):
+        if amount := _compute_payment(books, allowance):
             bucket, fee = _find_source(books, payer)
             moves = compute_moves(
                 (payer, bucket, COMMON, "treasury", fee), (payer, bucket, terms.to, "free", amount)

@@ -32,7 +32,7 @@ CONSENTS_MAX = 8
 def check_consent(books: Books, signer: bytes, body: ConsentAmendment) -> None:
     """Raise Refused unless the signer may give, or withdraw, this consent."""
     require_member(books, signer)
-    own = [each.amendment for each in list_open(books) if each.member == signer]
+    own = [pending.amendment for pending in list_open(books) if pending.member == signer]
     if (body.amendment in own) == body.consents:
         raise Refused("consent_unchanged")
     if body.consents and len(own) >= CONSENTS_MAX:
@@ -47,15 +47,21 @@ def consent(books: Books, signer: bytes, body: ConsentAmendment) -> None:
     id_ = compute_amendment_id(body.amendment)
     amendment = body.amendment
     until_ms = books.time_ms + CONSENT_MS if body.consents else 0
-    others = [each for each in list_open(books) if (each.id, each.member) != (id_, signer)]
+    others = [
+        pending for pending in list_open(books) if (pending.id, pending.member) != (id_, signer)
+    ]
     books.amending = [*others, Consent(id_, signer, amendment, until_ms)]
     books.emit(AmendmentConsented(account=signer, id=id_, amendment=amendment, until_ms=until_ms))
 
 
 def list_open(books: Books) -> list[Consent]:
     """The consents that still count, the oldest first."""
-    present = (each for each in books.amending if books.committee.is_member(each.member))
-    return [x for x in present if x.until_ms > books.time_ms and not books.is_banned(x.member)]
+    present = (pending for pending in books.amending if books.committee.is_member(pending.member))
+    return [
+        pending
+        for pending in present
+        if pending.until_ms > books.time_ms and not books.is_banned(pending.member)
+    ]
 
 
 def list_amendable(books: Books) -> list[str]:
@@ -66,15 +72,15 @@ def list_amendable(books: Books) -> list[str]:
 
 
 def _check(books: Books, amendment: Amendment) -> None:
-    names = [x.name for x in amendment.values]
-    accounts = [x.to for x in amendment.allowances]
+    names = [change.name for change in amendment.values]
+    accounts = [terms.to for terms in amendment.allowances]
     if names != sorted(set(names)) or accounts != sorted(set(accounts)):
         raise Refused("amendment_unordered")
-    for each in amendment.values:
-        if each.name not in list_amendable(books):
+    for change in amendment.values:
+        if change.name not in list_amendable(books):
             raise Refused("fixed_parameter")
-        least, most = get_bounds(books.founding_parameters, each.name)
-        if not least <= each.value <= most:
+        minimum, maximum = get_bounds(books.founding_parameters, change.name)
+        if not minimum <= change.value <= maximum:
             raise Refused("beyond_bounds")
     allowances.check(books, COMMON, amendment.allowances)
     if is_in_force(books, amendment):
@@ -82,8 +88,13 @@ def _check(books: Books, amendment: Amendment) -> None:
 
 
 def is_in_force(books: Books, amendment: Amendment) -> bool:
-    is_new = any(getattr(books.parameters, x.name) != x.value for x in amendment.values)
-    return not (is_new or any(allowances.differs(books, COMMON, x) for x in amendment.allowances))
+    changes_values = any(
+        getattr(books.parameters, change.name) != change.value for change in amendment.values
+    )
+    return not (
+        changes_values
+        or any(allowances.differs(books, COMMON, terms) for terms in amendment.allowances)
+    )
 
 
 def enact(books: Books) -> bool:
@@ -92,10 +103,11 @@ def enact(books: Books) -> bool:
         return False
     books.amending = list_open(books)
     has_changed = False
-    for (id_, amendment), count in Counter((x.id, x.amendment) for x in books.amending).items():
+    consent_counts = Counter((pending.id, pending.amendment) for pending in books.amending)
+    for (id_, amendment), count in consent_counts.items():
         if count < books.committee.q:
             continue
-        books.amending = [each for each in books.amending if each.id != id_]
+        books.amending = [pending for pending in books.amending if pending.id != id_]
         try:
             _check(books, amendment)
         except Refused:  # an earlier amendment in this batch did the same, or used up a limit
@@ -111,10 +123,12 @@ def enact(books: Books) -> bool:
 def _set_values(books: Books, values: tuple[NewValue, ...]) -> None:
     """Apply new parameter values, and keep the former ones that open tasks still use."""
     rates = books.rates
-    starts = [each.after for each in books.rates]
-    used = {bisect_left(starts, task.number) - 1 for task in books.tasks.values()}
-    merged = {each.name: each for each in (*(rates[-1].values if rates else ()), *values)}
+    starts = [version.after for version in books.rates]
+    used_indexes = {bisect_left(starts, task.number) - 1 for task in books.tasks.values()}
+    current_values = rates[-1].values if rates else ()
+    merged = {change.name: change for change in (*current_values, *values)}
     newest = AmendedRates(
-        books.opened_count, books.time_ms, tuple(merged[x] for x in sorted(merged))
+        books.opened_count, books.time_ms, tuple(merged[name] for name in sorted(merged))
     )
-    books.set_rates((*(each for at, each in enumerate(rates) if at in used), newest))
+    still_used = [version for index, version in enumerate(rates) if index in used_indexes]
+    books.set_rates((*still_used, newest))

@@ -34,10 +34,10 @@ def unbond(books: Books, ordered: OrderedOperation, body: Unbond) -> None:
     if fee:  # the fee comes out of the bond, so less is left to take back
         standing -= fee
         amount = min(amount, standing)
-    left = standing - amount
-    if left < 0:
+    remaining = standing - amount
+    if remaining < 0:
         raise Refused("insufficient_bond")
-    if left < _compute_bond_needed(books, signer):
+    if remaining < _compute_bond_needed(books, signer):
         raise Refused("bond_needed")
     if books.unbondings.is_full(signer):
         raise Refused("too_many_unbondings")

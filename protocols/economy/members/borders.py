@@ -85,7 +85,7 @@ def export(books: Books, ordered: OrderedOperation, body: Export) -> None:
     previous = border.exported_link
     link = compute_link(committee.network, committee.id, border.committee, previous, crossing)
     _set(books, border, exported=crossing.number, exported_link=link)
-    pot = compute_transit_account(border.committee)
+    transit_account = compute_transit_account(border.committee)
     books.emit(
         Exported(
             committee=border.committee,
@@ -95,7 +95,7 @@ def export(books: Books, ordered: OrderedOperation, body: Export) -> None:
             to=crossing.to,
             amount=crossing.amount,
             link=link,
-            moves=compute_moves((signer, "free", pot, "transit", crossing.amount)),
+            moves=compute_moves((signer, "free", transit_account, "transit", crossing.amount)),
         )
     )
 
@@ -135,10 +135,10 @@ def accuse(books: Books, ordered: OrderedOperation, body: AccuseCommittee) -> No
 def check_accusation(books: Books, body: AccuseCommittee) -> Border:
     """The border that the accusation freezes. Raises Refused."""
     border = find_border(books, body.committee)
-    known = _list_voters(books, border)
+    voters = _list_voters(books, border)
     fork = ForkProof.make(border.committee, 0, body.first, body.second)
     try:
-        check_fork(fork.encode(), Prover(books.committee.network, {border.committee: known}))
+        check_fork(fork.encode(), Prover(books.committee.network, {border.committee: voters}))
     except InvalidBytes:
         raise Refused("no_evidence") from None
     return border
@@ -171,13 +171,13 @@ def _decode(proof: bytes) -> light.Bundle:
 
 def _verify(books: Books, border: Border, bundle: light.Bundle) -> light.Proven:
     """Verify `bundle` against the other committee's known members. Raises Refused."""
-    now = border.epochs[-1]
+    latest = border.epochs[-1]
     anchor = light.Anchor(
         network=books.committee.network,
         committee=border.committee,
-        epoch=now.epoch,
-        start=now.start,
-        members=now.members,
+        epoch=latest.epoch,
+        start=latest.start,
+        members=latest.members,
         time_ms=border.time_ms,
         unbonding_ms=books.parameters.unbonding_ms,
     )
@@ -189,7 +189,7 @@ def _verify(books: Books, border: Border, bundle: light.Bundle) -> light.Proven:
         raise Refused("invalid_proof") from None
     if proven.n < FORMED_MEMBERS_MIN:
         raise Refused("too_few_members")
-    if any(each.semantics > books.semantics for each, _ in proven.followed):
+    if any(epoch.semantics > books.semantics for epoch, _ in proven.followed):
         # This committee can interpret those facts only once it has switched to that version too.
         raise Refused("newer_semantics")
     return proven
@@ -204,8 +204,8 @@ def _check_transfers(
     fact = proven.facts[0] if proven.facts else None
     if not isinstance(fact, Exported) or fact.committee != committee.id:
         raise Refused("invalid_proof")
-    shown = Crossing(fact.number, fact.operation, fact.account, fact.to, fact.amount)
-    if shown != crossings[-1]:
+    proven_crossing = Crossing(fact.number, fact.operation, fact.account, fact.to, fact.amount)
+    if proven_crossing != crossings[-1]:
         raise Refused("invalid_proof")
     link = border.imported_link
     for crossing in crossings:
@@ -232,10 +232,10 @@ def _credit(books: Books, source: bytes, crossing: Crossing) -> None:
     """Credit a transfer out of the source's transit account, and mint any rest: those credits come
     from the parent and are new to this committee.
     """
-    pot = compute_transit_account(source)
-    returned = min(crossing.amount, books.stake.get(pot, "transit"))
+    transit_account = compute_transit_account(source)
+    returned = min(crossing.amount, books.stake.get(transit_account, "transit"))
     moves = compute_moves(
-        (pot, "transit", crossing.to, "free", returned),
+        (transit_account, "transit", crossing.to, "free", returned),
         (COMMON, "minted", crossing.to, "free", crossing.amount - returned),
     )
     books.emit(
@@ -266,8 +266,8 @@ def _renew(books: Books, border: Border, proven: light.Proven) -> None:
 
 def _set_proven(books: Books, border: Border, proven: light.Proven, **changes: object) -> None:
     followed = tuple(
-        BorderEpoch(each.epoch, each.start, each.members, time_ms)
-        for each, time_ms in proven.followed
+        BorderEpoch(epoch.epoch, epoch.start, epoch.members, time_ms)
+        for epoch, time_ms in proven.followed
     )
     epochs = (*border.epochs, *followed)[-EPOCHS_MAX:]
     _set(books, border, epochs=epochs, time_ms=proven.anchor.time_ms, **changes)
@@ -290,13 +290,15 @@ def _list_voters(books: Books, border: Border) -> tuple[Voters, ...]:
     epochs = border.epochs
     voters = make_epochs(
         [
-            Committee(committee.network, border.committee, e.epoch, e.members, e.start)
-            for e in epochs
+            Committee(committee.network, border.committee, epoch.epoch, epoch.members, epoch.start)
+            for epoch in epochs
         ]
     )
     ends_ms = [*(later.since_ms for later in epochs[1:]), border.time_ms]
     oldest_ms = books.time_ms - books.parameters.unbonding_ms
-    fresh = tuple(each for each, end_ms in zip(voters, ends_ms, strict=True) if end_ms >= oldest_ms)
+    fresh = tuple(
+        epoch for epoch, end_ms in zip(voters, ends_ms, strict=True) if end_ms >= oldest_ms
+    )
     if not fresh:
         raise Refused("stale_border")
     return fresh

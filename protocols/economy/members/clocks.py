@@ -23,7 +23,7 @@ REPORT_MS = 3_600_000
 
 
 def report(books: Books, signer: bytes, body: ReportClock) -> None:
-    """Raises Refused."""
+    """Record how far the agreed time is ahead of a member's clock. Raises Refused."""
     require_member(books, signer)
     if not is_far_behind(books, body.clock_ms):
         raise Refused("clock_not_behind")
@@ -42,13 +42,13 @@ def enact(books: Books) -> bool:
     """Set the time back if a quorum asks for it, and return whether it was. Tasks and auctions end
     first, because their parties measure durations by the agreed time."""
     books.clocks = {
-        member: each
-        for member, each in books.clocks.items()
-        if each.until_ms > books.time_ms and books.committee.is_member(member)
+        member: clock
+        for member, clock in books.clocks.items()
+        if clock.until_ms > books.time_ms and books.committee.is_member(member)
     }
     if len(books.clocks) < books.committee.q or books.tasks or books.auctions:
         return False
-    lead_ms = compute_median(each.lead_ms for each in books.clocks.values())
+    lead_ms = compute_median(clock.lead_ms for clock in books.clocks.values())
     books.clocks = {}
     books.emit(TimeCorrected(lead_ms=lead_ms))
     books.time_ms -= lead_ms
@@ -79,7 +79,7 @@ def _cap_past_times(books: Books) -> None:
     """Date events to the present if they would lie in the future."""
     now_ms = books.time_ms
     books.snapshot_ms = min(books.snapshot_ms, now_ms)
-    books.rates = tuple(replace(each, time_ms=min(each.time_ms, now_ms)) for each in books.rates)
+    books.rates = tuple(replace(rates, time_ms=min(rates.time_ms, now_ms)) for rates in books.rates)
     for agent in books.agents.values():
         agent.refused_ms = agent.refused_ms and min(agent.refused_ms, now_ms)
     for pair, strike in books.strikes.items():

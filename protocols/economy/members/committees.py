@@ -116,8 +116,10 @@ def consent(books: Books, ordered: OrderedOperation, body: ConsentCommittee) -> 
 
 def lapse_due(books: Books) -> None:
     """End the proposals whose time is over, in the order of their deadlines."""
-    due = [p for p in books.proposals.values() if p.deadline_ms <= books.time_ms]
-    for proposal in sorted(due, key=lambda p: (p.deadline_ms, p.committee)):
+    due = [
+        proposal for proposal in books.proposals.values() if proposal.deadline_ms <= books.time_ms
+    ]
+    for proposal in sorted(due, key=lambda proposal: (proposal.deadline_ms, proposal.committee)):
         del books.proposals[proposal.committee]
         share = proposal.bond + proposal.free
         moves = compute_moves(
@@ -129,7 +131,7 @@ def lapse_due(books: Books) -> None:
 def make_formed_fact(formed: Formed, semantics: int) -> CommitteeFormed:
     """Rebuild the `CommitteeFormed` fact of the parent's log. `semantics` is the parent's version
     of the rules at that time."""
-    pot = compute_transit_account(formed.committee)
+    transit_account = compute_transit_account(formed.committee)
     return CommitteeFormed(
         committee=formed.committee,
         name=formed.name,
@@ -143,7 +145,10 @@ def make_formed_fact(formed: Formed, semantics: int) -> CommitteeFormed:
         supply=formed.supply,
         semantics=semantics,
         moves=compute_moves(
-            *((key, "transit", pot, "transit", formed.bond + formed.free) for key in formed.members)
+            *(
+                (key, "transit", transit_account, "transit", formed.bond + formed.free)
+                for key in formed.members
+            )
         ),
     )
 
@@ -156,7 +161,9 @@ def derive_founding(
     genesis = FormedGenesis(
         name=fact.name,
         created_ms=fact.created_ms,
-        members=tuple(Member(compute_peer_id(k), "", fact.bond, fact.free) for k in fact.members),
+        members=tuple(
+            Member(compute_peer_id(key), "", fact.bond, fact.free) for key in fact.members
+        ),
         parameters=parameters,
         origin=Founded(parent=parent.id, position=position, fact=_hash_fact(fact)),
         border=Border(
@@ -168,8 +175,10 @@ def derive_founding(
         supply=fact.supply,
         semantics=fact.semantics,
     )
-    parts = (parent.network, fact.committee, 0, fact.members)
-    return genesis, Committee(*parts, semantics=fact.semantics)
+    first_epoch = Committee(
+        parent.network, fact.committee, 0, fact.members, semantics=fact.semantics
+    )
+    return genesis, first_epoch
 
 
 def _hash_fact(fact: Fact) -> bytes:
@@ -202,17 +211,17 @@ def _form(books: Books, proposal: Proposal) -> None:
 
 
 def _check_room(books: Books, proposer: bytes) -> None:
-    own = sum(proposal.proposer == proposer for proposal in books.proposals.values())
-    if len(books.proposals) >= PROPOSALS_MAX or own >= PROPOSALS_PER_ACCOUNT_MAX:
+    own_proposals = sum(proposal.proposer == proposer for proposal in books.proposals.values())
+    if len(books.proposals) >= PROPOSALS_MAX or own_proposals >= PROPOSALS_PER_ACCOUNT_MAX:
         raise Refused("too_many_proposals")
     if len(books.formed) + len(books.proposals) >= COMMITTEES_MAX:
         raise Refused("too_many_committees")
 
 
 def _check_terms(books: Books, body: FormCommittee) -> None:
-    taken = {proposal.name for proposal in books.proposals.values()}
-    taken.update(formed.name for formed in books.formed.values())
-    if body.name == MAIN_COMMITTEE or body.name in taken:
+    used_names = {proposal.name for proposal in books.proposals.values()}
+    used_names.update(formed.name for formed in books.formed.values())
+    if body.name == MAIN_COMMITTEE or body.name in used_names:
         raise Refused("name_taken")
     if len(set(body.members)) < len(body.members):
         raise Refused("duplicate_member")

@@ -89,8 +89,8 @@ def find_purse(books: Books, signer: bytes, operation: Operation, amount: int) -
         return "escrow"
     if books.stake.get(signer, "free") >= amount:
         return "free"
-    may_bond = books.rules.shared_fees and isinstance(operation.body, FROM_BOND)
-    if may_bond and books.get_standing_bond(signer) >= amount:
+    may_use_bond = books.rules.shared_fees and isinstance(operation.body, FROM_BOND)
+    if may_use_bond and books.get_standing_bond(signer) >= amount:
         return "bonded"
     return None
 
@@ -122,7 +122,7 @@ def note_members(books: Books, former: Committee) -> None:
         # At the switch to shared fees, the treasury holds the fees of the whole log. So members
         # that joined in the log's last tenth count as new.
         early = [epoch for epoch in books.epochs if epoch.start <= books.position * 9 // 10]
-        former = (books.epochs[:1] + early)[-1]
+        former = early[-1] if early else books.epochs[0]
     members = set(books.committee.members)
     books.newcomers = (books.newcomers | members.difference(former.members)) & members
 
@@ -151,8 +151,10 @@ def _find_paying_task(books: Books, signer: bytes, operation: Operation) -> Task
     if type(operation.body) is not GiveKeys:
         return None
     tasks = (books.tasks.get(key.task) for key in operation.body.keys)
-    own = (task for task in tasks if task and task.requester == signer)
-    return next((task for task in own if 0 < _get_key_fee(books, task) <= task.key_fees), None)
+    own_tasks = (task for task in tasks if task and task.requester == signer)
+    return next(
+        (task for task in own_tasks if 0 < _get_key_fee(books, task) <= task.key_fees), None
+    )
 
 
 def _get_key_fee(books: Books, task: Task) -> int:
@@ -179,5 +181,7 @@ def _make_fee(
 def _count_returned(books: Books) -> int:
     """The burned credits beyond the limit of BURNED_PART, which return to the treasury."""
     total = books.stake.get_total
-    loose = total("free") + total("locked") + total("escrow") + total("treasury") + total("burned")
-    return max(0, total("burned") - loose // BURNED_PART)
+    unbonded = (
+        total("free") + total("locked") + total("escrow") + total("treasury") + total("burned")
+    )
+    return max(0, total("burned") - unbonded // BURNED_PART)

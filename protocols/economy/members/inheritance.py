@@ -11,26 +11,30 @@ from protocols.economy.cells.store import Cell, Cells
 from protocols.predecessor import Predecessor
 
 
-def mint(former: Predecessor) -> Iterator[Fact]:
+def mint(predecessor: Predecessor) -> Iterator[Fact]:
     """The facts of the genesis entry that follow those of members and accounts."""
-    for bond in former.bonds:
+    for bond in predecessor.bonds:
         moves = compute_moves((COMMON, "minted", bond.account, "bonded", bond.amount))
         yield Minted(account=bond.account, moves=moves)
-    for cell in former.cells:
+    for cell in predecessor.cells:
         moves = compute_moves((COMMON, "minted", cell.holder, "locked", cell.deposit))
         yield CellWritten(
             cell.holder, cell.owner, cell.name, cell.value, cell.revision, cell.ends_ms, moves=moves
         )
-    for each in former.writers:
-        moves = compute_moves((COMMON, "minted", each.owner, "locked", RECORD_DEPOSIT))
-        yield WriterNamed(account=each.owner, writer=each.writer, may_write=True, moves=moves)
+    for grant in predecessor.writers:
+        moves = compute_moves((COMMON, "minted", grant.owner, "locked", RECORD_DEPOSIT))
+        yield WriterNamed(account=grant.owner, writer=grant.writer, may_write=True, moves=moves)
     moves = compute_moves(
-        (COMMON, "minted", COMMON, "treasury", former.treasury),
-        (COMMON, "minted", COMMON, "burned", former.burned),
+        (COMMON, "minted", COMMON, "treasury", predecessor.treasury),
+        (COMMON, "minted", COMMON, "burned", predecessor.burned),
     )
     yield Minted(account=COMMON, moves=moves)
 
 
-def make_cells(former: Predecessor) -> Cells:
-    cells = (Cell(**asdict(each), deposit=each.deposit) for each in former.cells)
-    return Cells(cells, former.cell_revision, ((x.owner, x.writer) for x in former.writers))
+def make_cells(predecessor: Predecessor) -> Cells:
+    cells = (Cell(**asdict(cell), deposit=cell.deposit) for cell in predecessor.cells)
+    return Cells(
+        cells,
+        predecessor.cell_revision,
+        ((grant.owner, grant.writer) for grant in predecessor.writers),
+    )

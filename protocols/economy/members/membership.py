@@ -49,15 +49,17 @@ def leave(books: Books, ordered: OrderedOperation) -> None:
     """Remove the signer from the committee from the next epoch on, or withdraw its application.
     Raises Refused."""
     signer = ordered.signer
-    n = books.committee.n - len(books.leaving)
+    member_count = books.committee.n - len(books.leaving)
     if signer in books.seating.applicants:
         seats.withdraw(books, signer)
         return
     if books.rules.member_votes:  # a newcomer may take the signer's place in the same batch
-        n += len(books.joining)
+        member_count += len(books.joining)
     if not books.committee.is_member(signer) or signer in books.leaving:
         raise Refused("not_a_member")
-    if n == 1 or (n == BYZANTINE_MEMBERS_MIN and not books.rules.seats_by_consent):
+    if member_count == 1 or (
+        member_count == BYZANTINE_MEMBERS_MIN and not books.rules.seats_by_consent
+    ):
         raise Refused("members_needed")
     _require_room(books)
     books.leaving.add(signer)
@@ -69,23 +71,31 @@ def end_batch(books: Books) -> None:
     votes.remove_voted_out(books)
     seats.enact(books)
     is_amended = amendments.enact(books)
-    must_end = clocks.enact(books) or is_amended
-    if not (must_end or books.joining or books.leaving or books.has_offender or books.consents):
+    must_end_epoch = clocks.enact(books) or is_amended
+    if not (
+        must_end_epoch or books.joining or books.leaving or books.has_offender or books.consents
+    ):
         return
     former = books.committee
-    wanted = set(former.members).union(books.joining) - books.leaving
-    expelled = _expel(books, wanted)
-    members = tuple(sorted(wanted))
+    next_members = set(former.members).union(books.joining) - books.leaving
+    expelled = _expel(books, next_members)
+    members = tuple(sorted(next_members))
     semantics = upgrades.find_due(books, members)
-    if must_end or (members, semantics) != (former.members, former.semantics):
-        parts = (former.network, former.id, former.epoch + 1, members, books.position)
-        committee = Committee(*parts, semantics=semantics)
+    if must_end_epoch or (members, semantics) != (former.members, former.semantics):
+        committee = Committee(
+            former.network,
+            former.id,
+            former.epoch + 1,
+            members,
+            books.position,
+            semantics=semantics,
+        )
         books.set_committee(committee)
         upgrades.forget_passed(books)
         votes.forget_passed(books)
         seats.forget_passed(books)
         fees.note_members(books, former)
-        joined = tuple(sorted(wanted.difference(former.members)))
+        joined = tuple(sorted(next_members.difference(former.members)))
         left = tuple(sorted(books.leaving - expelled))
         books.emit(
             EpochBegan(

@@ -59,9 +59,9 @@ def _forget_passed(books: Books) -> None:
     """Forget statements of former members, and those older than `unbonding_ms`."""
     oldest_ms = books.time_ms - books.parameters.unbonding_ms
     books.vouched = {
-        key: each
-        for key, each in books.vouched.items()
-        if books.committee.is_member(each.member) and each.time_ms >= oldest_ms
+        key: statement
+        for key, statement in books.vouched.items()
+        if books.committee.is_member(statement.member) and statement.time_ms >= oldest_ms
     }
 
 
@@ -69,12 +69,14 @@ def _go_on(books: Books, body: ReopenBorder, time_ms: int) -> None:
     """Reopen the border with the stated epoch as the only known one: unknown epochs may lie between
     it and the last known, so the earlier ones cannot be kept.
     """
-    known = BorderEpoch(body.epoch, body.start, body.members, time_ms)
+    epoch = BorderEpoch(body.epoch, body.start, body.members, time_ms)
     border = books.borders[body.committee]
     books.borders[body.committee] = msgspec.structs.replace(
-        border, epochs=(known,), time_ms=time_ms
+        border, epochs=(epoch,), time_ms=time_ms
     )
     books.vouched = {
-        key: each for key, each in books.vouched.items() if each.committee != body.committee
+        key: statement
+        for key, statement in books.vouched.items()
+        if statement.committee != body.committee
     }
     books.emit(BorderRenewed(committee=body.committee, epoch=body.epoch, time_ms=time_ms))

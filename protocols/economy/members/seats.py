@@ -37,8 +37,8 @@ def apply(books: Books, signer: bytes, body: JoinCommittee | Volunteer) -> None:
     is_volunteer = isinstance(body, Volunteer)
     books.require_free(signer, body.bond)
     displaced = None if signer in applicants else _find_displaced(books)
-    first = applicants.get(signer) or Applicant(signer, books.time_ms, 0, is_volunteer)
-    applicants[signer] = replace(first, semantics=body.semantics, is_volunteer=is_volunteer)
+    applicant = applicants.get(signer) or Applicant(signer, books.time_ms, 0, is_volunteer)
+    applicants[signer] = replace(applicant, semantics=body.semantics, is_volunteer=is_volunteer)
     moves = compute_moves((signer, "free", signer, "bonded", body.bond))
     books.emit(SeatRequested(account=signer, bond=body.bond, volunteer=is_volunteer, moves=moves))
     if displaced is not None:
@@ -102,7 +102,11 @@ def vote(books: Books, signer: bytes, body: VoteSeats) -> None:
 
 def list_candidates(books: Books) -> list[Applicant]:
     """The admitted applicants that could be members now, in the order in which they applied."""
-    return [x for x in books.seating.applicants.values() if x.is_admitted and is_fit(books, x)]
+    return [
+        applicant
+        for applicant in books.seating.applicants.values()
+        if applicant.is_admitted and is_fit(books, applicant)
+    ]
 
 
 def is_fit(books: Books, applicant: Applicant) -> bool:
@@ -120,16 +124,26 @@ def enact(books: Books) -> None:
     the members in another way, nobody is seated, since the votes assumed the former membership."""
     seating = books.seating
     committee = books.committee
-    seating.votes = {key: x for key, x in seating.votes.items() if x.until_ms > books.time_ms}
+    seating.votes = {
+        key: ballot for key, ballot in seating.votes.items() if ballot.until_ms > books.time_ms
+    }
     is_expelling = books.has_offender and any(map(books.is_banned, committee.members))
     if not seating.votes or books.joining or books.leaving or is_expelling:
         return
-    ready = Counter(key for each in seating.votes.values() for key in set(each.joining))
-    silent = Counter(key for each in seating.votes.values() for key in set(each.replaced))
-    joining = [each for each in list_candidates(books) if ready[each.account] >= committee.q]
-    replaced = [key for key in committee.members if silent[key] >= committee.q][: len(joining)]
-    size = committee.n + len(joining) - len(replaced)
-    if size > MEMBERS_MAX or committee.n < size < BYZANTINE_MEMBERS_MIN:
+    votes_to_seat = Counter(key for ballot in seating.votes.values() for key in set(ballot.joining))
+    votes_to_replace = Counter(
+        key for ballot in seating.votes.values() for key in set(ballot.replaced)
+    )
+    joining = [
+        candidate
+        for candidate in list_candidates(books)
+        if votes_to_seat[candidate.account] >= committee.q
+    ]
+    replaced = [key for key in committee.members if votes_to_replace[key] >= committee.q][
+        : len(joining)
+    ]
+    new_size = committee.n + len(joining) - len(replaced)
+    if new_size > MEMBERS_MAX or committee.n < new_size < BYZANTINE_MEMBERS_MIN:
         return
     for candidate in joining:
         books.joining.add(candidate.account)
@@ -147,7 +161,9 @@ def forget_passed(books: Books) -> None:
     seating = books.seating
     committee = books.committee
     seating.votes = {}
-    seating.sponsors = {key: x for key, x in seating.sponsors.items() if committee.is_member(key)}
+    seating.sponsors = {
+        key: sponsor for key, sponsor in seating.sponsors.items() if committee.is_member(key)
+    }
     waiting = seating.applicants
     seating.applicants = {}
     for account, applicant in waiting.items():
@@ -182,7 +198,7 @@ def _find_displaced(books: Books) -> bytes | None:
     applicants = books.seating.applicants.values()
     if len(applicants) < APPLICANTS_MAX:
         return None
-    for each in applicants:
-        if not (each.consents or each.is_admitted):
-            return each.account
+    for applicant in applicants:
+        if not (applicant.consents or applicant.is_admitted):
+            return applicant.account
     raise Refused("too_many_applicants")

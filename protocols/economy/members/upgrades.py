@@ -20,10 +20,10 @@ def announce(books: Books, ordered: OrderedOperation, body: AnnounceSemantics) -
     require_member(books, signer)
     if body.semantics < books.semantics:
         raise Refused("semantics_passed")
-    told = Announced(signer, body.semantics, body.program)
-    if books.announced.get(signer) == told:
+    announcement = Announced(signer, body.semantics, body.program)
+    if books.announced.get(signer) == announcement:
         raise Refused("already_announced")
-    books.announced[signer] = told
+    books.announced[signer] = announcement
     if books.consents.get(signer, FIRST) > body.semantics:
         del books.consents[signer]
     books.emit(SemanticsAnnounced(account=signer, semantics=body.semantics, program=body.program))
@@ -54,8 +54,8 @@ def note_joiner(books: Books, joiner: bytes, version: int) -> None:
 
 def get_announced(books: Books, member: bytes) -> int:
     """The newest version that a member's program executes, as far as it said so."""
-    told = books.announced.get(member)
-    return books.founding_semantics if told is None else told.semantics
+    announcement = books.announced.get(member)
+    return books.founding_semantics if announcement is None else announcement.semantics
 
 
 def count_supporting(books: Books, members: tuple[bytes, ...], version: int) -> int:
@@ -70,8 +70,8 @@ def find_due(books: Books, members: tuple[bytes, ...]) -> int:
     for version in sorted(set(books.consents.values()), reverse=True):
         consenting = [
             member
-            for member, wanted in books.consents.items()
-            if wanted == version and not books.is_banned(member)
+            for member, consented_version in books.consents.items()
+            if consented_version == version and not books.is_banned(member)
         ]
         supporting = count_supporting(books, members, version)
         if len(consenting) >= quorum and supporting >= compute_quorum(len(members)):
@@ -81,12 +81,16 @@ def find_due(books: Books, members: tuple[bytes, ...]) -> int:
 
 def forget_passed(books: Books) -> None:
     """At the start of an epoch, drop former members' entries and the fulfilled consents."""
-    now = books.committee
-    books.announced = {k: told for k, told in books.announced.items() if now.is_member(k)}
+    committee = books.committee
+    books.announced = {
+        member: announcement
+        for member, announcement in books.announced.items()
+        if committee.is_member(member)
+    }
     books.consents = {
         member: version
         for member, version in books.consents.items()
-        if now.is_member(member) and version > books.semantics
+        if committee.is_member(member) and version > books.semantics
     }
 
 

@@ -29,7 +29,10 @@ VETO_MS = 7 * 86_400_000
 
 
 def vote(books: Books, ordered: OrderedOperation, body: VoteMember) -> None:
-    """Record, replace or take back a member's vote about another one. Raises Refused."""
+    """Record, replace or take back a member's vote about another one. Raises Refused.
+
+    Naming the member as its own successor takes the vote back; naming none votes for removal.
+    """
     signer = ordered.signer
     member = body.member
     successor = body.successor
@@ -89,29 +92,33 @@ def veto(books: Books, signer: bytes) -> None:
 
 
 def next_due_ms(books: Books) -> int | None:
-    return min((each.due_ms for each in books.seating.successions.values()), default=None)
+    return min(
+        (succession.due_ms for succession in books.seating.successions.values()), default=None
+    )
 
 
 def end_due(books: Books) -> None:
     """At the end of a batch, replace the keys whose week for a veto is over. A veto in this same
     batch still counts."""
-    for succession in [x for x in books.seating.successions.values() if x.due_ms <= books.time_ms]:
+    successions = books.seating.successions.values()
+    due = [succession for succession in successions if succession.due_ms <= books.time_ms]
+    for succession in due:
         account = succession.account
         successor = succession.successor
         members = {*books.committee.members, *books.joining}
         staying = members - books.leaving
-        is_fit = successor not in members and succession.semantics >= books.semantics
-        is_barred = any(books.is_banned(x) or x in books.closed for x in (account, successor))
-        if is_barred or (staying == {account} and not is_fit):
+        is_eligible = successor not in members and succession.semantics >= books.semantics
+        is_barred = any(books.is_banned(key) or key in books.closed for key in (account, successor))
+        if is_barred or (staying == {account} and not is_eligible):
             _cancel(books, succession, is_vetoed=False)
             continue
         del books.seating.successions[account]
-        if account in staying and is_fit:
+        if account in staying and is_eligible:
             _give_seat(books, account, successor, succession.semantics)
             books.seating.sponsors[successor] = books.seating.get_sponsor(account)
         elif account in staying:
             books.leaving.add(account)
-        elif is_fit and books.has_seats_by_consent:
+        elif is_eligible and books.has_seats_by_consent:
             seats.admit(books, successor, succession.semantics)
         books.seating.applicants.pop(account, None)
         _close(books, account, successor)
@@ -123,7 +130,7 @@ def _withdraw(books: Books, succession: Succession, voter: bytes) -> None:
     member = succession.account
     books.votes.pop((voter, member), None)
     books.emit(MemberVoted(account=voter, member=member, successor=member))
-    voters = tuple(each for each in succession.voters if each != voter)
+    voters = tuple(other for other in succession.voters if other != voter)
     books.seating.successions[member] = replace(succession, voters=voters)
     if len(voters) < succession.quorum:
         _cancel(books, succession, is_vetoed=False)
@@ -134,9 +141,9 @@ def _cancel(books: Books, succession: Succession, *, is_vetoed: bool) -> None:
     successor = succession.successor
     del books.seating.successions[account]
     books.votes = {
-        pair: wanted
-        for pair, wanted in books.votes.items()
-        if (pair[1], wanted) != (account, successor)
+        (voter, target): nominee
+        for (voter, target), nominee in books.votes.items()
+        if (target, nominee) != (account, successor)
     }
     books.emit(SuccessionCancelled(account=account, successor=successor, vetoed=is_vetoed))
 
@@ -162,8 +169,8 @@ def has_quorum(books: Books, member: bytes, successor: bytes | None) -> bool:
 def _list_agreeing(books: Books, member: bytes, successor: bytes | None) -> tuple[bytes, ...]:
     agreeing = [
         voter
-        for (voter, about), wanted in books.votes.items()
-        if (about, wanted) == (member, successor)
+        for (voter, target), nominee in books.votes.items()
+        if (target, nominee) == (member, successor)
         and voter not in books.leaving
         and not books.is_banned(voter)
     ]
@@ -172,7 +179,7 @@ def _list_agreeing(books: Books, member: bytes, successor: bytes | None) -> tupl
 
 def remove_voted_out(books: Books) -> None:
     """At the end of a batch, remove the members that a quorum has voted out."""
-    for member in sorted({about for _, about in books.votes} - books.leaving):
+    for member in sorted({target for _, target in books.votes} - books.leaving):
         if has_quorum(books, member, None):
             books.leaving.add(member)
             books.emit(MemberLeft(account=member))
@@ -182,9 +189,9 @@ def forget_passed(books: Books) -> None:
     """At the start of an epoch, drop the votes by and about former members."""
     is_member = books.committee.is_member
     books.votes = {
-        (voter, about): successor
-        for (voter, about), successor in books.votes.items()
-        if is_member(voter) and is_member(about)
+        (voter, target): successor
+        for (voter, target), successor in books.votes.items()
+        if is_member(voter) and is_member(target)
     }
 
 

@@ -53,7 +53,9 @@ class Poll(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=T
 
     def list_waiting(self) -> list[bytes]:
         """The voters without a counted ballot."""
-        return [self.get_key(at) for at, choice in enumerate(self.choices) if choice == NO_BALLOT]
+        return [
+            self.get_key(index) for index, choice in enumerate(self.choices) if choice == NO_BALLOT
+        ]
 
 
 def compute_poll_id(committee: Committee, opener: bytes, nonce: int) -> bytes:
@@ -85,19 +87,26 @@ def count(poll: Poll, delegates: Mapping[bytes, bytes]) -> PollEnded:
     if the delegate itself voted: delegation is not transitive."""
     terms = poll.terms
     keys = list(map(poll.get_key, range(len(poll.choices))))
-    cast = {key: each for key, each in zip(keys, poll.choices, strict=True) if each != NO_BALLOT}
+    cast = {
+        key: option for key, option in zip(keys, poll.choices, strict=True) if option != NO_BALLOT
+    }
     tally = [0] * len(terms.options)
-    weight = 0
+    total_weight = 0
     delegated = 0
     for number, key in enumerate(keys):
-        weight += (own := poll.get_weight(number))
-        if (choice := cast.get(key, cast.get(delegates.get(key, b"")))) is not None:
-            tally[choice] += own
-            delegated += key not in cast
-    most = max(tally)
-    voted = sum(tally)
+        voter_weight = poll.get_weight(number)
+        total_weight += voter_weight
+        delegate_choice = cast.get(delegates.get(key, b""))
+        choice = cast.get(key, delegate_choice)
+        if choice is not None:
+            tally[choice] += voter_weight
+            if key not in cast:
+                delegated += 1
+    leading_weight = max(tally)
+    voted_weight = sum(tally)
     is_enough = (
-        most * PPM >= voted * terms.threshold_ppm and voted * PPM >= weight * terms.turnout_ppm
+        leading_weight * PPM >= voted_weight * terms.threshold_ppm
+        and voted_weight * PPM >= total_weight * terms.turnout_ppm
     )
     return PollEnded(
         poll=poll.id,
@@ -105,9 +114,11 @@ def count(poll: Poll, delegates: Mapping[bytes, bytes]) -> PollEnded:
         terms=terms,
         roll=hashlib.sha256(poll.keys).digest(),
         voters=len(keys),
-        weight=weight,
+        weight=total_weight,
         ballots=len(cast),
         delegated=delegated,
         tally=tuple(tally),
-        winner=tally.index(most) if is_enough and tally.count(most) == 1 else None,
+        winner=tally.index(leading_weight)
+        if is_enough and tally.count(leading_weight) == 1
+        else None,
     )

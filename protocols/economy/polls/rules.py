@@ -81,10 +81,14 @@ def compute_cost(books: Books, voters: int) -> tuple[int, int]:
 def list_bonded(books: Books) -> dict[bytes, int]:
     """The accounts whose bonds, less pending withdrawals, reach `bond_min`, ascending, with those
     bonds."""
-    least = max(1, books.parameters.bond_min)
+    bond_min = max(1, books.parameters.bond_min)
     balances = books.stake.balances()
-    keys = sorted(key for (key, bucket), x in balances.items() if bucket == "bonded" and x >= least)
-    return {key: bond for key in keys if (bond := books.get_standing_bond(key)) >= least}
+    keys = sorted(
+        key
+        for (key, bucket), amount in balances.items()
+        if bucket == "bonded" and amount >= bond_min
+    )
+    return {key: bond for key in keys if (bond := books.get_standing_bond(key)) >= bond_min}
 
 
 def _open(books: Books, ordered: OrderedOperation, body: OpenPoll) -> None:
@@ -98,7 +102,7 @@ def _open(books: Books, ordered: OrderedOperation, body: OpenPoll) -> None:
     _check_named(books, poll, body.voters)
     weights = dict.fromkeys(body.voters, 1) if terms.voters else _weigh(books, opener)
     deposit, fees = compute_cost(books, terms.voters or len(weights))
-    if deposit + sum(each.deposit for each in books.polls.values()) > POLL_DEPOSITS_MAX:
+    if deposit + sum(other.deposit for other in books.polls.values()) > POLL_DEPOSITS_MAX:
         raise Refused("too_many_polls")
     books.require_free(opener, deposit + fees)
     moves = compute_moves(
@@ -114,15 +118,17 @@ def _weigh(books: Books, opener: bytes) -> dict[bytes, int]:
     if books.has_weighed:
         raise Refused("polls_busy")
     books.has_weighed = True
-    if not 0 < len(weights := list_bonded(books)) <= VOTERS_MAX:
+    weights = list_bonded(books)
+    if not 0 < len(weights) <= VOTERS_MAX:
         raise Refused("wrong_voters")
     return weights
 
 
 def _check_named(books: Books, poll: Poll, voters: Sequence[bytes]) -> None:
-    known = len(poll.choices)
-    in_order = all(a < b for a, b in pairwise([poll.get_key(max(0, known - 1)), *voters]))
-    if not in_order or known + len(voters) > poll.terms.voters:
+    enrolled = len(poll.choices)
+    last_key = poll.get_key(max(0, enrolled - 1))
+    in_order = all(earlier < later for earlier, later in pairwise([last_key, *voters]))
+    if not in_order or enrolled + len(voters) > poll.terms.voters:
         raise Refused("wrong_voters")
     if not all(map(books.stake.has, voters)):
         raise Refused("unknown_account")
@@ -134,7 +140,7 @@ def _enrol(books: Books, poll: Poll, weights: dict[bytes, int]) -> None:
     books.polls[poll.id] = replace(
         poll,
         keys=poll.keys + b"".join(keys),
-        weights=poll.weights + b"".join(each.to_bytes(WEIGHT_BYTES) for each in values),
+        weights=poll.weights + b"".join(weight.to_bytes(WEIGHT_BYTES) for weight in values),
         choices=poll.choices + bytes([NO_BALLOT]) * len(keys),
     )
     for start in range(0, len(keys), BALLOTS_MAX):
@@ -200,7 +206,8 @@ def _name_delegate(books: Books, signer: bytes, delegate: bytes | None) -> None:
             raise Refused("unknown_account")
         if not former and len(books.delegates) >= DELEGATES_MAX:
             raise Refused("too_many_polls")
-        books.require_free(signer, deposit := 0 if former else DELEGATE_DEPOSIT)
+        deposit = 0 if former else DELEGATE_DEPOSIT
+        books.require_free(signer, deposit)
         books.delegates[signer] = delegate
         moves = compute_moves((signer, "free", signer, "locked", deposit))
     books.emit(DelegateNamed(account=signer, delegate=delegate, moves=moves))
@@ -231,5 +238,6 @@ def next_due_ms(books: Books) -> int | None:
 
 def end_due(books: Books) -> None:
     """End the polls whose time is over, or in which all have voted."""
-    for poll in [each for each in books.polls.values() if _get_end_ms(each) <= books.time_ms]:
+    due = [poll for poll in books.polls.values() if _get_end_ms(poll) <= books.time_ms]
+    for poll in due:
         books.emit(_end(books, poll))

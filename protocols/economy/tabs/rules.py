@@ -103,8 +103,8 @@ def _open(books: Books, buyer: bytes, seller: bytes) -> HeldTab:
     """
     if seller in (buyer, COMMON) or is_transit_account(seller) or not books.stake.has(seller):
         raise Refused("unknown_account")
-    most = max(books.tabs.count_sides(buyer, seller))
-    if len(books.tabs) >= TABS_MAX or most >= ACCOUNT_TABS_MAX:
+    account_tabs = max(books.tabs.count_sides(buyer, seller))
+    if len(books.tabs) >= TABS_MAX or account_tabs >= ACCOUNT_TABS_MAX:
         raise Refused("too_many_tabs")
     prepaid = read_cover(books, buyer, seller)
     if cell := books.cells.get(buyer, cells.name_prepaid(seller, PURPOSE)):
@@ -130,8 +130,8 @@ def _claim(books: Books, tab: HeldTab, statement: bytes) -> HeldTab:
 def _close(books: Books, tab: HeldTab) -> None:
     books.tabs.remove(tab)
     buyer = tab.buyer
-    rest = tab.cover - tab.paid
+    refund = tab.cover - tab.paid
     moves = compute_moves(
-        (buyer, "escrow", buyer, "free", rest), (buyer, "locked", buyer, "free", TAB_DEPOSIT)
+        (buyer, "escrow", buyer, "free", refund), (buyer, "locked", buyer, "free", TAB_DEPOSIT)
     )
-    books.emit(TabClosed(buyer, tab.seller, tab.number, rest, moves=moves))
+    books.emit(TabClosed(buyer, tab.seller, tab.number, refund, moves=moves))

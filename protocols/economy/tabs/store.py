@@ -54,8 +54,9 @@ class HeldTabs:
 
     def count_sides(self, buyer: bytes, seller: bytes) -> tuple[int, int]:
         """The number of tabs in which `buyer` buys, and the number in which `seller` sells."""
-        bought = sum(pair[0] == buyer for pair in self._by_account.get(buyer, ()))
-        return bought, sum(pair[1] == seller for pair in self._by_account.get(seller, ()))
+        buying = sum(payer == buyer for payer, _ in self._by_account.get(buyer, ()))
+        selling = sum(payee == seller for _, payee in self._by_account.get(seller, ()))
+        return buying, selling
 
     def list_of(self, account: bytes) -> list[HeldTab]:
         """The account's tabs as buyer or seller, sorted by buyer and then seller."""
@@ -63,8 +64,8 @@ class HeldTabs:
 
     def find_next(self) -> HeldTab | None:
         """The tab that is due first."""
-        firsts = (next(iter(queue.values())) for queue in (self._lapsed, self._running) if queue)
-        return min(firsts, key=lambda tab: tab.due_ms, default=None)
+        heads = (next(iter(queue.values())) for queue in (self._lapsed, self._running) if queue)
+        return min(heads, key=lambda tab: tab.due_ms, default=None)
 
     def put(self, tab: HeldTab) -> None:
         """Store a tab. If its times have changed, it moves to the end of its queue."""
@@ -72,13 +73,15 @@ class HeldTabs:
         former = self.get(*pair)
         if former and (former.ends_ms, former.closes_ms) != (tab.ends_ms, tab.closes_ms):
             self.remove(former)
-        (self._lapsed if tab.closes_ms else self._running)[pair] = tab
+        queue = self._lapsed if tab.closes_ms else self._running
+        queue[pair] = tab
         for account in pair:
             self._by_account.setdefault(account, {})[pair] = tab
 
     def remove(self, tab: HeldTab) -> None:
         pair = (tab.buyer, tab.seller)
-        del (self._lapsed if tab.closes_ms else self._running)[pair]
+        queue = self._lapsed if tab.closes_ms else self._running
+        del queue[pair]
         for account in set(pair):
             del self._by_account[account][pair]
             if not self._by_account[account]:

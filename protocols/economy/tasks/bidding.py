@@ -80,20 +80,20 @@ def open_tasks(books: Books, ordered: OrderedOperation, body: OpenTasks) -> list
     rejected: list[tuple[int, str]] = []
     checked: list[tuple[TaskSpec, Verification]] = []
     escrow = body.pool
-    for index, named in enumerate(body.tasks):
+    for index, requested in enumerate(body.tasks):
         try:
-            spec = assign_checks(books, ordered.signer, named)
+            spec = assign_checks(books, ordered.signer, requested)
             if len(holders.get(spec.input, ())) <= books.committee.f:
                 raise Refused("input_not_held")
-            mode = _check_spec(books, ordered.signer, spec)
+            verification = _check_spec(books, ordered.signer, spec)
             escrow += _count_key_fees(books, spec) + compute_escrow(
-                books.parameters, books.committee.n, spec.budget, spec.terms, mode
+                books.parameters, books.committee.n, spec.budget, spec.terms, verification
             )
             books.require_free(ordered.signer, escrow)
         except Refused as refused:
             rejected.append((index, refused.reason))
         else:
-            checked.append((spec, mode))
+            checked.append((spec, verification))
     if not rejected:
         nonce = ordered.operation.nonce
         committee = books.committee
@@ -101,16 +101,15 @@ def open_tasks(books: Books, ordered: OrderedOperation, body: OpenTasks) -> list
             compute_task_id(committee.network, committee.id, ordered.signer, nonce, index)
             for index in range(len(checked))
         ]
-        for id_, (spec, mode) in zip(ids, checked, strict=True):
-            _open_task(books, ordered, id_, spec, mode)
+        for id_, (spec, verification) in zip(ids, checked, strict=True):
+            _open_task(books, ordered, id_, spec, verification)
         if body.pool:
             open_pool(books, ordered.signer, body.pool, ids)
     return rejected
 
 
 def _count_key_fees(books: Books, spec: TaskSpec) -> int:
-    is_held = books.rules.escrowed_key_fees
-    if is_held:
+    if books.rules.escrowed_key_fees:
         return compute_key_fees(books.parameters, books.committee.n, spec.terms)
     return 0
 
@@ -141,20 +140,20 @@ def _check_spec(books: Books, requester: bytes, spec: TaskSpec) -> Verification:
         return "exact"
     verification = terms.verification
     needed = max(terms.panel + 1, terms.votes.seats if terms.votes else 1)
-    asked = (books, spec.capability, requester, terms)
-    eligible = room.count_eligible(*asked, needed)
+    query = (books, spec.capability, requester, terms)
+    eligible = room.count_eligible(*query, needed)
     if not eligible and books.is_offered_otherwise(spec.capability, verification):
         raise Refused("offered_otherwise")
     if WAYS[verification].reruns:
         if books.has_verifiers(spec.capability, requester, terms) or terms.checks:
             bond_min = compute_bond_min(rules, terms, spec.budget)
-            if not room.count_eligible(*asked, 1, bond_min):
+            if not room.count_eligible(*query, 1, bond_min):
                 raise Refused("bonds_too_small_to_sample")
-        elif terms.or_judged and not room.is_for_members(*asked):
+        elif terms.or_judged and not room.is_for_members(*query):
             verification = "judged"
         else:
             raise Refused("too_few_verifiers")
-    if WAYS[verification].is_scored and (eligible <= terms.panel or not room.has_panel(*asked)):
+    if WAYS[verification].is_scored and (eligible <= terms.panel or not room.has_panel(*query)):
         raise Refused("too_few_judges")
     if not eligible:
         raise Refused("not_offered")
@@ -233,19 +232,19 @@ def open_bidding(books: Books) -> None:
         if prices.is_halted(books, capability):
             continue
         blocked = 0
-        waiting = set[object]()
+        blocked_keys = set[object]()
         while blocked < BLOCKED_MAX and (tasks := books.queue.get(capability)):
             if len(books.facts) >= facts_max and books.rules.bounded_batches:
                 return
             task = next(iter(tasks.values()))
-            likeness = _liken(books, task)
-            outcome = "blocked" if likeness in waiting else _open_round(books, task)
+            match_key = _liken(books, task)
+            outcome = "blocked" if match_key in blocked_keys else _open_round(books, task)
             if outcome == "full":
                 break
             if outcome == "blocked":
                 blocked += 1
                 if task.rules.drawn_bidders:
-                    waiting.add(likeness)
+                    blocked_keys.add(match_key)
                 if blocked >= len(tasks):
                     break
                 tasks.move_to_end(task.number)
@@ -265,7 +264,8 @@ def _open_round(books: Books, task: Task) -> Literal["left", "blocked", "full"]:
     """Try to begin a queued task's auction. Returns "left" if the task left the queue, to take bids
     or because it failed; "blocked" if it must wait but later tasks may be tried; and "full" if the
     whole queue of its capability must wait."""
-    bidders = (_draw_bidders if task.rules.drawn_bidders else former.invite_all)(books, task)
+    choose_bidders = _draw_bidders if task.rules.drawn_bidders else former.invite_all
+    bidders = choose_bidders(books, task)
     if bidders == "blocked" or bidders == "full":
         return bidders
     if bidders == "failed":
@@ -467,7 +467,7 @@ def _has_room(books: Books, task: Task, key: bytes) -> bool:
     agent = books.agents[key]
     if not task.rules.waiting_for_room:
         return former.has_room(books, key)
-    is_offered = any(each.id == task.capability for each in agent.capabilities)
+    is_offered = any(offered.id == task.capability for offered in agent.capabilities)
     has_slot = is_offered and room.count_room(books, key, task.capability) > 0
     return has_slot and agent.serves(task.capability, task.requester) and has_free(books, task, key)
 
@@ -531,7 +531,8 @@ def _start_lease(
             moves=moves,
         )
     )
-    prices.note_award(books, task.capability, max(task.price // task.items, min(task.price, 1)))
+    item_price = max(task.price // task.items, min(task.price, 1))  # never rounded down to 0
+    prices.note_award(books, task.capability, item_price)
 
 
 def begin_lease(books: Books, task: Task, executor: bytes, lease_ms: int) -> None:

@@ -48,8 +48,8 @@ def begin_checks(
         books.enter_stage(task, stage, drawn, time_ms)
         return
     if not task.checking.is_voted or task.has_open_lease:
-        long_ms = 0 if has_substitutes else min(task.deadline_ms - task.opened_ms, WAIT_MS_MAX)
-        time_ms = max(time_ms, long_ms, _compute_patience_ms(books, task))
+        full_wait_ms = 0 if has_substitutes else min(task.deadline_ms - task.opened_ms, WAIT_MS_MAX)
+        time_ms = max(time_ms, full_wait_ms, _compute_patience_ms(books, task))
     task.checks_ms = books.time_ms + time_ms
     task.beats = dict.fromkeys(
         drawn, books.time_ms + compute_key_ms(books.get_parameters(task), task.terms)
@@ -86,8 +86,8 @@ def hurry(books: Books, task: Task, *, is_sure: bool = False) -> None:
     `is_sure` says that the results suffice even if every member that may be faulty has lied; liars
     tend to answer first, since they need no run."""
     if task.rules.heartbeats and task.waiting:
-        left_ms = _compute_patience_ms(books, task) * (1 if is_sure else UNSURE_FACTOR)
-        task.checks_ms = min(task.checks_ms, books.time_ms + left_ms)
+        remaining_ms = _compute_patience_ms(books, task) * (1 if is_sure else UNSURE_FACTOR)
+        task.checks_ms = min(task.checks_ms, books.time_ms + remaining_ms)
         reschedule(books, task)
 
 
@@ -96,10 +96,8 @@ def is_alive(books: Books, task: Task, party: bytes) -> bool:
     deadline."""
     if party not in task.beats:
         return False
-    return (
-        task.beats[party] + compute_beat_ms(books.get_parameters(task), task)
-        > task.stage_deadline_ms
-    )
+    next_beat_ms = task.beats[party] + compute_beat_ms(books.get_parameters(task), task)
+    return next_beat_ms > task.stage_deadline_ms
 
 
 def hear_beat(books: Books, task: Task, signer: bytes) -> None:

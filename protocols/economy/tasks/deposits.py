@@ -30,8 +30,8 @@ def fine_unopened(
     cost is capped at `bond_min`, which is all that a sybil has at stake; that also bounds the loss
     of a node that crashes in this phase.
     """
-    due = max(0, min(bid, books.parameters.bond_min) - task.deposit)
-    return tuple(move for key in silent for move in compute_fine_moves(books, key, due))
+    fine = max(0, min(bid, books.parameters.bond_min) - task.deposit)
+    return tuple(move for key in silent for move in compute_fine_moves(books, key, fine))
 
 
 def adjust_deposit(books: Books, task: Task, winner: bytes) -> tuple[Move, ...]:

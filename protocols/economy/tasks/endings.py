@@ -61,11 +61,11 @@ def end_task(
 def _split(books: Books, pool: Pool) -> None:
     del books.pools[pool.id]
     share = pool.amount // len(pool.winners) if pool.winners else 0
-    rest = pool.amount - share * len(pool.winners)
+    refund = pool.amount - share * len(pool.winners)
     parts: list[Part] = [
         (pool.requester, "escrow", winner, "free", share) for winner in pool.winners
     ]
-    parts.append((pool.requester, "escrow", pool.requester, "free", rest))
+    parts.append((pool.requester, "escrow", pool.requester, "free", refund))
     books.emit(
         PoolSplit(
             pool=pool.id,

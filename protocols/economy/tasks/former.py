@@ -24,22 +24,24 @@ def invite_all(books: Books, task: Task) -> Invited:
     eligible = list_askable(books, task)
     if not eligible:
         return "failed"
-    room_max = books.parameters.awards_active_max
+    slots_max = books.parameters.awards_active_max
     invited: dict[bytes, int] = {}
-    rooms = []
+    free_slots = []
     for key in eligible:
         agent = books.agents[key]
-        if not agent.paused and agent.active < room_max:
+        if not agent.paused and agent.active < slots_max:
             invited[key] = books.reputation.weight_ppm(key)
-            rooms.append(room_max - agent.active)
+            free_slots.append(slots_max - agent.active)
     if not invited:
         return "blocked"
     # Open only as many auctions as two bidders each have capacity for. Otherwise an auction could
     # end with one bid because the other bidder filled up meanwhile.
-    shared = sorted(rooms)[-2:][0]
+    auctions_max = min(sorted(free_slots)[-2:])
     active = sum(not books.agents[key].paused for key in eligible)
-    is_lone = len(invited) < min(2, active) and books.time_ms < books.lone_bidding_ms(task)
-    if is_lone or len(books.bidding) >= shared:
+    awaits_second_bidder = len(invited) < min(2, active) and books.time_ms < books.lone_bidding_ms(
+        task
+    )
+    if awaits_second_bidder or len(books.bidding) >= auctions_max:
         return "full"
     task.round += 1
     return invited

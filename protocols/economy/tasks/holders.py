@@ -27,25 +27,27 @@ def _name_file(task: Task) -> bytes | None:
 
 
 def list_holders(books: Books, task: Task) -> tuple[bytes, ...]:
-    name = _name_file(task)
-    return () if name is None else books.holders.get(name, ())
+    file_key = _name_file(task)
+    return () if file_key is None else books.holders.get(file_key, ())
 
 
 def note_holder(books: Books, task: Task, key: bytes) -> None:
     """Record an awarded seller as a holder. Beyond the limits, the oldest records are dropped."""
-    if (name := _name_file(task)) is None:
+    if (file_key := _name_file(task)) is None:
         return
-    others = (each for each in books.holders.pop(name, ()) if each != key)
-    books.holders[name] = (*others, key)[-HOLDERS_MAX:]
+    others = (holder for holder in books.holders.pop(file_key, ()) if holder != key)
+    books.holders[file_key] = (*others, key)[-HOLDERS_MAX:]
     if len(books.holders) > HELD_FILES_MAX:
         del books.holders[next(iter(books.holders))]
 
 
 def forget_holder(books: Books, task: Task, key: bytes) -> None:
     """Remove a seller that failed the task from the holders: it may not have the file."""
-    name = _name_file(task)
-    if name is not None and name in books.holders:
-        books.holders[name] = tuple(each for each in books.holders[name] if each != key)
+    file_key = _name_file(task)
+    if file_key is not None and file_key in books.holders:
+        books.holders[file_key] = tuple(
+            holder for holder in books.holders[file_key] if holder != key
+        )
 
 
 def seat_holders(
@@ -64,9 +66,12 @@ def seat_holders(
     def rank(key: bytes) -> bytes:
         return compute_draw(seed, b"holders", key)
 
-    seated = [each for each in drawn if each.key in holders]
-    others = sorted((each for each in drawn if each.key not in holders), key=lambda x: rank(x.key))
-    for key in sorted(set(holders).difference(each.key for each in seated), key=rank):
+    seated = [bidder for bidder in drawn if bidder.key in holders]
+    others = sorted(
+        (bidder for bidder in drawn if bidder.key not in holders),
+        key=lambda bidder: rank(bidder.key),
+    )
+    for key in sorted(set(holders).difference(bidder.key for bidder in seated), key=rank):
         if len(seated) >= HOLDER_SEATS:
             break
         if (seller := find_invitable(key)) is not None:

@@ -23,18 +23,20 @@ def has_free(books: Books, task: Task, key: bytes) -> bool:
         return True
     if resources is None or not resources.meets(needs):
         return False
-    runs = (each for each in books.list_waiting(key) if each.stage in COMMIT_STAGES)
-    held = [each.terms.needs for each in runs if each.terms.needs]
-    left = resources.amounts
-    for other in held:
-        left = subtract(left, other.amounts)
-    if not is_within(needs.amounts, left) and not _may_queue(books, task, needs, held, min(left)):
+    runs = (run for run in books.list_waiting(key) if run.stage in COMMIT_STAGES)
+    running_needs = [run.terms.needs for run in runs if run.terms.needs]
+    available = resources.amounts
+    for other in running_needs:
+        available = subtract(available, other.amounts)
+    if not is_within(needs.amounts, available) and not _may_queue(
+        books, task, needs, running_needs, min(available)
+    ):
         return False
     if task.stage != "queued":
         return True
     claimed = _sum_claims(books, key)
-    kinds = zip(needs.amounts, claimed, left, strict=True)
-    return all(not (need and claim) or claim < free * CLAIM_PARTS for need, claim, free in kinds)
+    by_resource = zip(needs.amounts, claimed, available, strict=True)
+    return all(claim < free * CLAIM_PARTS for need, claim, free in by_resource if need and claim)
 
 
 def has_waited(books: Books, task: Task) -> bool:
@@ -42,12 +44,14 @@ def has_waited(books: Books, task: Task) -> bool:
     return bool(task.terms.needs) and books.time_ms >= task.opened_ms + OVERTAKEN_MS
 
 
-def _may_queue(books: Books, task: Task, needs: Needs, held: list[Needs], least: int) -> bool:
+def _may_queue(
+    books: Books, task: Task, needs: Needs, running_needs: list[Needs], least_available: int
+) -> bool:
     """Whether a large task may be awarded to a busy seller, where it waits its turn. This is
     allowed once the task has waited OVERTAKEN_MS, if none of the seller's runs is as large and the
     seller is not overbooked. Otherwise small tasks would take each resource as it becomes free."""
-    is_largest = not any(is_within(needs.amounts, other.amounts) for other in held)
-    return is_largest and least >= 0 and has_waited(books, task)
+    is_largest = not any(is_within(needs.amounts, other.amounts) for other in running_needs)
+    return is_largest and least_available >= 0 and has_waited(books, task)
 
 
 def _sum_claims(books: Books, key: bytes) -> list[int]:

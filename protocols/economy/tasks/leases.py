@@ -57,8 +57,8 @@ def cancel(books: Books, ordered: OrderedOperation, body: CancelTask) -> None:
     elif task.stage not in ("queued", "bid_commit", "bid_reveal"):
         raise Refused("work_sealed")
     lateness.excuse(books, task.waiting)
-    rest: Part = (task.requester, "escrow", task.requester, "free", task.escrow)
-    moves = compute_moves(rest) + return_deposits(task, task.bids)
+    refund: Part = (task.requester, "escrow", task.requester, "free", task.escrow)
+    moves = compute_moves(refund) + return_deposits(task, task.bids)
     end_task(books, task, "cancelled", moves)
 
 

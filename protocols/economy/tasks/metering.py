@@ -53,12 +53,12 @@ def note_run(books: Books, task: Task, party: bytes, run_us: int) -> None:
         fee = compute_check_fee(books.get_parameters(task), task.terms, task.budget)
         task.readings[party] = _read_offer(books, task, party, fee)
     reading = task.readings[party]
-    passed_us = _count_passed_us(books, task, party)
-    reading.run_us = min(reading.run_us + run_us, passed_us)
+    elapsed_us = _count_passed_us(books, task, party)
+    reading.run_us = min(reading.run_us + run_us, elapsed_us)
     if party != task.executor or not reading.rate:
         return
     reading.is_guessed = not run_us
-    reading.run_us = reading.run_us or min(_get_stated_us(task), passed_us)
+    reading.run_us = reading.run_us or min(_get_stated_us(task), elapsed_us)
     # Fines are computed from `task.price`, so raise it to what the reported time could earn.
     claimed = -(-_compute_millionths(reading, reading.run_us) // PPM)
     task.price = max(task.price, min(claimed, get_price_max(task.terms, task.budget)))
@@ -103,12 +103,14 @@ def bill_cancelled(books: Books, task: Task, held_ms: int) -> int:
     return _bill(books, task, task.executor, run_us, get_price_max(task.terms, task.budget))
 
 
-def bill_checker(books: Books, task: Task, party: bytes, flat: int, most: int = U63_MAX) -> int:
-    """The fee of a checker or judge, at most `most`. It is `flat` unless the party prices by time.
-    Such a party that reports no time, as judges do, is paid for the seller's time, or else for the
-    time that the task states."""
+def bill_checker(
+    books: Books, task: Task, party: bytes, flat_fee: int, pay_max: int = U63_MAX
+) -> int:
+    """The fee of a checker or judge, at most `pay_max`. It is `flat_fee` unless the party prices by
+    time. Such a party that reports no time, as judges do, is paid for the seller's time, or else
+    for the time that the task states."""
     if not is_timed(task, party):
-        return min(flat, most)
+        return min(flat_fee, pay_max)
     assert task.executor is not None
     if task.readings[party].billed is not None:  # its first bill covered all of its checks
         return 0
@@ -117,35 +119,37 @@ def bill_checker(books: Books, task: Task, party: bytes, flat: int, most: int = 
     run_us = _bound_us(books, task, party) or executed_us or stated_us
     if not _has_run_all(task, party):  # its sample cannot take longer than the whole task
         run_us = min(run_us, _allow_us(max(executed_us, _get_stated_us(task))))
-    most = min(most, compute_fee_max(books.get_parameters(task), task.terms, task.budget))
-    return _bill(books, task, party, run_us, most)
+    pay_max = min(pay_max, compute_fee_max(books.get_parameters(task), task.terms, task.budget))
+    return _bill(books, task, party, run_us, pay_max)
 
 
-def bill_sample(books: Books, task: Task, party: bytes, runs: int, flat: int, most: int) -> int:
-    """The fee of a checker that has run `runs` items, for which `flat` is the flat fee."""
+def bill_sample(
+    books: Books, task: Task, party: bytes, runs: int, flat_fee: int, pay_max: int
+) -> int:
+    """The fee of a checker that has run `runs` items, for which `flat_fee` is the flat fee."""
     if task.rules.measured_checks and is_timed(task, party):
         reading = task.readings[party]
         if not (runs and reading.run_us) and reading.billed is None:
             reading.fixed = reading.fixed if runs else 0
             stated_us = min(runs * (task.terms.run_us or 0), _count_passed_us(books, task, party))
-            return _bill(books, task, party, stated_us, min(flat, most))
+            return _bill(books, task, party, stated_us, min(flat_fee, pay_max))
         if not _has_run_all(task, party):
             assert task.executor is not None
             whole_us = max(task.readings[task.executor].run_us, _get_stated_us(task))
             share_us = whole_us * runs // task.items
             reading.run_us = min(reading.run_us, _allow_us(UNEVEN_MAX * share_us))
-    return bill_checker(books, task, party, flat, most)
+    return bill_checker(books, task, party, flat_fee, pay_max)
 
 
 def pay_checkers(
-    books: Books, task: Task, checkers: Iterable[bytes], flat: int, kept: int = 0
+    books: Books, task: Task, checkers: Iterable[bytes], flat_fee: int, reserve: int = 0
 ) -> list[Part]:
-    """Take each checker's pay from the escrow, and leave `kept` credits there. Long checks in
+    """Take each checker's pay from the escrow, and leave `reserve` credits there. Long checks in
     earlier rounds may have used up the escrow that flat fees would have left."""
     parts: list[Part] = []
     for key in checkers:
-        most = max(0, task.escrow - kept) if task.is_metered else flat
-        paid = bill_checker(books, task, key, flat, most)
+        pay_max = max(0, task.escrow - reserve) if task.is_metered else flat_fee
+        paid = bill_checker(books, task, key, flat_fee, pay_max)
         task.escrow -= paid
         parts.append((task.requester, "escrow", key, "free", paid))
     return parts
@@ -155,19 +159,18 @@ def drop_left_out(task: Task, pack: PackRoot | None) -> None:
     """Reduce each party's size-based price by the share of items that were not run. The reported
     times need no correction: they include only items that ran."""
     for party, reading in task.readings.items():
-        whole = _compute_millionths(reading, 0)
+        full_price = _compute_millionths(reading, 0)
         reading.fixed = count_done(task, pack, reading.fixed)
         # Billed before the result was revealed.
         if party == task.executor and reading.billed is not None:
-            reading.billed = max(
-                0, reading.billed - (whole - _compute_millionths(reading, 0)) // PPM
-            )
+            discount = (full_price - _compute_millionths(reading, 0)) // PPM
+            reading.billed = max(0, reading.billed - discount)
 
 
-def _bill(books: Books, task: Task, party: bytes, run_us: int, most: int) -> int:
+def _bill(books: Books, task: Task, party: bytes, run_us: int, pay_max: int) -> int:
     reading = task.readings[party]
     agent = books.agents[party]
-    due = min(_compute_millionths(reading, run_us), most * PPM)
+    due = min(_compute_millionths(reading, run_us), pay_max * PPM)
     reading.billed, agent.carried = divmod(agent.carried + due, PPM)
     books.emit(
         Metered(task=task.id, round=task.round, party=party, run_us=run_us, price=reading.billed)
@@ -179,32 +182,45 @@ def _compute_millionths(reading: Reading, run_us: int) -> int:
     """The party's pay for `run_us`, in millionths of a credit: the price by its own formula, scaled
     by the ratio of the agreed price to its quote. If the auction raised the price above the quote,
     the surplus is capped at its amount for the stated time."""
-    own = reading.fixed + reading.rate * run_us // PPM
-    added = max(0, reading.agreed - reading.quote) * PPM
-    return min(own * reading.agreed // reading.quote, own + added)
+    list_price = reading.fixed + reading.rate * run_us // PPM
+    surplus = max(0, reading.agreed - reading.quote) * PPM
+    return min(list_price * reading.agreed // reading.quote, list_price + surplus)
 
 
 def _read_offer(books: Books, task: Task, party: bytes, agreed: int) -> Reading:
     """The party's present prices, for a task that pays it `agreed` for the stated time."""
     agent = books.agents[party]
     is_executor = party == task.executor
-    rate = next((x.second_price for x in agent.capabilities if x.id == task.capability), 0)
+    rate = next(
+        (offered.second_price for offered in agent.capabilities if offered.id == task.capability), 0
+    )
     if not rate:
         return Reading()
     fixed = 0
-    factor = PPM
-    if quote := next((x for x in agent.quotes if x.capability == task.capability), None):
+    markup_ppm = PPM
+    if quote := next(
+        (offered for offered in agent.quotes if offered.capability == task.capability), None
+    ):
         kib, mib = measure_item(task)
         fixed = task.items * (quote.per_kib * kib + quote.per_mib * mib)
-        factor += quote.margin_ppm
-    quoted = (fixed + compute_time_price(rate, task.terms.run_us or 0, task.items)) * factor // PPM
-    rate = rate * factor // PPM
+        markup_ppm += quote.margin_ppm
+    quoted = (
+        (fixed + compute_time_price(rate, task.terms.run_us or 0, task.items)) * markup_ppm // PPM
+    )
+    rate = rate * markup_ppm // PPM
     if meter := task.terms.meter:
-        rate = min(rate, (meter.rate_max if is_executor else meter.check_rate_max) or rate)
+        rate_max = meter.rate_max if is_executor else meter.check_rate_max
+        if rate_max:
+            rate = min(rate, rate_max)
     if not is_executor:
         agreed = min(agreed, quoted)
         fixed = fixed if _has_run_all(task, party) else 0
-    return Reading(min(rate, U63_MAX), min(fixed * factor, U63_MAX), min(quoted, U63_MAX), agreed)
+    return Reading(
+        rate=min(rate, U63_MAX),
+        fixed=min(fixed * markup_ppm, U63_MAX),
+        quote=min(quoted, U63_MAX),
+        agreed=agreed,
+    )
 
 
 def _count_passed_us(books: Books, task: Task, party: bytes) -> int:
@@ -245,7 +261,8 @@ def _has_run_all(task: Task, party: bytes) -> bool:
 def _are_enough(books: Books, task: Task, times: list[int]) -> bool:
     """Whether enough other parties reported `times` to limit a party's own time. A buyer may own
     any number of non-member checkers, so more are required than the first draw gives."""
-    return len(times) > max(WORKERS_DRAWN if task.checking.draws_workers else 1, books.committee.f)
+    first_draw = WORKERS_DRAWN if task.checking.draws_workers else 1
+    return len(times) > max(first_draw, books.committee.f)
 
 
 def _allow_us(other_us: int) -> int:

@@ -30,11 +30,12 @@ DELIVERY_MS_MAX = 3_600_000
 def begin_delivery(books: Books, task: Task) -> None:
     """Wait for the seller to reveal its committed result, with the members' receipts."""
     assert task.executor is not None
-    time_ms = books.get_parameters(task).delivery_phase_ms
+    duration_ms = books.get_parameters(task).delivery_phase_ms
     if task.rules.heartbeats:
-        time_ms = max(time_ms, compute_beat_ms(books.get_parameters(task), task))
-        task.beat_ms, task.checks_ms = books.time_ms, books.time_ms + max(time_ms, DELIVERY_MS_MAX)
-    books.enter_stage(task, "delivery", (task.executor,), time_ms)
+        duration_ms = max(duration_ms, compute_beat_ms(books.get_parameters(task), task))
+        task.beat_ms = books.time_ms
+        task.checks_ms = books.time_ms + max(duration_ms, DELIVERY_MS_MAX)
+    books.enter_stage(task, "delivery", (task.executor,), duration_ms)
     books.emit(
         DeliveryBegan(
             task=task.id,
@@ -55,12 +56,10 @@ def extend_delivery(books: Books, task: Task) -> None:
     interval_ms = compute_beat_ms(books.get_parameters(task), task)
     if books.time_ms < task.beat_ms + interval_ms // BEATS_PER_INTERVAL_MAX:
         raise Refused("too_early")
-    task.beat_ms, time_ms = (
-        books.time_ms,
-        max(interval_ms, books.get_parameters(task).delivery_phase_ms),
-    )
+    task.beat_ms = books.time_ms
+    duration_ms = max(interval_ms, books.get_parameters(task).delivery_phase_ms)
     books.enter_stage(
-        task, "delivery", (task.executor,), min(time_ms, task.checks_ms - task.beat_ms)
+        task, "delivery", (task.executor,), min(duration_ms, task.checks_ms - task.beat_ms)
     )
     announce_beat(books, task, task.stage_deadline_ms)
 
@@ -81,11 +80,11 @@ def close_delivery(books: Books, task: Task) -> None:
     if work.rejection:
         end_rejected(books, task, work.rejection)
         return
-    is_asked = task.checking.is_unchecked
-    if is_asked:
-        time_ms = compute_accept_ms(books.get_parameters(task), task.terms)
-        books.enter_stage(task, "acceptance", (task.requester,), time_ms)
-    announce_held(books, task, task.stage_deadline_ms if is_asked else None)
+    buyer_decides = task.checking.is_unchecked
+    if buyer_decides:
+        duration_ms = compute_accept_ms(books.get_parameters(task), task.terms)
+        books.enter_stage(task, "acceptance", (task.requester,), duration_ms)
+    announce_held(books, task, task.stage_deadline_ms if buyer_decides else None)
     if task.checking.is_scored:
         panel.draw(books, task, escalated=False)
     elif task.checking.reruns:  # the task was not drawn for an audit
@@ -96,12 +95,13 @@ def announce_held(books: Books, task: Task, answer_ms: int | None) -> None:
     """Record that members hold the seller's output. `answer_ms` is the buyer's deadline."""
     result = get_result(task)
     assert result is not None
+    output, output_bytes = result
     books.emit(
         OutputHeld(
             task=task.id,
             round=task.round,
-            output=result[0],
-            output_bytes=result[1],
+            output=output,
+            output_bytes=output_bytes,
             holders=task.holders,
             deadline_ms=answer_ms,
         )

@@ -35,14 +35,14 @@ def check_opening(task: Task, pack: PackRoot | UnsetType, *, is_rejection: bool)
     """Raise Refused unless a revealed result has the right form. A pack's result needs a Merkle
     root and at least one item that ran. A rejection, or the result of any other task, must have no
     root."""
-    is_due = bool(task.terms.items) and not is_rejection
-    if is_due != (pack is not UNSET) or (pack and pack.left_out >= task.items):
+    needs_root = bool(task.terms.items) and not is_rejection
+    if needs_root != (pack is not UNSET) or (pack and pack.left_out >= task.items):
         raise Refused("commitment_mismatch")
 
 
 def sum_up(leaves: Sequence[bytes]) -> PackRoot:
     """The Merkle root over a pack's item results, with the number left out and a digest of gaps."""
-    gaps = [at.to_bytes(4) + leaf for at, leaf in enumerate(leaves) if leaf[0] != OUTPUT]
+    gaps = [index.to_bytes(4) + leaf for index, leaf in enumerate(leaves) if leaf[0] != OUTPUT]
     left_out = sum(leaf[0] == LEFT_OUT for leaf in leaves)
     digest = hashlib.sha256(b"".join(gaps)).digest() if gaps else UNSET
     return PackRoot(compute_root(leaves), left_out, digest)

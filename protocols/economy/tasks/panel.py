@@ -25,8 +25,8 @@ from protocols.economy.tasks.slashing import pause
 
 def draw(books: Books, task: Task, *, escalated: bool) -> None:
     """Draw a panel of judges. If `escalated`, draw a second panel because too few judges scored."""
-    room = min(DRAWS_PER_ROUND * task.terms.panel, task.draws_max) - len(task.verifiers)
-    count = max(0, min(task.terms.panel, room))
+    draws_left = min(DRAWS_PER_ROUND * task.terms.panel, task.draws_max) - len(task.verifiers)
+    count = max(0, min(task.terms.panel, draws_left))
     candidates = _list_candidates(books, task)
     if task.rules.waiting_for_room and not escalated:
         count = min(count, _count_seats(books, task, candidates))
@@ -47,10 +47,10 @@ def reveal_score(books: Books, signer: bytes, item: ScoreOpening) -> None:
         raise Refused("nothing_to_reveal")
     committee = books.committee
     work = task.works[signer]
-    seal = compute_score_commitment(
+    commitment = compute_score_commitment(
         committee.network, committee.id, task.id, task.round, signer, item.score, item.salt
     )
-    if seal != work.commitment:
+    if commitment != work.commitment:
         raise Refused("commitment_mismatch")
     work.score = item.score
     books.emit(ScoreRevealed(task=task.id, round=task.round, party=signer, score=item.score))

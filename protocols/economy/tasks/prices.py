@@ -67,15 +67,16 @@ def pass_time(books: Books) -> None:
     if not books.markets:
         return
     interval = books.time_ms // books.parameters.price_interval_ms
-    standing: _Standing | None = None
+    demand: _Standing | None = None
     for capability in sorted(books.markets):
         market = books.markets[capability]
         until_ms = market.halted_until_ms
         if until_ms is not None and books.time_ms >= until_ms:
             market = _reopen(books, market)
         if interval > market.interval:
-            standing = _Standing(books) if standing is None else standing
-            _begin_interval(books, market, interval, standing)
+            if demand is None:
+                demand = _Standing(books)
+            _begin_interval(books, market, interval, demand)
 
 
 def note_award(books: Books, capability: bytes, price: int) -> None:
@@ -107,9 +108,9 @@ class _Standing:
             self.budgets[task.capability] = max(budget, task.budget // task.items)
 
 
-def _begin_interval(books: Books, market: Market, interval: int, standing: _Standing) -> None:
+def _begin_interval(books: Books, market: Market, interval: int, demand: _Standing) -> None:
     capability = market.capability
-    in_force = standing.in_force[market.capability]
+    in_force = demand.in_force[market.capability]
     is_offered = bool(books.get_sellers().count(capability, ELIGIBLE))
     if market.halted_until_ms is None:
         is_idle = not in_force and capability not in books.queue
@@ -118,7 +119,7 @@ def _begin_interval(books: Books, market: Market, interval: int, standing: _Stan
             return
         if books.rules.bounded_prices:  # without a bound it may be anything
             market = replace(market, price=min(market.price, U63_MAX))
-        budget_max = standing.budgets.get(capability, market.price)
+        budget_max = demand.budgets.get(capability, market.price)
         market = _move_price(books, market, interval - market.interval, in_force, budget_max)
     books.markets[capability] = replace(market, interval=interval, in_force=in_force, awarded=0)
 
@@ -142,10 +143,10 @@ def _move_price(
         if books.rules.bounded_prices:
             price = bound_price(price, former, budget_max)
         used_ppm = _compute_use(in_force, capacity)
-    moved = replace(market, price=price)
+    updated = replace(market, price=price)
     if price != market.price:
-        _post(books, market, moved, agreements, intervals)
-    return moved
+        _post(books, market, updated, agreements, intervals)
+    return updated
 
 
 def _post(books: Books, former: Market, market: Market, agreements: int, intervals: int) -> None:

@@ -20,8 +20,10 @@ def note_failure(books: Books, task: Task, party: bytes, reason: str) -> None:
     """Record in `task.away` whether a seller's or checker's failure is transient."""
     if not books.rules.paused_retries:
         return
-    others = {key for key in task.away if key != party}
-    task.away = tuple(sorted(others | {party} if reason in AWAY else others))
+    unreachable = {key for key in task.away if key != party}
+    if reason in AWAY:
+        unreachable.add(party)
+    task.away = tuple(sorted(unreachable))
 
 
 def end_round(books: Books, task: Task, failed: bytes | None) -> int:
@@ -42,5 +44,5 @@ def list_askable(books: Books, task: Task) -> list[bytes]:
     """The sellers that may run the task and have not failed it. If there are none, the sellers
     whose failure was transient."""
     workers = books.list_workers(task)
-    left = [key for key in workers if key not in task.excluded]
-    return left or [key for key in workers if key in task.away]
+    remaining = [key for key in workers if key not in task.excluded]
+    return remaining or [key for key in workers if key in task.away]

@@ -72,8 +72,8 @@ class _Unable:
         is_covered = partial(can_cover, self.books, self.task, is_idle=self.is_idle)
         if key in self.barred or not is_covered(cast(bytes, key)):
             return True
-        is_counted = bool(self.task.terms.needs) and not self.is_idle
-        return is_counted and not has_free(self.books, self.task, cast(bytes, key))
+        checks_hardware = bool(self.task.terms.needs) and not self.is_idle
+        return checks_hardware and not has_free(self.books, self.task, cast(bytes, key))
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,7 +125,8 @@ def compute_quote(task: Task, seller: Seller) -> int:
         cost = task.items * (quote.per_kib * kib + quote.per_mib * mib)
         cost += compute_time_price(rate, run_us, task.items)
         return cost + cost * quote.margin_ppm // PPM
-    seconds = max(0, -(-task.terms.lease_ms // 1_000) - _QUOTE_INCLUDED_S)
+    lease_s = -(-task.terms.lease_ms // 1_000)  # rounded up
+    seconds = max(0, lease_s - _QUOTE_INCLUDED_S)
     cost = quote.base + quote.per_kib * kib + quote.per_mib * mib + quote.per_second * seconds
     return task.items * max(1, cost + cost * quote.margin_ppm // PPM)
 
@@ -160,13 +161,13 @@ def choose_bidders(books: Books, task: Task) -> dict[bytes, int] | _Outcome:
 def can_be_checked(books: Books, task: Task) -> bool:
     """Whether enough sellers offer the capability to check the task's result. A run that cannot be
     checked would not be paid."""
-    asked = (task.capability, task.requester, task.terms)
+    query = (task.capability, task.requester, task.terms)
     if task.checking.needs_members:
-        return books.has_verifiers(*asked)
+        return books.has_verifiers(*query)
     if task.checking.is_scored:
         judges = task.terms.panel // 2 + 1
-        return has_panel(books, *asked) and count_eligible(books, *asked, judges + 1) > judges
-    return not task.checking.draws_workers or count_eligible(books, *asked, 2) > 1
+        return has_panel(books, *query) and count_eligible(books, *query, judges + 1) > judges
+    return not task.checking.draws_workers or count_eligible(books, *query, 2) > 1
 
 
 def has_panel(books: Books, capability: bytes, requester: bytes, terms: TaskTerms) -> bool:
@@ -175,8 +176,8 @@ def has_panel(books: Books, capability: bytes, requester: bytes, terms: TaskTerm
     if not (terms.needs or terms.avoid):
         return True
     members = books.list_eligible_members(capability, requester, terms.verification)
-    least = max(books.count_checkers_min(capability, requester, terms), terms.panel + 1)
-    return len(books.select_able(members, capability, terms)) >= least
+    members_min = max(books.count_checkers_min(capability, requester, terms), terms.panel + 1)
+    return len(books.select_able(members, capability, terms)) >= members_min
 
 
 def is_for_members(books: Books, capability: bytes, requester: bytes, terms: TaskTerms) -> bool:
@@ -198,9 +199,9 @@ def is_handpicked(books: Books, task: Task) -> bool:
     requester = task.requester
     terms = task.terms
     members = books.list_eligible_members(capability, requester, terms.verification)
-    usual = len(books.select_able(members, capability, widen(terms)))
-    left = len(books.select_able(members, capability, terms))
-    return left < min(usual, books.count_checkers_min(capability, requester, terms))
+    unfiltered = len(books.select_able(members, capability, widen(terms)))
+    remaining = len(books.select_able(members, capability, terms))
+    return remaining < min(unfiltered, books.count_checkers_min(capability, requester, terms))
 
 
 def compute_seed(task: Task) -> bytes:
@@ -220,14 +221,14 @@ def _draw_bidders(
     capability = task.capability
     fit = partial(fits, task)
     drawn: list[Seller] = []
-    asked = (task.requester, task.terms.needs)
+    query = (task.requester, task.terms.needs)
     if sellers.count(capability, ("free",)) > count:
         absent = _Absent(_Unable(books, task, barred))
-        listed = books.roll.sellers.draw(capability, ("free",), fit, absent, seed, count, *asked)
-        drawn += filter(None, (books.find_free(each.key, capability) for each in listed))
+        from_roll = books.roll.sellers.draw(capability, ("free",), fit, absent, seed, count, *query)
+        drawn += filter(None, (books.find_free(seller.key, capability) for seller in from_roll))
     if len(drawn) < count:
-        unable = _Unable(books, task, barred.union(each.key for each in drawn))
-        drawn += sellers.draw(capability, ("free",), fit, unable, seed, count - len(drawn), *asked)
+        unable = _Unable(books, task, barred.union(seller.key for seller in drawn))
+        drawn += sellers.draw(capability, ("free",), fit, unable, seed, count - len(drawn), *query)
     if task.terms.files and (holders := list_holders(books, task)):
         absent = _Absent(_Unable(books, task, barred))
         return seat_holders(holders, drawn, absent.find_invitable, seed)
@@ -241,7 +242,7 @@ def _explain_wait(books: Books, task: Task, barred: set[bytes]) -> _Outcome:
         # reason to reorder the queue.
         free = books.get_sellers().count(task.capability, ("free",))
         if free == 1 and books.find_free(task.requester, task.capability):
-            free -= _has(books, task, ("claimed",), barred)
+            return "full" if _has(books, task, ("claimed",), barred) else "blocked"
         return "blocked" if free else "full"
     if _has(books, task, ("paused",), barred):
         return "blocked"
@@ -262,9 +263,9 @@ def check_budget(books: Books, task: Task) -> None:
 def is_underpaid(books: Books, task: Task) -> bool:
     """For a task that no present seller fits: whether one would fit with a larger budget."""
     at_any_price = partial(_fits_at_any_price, task)
-    barred = _Unable(books, task, _list_barred(books, task), True)
-    asked = (task.requester, task.terms.needs)
-    is_offered = books.get_sellers().has(task.capability, PRESENT, at_any_price, barred, *asked)
+    barred = _Unable(books, task, _list_barred(books, task), is_idle=True)
+    query = (task.requester, task.terms.needs)
+    is_offered = books.get_sellers().has(task.capability, PRESENT, at_any_price, barred, *query)
     return is_offered and can_be_checked(books, task)
 
 
@@ -304,8 +305,8 @@ def count_eligible(
     terms; counted up to `count_max`."""
     fit = partial(_offers, terms.way, bond_min, bool(terms.items))
     barred = (requester, *(terms.avoid or ()))
-    found = books.get_sellers().find(capability, ELIGIBLE, fit, barred, requester, terms.needs)
-    return len(list(islice(found, count_max)))
+    sellers = books.get_sellers().find(capability, ELIGIBLE, fit, barred, requester, terms.needs)
+    return len(list(islice(sellers, count_max)))
 
 
 def draw_shortlist(
@@ -318,14 +319,14 @@ def draw_shortlist(
     capability = task.capability
     fit = partial(_offers, task.terms.way, 0, task.items > 1)
     barred = _list_ruled_out(task).union(barred)
-    asked = (task.requester, task.terms.needs)
+    query = (task.requester, task.terms.needs)
     if not task.rules.drawn_bidders or sellers.count(capability, ELIGIBLE) <= SHORTLIST_MAX:
-        return [each.key for each in sellers.find(capability, ELIGIBLE, fit, barred, *asked)]
+        return [seller.key for seller in sellers.find(capability, ELIGIBLE, fit, barred, *query)]
     seed = compute_draw(books.seed, subject, b"shortlist")
-    drawn = sellers.draw(capability, PRESENT, fit, barred, seed, SHORTLIST_DRAWN, *asked)
-    left = SHORTLIST_DRAWN - len(drawn)
-    drawn += sellers.draw(capability, ("paused",), fit, barred, seed, left, *asked)
-    return [each.key for each in drawn]
+    drawn = sellers.draw(capability, PRESENT, fit, barred, seed, SHORTLIST_DRAWN, *query)
+    shortfall = SHORTLIST_DRAWN - len(drawn)
+    drawn += sellers.draw(capability, ("paused",), fit, barred, seed, shortfall, *query)
+    return [seller.key for seller in drawn]
 
 
 def _offers(
@@ -387,7 +388,7 @@ def compute_busy_pause_ms(task: Task) -> int:
 
 def is_anybody_there(books: Books, task: Task) -> bool:
     """Whether a seller could run the task, and enough others could check it."""
-    unable = _Unable(books, task, _list_barred(books, task), True)
+    unable = _Unable(books, task, _list_barred(books, task), is_idle=True)
     return _has(books, task, PRESENT, unable) and can_be_checked(books, task)
 
 

@@ -23,6 +23,7 @@ def make_task_row(task: Task) -> TaskRow:
     has_agreement = task.executor is not None
     holders = () if task.checking.hides_output else task.holders
     result = get_result(task) if holders else None
+    output, output_bytes = result if result else (None, 0)
     is_settling = task.checking.hides_output and task.stage == "acceptance"
     return TaskRow(
         task=task.id,
@@ -34,7 +35,7 @@ def make_task_row(task: Task) -> TaskRow:
         winner=task.executor,
         price=task.shown_price if has_agreement else None,
         grade=None,
-        output=result[0] if result else None,
+        output=output,
         opened_ms=task.opened_ms,
         ended_ms=None,
         input=task.input,
@@ -42,7 +43,7 @@ def make_task_row(task: Task) -> TaskRow:
         deadline_ms=task.deadline_ms,
         verifiers=b"".join(task.verifiers),
         holders=b"".join(holders),
-        output_bytes=result[1] if result else 0,
+        output_bytes=output_bytes,
         reason="",
         verification=task.terms.verification if task.terms.checks else task.verification,
         progress_ppm=task.progress_ppm,

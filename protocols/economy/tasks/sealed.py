@@ -94,22 +94,25 @@ def end_withheld(books: Books, task: Task) -> bool:
     assert executor is not None
     rules = books.get_parameters(task)
     fee = compute_check_fee(rules, task.terms, task.budget)
-    sealed = [key for key in task.verifiers if (work := task.works.get(key)) and work.commitment]
+    committed = [key for key in task.verifiers if (work := task.works.get(key)) and work.commitment]
     parts: list[Part] = [(task.requester, "escrow", executor, "free", task.price)]
     task.escrow -= task.price
-    parts += metering.pay_checkers(books, task, sealed, fee)
-    saved = compute_bonus(rules, task.terms, task.price) + fee * (len(task.verifiers) - len(sealed))
-    saved = min(saved, task.escrow) if task.is_metered else saved
-    parts.append((task.requester, "escrow", COMMON, "burned", saved))
+    parts += metering.pay_checkers(books, task, committed, fee)
+    burned = compute_bonus(rules, task.terms, task.price) + fee * (
+        len(task.verifiers) - len(committed)
+    )
+    if task.is_metered:
+        burned = min(burned, task.escrow)
+    parts.append((task.requester, "escrow", COMMON, "burned", burned))
     parts.append((executor, "locked", executor, "free", task.deposit))
     books.agents[executor].active -= 1
-    task.escrow -= saved
+    task.escrow -= burned
     moves = compute_moves(*parts)
     books.emit(
         KeyWithheld(task=task.id, round=task.round, executor=executor, paid=task.price, moves=moves)
     )
-    rest: Part = (task.requester, "escrow", task.requester, "free", task.escrow)
-    end_task(books, task, "failed", compute_moves(rest))
+    refund: Part = (task.requester, "escrow", task.requester, "free", task.escrow)
+    end_task(books, task, "failed", compute_moves(refund))
     return True
 
 
@@ -121,7 +124,7 @@ def may_agree(books: Books, task: Task) -> bool:
 def _is_withheld(books: Books, task: Task) -> bool:
     if any(party not in task.keys for party in task.waiting):
         return True
-    unread = [key for key in task.verifiers if is_unreadable(task, key)]
+    unable_to_read = [key for key in task.verifiers if is_unreadable(task, key)]
     if task.checking.is_scored:
-        return len(unread) > task.terms.panel // 2
-    return sum(map(books.committee.is_member, unread)) > books.committee.f
+        return len(unable_to_read) > task.terms.panel // 2
+    return sum(map(books.committee.is_member, unable_to_read)) > books.committee.f

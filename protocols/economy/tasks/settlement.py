@@ -94,9 +94,9 @@ def settle_unopened(books: Books, task: Task) -> Grade:
     """
     assert task.executor is not None
     is_sampled = task.rules.covered_samples and task.terms.audit_ppm < PPM
-    due = task.price * PPM // task.terms.audit_ppm if is_sampled else 0
+    fine = task.price * PPM // task.terms.audit_ppm if is_sampled else 0
     verdict = Verdict("poor", paid_ppm=0, slash_ppm=books.parameters.timeout_slash_ppm)
-    return _pay(books, task, verdict, compute_fine_moves(books, task.executor, due))
+    return _pay(books, task, verdict, compute_fine_moves(books, task.executor, fine))
 
 
 def settle_undelivered(books: Books, task: Task) -> None:
@@ -104,13 +104,13 @@ def settle_undelivered(books: Books, task: Task) -> None:
     samples."""
     executor = task.executor
     assert executor is not None
-    due, slash_ppm = task.checking.compute_withholding(books.parameters, task)
-    if not due and task.rules.excused_lateness:  # where a lie is not fined, silence hides nothing
+    fine, slash_ppm = task.checking.compute_withholding(books.parameters, task)
+    if not fine and task.rules.excused_lateness:  # where a lie is not fined, silence hides nothing
         slash_ppm = 0
-    locked = min(due, task.deposit)
+    locked = min(fine, task.deposit)
     task.deposit -= locked
     moves = compute_moves((executor, "locked", COMMON, "burned", locked))
-    moves += compute_fine_moves(books, executor, due - locked)
+    moves += compute_fine_moves(books, executor, fine - locked)
     _pay(books, task, Verdict("poor", paid_ppm=0, slash_ppm=slash_ppm), moves)
 
 
@@ -163,8 +163,8 @@ def fail_judged(books: Books, task: Task, judges: tuple[bytes, ...]) -> None:
     """
     executor = task.executor
     fee = compute_check_fee(books.get_parameters(task), task.terms, task.budget)
-    kept = compute_executor_escrow(books.get_parameters(task), task.terms, task.budget)
-    fees = compute_moves(*metering.pay_checkers(books, task, judges, fee, kept))
+    reserve = compute_executor_escrow(books.get_parameters(task), task.terms, task.budget)
+    fees = compute_moves(*metering.pay_checkers(books, task, judges, fee, reserve))
     task.draws_max -= len(judges)
     _pay(
         books,
@@ -187,8 +187,8 @@ def end_undecided(
     executor = _end_agreement(books, task)
     moves = compute_moves((executor, "locked", executor, "free", task.deposit))
     books.emit(Undecided(task=task.id, round=task.round, executor=executor, moves=moves))
-    differ = is_disputed or task.checking.has_rival_outputs(task)
-    is_excluded = differ or is_unable or is_unreadable(task, executor)
+    results_differ = is_disputed or task.checking.has_rival_outputs(task)
+    is_excluded = results_differ or is_unable or is_unreadable(task, executor)
     retry_task(books, task, executor if is_excluded else None)
 
 

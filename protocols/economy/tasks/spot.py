@@ -11,8 +11,9 @@ Where non-members ("workers") check, nobody is fined, and the buyer decides an i
 the buyer is silent, the majority decides. Tasks with a tolerance share the steps 1 to 4;
 `tolerance.py` decides them.
 
-A leaf is the Merkle leaf of one item's result. A pack is a task with several items. An "opening" is
-a checker's reveal. "Version" means the version of the rules.
+A leaf is the Merkle leaf of one item's result: its first byte is the kind of result, and its last
+32 bytes are the result's digest. A pack is a task with several items. An "opening" is a checker's
+reveal. "Version" means the version of the rules.
 """
 
 from collections import Counter
@@ -68,7 +69,8 @@ def open_sample(books: Books, signer: bytes, item: SampleOpening) -> None:
     # A checker that has no result for the challenged item has not shown that it ran anything.
     if compared is UNSET or compared.found[0] != LEFT_OUT or compared.claimed[0] == LEFT_OUT:
         task.spot.sampled += ((signer, len(sample)),)
-        task.spot.checks += (check,) if check else ()
+        if check:
+            task.spot.checks += (check,)
     books.emit(
         SampleOpened(
             task=task.id,
@@ -119,8 +121,8 @@ def _find_opening(
         raise Refused("too_early")
     if signer not in task.waiting:
         raise Refused("nothing_to_reveal")
-    where = (books.committee.network, books.committee.id, task.id, task.round, signer)
-    if compute_work_commitment(*where, root, 0, item.salt) != task.works[signer].commitment:
+    context = (books.committee.network, books.committee.id, task.id, task.round, signer)
+    if compute_work_commitment(*context, root, 0, item.salt) != task.works[signer].commitment:
         raise Refused("commitment_mismatch")
     return task
 
@@ -132,23 +134,23 @@ def _is_proven(
     item. `is_close` means that the checker finds all results within the tolerance, even if the
     leaves differ."""
     number = compared.item
-    found = compared.found
-    claimed = compared.claimed
+    checker_leaf = compared.found
+    seller_leaf = compared.claimed
     work = _get_delivery(task)
     assert work.output is not None
-    differs = sampling.is_contradiction(found, claimed) and not is_close
+    differs = sampling.is_contradiction(checker_leaf, seller_leaf) and not is_close
     if number == task.terms.items:
-        return differs and found[0] == OUTPUT and claimed == make_claimed_leaf(task)
+        return differs and checker_leaf[0] == OUTPUT and seller_leaf == make_claimed_leaf(task)
     if number not in sample:
         return False
     index = sample.index(number)
     if not differs and index != sampling.choose_challenge(work.output, item.salt, len(sample)):
         return False
-    if not verify_path(found, index, len(sample), item.found_path, item.root):
+    if not verify_path(checker_leaf, index, len(sample), item.found_path, item.root):
         return False
     if work.pack is None:
-        return claimed == make_claimed_leaf(task)
-    return verify_path(claimed, number, task.items, item.claimed_path, work.pack.root)
+        return seller_leaf == make_claimed_leaf(task)
+    return verify_path(seller_leaf, number, task.items, item.claimed_path, work.pack.root)
 
 
 def _get_delivery(task: Task) -> Work:
@@ -158,7 +160,7 @@ def _get_delivery(task: Task) -> Work:
 
 def _note_leaf(task: Task, party: bytes, number: int, leaf: bytes) -> None:
     """Record a party's result for an item, unless the party has already given one."""
-    if all(each[:2] != (party, number) for each in task.spot.leaves):
+    if all(entry[:2] != (party, number) for entry in task.spot.leaves):
         task.spot.leaves += ((party, number, leaf),)
 
 
@@ -175,15 +177,17 @@ def _count_runs(task: Task) -> dict[bytes, int]:
 
 def close_seals(books: Books, task: Task) -> None:
     """Close the stage in which checkers commit to their samples."""
-    if not end_withheld(books, task):
-        verification.drop_unsealed(books, task)
-        if task.holders:
-            _await_openings(books, task)
-        elif may_agree(books, task):
-            if not (metering.needs_witnesses(books, task) and verification.draw_rest(books, task)):
-                outputs.begin_delivery(books, task)
-        elif not verification.draw_rest(books, task):
-            settlement.end_undecided(books, task)
+    if end_withheld(books, task):
+        return
+    verification.drop_unsealed(books, task)
+    if task.holders:
+        _await_openings(books, task)
+    elif may_agree(books, task):
+        drew_more = metering.needs_witnesses(books, task) and verification.draw_rest(books, task)
+        if not drew_more:
+            outputs.begin_delivery(books, task)
+    elif not verification.draw_rest(books, task):
+        settlement.end_undecided(books, task)
 
 
 def close_delivery(books: Books, task: Task) -> None:
@@ -214,8 +218,10 @@ def evaluate(books: Books, task: Task) -> None:
     checkers = {task.executor, *dict(task.spot.sampled)}
     is_checked = sum(_counts(books, key) for key in checkers) >= books.agreeing_min
     votes = list_disputes(task)
-    agreed = {n: leaf for n, each in votes.items() if (leaf := _find_agreed(books, each))}
-    wrong = tuple(n for n, leaf in agreed.items() if leaf != votes[n][task.executor])
+    agreed = {
+        number: leaf for number, leaves in votes.items() if (leaf := _find_agreed(books, leaves))
+    }
+    wrong = tuple(number for number, leaf in agreed.items() if leaf != votes[number][task.executor])
     undecided = tuple(number for number in votes if number not in agreed)
     if wrong or (is_checked and not undecided):
         _settle(books, task, votes, agreed, wrong)
@@ -234,16 +240,18 @@ def evaluate_workers(books: Books, task: Task) -> None:
     decide the disputed items, or end the round undecided."""
     verification.drop_unopened(books, task)
     votes = list_disputes(task)
-    if votes and (task.spot.disputed or not _dispute(books, task, votes, tuple(votes))):
+    if votes:
+        if not task.spot.disputed and _dispute(books, task, votes, tuple(votes)):
+            return
         time_ms = compute_accept_ms(books.get_parameters(task), task.terms)
         books.enter_stage(task, "acceptance", (task.requester,), time_ms)
         due_ms = task.stage_deadline_ms
         books.emit(
             ItemsDisputed(task=task.id, round=task.round, items=(*votes,), deadline_ms=due_ms)
         )
-    elif not votes and task.spot.sampled:
+    elif task.spot.sampled:
         _settle(books, task, votes, {}, ())
-    elif not votes and not verification.draw_rest(books, task):
+    elif not verification.draw_rest(books, task):
         task.spot = sampling.Spot()
         settlement.end_undecided(books, task)
 
@@ -256,9 +264,11 @@ def close_acceptance(books: Books, task: Task) -> None:
     votes = list_disputes(task)
     assert executor is not None
     outvoted = list_outvoted(task)
-    is_accepted = not outvoted if task.answer_ppm is None else task.answer_ppm == PPM
     if task.answer_ppm is None:
+        is_accepted = not outvoted
         outputs.announce_answer(books, task, PPM if is_accepted else 0, silent=True)
+    else:
+        is_accepted = task.answer_ppm == PPM
     wrong = () if is_accepted else outvoted or tuple(votes)
     unpaid = {
         party
@@ -282,9 +292,9 @@ def list_outvoted(task: Task) -> tuple[int, ...]:
     """
     outvoted = []
     for number, leaves in list_disputes(task).items():
-        counted = Counter(leaf for leaf in leaves.values() if leaf[0] != LEFT_OUT)
-        ((leaf, count),) = counted.most_common(1)
-        if 2 * count > counted.total() and leaf != leaves.get(task.executor or b""):
+        counts = Counter(leaf for leaf in leaves.values() if leaf[0] != LEFT_OUT)
+        ((leaf, count),) = counts.most_common(1)
+        if 2 * count > counts.total() and leaf != leaves.get(task.executor or b""):
             outvoted.append(number)
     return tuple(outvoted)
 
@@ -292,21 +302,23 @@ def list_outvoted(task: Task) -> tuple[int, ...]:
 def list_disputes(task: Task) -> _Votes:
     """The items for which a result contradicts the seller's, ascending."""
     votes: _Votes = {}
-    for party, number, leaf in sorted(task.spot.leaves, key=lambda each: each[1]):
+    for party, number, leaf in sorted(task.spot.leaves, key=lambda entry: entry[1]):
         votes.setdefault(number, {})[party] = leaf
     executor = task.executor
     assert executor is not None
     return {
-        number: each
-        for number, each in votes.items()
-        if any(sampling.is_contradiction(leaf, each[executor]) for leaf in each.values())
+        number: leaves
+        for number, leaves in votes.items()
+        if any(sampling.is_contradiction(leaf, leaves[executor]) for leaf in leaves.values())
     }
 
 
 def _find_agreed(books: Books, leaves: dict[bytes, bytes]) -> bytes | None:
     """The one result that `Books.agreeing_min` members revealed, or None."""
-    counted = Counter(x for key, x in leaves.items() if _counts(books, key) and x[0] != LEFT_OUT)
-    agreed = [leaf for leaf, count in counted.items() if count >= books.agreeing_min]
+    counts = Counter(
+        leaf for key, leaf in leaves.items() if _counts(books, key) and leaf[0] != LEFT_OUT
+    )
+    agreed = [leaf for leaf, count in counts.items() if count >= books.agreeing_min]
     return agreed[0] if len(agreed) == 1 else None
 
 
@@ -317,10 +329,14 @@ def _counts(books: Books, key: bytes) -> bool:
 def _dispute(books: Books, task: Task, votes: _Votes, items: tuple[int, ...]) -> bool:
     """Ask the checkers that have not run all disputed `items` to run them. False if there are
     none."""
-    fresh = verification.list_pool(books, task)[: max(0, task.draws_max - len(task.verifiers))]
-    known = [k for k in task.verifiers if k in task.works and task.works[k].output]
-    able = [key for key in (*known, *fresh) if not books.is_banned(key)]
-    drawn = sorted(key for key in able if any(key not in votes[number] for number in items))
+    new_checkers = verification.list_pool(books, task)[
+        : max(0, task.draws_max - len(task.verifiers))
+    ]
+    earlier_checkers = [
+        key for key in task.verifiers if key in task.works and task.works[key].output
+    ]
+    candidates = [key for key in (*earlier_checkers, *new_checkers) if not books.is_banned(key)]
+    drawn = sorted(key for key in candidates if any(key not in votes[number] for number in items))
     if not drawn:
         return False
     task.spot.disputed = items
@@ -369,6 +385,11 @@ def _settle(
         slash(books, liar, task, round_)
 
 
+def _is_rejection(outvoted: tuple[bytes, bytes, bytes]) -> bool:
+    _party, leaf, _result = outvoted
+    return leaf[0] == REJECTED
+
+
 def _list_faults(
     books: Books, task: Task, outvoted: list[tuple[bytes, bytes, bytes]]
 ) -> list[strikes.Fault]:
@@ -378,14 +399,20 @@ def _list_faults(
     fee = min(task.price, compute_check_fee(books.get_parameters(task), task.terms, task.budget))
     runs = _count_runs(task)
     faults = dict[bytes, strikes.Fault]()
-    for party, leaf, result in sorted(outvoted, key=lambda each: each[1][0] == REJECTED):
+    for party, leaf, result in sorted(outvoted, key=_is_rejection):
         if party in faults or result[0] != OUTPUT:
             continue
         earned = sampling.compute_sample_fee(fee, task.items, max(1, runs.get(party, 0)))
-        due = sampling.FINE_PRICES * earned
+        fine = sampling.FINE_PRICES * earned
         if party == task.executor:
-            due = sampling.compute_spot_fine(task.price, task.items)
-        faults[party] = strikes.Fault(party, leaf[-32:], result[-32:], leaf[0] == REJECTED, due)
+            fine = sampling.compute_spot_fine(task.price, task.items)
+        faults[party] = strikes.Fault(
+            party,
+            output=leaf[-32:],
+            result=result[-32:],
+            is_rejection=leaf[0] == REJECTED,
+            due=fine,
+        )
     return list(faults.values())
 
 
@@ -394,12 +421,12 @@ def _pay_verifiers(books: Books, task: Task, unpaid: set[bytes], wrong: tuple[in
     assert task.checking.checks
     rules = books.get_parameters(task)
     fee = compute_check_fee(rules, task.terms, task.budget)
-    kept = compute_executor_escrow(rules, task.terms, task.budget)
+    reserve = compute_executor_escrow(rules, task.terms, task.budget)
     runs = {key: count for key, count in _count_runs(task).items() if key not in unpaid}
     parts: list[Part] = []
     for key, count in runs.items():
-        flat = sampling.compute_sample_fee(fee, task.items, count)
-        paid = metering.bill_sample(books, task, key, count, flat, task.escrow - kept)
+        flat_fee = sampling.compute_sample_fee(fee, task.items, count)
+        paid = metering.bill_sample(books, task, key, count, flat_fee, task.escrow - reserve)
         task.escrow -= paid
         parts.append((task.requester, "escrow", key, "free", paid))
     books.emit(

@@ -11,57 +11,65 @@ from protocols.economy.model import Task
 from protocols.economy.sampling import compute_bond_at_risk, compute_spot_fine
 
 
-def can_cover(books: Books, task: Task, key: bytes, *, is_idle: bool = False) -> bool:
+def can_cover(books: Books, task: Task, seller: bytes, *, is_idle: bool = False) -> bool:
     """Whether the seller's bond covers this task's fine in addition to the fines of the tasks that
     it already holds. With `is_idle`, those other tasks are ignored."""
     if not task.is_sampled or task.checking.draws_workers:
         return True
     if _get_sampled(task) == "tasks":  # `task.bond_min` covers `awards_active_max` of these
-        held = sum(_get_sampled(each) == "tasks" for each in _list_held(books, key))
-        left = books.parameters.awards_active_max - held
-        return is_idle or _count_claimed(books, task, key) < left
-    bid = task.bids.get(key)
-    free = books.stake.get(key, "free") + (task.deposit if bid and bid.commitment else 0)
+        awarded = sum(_get_sampled(other) == "tasks" for other in _list_held(books, seller))
+        free_slots = books.parameters.awards_active_max - awarded
+        return is_idle or _count_claimed(books, task, seller) < free_slots
+    bid = task.bids.get(seller)
+    free = books.stake.get(seller, "free")
     if is_idle:
-        free = books.stake.get(key, "free") + books.stake.get(key, "locked")
-    added = compute_bond_at_risk(books.get_parameters(task), task.budget, task.items, free)
+        free += books.stake.get(seller, "locked")
+    elif bid and bid.commitment:
+        free += task.deposit
+    at_risk = compute_bond_at_risk(books.get_parameters(task), task.budget, task.items, free)
     if not is_idle:
-        added += sum_at_risk(books, key) + added * _count_claimed(books, task, key)
-    return added <= books.get_standing_bond(key)
+        at_risk += sum_at_risk(books, seller) + at_risk * _count_claimed(books, task, seller)
+    return at_risk <= books.get_standing_bond(seller)
 
 
-def sum_at_risk(books: Books, key: bytes) -> int:
+def sum_at_risk(books: Books, seller: bytes) -> int:
     """The most that the fines of the seller's item-sampled tasks could take from its bond."""
     return sum(
         max(0, compute_spot_fine(task.price, task.items) - task.deposit)
-        for task in _list_held(books, key)
+        for task in _list_held(books, seller)
         if _get_sampled(task) == "items"
     )
 
 
 def note_award(books: Books, task: Task, winner: bytes) -> None:
     if task.is_sampled:
-        held = {each.id for each in _list_held(books, winner)}
-        books.agents[winner].spot_tasks = (*sorted(held - {task.id}), task.id)
+        awarded = {other.id for other in _list_held(books, winner)}
+        books.agents[winner].spot_tasks = (*sorted(awarded - {task.id}), task.id)
 
 
-def _count_claimed(books: Books, task: Task, key: bytes) -> int:
+def _count_claimed(books: Books, task: Task, seller: bytes) -> int:
     """For a queued task, how many similar tasks the seller is expected to win in open auctions.
     Inviting it to more than its bond covers would waste those tasks' rounds.
     """
     if task.stage != "queued":
         return 0
     sampled = _get_sampled(task)
-    alike = (x for x in books.list_invitations(key) if x.is_sampled and _get_sampled(x) == sampled)
-    return sum(CLAIM_PARTS // len(each.invited) for each in alike) // CLAIM_PARTS
+    similar = (
+        other
+        for other in books.list_invitations(seller)
+        if other.is_sampled and _get_sampled(other) == sampled
+    )
+    return sum(CLAIM_PARTS // len(other.invited) for other in similar) // CLAIM_PARTS
 
 
 def _get_sampled(task: Task) -> str | None:
     return task.checking.get_sampled(task.terms)
 
 
-def _list_held(books: Books, key: bytes) -> list[Task]:
-    tasks = map(books.tasks.get, books.agents[key].spot_tasks)
+def _list_held(books: Books, seller: bytes) -> list[Task]:
+    tasks = map(books.tasks.get, books.agents[seller].spot_tasks)
     return [
-        task for task in tasks if task and task.executor == key and not task.checking.draws_workers
+        task
+        for task in tasks
+        if task and task.executor == seller and not task.checking.draws_workers
     ]

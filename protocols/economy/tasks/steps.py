@@ -14,14 +14,14 @@ _Close = Callable[[Books, Task], None]
 
 
 def _list_steps(
-    seals: _Close, reveals: _Close, delivery: _Close, acceptance: _Close
+    commits: _Close, reveals: _Close, delivery: _Close, acceptance: _Close
 ) -> dict[Stage, _Close]:
     return {
         "bid_commit": bidding.close_bids,
         "bid_reveal": bidding.award,
         "lease": verification.close_lease,
-        "work_commit": seals,
-        "extra_commit": seals,
+        "work_commit": commits,
+        "extra_commit": commits,
         **dict.fromkeys(REVEAL_STAGES, reveals),
         "delivery": delivery,
         "acceptance": acceptance,

@@ -65,8 +65,10 @@ def fine(books: Books, task: Task, fault: Fault) -> None:
         strike = Strike(party, task.capability, task.id, output, result, books.time_ms)
         books.strikes[party, task.capability] = strike
         agent = books.agents[party]
-        left = tuple(each for each in agent.capabilities if each.id != task.capability)
-        books.set_offer(party, replace(agent, capabilities=left))
+        remaining = tuple(
+            offered for offered in agent.capabilities if offered.id != task.capability
+        )
+        books.set_offer(party, replace(agent, capabilities=remaining))
     moves = compute_fine_moves(books, party, fault.due)
     books.emit(
         Outvoted(
@@ -101,7 +103,7 @@ def is_struck(books: Books, account: bytes, capability: bytes) -> bool:
 def drop_struck(
     books: Books, account: bytes, capabilities: tuple[OfferedCapability, ...]
 ) -> tuple[OfferedCapability, ...]:
-    return tuple(each for each in capabilities if not is_struck(books, account, each.id))
+    return tuple(offered for offered in capabilities if not is_struck(books, account, offered.id))
 
 
 def forget_old(books: Books) -> None:

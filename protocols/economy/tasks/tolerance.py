@@ -71,8 +71,8 @@ class _Tally:
 def list_asked(task: Task) -> list[Check]:
     """The checks that the buyer must compare now or, if there are none, those that the seller
     must."""
-    waiting = [each for each in task.spot.checks if each.state in _ANSWERED]
-    return [each for each in waiting if each.state == "close"] or waiting
+    waiting = [check for check in task.spot.checks if check.state in _ANSWERED]
+    return [check for check in waiting if check.state == "close"] or waiting
 
 
 def accept_work(books: Books, signer: bytes, item: AcceptWork) -> None:
@@ -94,20 +94,22 @@ def accept_work(books: Books, signer: bytes, item: AcceptWork) -> None:
 def _note_answer(books: Books, task: Task, refused: Collection[bytes] | None) -> None:
     """Update the awaited checks with the comparing party's answer. `refused` lists the checkers
     whose results it found not to be close; None means that it did not answer."""
-    asked = list_asked(task)
+    pending = list_asked(task)
     party = _choose_comparer(task)
 
     def answer(check: Check) -> Check:
-        outcome = 2 if refused is None else check.party in refused
-        if check in asked:
-            return replace(check, state=_ANSWERED[check.state][outcome])
-        return check
+        if check not in pending:
+            return check
+        if_confirmed, if_rejected, if_silent = _ANSWERED[check.state]
+        if refused is None:
+            return replace(check, state=if_silent)
+        return replace(check, state=if_rejected if check.party in refused else if_confirmed)
 
     task.spot.checks = tuple(map(answer, task.spot.checks))
-    named = tuple(sorted(each.party for each in asked if each.party in (refused or ())))
+    rejected = tuple(sorted(check.party for check in pending if check.party in (refused or ())))
     books.emit(
         ChecksAnswered(
-            task=task.id, round=task.round, party=party, refused=named, silent=refused is None
+            task=task.id, round=task.round, party=party, refused=rejected, silent=refused is None
         )
     )
 
@@ -137,11 +139,11 @@ def evaluate(books: Books, task: Task) -> None:
 
 def _decide(books: Books, task: Task) -> None:
     """After the reveals or answers: ask for a comparison or for more checks, or settle."""
-    if asked := list_asked(task):
+    if pending := list_asked(task):
         task.answer_ppm = None
         time_ms = task.checking.opening_phases * books.get_parameters(task).delivery_phase_ms
         books.enter_stage(task, "acceptance", (_choose_comparer(task),), time_ms)
-        items = tuple(sorted({each.item for each in asked}))
+        items = tuple(sorted({check.item for check in pending}))
         due_ms = task.stage_deadline_ms
         books.emit(ItemsDisputed(task=task.id, round=task.round, items=items, deadline_ms=due_ms))
     elif task.spot.checks:
@@ -159,7 +161,18 @@ def _end_unchecked(books: Books, task: Task) -> None:
     if is_handpicked(books, task):
         items = encode_item_set(range(task.items))
         leaf = LEFT_OUT.to_bytes() + bytes(64)
-        task.spot.checks = (Check(task.verifiers[0], "void", 0, items, b"", 0, leaf, 0, b""),)
+        void_check = Check(
+            party=task.verifiers[0],
+            state="void",
+            runs=0,
+            ran=items,
+            differing=b"",
+            item=0,
+            found=leaf,
+            found_bytes=0,
+            group=b"",
+        )
+        task.spot.checks = (void_check,)
         _settle(books, task, _count_votes(books, task))
     else:
         task.spot = sampling.Spot()
@@ -170,25 +183,27 @@ def _is_disputed_by_members(books: Books, task: Task, number: int) -> bool:
     """Whether the item is disputed by more members than the buyer could control."""
     committee = books.committee
     dissents = list_dissents(task)
-    parties = {each.party for each in dissents if number in decode_item_set(each.differing)}
-    own_max = max(0, committee.f - committee.is_member(task.requester))
-    return sum(map(committee.is_member, parties)) > own_max
+    parties = {check.party for check in dissents if number in decode_item_set(check.differing)}
+    controlled_max = max(0, committee.f - committee.is_member(task.requester))
+    return sum(map(committee.is_member, parties)) > controlled_max
 
 
 def _count_votes(books: Books, task: Task) -> _Tally:
     """Tally the checks by item. A rejected check leaves its items in doubt, but cannot outvote the
     seller: otherwise a buyer could get a result for free by rejecting honest checks.
     """
-    ayes: dict[bytes, set[int]] = {}
-    noes: dict[bytes, set[int]] = {}
+    confirmed_by: dict[bytes, set[int]] = {}
+    disputed_by: dict[bytes, set[int]] = {}
     for check in task.spot.checks:
         ran = set(decode_item_set(check.ran))
         is_void = check.state in ("void", "false")
         against = ran - {task.items} if is_void else decode_item_set(check.differing)
-        noes.setdefault(check.party, set()).update(against)
-        ayes[check.party] = ayes.get(check.party, set()).union(ran) - noes[check.party]
-    agreeing = Counter(number for each in ayes.values() for number in each)
-    opposed = Counter(number for each in noes.values() for number in each)
+        disputed_by.setdefault(check.party, set()).update(against)
+        confirmed_by[check.party] = (
+            confirmed_by.get(check.party, set()).union(ran) - disputed_by[check.party]
+        )
+    agreeing = Counter(number for items in confirmed_by.values() for number in items)
+    opposed = Counter(number for items in disputed_by.values() for number in items)
     groups: dict[tuple[int, bytes], set[bytes]] = {}
     for check in list_dissents(task):
         groups.setdefault((check.item, check.group), set()).add(check.party)
@@ -196,14 +211,17 @@ def _count_votes(books: Books, task: Task) -> _Tally:
     wrong = {number for (number, _), keys in groups.items() if len(keys) > 1 + agreeing[number]}
     if wrong and is_handpicked(books, task):
         wrong = {number for number in wrong if _is_disputed_by_members(books, task, number)}
-    return _Tally(ayes, doubted, tuple(sorted(wrong)))
+    return _Tally(confirmed_by, doubted, tuple(sorted(wrong)))
 
 
 def _list_doubters(task: Task, tally: _Tally) -> list[Check]:
     """The checks that do not agree with the seller. Those whose proven item is in doubt come
     first."""
-    doubters = (each for each in task.spot.checks if each.state != "agrees")
-    return sorted(doubters, key=lambda x: (x.item not in tally.doubted, x.state, x.item, x.party))
+    doubters = (check for check in task.spot.checks if check.state != "agrees")
+    return sorted(
+        doubters,
+        key=lambda check: (check.item not in tally.doubted, check.state, check.item, check.party),
+    )
 
 
 def _recheck(books: Books, task: Task, tally: _Tally) -> bool:
@@ -211,14 +229,20 @@ def _recheck(books: Books, task: Task, tally: _Tally) -> bool:
     dissented is asked again, to compare its result with that of the first dissent.
     """
     doubters = _list_doubters(task, tally)
-    done = {doubters[0].party, *(each.party for each in doubters if each.state != "differs")}
-    known = [k for k, ayes in tally.ayes.items() if k not in done and not tally.doubted <= ayes]
-    fresh = verification.list_pool(books, task)[: max(0, task.draws_max - len(task.verifiers))]
-    able = [key for key in (*fresh, *known) if not books.is_banned(key)]
-    if not able:
+    done = {doubters[0].party, *(check.party for check in doubters if check.state != "differs")}
+    earlier_checkers = [
+        key
+        for key, confirmed in tally.ayes.items()
+        if key not in done and not tally.doubted <= confirmed
+    ]
+    new_checkers = verification.list_pool(books, task)[
+        : max(0, task.draws_max - len(task.verifiers))
+    ]
+    candidates = [key for key in (*new_checkers, *earlier_checkers) if not books.is_banned(key)]
+    if not candidates:
         return False
-    drawn = tuple(sorted(able[: sampling.WORKERS_DRAWN]))
-    task.spot.disputed = tuple(sorted({each.item for each in doubters}))
+    drawn = tuple(sorted(candidates[: sampling.WORKERS_DRAWN]))
+    task.spot.disputed = tuple(sorted({check.item for check in doubters}))
     task.spot.rechecks = encode_item_set(tally.doubted)
     for key in drawn:
         task.works.pop(key, None)
@@ -262,13 +286,15 @@ def _pay_verifiers(books: Books, task: Task, tally: _Tally) -> None:
     assert task.executor is not None
     assert task.terms.checks
     fee = compute_check_fee(books.get_parameters(task), task.terms, task.budget)
-    outvoted = {each.party for each in list_dissents(task) if each.item not in tally.doubted}
-    outvoted.update(key for key, ayes in tally.ayes.items() if ayes.intersection(tally.wrong))
-    checks = [each for each in task.spot.checks if each.party not in outvoted]
+    outvoted = {check.party for check in list_dissents(task) if check.item not in tally.doubted}
+    outvoted.update(
+        key for key, confirmed in tally.ayes.items() if confirmed.intersection(tally.wrong)
+    )
+    checks = [check for check in task.spot.checks if check.party not in outvoted]
     parts: list[Part] = []
     for check in checks:
         earned = task.checking.compute_runs_fee(task.terms, fee, check.runs)
-        runs = sum(each.runs for each in checks if each.party == check.party)
+        runs = sum(other.runs for other in checks if other.party == check.party)
         due = metering.bill_sample(
             books, task, check.party, runs, earned, _count_spare(books, task)
         )
@@ -277,15 +303,16 @@ def _pay_verifiers(books: Books, task: Task, tally: _Tally) -> None:
             parts.append((task.requester, "escrow", COMMON, "burned", due))
         else:
             parts.append((task.requester, "escrow", check.party, "free", due))
-    paid = [each for each in checks if each.state != "false"]
-    outvoted.update([task.executor] if tally.wrong else ())
+    paid = [check for check in checks if check.state != "false"]
+    if tally.wrong:
+        outvoted.add(task.executor)
     books.emit(
         SpotChecked(
             task=task.id,
             round=task.round,
             checks=task.terms.checks,
-            verifiers=tuple(sorted({each.party for each in paid})),
-            runs=sum(each.runs for each in paid),
+            verifiers=tuple(sorted({check.party for check in paid})),
+            runs=sum(check.runs for check in paid),
             wrong=tally.wrong,
             outvoted=tuple(sorted(outvoted)) or UNSET,
             moves=compute_moves(*parts),

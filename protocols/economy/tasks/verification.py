@@ -101,8 +101,12 @@ def commit_work(books: Books, signer: bytes, item: WorkCommitment) -> None:
         task.committed_ms = books.time_ms
     books.hear(task, signer)
     if task.checking.can_decide(books, task):
-        sealed = sum(books.committee.is_member(k) for k, w in task.works.items() if w.commitment)
-        is_sure = task.checking.reruns and sealed >= books.agreeing_min + books.committee.f
+        committed_members = sum(
+            books.committee.is_member(key) for key, work in task.works.items() if work.commitment
+        )
+        is_sure = (
+            task.checking.reruns and committed_members >= books.agreeing_min + books.committee.f
+        )
         hurry(books, task, is_sure=is_sure)
 
 
@@ -121,15 +125,16 @@ def reveal_works(
 
 
 def _reveal_work(
-    books: Books, signer: bytes, item: WorkOpening, held: dict[bytes, set[bytes]]
+    books: Books, signer: bytes, item: WorkOpening, holders_by_blob: dict[bytes, set[bytes]]
 ) -> None:
     """Record a revealed result. By signing it, the signer also states that it stores the output. In
     the delivery stage, f+1 members must have stated that. Raises Refused."""
     task = find_round(books, item.task, item.round)
     is_delivery = task.stage == "delivery"
-    holders = held.get(name_with_files(item.output) if task.delivers_files else item.output, set())
-    is_opened_so = task.checking.opening == "reveal_work"
-    if not is_delivery and (task.stage not in REVEAL_STAGES or not is_opened_so):
+    receipt_digest = name_with_files(item.output) if task.delivers_files else item.output
+    holders = holders_by_blob.get(receipt_digest, set())
+    reveals_whole_result = task.checking.opening == "reveal_work"
+    if not is_delivery and (task.stage not in REVEAL_STAGES or not reveals_whole_result):
         raise Refused("too_early")
     if signer not in task.waiting:
         raise Refused("nothing_to_reveal")
@@ -144,7 +149,7 @@ def _reveal_work(
             raise Refused("output_not_held")
     committee = books.committee
     pack = item.pack or None
-    seal = compute_work_commitment(
+    commitment = compute_work_commitment(
         committee.network,
         committee.id,
         task.id,
@@ -155,7 +160,7 @@ def _reveal_work(
         item.salt,
     )
     work = task.works[signer]
-    if seal != work.commitment:
+    if commitment != work.commitment:
         raise Refused("commitment_mismatch")
     work.output = item.output
     work.output_bytes = item.output_bytes
@@ -249,14 +254,14 @@ def drop_unopened(books: Books, task: Task) -> None:
 def evaluate(books: Books, task: Task) -> None:
     """Close the reveal stage: accept a result, ask more members, or end the round undecided."""
     drop_unopened(books, task)
-    found = _find_agreement(books, task)
-    if found is not None:
+    agreement = _find_agreement(books, task)
+    if agreement is not None:
         # Count checkers' failures against them only now that others have agreed on a result: a
         # buyer can send an input that makes every checker fail.
         for party, work in task.works.items():
             if work.commitment is None:
                 note_refusal(books, task, party)
-        settle(books, task, *found)
+        settle(books, task, *agreement)
         return
     if _ask_more(books, task):
         return
@@ -288,8 +293,8 @@ def _draw(books: Books, task: Task, count: int, *, escalated: bool) -> None:
     count = min(count, task.draws_max - len(task.verifiers))
     pool = list_pool(books, task)
     drawn = tuple(sorted(pool[: max(0, count)]))
-    others = [key for key in pool[len(drawn) : task.draws_max] if not books.agents[key].paused]
-    has_others = len(others) >= len(drawn) and not escalated
+    substitutes = [key for key in pool[len(drawn) : task.draws_max] if not books.agents[key].paused]
+    has_others = len(substitutes) >= len(drawn) and not escalated
     ask_verifiers(books, task, drawn, escalated=escalated, has_substitutes=has_others)
 
 

@@ -59,7 +59,8 @@ def open_tasks(books: Books, ordered: OrderedOperation, body: OpenTasks) -> list
     voted task has no auction: its sellers are drawn at once."""
     rejected = open_all_tasks(books, ordered, body)
     if not rejected and any(spec.terms.votes for spec in body.tasks):
-        for task in [*islice(reversed(books.tasks.values()), len(body.tasks))][::-1]:
+        newest_first = list(islice(reversed(books.tasks.values()), len(body.tasks)))
+        for task in reversed(newest_first):
             if task.checking.is_voted:
                 task.round = 1
                 _draw(books, task, _get_terms(task).seats, escalated=False)
@@ -133,16 +134,16 @@ def close(books: Books, task: Task) -> None:
         _count(books, task)
         return
     terms = _get_terms(task)
-    sealed = len(task.answers)
+    committed = len(task.answers)
     has_time = (
         books.time_ms + compute_lease_ms(books.get_parameters(task), task.terms) <= task.deadline_ms
     )
-    room = count_room(books, task) if has_time else 0
-    if sealed < terms.seats and room:
-        _draw(books, task, terms.seats - sealed, escalated=True)
-    elif 2 * sealed <= terms.seats:
+    free_seats = count_room(books, task) if has_time else 0
+    if committed < terms.seats and free_seats:
+        _draw(books, task, terms.seats - committed, escalated=True)
+    elif 2 * committed <= terms.seats:
         fail_task(books, task)
-    elif room:
+    elif free_seats:
         books.enter_stage(
             task, "asking", (task.requester,), books.get_parameters(task).delivery_phase_ms
         )
@@ -153,17 +154,18 @@ def close(books: Books, task: Task) -> None:
 def may_count(books: Books, task: Task) -> bool:
     """Whether this batch may close the task's stage. For a reveal stage, this adds the task's
     answers to the batch's count, or returns False if they would exceed WORK_MAX."""
-    work = _get_terms(task).questions * len(task.answers)
-    if task.stage in REVEAL_STAGES and books.counted and books.counted + work > WORK_MAX:
-        return False
-    books.counted += work if task.stage in REVEAL_STAGES else 0
+    answer_count = _get_terms(task).questions * len(task.answers)
+    if task.stage in REVEAL_STAGES:
+        if books.counted and books.counted + answer_count > WORK_MAX:
+            return False
+        books.counted += answer_count
     return True
 
 
 def count_room(books: Books, task: Task) -> int:
     """How many more voters can be drawn, given the budget and the available sellers."""
-    paid = _get_terms(task).seats_max - len(task.answers)
-    return min(paid, len(_list_candidates(books, task))) if paid > 0 else 0
+    funded_seats = _get_terms(task).seats_max - len(task.answers)
+    return min(funded_seats, len(_list_candidates(books, task))) if funded_seats > 0 else 0
 
 
 def get_place(books: Books, task: Task, party: bytes) -> Place:
@@ -188,8 +190,8 @@ def _list_candidates(books: Books, task: Task) -> list[bytes]:
     """The sellers that may still be drawn as voters, each once, in the order of the draw."""
     subject = task.id + len(task.verifiers).to_bytes(2)
     if invited := _get_terms(task).invited:
-        left = set(invited).difference(task.verifiers)
-        candidates = books.select_eligible(left, task.capability, task.requester, "votes")
+        remaining = set(invited).difference(task.verifiers)
+        candidates = books.select_eligible(remaining, task.capability, task.requester, "votes")
         candidates = books.select_able(candidates, task.capability, task.terms)
     else:
         candidates = draw_shortlist(books, task, subject, task.verifiers)
@@ -275,4 +277,4 @@ WITH_ITEMS: dict[type[Body], tuple[str, Callable[[Books, bytes, Any], None]]] = 
     AskVoters: ("asked", ask_voters),
     OpenAnswers: ("votes", open_answers),
 }
-"""The entries of voted tasks for `_WITH_ITEMS` in `protocols/economy/dispatch.py`."""
+"""The entries of voted tasks for the item handlers in `protocols/economy/dispatch.py`."""
