@@ -52,23 +52,23 @@ def list_naming(kind: type[msgspec.Struct], *, mentioned: bool = False) -> tuple
         for field in kind.__struct_fields__
         if any(
             inner_type == KEY or list_naming(inner_type, mentioned=mentioned)
-            for inner_type in _list_held(hints[field], mentioned)
+            for inner_type in _list_inner_types(hints[field], mentioned)
         )
     )
 
 
-def _list_held(hint: Any, mentioned: bool) -> Iterator[Any]:
+def _list_inner_types(hint: Any, mentioned: bool) -> Iterator[Any]:
     """Yield KEY if the type `hint` may hold an account, and yield each struct class that it may
     hold.
     """
     if get_origin(hint) is Annotated:
         inner_type, *annotations = get_args(hint)
         if KEY not in annotations:
-            yield from _list_held(inner_type, mentioned)
+            yield from _list_inner_types(inner_type, mentioned)
         elif mentioned or MENTIONED not in annotations:
             yield KEY
     elif isinstance(hint, type) and issubclass(hint, msgspec.Struct):
         yield hint
     else:
         for part in get_args(hint):
-            yield from _list_held(part, mentioned)
+            yield from _list_inner_types(part, mentioned)

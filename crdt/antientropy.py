@@ -104,7 +104,7 @@ PAUSE_TICKS_MAX = 16
 
 Sends = list[tuple[bytes, AntiEntropyMessage]]
 """(peer, message) pairs, to be sent in this order."""
-_ANYWAY = -1
+_UNCONDITIONAL = -1
 """Stands for the length of a peer's log in a pull that is sent however long our log is."""
 _LINE_BYTES = 96
 _MARK_BYTES = 34
@@ -117,10 +117,10 @@ class _Peer:
 
     `stack` has the ranges to ask for, and `asked` the ranges that await a response. `pulls` maps an
     author to the position to pull from and the number of entries that the peer has. `again` is the
-    tick from which another descent may begin, and `given_tick` the last tick that brought entries.
-    `heard` and `told` are the last roots received and sent. `since` is the tick when the exchange
-    began, and `heard_tick` that of the peer's last message. `equal_ticks` counts the ticks for
-    which the roots have been equal.
+    tick from which another descent may begin, and `delivered_tick` the last tick that brought
+    entries. `received_root` and `sent_root` are the last roots received and sent. `started_tick` is
+    the tick when the exchange began, and `last_message_tick` that of the peer's last message.
+    `equal_ticks` counts the ticks for which the roots have been equal.
     """
 
     again: int
@@ -130,22 +130,22 @@ class _Peer:
     salt: bytes = b""
     pulls: dict[bytes, tuple[int, int]] = field(default_factory=dict)
     open: int = 0
-    open_max: int = WANTS_OPEN_FIRST
+    open_wants_max: int = WANTS_OPEN_FIRST
     pause: int = 0
-    has_given: bool = False
-    given_tick: int = 0
+    has_delivered: bool = False
+    delivered_tick: int = 0
     bytes_sent: int = 0
-    heard: bytes = b""
-    told: bytes = b""
-    told_tick: int = 0
-    since: int = 0
-    heard_tick: int = 0
+    received_root: bytes = b""
+    sent_root: bytes = b""
+    root_sent_tick: int = 0
+    started_tick: int = 0
+    last_message_tick: int = 0
     equal_ticks: int = 0
 
     def is_busy(self) -> bool:
         return bool(self.stack or self.asked or self.pulls or self.open)
 
-    def stop(self) -> None:
+    def stop_descent(self) -> None:
         self.stack.clear()
         self.asked.clear()
 
@@ -161,7 +161,7 @@ class AntiEntropy:
         self._replica = replica
         self._on_change = on_change
         self._seed = seed
-        self._salts = 0
+        self._salt_counter = 0
         self._peers: dict[bytes, _Peer] = {}
         self._strangers = _Peer(0)
         self._open: dict[bytes, tuple[bytes, int]] = {}
@@ -176,26 +176,28 @@ class AntiEntropy:
         if peer in self._peers:
             return True
         if len(self._peers) >= PEERS_MAX:
-            evicted = self._find_leaver(is_urgent=True) if peer in self.preferred else None
+            evicted = self._choose_peer_to_evict(is_urgent=True) if peer in self.preferred else None
             if evicted is None:
                 if peer in self._waiting or len(self._waiting) < WAITING_MAX:
                     self._waiting[peer] = self._ticks
                 return False
             self.remove_peer(evicted)
         self._waiting.pop(peer, None)
-        self._peers[peer] = _Peer(self._ticks, since=self._ticks, heard_tick=self._ticks)
+        self._peers[peer] = _Peer(
+            self._ticks, started_tick=self._ticks, last_message_tick=self._ticks
+        )
         return True
 
     def get_peers(self) -> Collection[bytes]:
         """The peers that we exchange with now."""
         return self._peers.keys()
 
-    def _take_turns(self) -> None:
+    def _rotate_peers(self) -> None:
         """Forget peers that are gone. The peer that has waited longest replaces one that had its
         turn."""
         silence_cutoff = self._ticks - SILENT_TICKS
         for silent_peer in [
-            key for key, peer in self._peers.items() if peer.heard_tick < silence_cutoff
+            key for key, peer in self._peers.items() if peer.last_message_tick < silence_cutoff
         ]:
             self.remove_peer(silent_peer)
         for key, asked_tick in list(self._waiting.items()):
@@ -203,13 +205,13 @@ class AntiEntropy:
                 del self._waiting[key]
                 continue
             if len(self._peers) >= PEERS_MAX:
-                evicted = self._find_leaver(is_urgent=False)
+                evicted = self._choose_peer_to_evict(is_urgent=False)
                 if evicted is None:
                     return
                 self.remove_peer(evicted)
             self.add_peer(key)
 
-    def _find_leaver(self, *, is_urgent: bool) -> bytes | None:
+    def _choose_peer_to_evict(self, *, is_urgent: bool) -> bytes | None:
         """Choose the peer that must give up its slot: of those that are not preferred, the one that
         has had it longest. Unless `is_urgent`, it must be idle and have had its turn. None if there
         is no such peer.
@@ -217,7 +219,7 @@ class AntiEntropy:
         for key, peer in self._peers.items():  # in the order they came
             if key in self.preferred:
                 continue
-            had_turn = peer.since <= self._ticks - TURN_TICKS
+            had_turn = peer.started_tick <= self._ticks - TURN_TICKS
             if is_urgent or (had_turn and not peer.is_busy()):
                 return key
         return None
@@ -231,7 +233,7 @@ class AntiEntropy:
         """Return the messages that are due for each peer. Call it about once a second."""
         self._ticks += 1
         self._strangers.bytes_sent = 0
-        self._take_turns()
+        self._rotate_peers()
         oldest = self._ticks - WANT_TICKS
         self._close_overdue()
         heads = self._make_heads(())
@@ -241,18 +243,18 @@ class AntiEntropy:
             if peer.asked and peer.asked_tick <= oldest:
                 peer.stack += peer.asked
                 peer.asked = []
-            is_equal = peer.heard == peer.told == heads.root
+            is_equal = peer.received_root == peer.sent_root == heads.root
             peer.equal_ticks = peer.equal_ticks + 1 if is_equal else 0
-            if not is_equal or self._ticks >= peer.told_tick + self._choose_interval(peer):
-                peer.told = heads.root
-                peer.told_tick = self._ticks
+            if not is_equal or self._ticks >= peer.root_sent_tick + self._choose_interval(peer):
+                peer.sent_root = heads.root
+                peer.root_sent_tick = self._ticks
                 sends.append((key, heads))
             sends += self._advance(key, peer)
         return sends
 
     def _choose_interval(self, peer: _Peer) -> int:
         # A silent peer may have given our slot away, and drops waiting peers after TURN_TICKS.
-        is_responsive = self._ticks <= peer.heard_tick + IDLE_TICKS + EQUAL_TICKS
+        is_responsive = self._ticks <= peer.last_message_tick + IDLE_TICKS + EQUAL_TICKS
         if is_responsive and peer.equal_ticks > IDLE_AFTER_TICKS:
             return IDLE_TICKS
         return EQUAL_TICKS
@@ -273,7 +275,7 @@ class AntiEntropy:
         """Take a message of `peer`. Raises InvalidBytes for one that no honest peer sends; the
         entries before the fault have been merged."""
         state = self._peers.get(peer, self._strangers)
-        state.heard_tick = self._ticks
+        state.last_message_tick = self._ticks
         match message:
             case LogAsk():
                 return [(peer, answer) for answer in self._answer_ask(state, message)]
@@ -288,29 +290,29 @@ class AntiEntropy:
         return self._handle_ranges(peer, state, message)
 
     def _handle_heads(self, peer: bytes, state: _Peer, message: LogHeads) -> Sends:
-        state.heard = message.root
-        sends = self._take_lines(peer, state, message.lines)
+        state.received_root = message.root
+        sends = self._compare_lines(peer, state, message.lines)
         root = self._replica.get_root()
         if message.root == root:
-            state.stop()
+            state.stop_descent()
             state.again = self._ticks
             state.pause = 0
-            state.has_given = False
+            state.has_delivered = False
         elif not state.is_busy():
             ours = self._replica.get_weight()
             theirs = message.weight
             is_lighter = ours < theirs or (ours == theirs and root < message.root)
             if self._ticks >= state.again + (0 if is_lighter else PATIENCE_TICKS):
-                self._begin(state)
+                self._start_descent(state)
         return [*sends, *self._advance(peer, state)]
 
-    def _begin(self, state: _Peer) -> None:
+    def _start_descent(self, state: _Peer) -> None:
         """Start a descent at the range of all authors. If the previous descent brought no entries,
         the pause before the next one is doubled.
         """
-        state.pause = 0 if state.has_given else min(2 * state.pause + 1, PAUSE_TICKS_MAX)
+        state.pause = 0 if state.has_delivered else min(2 * state.pause + 1, PAUSE_TICKS_MAX)
         state.again = self._ticks + state.pause
-        state.has_given = False
+        state.has_delivered = False
         state.stack, state.salt = [""], self._make_salt()
 
     def _handle_ranges(self, peer: bytes, state: _Peer, message: LogRanges) -> Sends:
@@ -327,7 +329,7 @@ class AntiEntropy:
             ):
                 raise InvalidSchema("a line outside of its range")
             else:
-                sends += self._take_lines(peer, state, peer_range.lines)
+                sends += self._compare_lines(peer, state, peer_range.lines)
         if len(asked) < len(state.asked):
             state.stack += [prefix for prefix in state.asked if prefix in asked]
             state.asked = []
@@ -342,7 +344,7 @@ class AntiEntropy:
             if ours[span] != peer_range.shorts[span] and len(state.stack) < STACK_MAX:
                 state.stack.append(peer_range.prefix + digit)
 
-    def _take_lines(self, peer: bytes, state: _Peer, lines: tuple[HeadLine, ...]) -> Sends:
+    def _compare_lines(self, peer: bytes, state: _Peer, lines: tuple[HeadLine, ...]) -> Sends:
         """Compare a peer's lines with our logs, and queue the entries to pull from it. If some of
         its logs contradict ours, returns a message with all our marks for them, so that it can
         locate the fork.
@@ -372,8 +374,8 @@ class AntiEntropy:
     def _find_pull(self, line: HeadLine, conflict: int | None) -> tuple[int, int] | None:
         """Decide whether to pull from the log that a peer's `line` describes. Returns the first
         position to request and the length of the peer's log, or None if nothing is needed. The
-        length is `_ANYWAY` if the request is for evidence of a fork or for a later generation, and
-        must be sent even if our log is as long.
+        length is `_UNCONDITIONAL` if the request is for evidence of a fork or for a later
+        generation, and must be sent even if our log is as long.
         """
         count = self._replica.get_count(line.author)
         fork = self._replica.get_fork(line.author)
@@ -381,11 +383,11 @@ class AntiEntropy:
             line.author
         )
         if generations_ahead:
-            return (count, _ANYWAY) if generations_ahead > 0 else None
+            return (count, _UNCONDITIONAL) if generations_ahead > 0 else None
         if conflict is not None:
-            return conflict, _ANYWAY
+            return conflict, _UNCONDITIONAL
         if line.fork is not None and (fork is None or line.fork < fork.position):
-            return min(count, line.fork), _ANYWAY
+            return min(count, line.fork), _UNCONDITIONAL
         if line.count <= count or (fork is not None and fork.position <= count):
             return None
         return count, line.count
@@ -393,8 +395,8 @@ class AntiEntropy:
     def _advance(self, peer: bytes, state: _Peer) -> Sends:
         """Ask for the next entries and the next ranges, as far as the bounds allow."""
         sends: Sends = []
-        has_capacity = 2 * state.open <= state.open_max
-        if state.pulls and has_capacity and (wants := self._pick(peer, state)):
+        has_capacity = 2 * state.open <= state.open_wants_max
+        if state.pulls and has_capacity and (wants := self._pick_wants(peer, state)):
             sends.append((peer, LogWant(tuple(wants))))
         if state.stack and not state.asked and len(state.pulls) < PULLS_PAUSE:
             state.asked = state.stack[-RANGES_MAX:]
@@ -405,23 +407,23 @@ class AntiEntropy:
             sends.append((peer, LogAsk(state.salt, asks)))
         return sends
 
-    def _pick(self, peer: bytes, state: _Peer) -> list[Want]:
+    def _pick_wants(self, peer: bytes, state: _Peer) -> list[Want]:
         wants: list[Want] = []
-        while state.pulls and state.open < state.open_max and len(wants) < WANTS_MAX:
+        while state.pulls and state.open < state.open_wants_max and len(wants) < WANTS_MAX:
             author = next(iter(state.pulls))
             start, count = state.pulls.pop(author)
-            if count != _ANYWAY:
+            if count != _UNCONDITIONAL:
                 start = max(start, self._replica.get_count(author))
-            if (count == _ANYWAY or start < count) and self._ask(peer, state, author):
+            if (count == _UNCONDITIONAL or start < count) and self._open_want(peer, state, author):
                 wants.append(Want(author, start))
         return wants
 
-    def _ask(self, peer: bytes, state: _Peer, author: bytes) -> bool:
+    def _open_want(self, peer: bytes, state: _Peer, author: bytes) -> bool:
         """Record an open want.
 
         Returns False if the author is already requested, or the peer is at its limit.
         """
-        if author in self._open or state.open >= state.open_max:
+        if author in self._open or state.open >= state.open_wants_max:
             return False
         self._open[author] = (peer, self._ticks)
         state.open += 1
@@ -437,13 +439,13 @@ class AntiEntropy:
             self._close(author)
         for key, peer in self._peers.items():
             if key in late:
-                peer.open_max = max(peer.open_max // 2, WANTS_OPEN_MIN)
-            elif peer.given_tick == self._ticks - 1:
-                peer.open_max = min(2 * peer.open_max, WANTS_OPEN_MAX)
+                peer.open_wants_max = max(peer.open_wants_max // 2, WANTS_OPEN_MIN)
+            elif peer.delivered_tick == self._ticks - 1:
+                peer.open_wants_max = min(2 * peer.open_wants_max, WANTS_OPEN_MAX)
 
     def _is_overdue(self, author: bytes) -> bool:
         peer, tick = self._open[author]
-        last_progress_tick = max(tick, self._peers[peer].given_tick)
+        last_progress_tick = max(tick, self._peers[peer].delivered_tick)
         return (
             last_progress_tick <= self._ticks - WANT_TICKS or tick <= self._ticks - WANT_TICKS_MAX
         )
@@ -453,8 +455,10 @@ class AntiEntropy:
         self._peers[peer].open -= 1
 
     def _make_salt(self) -> bytes:
-        self._salts += 1
-        return hashlib.sha256(self._seed + self._salts.to_bytes(8, "big")).digest()[:SALT_BYTES]
+        self._salt_counter += 1
+        return hashlib.sha256(self._seed + self._salt_counter.to_bytes(8, "big")).digest()[
+            :SALT_BYTES
+        ]
 
     def _answer_ask(self, state: _Peer, message: LogAsk) -> list[LogRanges]:
         ranges = self._replica.get_ranges()
@@ -518,19 +522,19 @@ class AntiEntropy:
             if message.fork is not None:
                 self._merge_fork(author, message.fork, state)
             if message.begin is not None:
-                self._announce(replica.merge_begin(_take(author, message.begin)), state)
+                self._announce(replica.merge_begin(_unwrap_entry(author, message.begin)), state)
             for carried in message.entries:
-                self._announce(replica.merge(_take(author, carried)), state)
+                self._announce(replica.merge(_unwrap_entry(author, carried)), state)
         except ReplicaFull:  # not the peer's fault: just stop pulling
             return []
         if state is self._strangers:
             return []
-        start = self._find_rest(message, count_before)
-        if start is not None and self._ask(peer, state, author):
+        start = self._find_next_position(message, count_before)
+        if start is not None and self._open_want(peer, state, author):
             return [(peer, LogWant((Want(author, start),))), *self._advance(peer, state)]
         return self._advance(peer, state)
 
-    def _find_rest(self, message: LogEntries, count_before: int) -> int | None:
+    def _find_next_position(self, message: LogEntries, count_before: int) -> int | None:
         """The position from which to pull further entries, or None.
 
         We held `count_before` entries before this message.
@@ -553,8 +557,8 @@ class AntiEntropy:
 
     def _announce(self, change: Change, state: _Peer) -> None:
         if change != Change():
-            state.has_given = True
-            state.given_tick = self._ticks
+            state.has_delivered = True
+            state.delivered_tick = self._ticks
             self._on_change(change)
 
     def _make_heads(self, lines: tuple[HeadLine, ...]) -> LogHeads:
@@ -572,7 +576,7 @@ class AntiEntropy:
         )
 
 
-def _take(author: bytes, carried: CarriedEntry) -> ProvenEntry:
+def _unwrap_entry(author: bytes, carried: CarriedEntry) -> ProvenEntry:
     if carried.entry.header.author != author:
         raise InvalidSchema("an entry of another author than the message is about")
     return ProvenEntry(carried.entry, carried.proof)

@@ -274,14 +274,14 @@ class Directory:
 
     def has_room(self, author: bytes, place: Place, size: int) -> bool:
         """Whether a value of `size` bytes at `place` is within the author's limits."""
-        return _has_room(self._authors.get(author) or _Author(), place, size)
+        return _is_within_limits(self._authors.get(author) or _Author(), place, size)
 
 
 def _rank_offer(offer: Offer, standing: Standing) -> tuple[int, int, bytes]:
     return -standing.score_ppm, offer.card.price_hint, offer.agent
 
 
-def _has_room(author: _Author, place: Place, size: int) -> bool:
+def _is_within_limits(author: _Author, place: Place, size: int) -> bool:
     keys = author.data.get(place.namespace, {})
     former = keys.get(place.key)
     if former is None:
@@ -301,7 +301,7 @@ def _apply_item(author: _Author, item: AnyItem, header: log.Header) -> None:
             _remove(author, Place(item.namespace, item.key))
         case Data(value=bytes(value)):
             place = Place(item.namespace, item.key)
-            if _has_room(author, place, len(value)):
+            if _is_within_limits(author, place, len(value)):
                 _remove(author, place)
                 register = Register(value, header.position, header.time_ms)
                 author.data.setdefault(place.namespace, {})[place.key] = register

@@ -198,7 +198,7 @@ class Document:
     def _write_tasks(self, touched: Iterable[bytes]) -> None:
         for task in touched:
             values = msgspec.structs.asdict(self._tasks[task])
-            fields = {name: _show(value) for name, value in values.items()}
+            fields = {name: _format_field(value) for name, value in values.items()}
             del fields["task"]
             self._write("tasks", task.hex(), fields)
         while len(self._tasks) > TASKS_MAX:
@@ -258,7 +258,7 @@ class Document:
             del self._roots[root][key]
 
 
-def _show(value: object) -> str:
+def _format_field(value: object) -> str:
     """Format a field as text; None becomes the empty string."""
     if value is None:
         return ""

@@ -62,7 +62,11 @@ class Prover:
 
     def check_proof(self, author: bytes, proof: bytes) -> log.Head:
         """The head of `author` that `proof` proves. Raises InvalidBytes."""
-        head = self._check_peer(author, proof) if is_peer(author) else self._check(author, proof)
+        head = (
+            self._check_peer(author, proof)
+            if is_peer(author)
+            else self._check_committee(author, proof)
+        )
         if head.author != author:
             raise InvalidSignature("a head in another's name")
         return head
@@ -75,7 +79,7 @@ class Prover:
         statement.check(self.network)
         return schema.decode(statement.payload, log.Head, size_max=HEAD_BYTES_MAX)
 
-    def _check(self, committee: bytes, proof: bytes) -> log.Head:
+    def _check_committee(self, committee: bytes, proof: bytes) -> log.Head:
         certificate = Certificate.decode(proof, self.network, size_max=PROOF_BYTES_MAX)
         context = (certificate.context.kind, certificate.context.committee)
         if context != (log.HEAD_KIND, committee):

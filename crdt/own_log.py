@@ -67,7 +67,7 @@ class OwnLog:
         self.unstored: deque[ProvenEntry] = deque()
         """The signed entries that may not be on disk yet, oldest first."""
         self._folded_count = 0
-        self._before_fork: list[Item] | None = None
+        self._items_before_fork: list[Item] | None = None
         """The card and data as this author knew them before a fork cut entries off."""
         self._renewed_ms: deque[int] = deque(maxlen=RENEWALS_MAX)
 
@@ -81,15 +81,15 @@ class OwnLog:
         """Apply a change of any author's log to the directory, yielding the effects."""
         count = self._replica.get_count(self._me)
         if not self.has_ended:
-            self._before_fork = None
+            self._items_before_fork = None
         elif count < self._folded_count:
-            self._before_fork = self._list_current()
+            self._items_before_fork = self._list_current_items()
         self._folded_count = count
         return self._directory.follow(self._replica, change)
 
     def lacks_entries(self, peer_count: int) -> bool:
         """Whether to fetch, before writing, from a peer whose copy has `peer_count` entries."""
-        if self._before_fork is not None:
+        if self._items_before_fork is not None:
             return find_generation(peer_count) > self._replica.get_generation(self._me)
         return peer_count > self._replica.get_count(self._me)
 
@@ -99,17 +99,17 @@ class OwnLog:
             raise LogEnded("the log has ended, and a new one has not begun yet")
         position = self._replica.get_count(self._me)
         entry = log.append(self._me, position, self._replica.get_head(self._me), now_ms, items)
-        self._sign(entry, self._replica.merge)
+        self._sign_and_merge(entry, self._replica.merge)
         return position
 
     def restart(self, position: int, now_ms: int) -> None:
         """Begin the log at a later position, and repeat its card and data. Raises ReplicaFull."""
         if position > BEGIN_POSITION_MAX:
             raise ReplicaFull("the log has used up its positions; this node needs a new key")
-        items = [Begin(position), *self._list_current()]
-        first, *others = _cut_entries([encode_item(item) for item in items])
+        items = [Begin(position), *self._list_current_items()]
+        first, *others = _split_into_entries([encode_item(item) for item in items])
         entry = log.append(self._me, position, _NO_PREVIOUS, now_ms, first)
-        self._sign(entry, self._replica.merge_begin)
+        self._sign_and_merge(entry, self._replica.merge_begin)
         for entry_items in others:
             self.append(entry_items, now_ms)
 
@@ -143,12 +143,12 @@ class OwnLog:
         )
         return replace(message, entries=stored, fork=None)
 
-    def _list_current(self) -> list[Item]:
-        if self._before_fork is not None:
-            return self._before_fork
+    def _list_current_items(self) -> list[Item]:
+        if self._items_before_fork is not None:
+            return self._items_before_fork
         return [item for _, item in self._directory.list_said(self._me)]
 
-    def _sign(self, entry: log.Entry, merge: Callable[[ProvenEntry], Change]) -> None:
+    def _sign_and_merge(self, entry: log.Entry, merge: Callable[[ProvenEntry], Change]) -> None:
         proven = ProvenEntry(entry, sign_head(self._key, self._network, entry.header))
         change = merge(proven)
         self.unstored.append(proven)
@@ -157,7 +157,7 @@ class OwnLog:
             raise LogEnded("this node had signed another entry for this position of its log")
 
 
-def _cut_entries(items: Sequence[bytes]) -> list[list[bytes]]:
+def _split_into_entries(items: Sequence[bytes]) -> list[list[bytes]]:
     """The items in order, in as few entries as their bound allows."""
     entries: list[list[bytes]] = [[]]
     size = 0

@@ -38,10 +38,10 @@ class _Node:
         self.children: list[_Node] = []
         self.digest: bytes | None = None
 
-    def compute(self) -> bytes:
+    def compute_digest(self) -> bytes:
         if self.digest is None:
             if self.children:
-                parts = [b"\x01", *(child.compute() for child in self.children)]
+                parts = [b"\x01", *(child.compute_digest() for child in self.children)]
             else:
                 parts = [b"\x00"]
                 for digits, (_, digest) in sorted(self.lines.items()):
@@ -103,7 +103,7 @@ class Ranges:
         return self._find(prefix).count
 
     def fingerprint(self, prefix: str) -> bytes:
-        return self._find(prefix).compute()
+        return self._find(prefix).compute_digest()
 
     def split(self, prefix: str) -> list[bytes]:
         """Fingerprints of the sixteen ranges below `prefix`, which has less than 64 digits."""

@@ -109,7 +109,7 @@ class Change:
 
 
 @dataclass(slots=True)
-class _Author:
+class _AuthorLog:
     """The held part of one author's log.
 
     `chain[i]` is the entry at position `start + i`. `sizes[i]` is a running total of the entries'
@@ -196,12 +196,12 @@ class _Author:
         self.hashes.append(digest)
         self.sizes.append((self.sizes[-1] if self.sizes else self.size_before) + size)
 
-    def cut(self, position: int) -> None:
+    def truncate(self, position: int) -> None:
         """Drop the entries from `position` on."""
         index = position - self.start
         del self.chain[index:], self.hashes[index:], self.sizes[index:]
 
-    def let_go(self, position: int) -> None:
+    def discard_before(self, position: int) -> None:
         """Drop the entries before `position`."""
         index = min(position, self.count) - self.start
         if index > 0:
@@ -211,7 +211,7 @@ class _Author:
 
     def clear(self) -> None:
         """Drop the chain, and forget where it began."""
-        self.let_go(self.count)
+        self.discard_before(self.count)
         self.start = 0
         self.begin = None
         self.begin_bytes = 0
@@ -243,9 +243,9 @@ class Replica:
 
     def __init__(self, prover: Prover) -> None:
         self._prover = prover
-        self._authors: dict[bytes, _Author] = {}
+        self._authors: dict[bytes, _AuthorLog] = {}
         self._bytes = 0
-        self._orphans = 0
+        self._orphan_count = 0
         self._orphan_bytes = 0
         self._weight = 0
         self._ranges = Ranges()
@@ -258,7 +258,7 @@ class Replica:
         honest author wrote, and ReplicaFull if a limit is reached; the replica is then unchanged.
         """
         header = proven.entry.header
-        author = self._authors.get(header.author) or _Author()
+        author = self._authors.get(header.author) or _AuthorLog()
         if author.ignores(header.position):
             return Change()
         head = get_head(header)
@@ -285,7 +285,7 @@ class Replica:
         Raises InvalidBytes or ReplicaFull, as `merge` does.
         """
         header = proven.entry.header
-        author = self._authors.get(header.author) or _Author()
+        author = self._authors.get(header.author) or _AuthorLog()
         begin = author.find_begin(proven.entry)
         if begin <= author.count or author.ignores(header.position):
             return Change()
@@ -296,13 +296,13 @@ class Replica:
         head = get_head(header)
         self._check_entry(proven, head)
         size = proven.count_bytes()
-        if not self._has_room(header.author, author, size, begin):
+        if not self._has_capacity(header.author, author, size, begin):
             raise ReplicaFull("the logs are full")
         self._admit(header.author, author)
-        with self._changing(header.author, author):
+        with self._updating_totals(header.author, author):
             if find_generation(begin) > author.generation:
                 self._end_generation(author)
-            author.let_go(begin)
+            author.discard_before(begin)
             author.begin = proven
             author.begin_bytes = size
         for position in [buffered for buffered in author.orphans if buffered < begin]:
@@ -322,7 +322,7 @@ class Replica:
         fork = check_fork(data, self._prover)
         if wanted not in (None, fork.author):
             raise InvalidSchema("a fork of another author's log")
-        author = self._authors.get(fork.author) or _Author()
+        author = self._authors.get(fork.author) or _AuthorLog()
         generation = find_generation(fork.position)
         if generation < author.generation:
             former = author.former_fork
@@ -397,7 +397,7 @@ class Replica:
         """The lowest position from which the rest of the author's log has at most `entries_max`
         entries and `bytes_max` bytes.
         """
-        author_log = self._authors.get(author) or _Author()
+        author_log = self._authors.get(author) or _AuthorLog()
         ends = [author_log.size_before, *author_log.sizes]
         index = bisect_left(ends, ends[-1] - bytes_max)
         return max(author_log.start + index, author_log.count - entries_max)
@@ -484,40 +484,40 @@ class Replica:
             raise InvalidSchema("the items are not those under the root")
         self._prover.check(head, proven.proof)
 
-    def _admit(self, key: bytes, author: _Author) -> None:
+    def _admit(self, key: bytes, author: _AuthorLog) -> None:
         if key not in self._authors:
             if len(self._authors) >= AUTHORS_MAX and key not in self.preferred:
                 raise ReplicaFull(f"{AUTHORS_MAX} authors are here")
             self._authors[key] = author
 
-    def _insert(self, author: _Author, proven: ProvenEntry, digest: bytes) -> Change:
+    def _insert(self, author: _AuthorLog, proven: ProvenEntry, digest: bytes) -> Change:
         header = proven.entry.header
         if not author.is_next(header):
             self._buffer(author, proven, digest)
             return Change()
-        if not self._has_room_for(author, proven):
+        if not self._has_capacity_for(author, proven):
             raise ReplicaFull("the logs are full")
         self._admit(header.author, author)
         self._link(author, proven, digest)
         return Change((proven, *self._link_orphans(author)))
 
-    def _link_orphans(self, author: _Author) -> Iterator[ProvenEntry]:
+    def _link_orphans(self, author: _AuthorLog) -> Iterator[ProvenEntry]:
         """Append the buffered entries that now extend the chain, as far as the limits allow."""
         while (orphan := author.orphans.get(author.count)) is not None:
             digest, proven = orphan
             if not author.is_next(proven.entry.header):
                 return
             self._drop_orphan(author, author.count)
-            if not self._has_room_for(author, proven):
+            if not self._has_capacity_for(author, proven):
                 return
             self._link(author, proven, digest)
             yield proven
 
-    def _has_room_for(self, author: _Author, proven: ProvenEntry) -> bool:
+    def _has_capacity_for(self, author: _AuthorLog, proven: ProvenEntry) -> bool:
         begin = author.find_begin(proven.entry)
-        return self._has_room(proven.entry.header.author, author, proven.count_bytes(), begin)
+        return self._has_capacity(proven.entry.header.author, author, proven.count_bytes(), begin)
 
-    def _has_room(self, key: bytes, author: _Author, size: int, begin: int) -> bool:
+    def _has_capacity(self, key: bytes, author: _AuthorLog, size: int, begin: int) -> bool:
         """Whether an entry of `size` bytes fits, once the entries before `begin` are discarded.
 
         An entry that discards more than it adds always fits, so a full log can be shortened.
@@ -533,7 +533,7 @@ class Replica:
         return log_bytes <= LOG_BYTES_RESERVED or self._bytes + added <= bytes_max
 
     @contextmanager
-    def _changing(self, key: bytes, author: _Author) -> Iterator[None]:
+    def _updating_totals(self, key: bytes, author: _AuthorLog) -> Iterator[None]:
         """Update the replica's total weight and size around a change to `author`'s chain."""
         weight = author.weigh()
         size = author.chain_bytes
@@ -542,18 +542,18 @@ class Replica:
         self._bytes += author.chain_bytes - size
         self._changed.add(key)
 
-    def _link(self, author: _Author, proven: ProvenEntry, digest: bytes) -> None:
-        with self._changing(proven.entry.header.author, author):
+    def _link(self, author: _AuthorLog, proven: ProvenEntry, digest: bytes) -> None:
+        with self._updating_totals(proven.entry.header.author, author):
             begin = author.find_begin(proven.entry)
             author.add(proven, digest)
             if begin > author.start:
-                author.let_go(begin)
+                author.discard_before(begin)
                 author.begin = proven
                 author.begin_bytes = 0
             elif author.begin is not None and author.begin.entry == proven.entry:
                 author.begin_bytes = 0
 
-    def _buffer(self, author: _Author, proven: ProvenEntry, digest: bytes) -> None:
+    def _buffer(self, author: _AuthorLog, proven: ProvenEntry, digest: bytes) -> None:
         """Buffer an entry that cannot join the chain yet. If full, drop the one farthest ahead."""
         header = proven.entry.header
         size = proven.count_bytes()
@@ -565,22 +565,22 @@ class Replica:
             if farthest < header.position:
                 return
             self._drop_orphan(author, farthest)
-        if self._orphans >= ORPHANS_MAX or self._orphan_bytes + size > ORPHANS_BYTES_MAX:
+        if self._orphan_count >= ORPHANS_MAX or self._orphan_bytes + size > ORPHANS_BYTES_MAX:
             return
         self._admit(header.author, author)
         author.orphans[header.position] = (digest, proven)
         author.orphan_bytes += size
-        self._orphans += 1
+        self._orphan_count += 1
         self._orphan_bytes += size
 
-    def _drop_orphan(self, author: _Author, position: int) -> None:
+    def _drop_orphan(self, author: _AuthorLog, position: int) -> None:
         _, orphan = author.orphans.pop(position)
         size = orphan.count_bytes()
         author.orphan_bytes -= size
-        self._orphans -= 1
+        self._orphan_count -= 1
         self._orphan_bytes -= size
 
-    def _end_generation(self, author: _Author) -> None:
+    def _end_generation(self, author: _AuthorLog) -> None:
         """Drop the author's entries and lift its freeze, because a later generation has begun."""
         author.former_fork = author.fork or author.former_fork
         author.fork = None
@@ -588,8 +588,8 @@ class Replica:
         for position in list(author.orphans):
             self._drop_orphan(author, position)
 
-    def _freeze(self, author: _Author, fork: ForkProof) -> Change:
-        with self._changing(fork.author, author):
+    def _freeze(self, author: _AuthorLog, fork: ForkProof) -> Change:
+        with self._updating_totals(fork.author, author):
             if find_generation(fork.position) > author.generation:
                 self._end_generation(author)
             begin = author.begin
@@ -600,7 +600,7 @@ class Replica:
                 # it.
                 author.clear()
             elif fork.position < author.count:
-                author.cut(fork.position)
+                author.truncate(fork.position)
         for position in [buffered for buffered in author.orphans if buffered >= fork.position]:
             self._drop_orphan(author, position)
         return Change(fork=fork)

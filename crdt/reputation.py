@@ -50,10 +50,10 @@ limit.
 """
 WEIGHT_MIN_PPM = 950_000
 WEIGHT_RANGE_PPM = 50_000
-_RATING = struct.Struct(">32s32s32shBIIQ")
-_NOBODY = bytes(32)
+_RATING_STRUCT = struct.Struct(">32s32s32shBIIQ")
+_NO_ID = bytes(32)
 _GRADES: tuple[Grade, ...] = get_args(Grade)
-_CONCERNING = frozenset({Settled, Slashed, Snapshot, Minted})
+_SCORING_FACTS = frozenset({Settled, Slashed, Snapshot, Minted})
 """The classes of the facts that can change a score."""
 
 
@@ -124,7 +124,7 @@ class Handed:
 
 
 @dataclass(slots=True)
-class _Record:
+class _SellerRecord:
     good: int = 0
     bad: int = 0
     score_ppm: int = 0
@@ -174,9 +174,11 @@ _get_rating_fields = attrgetter(*RatingRow.__struct_fields__)
 
 
 def _pack_rating(agent: bytes, rating: Rating) -> bytes:
-    keys = (agent, rating.task or _NOBODY, rating.rater or _NOBODY)
+    keys = (agent, rating.task or _NO_ID, rating.rater or _NO_ID)
     grade = _GRADES.index(rating.grade)
-    return _RATING.pack(*keys, rating.round, grade, rating.good, rating.bad, rating.allowance)
+    return _RATING_STRUCT.pack(
+        *keys, rating.round, grade, rating.good, rating.bad, rating.allowance
+    )
 
 
 def make_rating(fact: Fact) -> tuple[bytes, Rating] | None:
@@ -248,31 +250,31 @@ class ReputationView:
         self.number = 0
         self.settled_since = 0
         """Settlements since the newest snapshot."""
-        self._records: dict[bytes, _Record] = {}
-        self._next: Snapshot | None = None
-        self._parts: list[Snapshot] = []
+        self._records: dict[bytes, _SellerRecord] = {}
+        self._next_snapshot: Snapshot | None = None
+        self._pending_parts: list[Snapshot] = []
         """The parts of a split snapshot that are still to come."""
         self._ascending = Ascending()
         self._keeps_counted = True
-        self._uncounted = bytearray()
+        self._packed_uncounted = bytearray()
 
     def forget_counted(self) -> None:
         """Drop the ratings that snapshots have counted, and keep none from now on. Version 5 of the
         rules requires this. They can still be read from the log; see `explain.py`.
         """
         self._keeps_counted = False
-        self._uncounted.clear()
+        self._packed_uncounted.clear()
         for agent, record in sorted(self._records.items()):
             record.ratings = ()
             for rating in record.since:
-                self._uncounted += _pack_rating(agent, rating)
+                self._packed_uncounted += _pack_rating(agent, rating)
 
     def count_agents(self) -> int:
         return len(self._records)
 
     def apply(self, fact: Fact) -> None:
         """Apply the next fact. Raises InvalidSnapshot if a snapshot contradicts earlier facts."""
-        if type(fact) not in _CONCERNING:
+        if type(fact) not in _SCORING_FACTS:
             return
         if isinstance(fact, Settled):
             self.settled_since += 1
@@ -281,8 +283,8 @@ class ReputationView:
         elif isinstance(fact, Snapshot):
             self._apply_snapshot(fact)
         elif isinstance(fact, Minted) and fact.founder:
-            record = self._records.setdefault(fact.account, _Record())
-            self._next = None
+            record = self._records.setdefault(fact.account, _SellerRecord())
+            self._next_snapshot = None
             record.good = FOUNDER_GOOD
             record.score_ppm = Masses(FOUNDER_GOOD).score_ppm()
 
@@ -315,13 +317,13 @@ class ReputationView:
         It is cached until a fact changes it, since `apply` needs it again to check the snapshot's
         fact.
         """
-        if self._next is None:
-            self._next = self._compute_next()
-        return self._next
+        if self._next_snapshot is None:
+            self._next_snapshot = self._compute_next()
+        return self._next_snapshot
 
     def _compute_next(self) -> Snapshot:
         scores = []
-        rater_totals = self._compute_handed()
+        rater_totals = self._compute_rater_totals()
         for agent, record in sorted(self._records.items()):
             counted = [count_rating(rating, rater_totals) for rating in record.since]
             masses = Masses(record.good, record.bad).fold(counted)
@@ -329,7 +331,7 @@ class ReputationView:
         root = compute_root([schema.encode(score) for score in scores])
         return Snapshot(number=self.number + 1, root=root, scores=tuple(scores))
 
-    def _compute_handed(self) -> dict[bytes, Handed]:
+    def _compute_rater_totals(self) -> dict[bytes, Handed]:
         return compute_handed(
             rating for record in self._records.values() for rating in record.since
         )
@@ -358,7 +360,7 @@ class ReputationView:
         view.number = dumped.number
         view.settled_since = dumped.settled_since
         for row in dumped.records:
-            record = _Record(*row.masses)
+            record = _SellerRecord(*row.masses)
             ratings = row.ratings[-RATINGS_MAX:]
             record.ratings = tuple(Rating(*msgspec.structs.astuple(rating)) for rating in ratings)
             record.since.extend(Rating(*msgspec.structs.astuple(rating)) for rating in row.since)
@@ -380,50 +382,50 @@ class ReputationView:
         A row holds the seller, the task and the rater (zeros for none), the round, the grade's
         index, the good and the bad mass, and the rater's allowance.
         """
-        return bytes(self._uncounted)
+        return bytes(self._packed_uncounted)
 
     def restore(self, scores: Iterable[Score], uncounted: bytes) -> None:
         """Load the state of another view from the results of its `scores` and `pack_uncounted`.
         Raises InvalidSchema.
         """
-        if len(uncounted) % _RATING.size:
+        if len(uncounted) % _RATING_STRUCT.size:
             raise InvalidSchema(
-                f"{len(uncounted)} bytes of ratings, which have {_RATING.size} each"
+                f"{len(uncounted)} bytes of ratings, which have {_RATING_STRUCT.size} each"
             )
         self._records = {
-            score.agent: _Record(score.good, score.bad, score.score_ppm) for score in scores
+            score.agent: _SellerRecord(score.good, score.bad, score.score_ppm) for score in scores
         }
         self._ascending = Ascending()
         self.forget_counted()
-        for row in _RATING.iter_unpack(uncounted):
+        for row in _RATING_STRUCT.iter_unpack(uncounted):
             agent, task, rater, round_, grade, good, bad, allowance = row
             if grade >= len(_GRADES):
                 raise InvalidSchema(f"a rating has grade {grade}, and there are {len(_GRADES)}")
-            task = None if task == _NOBODY else task
-            rater = None if rater == _NOBODY else rater
+            task = None if task == _NO_ID else task
+            rater = None if rater == _NO_ID else rater
             self._add(agent, Rating(task, round_, _GRADES[grade], good, bad, rater, allowance))
 
     def _add(self, agent: bytes, rating: Rating) -> None:
-        self._records.setdefault(agent, _Record()).since.append(rating)
+        self._records.setdefault(agent, _SellerRecord()).since.append(rating)
         if not self._keeps_counted:
-            self._uncounted += _pack_rating(agent, rating)
-        self._next = None
+            self._packed_uncounted += _pack_rating(agent, rating)
+        self._next_snapshot = None
 
     def _apply_snapshot(self, fact: Snapshot) -> None:
         expected = self.compute_snapshot()
-        parts = self._parts
+        parts = self._pending_parts
         if not parts:
             parts = split_snapshot(expected) if fact.next_agent else [expected]
         if fact != parts[0]:
             raise InvalidSnapshot(f"snapshot {fact.number}: {expected.number} follows otherwise")
-        self._parts = parts[1:]
-        if self._parts:
+        self._pending_parts = parts[1:]
+        if self._pending_parts:
             return
-        rater_totals = self._compute_handed()
+        rater_totals = self._compute_rater_totals()
         self.number = fact.number
         self.settled_since = 0
-        self._uncounted.clear()
-        self._next = None
+        self._packed_uncounted.clear()
+        self._next_snapshot = None
         for score in expected.scores:
             record = self._records[score.agent]
             record.good = score.good

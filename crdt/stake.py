@@ -74,7 +74,7 @@ class StakeView:
         ]
         return tuple(sorted(rows))
 
-    def list_held(self, accounts: Iterable[bytes], bucket: Bucket) -> list[int]:
+    def list_bucket_balances(self, accounts: Iterable[bytes], bucket: Bucket) -> list[int]:
         """Returns each account's credits in the bucket, in the order of `accounts`."""
         return list(map(self._balances.get, zip(accounts, repeat(bucket)), repeat(0)))
 

@@ -44,11 +44,11 @@ class Connection(Node):
         self._place = make_place(home, url, token)
         self._committee = committee
         self._ca_file = ca_file
-        self._entered: list[Caller] = []
+        self._block_callers: list[Caller] = []
 
     @cached_property
     def _caller(self) -> Caller:  # type: ignore[override]
-        return finish(self._open(Blocking(self._choose_trust())))
+        return finish(self._open(Blocking(self._make_tls_context())))
 
     @cached_property
     def _node(self) -> AsyncNode:  # type: ignore[override]
@@ -63,7 +63,7 @@ class Connection(Node):
     def copy(self) -> "Connection":
         """Return a client of the same node that shares no HTTP connections with this one."""
         other = copy(self)
-        other._entered = []
+        other._block_callers = []
         for cached in ("_caller", "_node"):
             vars(other).pop(cached, None)
         return other
@@ -74,23 +74,23 @@ class Connection(Node):
             finish(self._caller.close())
 
     def __await__(self) -> Generator[Any, None, AsyncNode]:
-        return AsyncNode((yield from self._open(Waiting(self._choose_trust())).__await__()))
+        return AsyncNode((yield from self._open(Waiting(self._make_tls_context())).__await__()))
 
     async def __aenter__(self) -> AsyncNode:
-        self._entered.append(await self._open(Waiting(self._choose_trust())))
-        return AsyncNode(self._entered[-1])
+        self._block_callers.append(await self._open(Waiting(self._make_tls_context())))
+        return AsyncNode(self._block_callers[-1])
 
     async def __aexit__(self, *_: object) -> None:
-        await self._entered.pop().close()
+        await self._block_callers.pop().close()
 
     def __enter__(self) -> Node:
-        self._entered.append(finish(self._open(Blocking(self._choose_trust()))))
-        return _Entered(self._entered[-1], self)
+        self._block_callers.append(finish(self._open(Blocking(self._make_tls_context()))))
+        return _Entered(self._block_callers[-1], self)
 
     def __exit__(self, *_: object) -> None:
-        finish(self._entered.pop().close())
+        finish(self._block_callers.pop().close())
 
-    def _choose_trust(self) -> SSLContext | bool:
+    def _make_tls_context(self) -> SSLContext | bool:
         """Return the TLS context for checking the node's certificate, or False if the node is
         reached over plain HTTP.
 

@@ -9,7 +9,9 @@ MORE_CREDITS = (
     "to get credits, earn them (`econode share on`, `econode serve`), or have a partner send some"
     " (`econode stake transfer`); `econode stake show` has the balances"
 )
-_OLDER_NODE = "if the node's release is older than this client's, upgrade the node and restart it"
+_OLDER_NODE_REMEDY = (
+    "if the node's release is older than this client's, upgrade the node and restart it"
+)
 
 
 class Error(Exception):
@@ -215,5 +217,5 @@ def read_refusal(status: int, content: bytes) -> Refused:
     type_ = fields.pop("type").removeprefix(TYPE_PREFIX)
     is_unknown_route = status in (404, 405) and "openapi.json" in fields["remedy"]
     if is_unknown_route or "unknown field" in fields["detail"]:
-        fields["remedy"] = "; ".join(filter(None, (fields["remedy"], _OLDER_NODE)))
+        fields["remedy"] = "; ".join(filter(None, (fields["remedy"], _OLDER_NODE_REMEDY)))
     return Refused(status, type_, **fields)

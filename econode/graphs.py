@@ -80,7 +80,7 @@ class Named(NamedTuple):
             is_text = self.where.endswith(".script") and not self.mention.lower().endswith(".wasm")
             return decode(data).encode() if is_text else data
         except OSError as error:
-            raise _explain_absence(self.path, str(error.strerror), self.where) from None
+            raise _make_unreadable_error(self.path, str(error.strerror), self.where) from None
         except NotText as error:
             raise Error("not-text", str(error), str(self.path), "save it as UTF-8") from None
 
@@ -91,7 +91,7 @@ def list_files(graph: Mapping[str, Any], folder: Path) -> Iterator[Named]:
     Raises Error if a file is missing or two files conflict. The node validates the rest of the
     graph.
     """
-    files = list(_list_named(graph, folder))
+    files = list(_list_mentioned_files(graph, folder))
     unsplit = {file.mention: file for file in files if not file.is_list}
     sent_separately = {file.mention for file in files if file.is_apart}
     for file in files:
@@ -125,7 +125,7 @@ def check_names(paths: Iterable[Path], where: str) -> None:
             raise Error("same-name", detail, where, "rename one of them; nothing was submitted")
 
 
-def _list_named(graph: Mapping[str, Any], folder: Path) -> Iterator[Named]:
+def _list_mentioned_files(graph: Mapping[str, Any], folder: Path) -> Iterator[Named]:
     steps = graph.get("step")
     if not isinstance(steps, dict):
         return
@@ -137,10 +137,10 @@ def _list_named(graph: Mapping[str, Any], folder: Path) -> Iterator[Named]:
             is_apart = step.get("as_files") is True
             if key in ("file", "script") and isinstance(value, str):
                 is_list = key == "file" and step.get("each") in ("line", "member")
-                yield _find(value, where, folder)._replace(is_list=is_list, is_apart=is_apart)
+                yield _find_file(value, where, folder)._replace(is_list=is_list, is_apart=is_apart)
             elif key == "attach" and isinstance(value, list):
                 attached = [
-                    _find(attachment, where, folder)
+                    _find_file(attachment, where, folder)
                     for attachment in value
                     if isinstance(attachment, str)
                 ]
@@ -148,23 +148,23 @@ def _list_named(graph: Mapping[str, Any], folder: Path) -> Iterator[Named]:
                 yield from attached
             elif key == "files" and isinstance(value, str):
                 yield from (
-                    file._replace(is_apart=is_apart) for file in _match(value, where, folder)
+                    file._replace(is_apart=is_apart) for file in _glob_files(value, where, folder)
                 )
 
 
-def _find(name: str, where: str, folder: Path) -> Named:
+def _find_file(name: str, where: str, folder: Path) -> Named:
     path = folder / name
     if not path.exists():
-        raise _explain_absence(path, "there is no such file", where)
+        raise _make_unreadable_error(path, "there is no such file", where)
     return Named(name, where, path.name, path)
 
 
-def _explain_absence(path: Path, reason: str, where: str) -> Error:
+def _make_unreadable_error(path: Path, reason: str, where: str) -> Error:
     remedy = "paths are relative to the folder of the graph's file"
     return Error("no-file", f"cannot read {str(path)!r}: {reason}", where, remedy)
 
 
-def _match(pattern: str, where: str, folder: Path) -> Iterator[Named]:
+def _glob_files(pattern: str, where: str, folder: Path) -> Iterator[Named]:
     names = glob.glob(pattern, root_dir=folder, recursive=True)
     matches = sorted(name for name in names if (folder / name).is_file())
     if not matches:
@@ -204,8 +204,9 @@ async def submit(caller: Caller, job: Job, folder: str | os.PathLike[str], key: 
     if isinstance(job, Mapping):
         return await _submit(caller, job, Path(folder), key)
     path = Path(job)
+    graph = parse(path)
     try:
-        return await _submit(caller, parse(path), path.parent, key)
+        return await _submit(caller, graph, path.parent, key)
     except Error as error:
         if error.type == "invalid-graph" or error.where.startswith("step."):
             error.where = f"{path}: {error.where}"
@@ -233,7 +234,7 @@ async def put_files(caller: Caller, named: Iterable[Named]) -> dict[str, list[di
             else:
                 content = file.read()
         except (OSError, InvalidFileList) as error:
-            raise _explain_absence(file.path, str(error), file.where) from None
+            raise _make_unreadable_error(file.path, str(error), file.where) from None
         stored = await caller.ask_json("PUT", "/v1/blobs", content=content)
         reference = {"name": file.name, "digest": stored["digest"]}
         if reference not in files.setdefault(file.mention, []):

@@ -32,7 +32,7 @@ from econode.node import Node
 _TEXT_BYTES_MAX = 16 * 1024
 _HITS_MAX = 200
 _FIRST_PAGE = 16
-_ORDERS = {"$gt": operator.gt, "$gte": operator.ge, "$lt": operator.lt, "$lte": operator.le}
+_COMPARISONS = {"$gt": operator.gt, "$gte": operator.ge, "$lt": operator.lt, "$lte": operator.le}
 
 
 class NoteItem(SearchItem):
@@ -114,7 +114,7 @@ class EconodeStore(BaseStore):
 
     def _search(self, op: SearchOp) -> list[SearchItem]:
         items = map(NoteItem, self._list_candidates(op))
-        matching = (item for item in items if _fits(item.value, op.filter or {}))
+        matching = (item for item in items if _passes_filter(item.value, op.filter or {}))
         return list(islice(matching, op.offset, op.offset + op.limit))
 
     def _list_candidates(self, op: SearchOp) -> Iterator[Note]:
@@ -225,7 +225,7 @@ def _render(value: Any) -> str:
     return "" if value is None else str(value)
 
 
-def _fits(value: Any, wanted: Any) -> bool:
+def _passes_filter(value: Any, wanted: Any) -> bool:
     """Whether a value passes a filter. A value of another type than the filter's does not."""
     if isinstance(wanted, dict):
         if any(key.startswith("$") for key in wanted):
@@ -233,15 +233,15 @@ def _fits(value: Any, wanted: Any) -> bool:
                 _compare(value, operator_name, other) for operator_name, other in wanted.items()
             )
         return isinstance(value, dict) and all(
-            _fits(_follow(value, path), expected) for path, expected in wanted.items()
+            _passes_filter(_get_field(value, path), expected) for path, expected in wanted.items()
         )
     if isinstance(wanted, list | tuple):
         is_alike = isinstance(value, list) and len(value) == len(wanted)
-        return is_alike and all(map(_fits, value, wanted))
+        return is_alike and all(map(_passes_filter, value, wanted))
     return bool(value == wanted)
 
 
-def _follow(value: dict[str, Any], path: str) -> Any:
+def _get_field(value: dict[str, Any], path: str) -> Any:
     """Return the field called `path`, or else the nested field that the dots in `path` lead to.
     Returns None if there is neither."""
     if path in value:
@@ -255,14 +255,14 @@ def _follow(value: dict[str, Any], path: str) -> Any:
 def _compare(value: Any, operator_name: str, other: Any) -> bool:
     if operator_name in ("$eq", "$ne"):
         return bool(value == other) == (operator_name == "$eq")
-    if operator_name not in _ORDERS:
+    if operator_name not in _COMPARISONS:
         raise ValueError(
-            f"expected $eq, $ne, {', '.join(_ORDERS)} in a filter, got {operator_name!r}"
+            f"expected $eq, $ne, {', '.join(_COMPARISONS)} in a filter, got {operator_name!r}"
         )
     with suppress(TypeError, ValueError, OverflowError):  # LangGraph compares "10" as a number
-        return bool(_ORDERS[operator_name](float(value), float(other)))
+        return bool(_COMPARISONS[operator_name](float(value), float(other)))
     try:
-        return bool(_ORDERS[operator_name](value, other))
+        return bool(_COMPARISONS[operator_name](value, other))
     except TypeError:
         return False
 

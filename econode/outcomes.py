@@ -121,13 +121,13 @@ class OpenTask:
     outvoted: tuple[str, ...] = ()
     is_disputed: bool = False
     """Whether the task failed as not reproducible."""
-    is_earlier: bool = False
+    is_from_earlier_attempt: bool = False
     """Whether an earlier attempt at the job opened the task."""
     seen_until: int = 0
     """The log position up to which the task's deliveries of a result were already handled, so that
     events up to there are ignored."""
 
-    def note_fact(self, fact: Any) -> None:
+    def apply_fact(self, fact: Any) -> None:
         """Update this record from a fact, an event in the committee's log."""
         match fact["kind"]:
             case "spot_checked":
@@ -177,7 +177,7 @@ class OpenTask:
         callback that is no error: the other token answers, or the task is paid at its timeout.
         """
         try:
-            count = await self._judge(caller, accept) if accept else 0
+            count = await self._apply_accept(caller, accept) if accept else 0
             refused_ppm = _PPM * len(self.refused) // max(1, count)
             await self._pay(caller, _PPM - refused_ppm)
         except (InvalidPack, Refused) as error:
@@ -198,7 +198,7 @@ class OpenTask:
         if self.is_disputed:
             dispute, output = await self._fetch_dispute(caller)
             _, _, item_number = self.task.partition(".")
-            raise self._doubt(self.task, int(item_number or 0), dispute, output)
+            raise self._make_dispute_error(self.task, int(item_number or 0), dispute, output)
         if self.state != "settled":
             status = await caller.ask_json("GET", f"/v1/tasks/{self.task}")
             code = failure_codes.read_code(status)
@@ -209,7 +209,7 @@ class OpenTask:
             raise TaskFailed(self.task, detail, code or failure_codes.OTHER)
         return self._make_result(await self._fetch(caller), self.task, self.price)
 
-    async def end_all(
+    async def fetch_outcomes(
         self, caller: Caller, accept: Accept | None = None
     ) -> tuple[list[Done], list[Item[Input]]]:
         """Fetch the outcome of each input of a task that has ended.
@@ -221,10 +221,12 @@ class OpenTask:
         if len(self.inputs) > 1 and self.state == "failed" and not self.is_disputed:
             return [], list(self.inputs)
         outcome: Result | TaskFailed
-        is_unjudged = self.is_earlier and self.checks == "accepted" and not self.is_answered
+        is_unjudged = (
+            self.is_from_earlier_attempt and self.checks == "accepted" and not self.is_answered
+        )
         try:
             if accept and is_unjudged and self.state == "settled":
-                await self._judge(caller, accept)
+                await self._apply_accept(caller, accept)
             if len(self.inputs) > 1 and self.is_disputed:
                 return await self._unpack_disputed(caller)
             if len(self.inputs) > 1 and self.state == "settled" and not self.is_invalid:
@@ -285,7 +287,9 @@ class OpenTask:
                 left_out.append(item)
                 continue
             if status is None or index in dispute["items"] or not dispute["others_confirmed"]:
-                outcome = self._doubt(name, index, dispute, payload if status == OUTPUT else None)
+                outcome = self._make_dispute_error(
+                    name, index, dispute, payload if status == OUTPUT else None
+                )
             elif status == OUTPUT:
                 price = share_price(self.price, len(results), index)
                 outcome = self._make_result(payload, name, price)
@@ -305,7 +309,7 @@ class OpenTask:
             return dispute, (await caller.send("GET", path)).content
         return dispute, None
 
-    def _doubt(
+    def _make_dispute_error(
         self, task: str, number: int, dispute: dict[str, Any], output: bytes | None
     ) -> NotReproducible:
         executor = dispute["executor"]
@@ -334,7 +338,7 @@ class OpenTask:
     async def _pay(self, caller: Caller, paid_ppm: int) -> None:
         await caller.ask_json("POST", f"/v1/tasks/{self.task}/answer", body={"paid_ppm": paid_ppm})
 
-    async def _judge(self, caller: Caller, accept: Accept) -> int:
+    async def _apply_accept(self, caller: Caller, accept: Accept) -> int:
         """Note the results that `accept` refuses. Returns the number of all results."""
         if len(self.inputs) < 2:
             outputs = {0: await self._fetch(caller)}

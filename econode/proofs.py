@@ -45,7 +45,7 @@ def check_proof(
         ValueError: The proof is invalid, or from a committee that is not trusted.
         Error: Only the client is installed, or one of your modules shadows one of Econode's.
     """
-    _check_code()
+    _check_installation()
     import msgspec
 
     from identity.errors import EconodeError
@@ -69,7 +69,7 @@ def check_proof(
     return statement
 
 
-def _check_code() -> None:
+def _check_installation() -> None:
     """Raise Error if a package needed to check proofs is missing, or shadowed by a user's
     module."""
     for name in ("msgspec", "identity", "crdt", "protocols", "node"):

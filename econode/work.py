@@ -24,7 +24,7 @@ from econode.jobs.feeder import TASKS_PER_REQUEST as TASKS_PER_REQUEST
 from econode.jobs.feeder import Feeder, Parcel, is_away
 from econode.jobs.follower import FINAL_STATES as FINAL_STATES
 from econode.jobs.follower import Follower
-from econode.jobs.record import MARK_BYTES, Record
+from econode.jobs.record import MARK_BYTES, JobRecord
 from econode.jobs.scheduler import AHEAD, FIRST_TASKS, Pace, Scheduler
 from econode.outcomes import Accept as Accept
 from econode.outcomes import Done as Done
@@ -134,7 +134,7 @@ class Terms(TypedDict, total=False):
     specification: str
 
 
-_MEANING: dict[str, object] = {
+_RESULT_AFFECTING_TERMS: dict[str, object] = {
     **dict.fromkeys(("verification", "tolerance", "votes", "votes_max", "weights")),
     "sealed": False,
     "or_judged": False,
@@ -216,11 +216,11 @@ async def work_off(
         detail = f"expected at least 1 input in progress, got {ahead}"
         raise Error("invalid-option", detail, "ahead", "pass None to let the node choose")
     await _await_seller(caller, capability, terms)
-    record = Record(caller, name=name or capability, key=key, total=total, budget=budget)
+    record = JobRecord(caller, name=name or capability, key=key, total=total, budget=budget)
     await record.open()
     is_unconstrained = not terms.get("pool") and not terms.get("hurry")
     feeder = make_feeder(
-        caller, capability, inputs, terms, None, is_unconstrained and caller.is_anywhere
+        caller, capability, inputs, terms, None, is_unconstrained and caller.allows_any_committee
     )
     may_pack = is_unconstrained and (total is None or total > AHEAD)
     first_tasks = AHEAD if total is None else FIRST_TASKS
@@ -230,7 +230,7 @@ async def work_off(
     try:
         async with aclosing(drive(feeder, Follower(caller))) as events:
             async for event in events:
-                for outcome in await _take_outcomes(feeder, event, accept):
+                for outcome in await _collect_outcomes(feeder, event, accept):
                     if isinstance(outcome.outcome, TaskFailed):
                         progress |= {
                             "failed": progress["failed"] + 1,
@@ -248,7 +248,7 @@ async def work_off(
         await record.report(total=feeder.count, closed=True, **progress)
 
 
-async def _take_outcomes(
+async def _collect_outcomes(
     feeder: Feeder[Input], event: Parcel[Input] | OpenTask, accept: Accept | None
 ) -> list[Done]:
     if isinstance(event, Parcel):
@@ -260,8 +260,8 @@ async def _take_outcomes(
     if event.state not in FINAL_STATES:
         await event.answer(feeder.caller, accept)
         return []
-    outcomes, unfinished = await event.end_all(feeder.caller, accept)
-    feeder.put_back(unfinished)
+    outcomes, unfinished = await event.fetch_outcomes(feeder.caller, accept)
+    feeder.requeue(unfinished)
     return [outcome for outcome in outcomes if outcome.number >= 0]
 
 
@@ -272,7 +272,11 @@ def _make_marker(capability: str, terms: Terms) -> Callable[[Input], bytes]:
     before it. So repeated inputs get different marks, and each has its own task.
     """
     params = {**(terms.get("params") or {})}
-    work = capability, params, [terms.get(name, default) for name, default in _MEANING.items()]
+    work = (
+        capability,
+        params,
+        [terms.get(name, default) for name, default in _RESULT_AFFECTING_TERMS.items()],
+    )
     salt = json.dumps(work, sort_keys=True, default=str).encode()
     seen = Counter[bytes]()
 

@@ -174,7 +174,7 @@ def decode_hop(data: bytes, *, size_max: int) -> Any:
     return value
 
 
-def _measure(head: int) -> int:
+def _compute_item_size(head: int) -> int:
     """The number of bytes from the first byte `head` of a CBOR item to the start of the next item.
     Returns 0 for a string whose length is in the following bytes.
     """
@@ -186,7 +186,7 @@ def _measure(head: int) -> int:
     return 1 + argument_bytes
 
 
-_SIZES = tuple(map(_measure, range(256)))
+_ITEM_SIZES = tuple(map(_compute_item_size, range(256)))
 
 
 def has_more_items(data: bytes, items_max: int) -> bool:
@@ -199,7 +199,7 @@ def has_more_items(data: bytes, items_max: int) -> bool:
         return False
     offset = 0
     end = len(data)
-    sizes = _SIZES
+    sizes = _ITEM_SIZES
     try:
         for safe_offset in range(end - items_max, end + 1):
             if offset >= safe_offset:  # too few bytes are left to exceed the limit

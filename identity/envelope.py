@@ -30,7 +30,7 @@ _PROTECTED_BYTES = len(_PROTECTED_PREFIX) + keys.PUBLIC_KEY_BYTES
 
 # Fixed pieces of a statement's encoding (RFC 8949 section 3), so that it can be written and parsed
 # without a CBOR library.
-_BYTES = 2
+_BYTES_MAJOR_TYPE = 2
 _NO_HEADERS = b"\xa0"
 _SIGNATURE_HEAD = b"\x58\x40"
 _SIGNATURE_ITEM_BYTES = len(_SIGNATURE_HEAD) + keys.SIGNATURE_BYTES
@@ -58,7 +58,7 @@ class Context:
     kind: str
 
     def encode(self) -> bytes:
-        return _encode_place(DOMAIN, MAJOR, self.network, self.committee, self.epoch, self.kind)
+        return _encode_context(DOMAIN, MAJOR, self.network, self.committee, self.epoch, self.kind)
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +79,9 @@ class Statement:
 
     def check(self, network: bytes) -> None:
         """Raise InvalidSignature unless `signer` signed it for this context in `network`."""
-        external_aad = _encode_place(DOMAIN, MAJOR, network, self.committee, self.epoch, self.kind)
+        external_aad = _encode_context(
+            DOMAIN, MAJOR, network, self.committee, self.epoch, self.kind
+        )
         keys.verify(
             self.signer, _to_be_signed(external_aad, self.signer, self.payload), self.signature
         )
@@ -96,12 +98,12 @@ def parse(data: bytes, *, size_max: int) -> Statement:
 
     Raises InvalidCbor or InvalidSignature when the bytes are not of the form above.
     """
-    if len(data) <= size_max and (statement := _parse_usual(data)) is not None:
+    if len(data) <= size_max and (statement := _parse_fast(data)) is not None:
         return statement
     return _parse_any(data, size_max)
 
 
-def _parse_usual(data: bytes) -> Statement | None:
+def _parse_fast(data: bytes) -> Statement | None:
     """Parse the bytes that `sign` writes, in a fifth of `_parse_any`'s time; None for all others.
 
     Every CBOR head must be the shortest and the lengths must end exactly where `data` ends, so only
@@ -184,7 +186,7 @@ def rebuild(context: Context, signer: bytes, payload: bytes, signature: bytes) -
 
 
 @lru_cache(PLACES_CACHED_MAX)
-def _encode_place(
+def _encode_context(
     domain: str, major: int, network: bytes, committee: bytes, epoch: int, kind: str
 ) -> bytes:
     return cbor.encode([domain, major, network, committee, epoch, kind])
@@ -200,7 +202,7 @@ def _encode_bytes(data: bytes) -> bytes:
     """`data` as a CBOR byte string."""
     size = len(data)
     if size < 24:
-        return bytes((_BYTES << 5 | size,)) + data
+        return bytes((_BYTES_MAJOR_TYPE << 5 | size,)) + data
     if size < 1 << 8:
         return bytes((0x58, size)) + data
     if size < 1 << 16:

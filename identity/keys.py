@@ -74,7 +74,7 @@ def verify(public: bytes, message: bytes, signature: bytes) -> None:
         raise InvalidSignature("a key has 32 bytes and a signature 64")
     if not _fits(public, message, signature):
         raise ForgedSignature("the signature does not fit the key and the message")
-    if not _is_known_good(public):
+    if not _is_valid_point(public):
         raise InvalidSignature("the key is not of Ed25519's prime-order subgroup")
     if HAS_COFACTOR and not nacl.bindings.crypto_core_ed25519_is_valid_point(signature[:32]):
         raise InvalidSignature("R is not of Ed25519's prime-order subgroup")
@@ -90,7 +90,7 @@ def _fits(public: bytes, message: bytes, signature: bytes) -> bool:
 
 
 @functools.lru_cache(maxsize=4_096)  # only keys that have signed something come here
-def _is_known_good(public: bytes) -> bool:
+def _is_valid_point(public: bytes) -> bool:
     return bool(nacl.bindings.crypto_core_ed25519_is_valid_point(public))
 
 

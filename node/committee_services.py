@@ -29,7 +29,7 @@ class CommitteeServices:
         self.place = place
         self.services = place.services
         place.account.observe = self.services[Telemetry].observe_commit
-        place.account.tell = self._tell_submitted
+        place.account.tell = self._log_submitted
         for feature in load_features():
             is_idle = feature.is_idle_on(place.node)
             self.services.build(feature.per_committee, place, is_idle=is_idle)
@@ -38,7 +38,7 @@ class CommitteeServices:
         if place.light is not None:
             self.services.alarms.append(place.light.list_alarms)
 
-    def _tell_submitted(self, request: Request) -> None:
+    def _log_submitted(self, request: Request) -> None:
         tell_submitted(request, self.place.committee, self.place.name)
 
     async def join(self) -> None:

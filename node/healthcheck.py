@@ -11,7 +11,7 @@ import sys
 from pathlib import Path
 
 TIMEOUT_S = 3.0
-_ANY = {"0.0.0.0": "127.0.0.1", "::": "::1"}
+_LOOPBACK_FOR_WILDCARD = {"0.0.0.0": "127.0.0.1", "::": "::1"}
 
 
 def check(home: Path) -> str | None:
@@ -22,7 +22,9 @@ def check(home: Path) -> str | None:
         port = int(info["api_port"])
     except (OSError, ValueError, KeyError, TypeError):
         return "no node is running: its node.json cannot be read"
-    connection = http.client.HTTPConnection(_ANY.get(address, address), port, timeout=TIMEOUT_S)
+    connection = http.client.HTTPConnection(
+        _LOOPBACK_FOR_WILDCARD.get(address, address), port, timeout=TIMEOUT_S
+    )
     try:
         connection.request("GET", "/health")
         response = connection.getresponse()

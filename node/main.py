@@ -32,7 +32,7 @@ from node.native import promise as native
 from node.native.fitness import check_fitness
 from node.node import Node, open_node
 from node.problem import Problem
-from node.scripts.prepare import keep_ready
+from node.scripts.prepare import prepare_capabilities
 from protocols.genesis import Genesis
 
 logger = logging.getLogger("econode")
@@ -57,17 +57,17 @@ def run_node(home: Home, config: Config) -> int:
         notice = f"{native.PROGRAMS_UNDECIDED}; to choose, {native.PROGRAMS_REMEDY}"
         logger.info("%s", notice, extra=about("programs_undecided"))
     try_sandbox = partial(check_fitness, home.path, any(program_settings))
-    config = keep_ready(config, {native.TARGET: (native.NAME, try_sandbox)})
+    config = prepare_capabilities(config, {native.TARGET: (native.NAME, try_sandbox)})
     config = add_accepted_native(config)
     key = home.load_key(ask_passphrase)
     return trio.run(_run, home, config, key, home.load_genesis())
 
 
 async def _run(home: Home, config: Config, key: PrivateKey, genesis: Genesis) -> int:
-    stop = _Stop()
+    stop = _StopSignals()
     # Bind the API's socket first, so that a node whose API cannot start never votes.
     listener = _listen(home, config)
-    monitoring_listener = _listen_watchers(config)
+    monitoring_listener = _listen_for_monitoring(config)
     models_listener = _listen_for_models(config)
     open_files.raise_limit()
     accepting.install(listener)
@@ -104,7 +104,7 @@ def _listen(home: Home, config: Config) -> socket.socket:
     return api.bind(address, port)
 
 
-def _listen_watchers(config: Config) -> socket.socket | None:
+def _listen_for_monitoring(config: Config) -> socket.socket | None:
     """Bind the socket for monitoring tools, if `[api] watch_port` is set. Raises Problem."""
     settings = config.api
     if settings.watch_port:
@@ -120,7 +120,7 @@ def _listen_for_models(config: Config) -> socket.socket | None:
     return None
 
 
-class _Stop:
+class _StopSignals:
     """Turns signals into a request to stop.
 
     SIGTERM or Ctrl-C stops the node in order, or cancels its start, which may take long. A second
@@ -133,7 +133,7 @@ class _Stop:
     def __init__(self) -> None:
         self.asked = trio.Event()
         self.start = trio.CancelScope()
-        self.has_started = self.is_attended = False
+        self.has_started = self.is_by_ctrl_c = False
 
     async def watch(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         handled = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
@@ -145,7 +145,7 @@ class _Stop:
                     logger.info("SIGHUP: node.log is opened anew", extra=about("log_reopened"))
                     continue
                 signal.signal(signal.SIGINT, end_at_once)
-                self.is_attended = number == signal.SIGINT
+                self.is_by_ctrl_c = number == signal.SIGINT
                 self.asked.set()
                 if not self.has_started:
                     self.start.cancel()
@@ -155,7 +155,7 @@ async def _serve(
     home: Home,
     config: Config,
     node: Node,
-    stop: _Stop,
+    stop: _StopSignals,
     listener: socket.socket,
     monitoring_listener: socket.socket | None,
     models_listener: socket.socket | None,
@@ -196,7 +196,7 @@ async def _serve(
         )
         try:
             await stop.asked.wait()
-            node.is_stop_attended = stop.is_attended
+            node.is_stop_attended = stop.is_by_ctrl_c
             await node.withdraw()
             await node.driver.resign()
         finally:
@@ -207,7 +207,7 @@ async def _serve(
 async def _run_with_api(node: Node, service: NodeService, stop: trio.Event) -> None:
     async with trio.open_nursery() as nursery:
         for run in node.services.api_runs:
-            nursery.start_soon(node.ledger.troubles.contain, run, service)
+            nursery.start_soon(node.ledger.troubles.supervise, run, service)
         await stop.wait()
         nursery.cancel_scope.cancel()
 
@@ -227,13 +227,13 @@ def pick_error(group: BaseException) -> BaseException:
             return error
     for error in leaves:
         if isinstance(error, ListenError):
-            return _explain_listening(error)
+            return _explain_listen_error(error)
         if isinstance(error, EconodeError | TransportError):
             return Problem("node-failed", str(error))
     return leaves[0]
 
 
-def _explain_listening(error: ListenError) -> Problem:
+def _explain_listen_error(error: ListenError) -> Problem:
     in_use = f"[Errno {errno.EADDRINUSE}]" in str(error)
     return Problem(
         "port-in-use" if in_use else "cannot-listen",

@@ -133,9 +133,9 @@ class Node(NodeContext):
         await self._opener.open_all()
         await self.logs.load()
         await self.services.load()
-        await self._keep_genesis()
+        await self._store_genesis()
 
-    async def _keep_genesis(self) -> None:
+    async def _store_genesis(self) -> None:
         """Store the genesis as a blob: joining nodes fetch it by its digest, the network id.
 
         Call this after all services have pinned their blobs, because storing may evict others.
@@ -158,7 +158,7 @@ class Node(NodeContext):
             parts.start_vital(self.logs.run)
             parts.start_vital(self._opener.run)
             self.services.start(parts)
-            parts.start_soon(self._keep_peers)
+            parts.start_soon(self._refresh_peers)
             parts.start_soon(keep_releasing)
             parts.start_soon(self.driver.idle_polls.run)
             if self.config.network.multicast:
@@ -198,7 +198,7 @@ class Node(NodeContext):
             self.main.light.note_link(peer, is_up)
         self.services[Absences].note_link(peer, is_up)
 
-    async def _keep_peers(self) -> None:
+    async def _refresh_peers(self) -> None:
         """Refresh the peers to dial periodically: new members and addresses appear over time."""
         while True:
             self.logs.partners = self._list_partners()
@@ -228,7 +228,7 @@ async def open_node(
 
     Raises Problem, LedgerError, VoteLogError or ListenError when it cannot start or go on.
     """
-    _check_size(genesis, config, key)
+    _check_single_member(genesis, config, key)
     check_writable(home.path)
     network = genesis.compute_network_id()
     _note_lost_ledger(home, genesis, key)
@@ -246,7 +246,7 @@ async def open_node(
                 reserve_log(home.ledger_path)
                 node = Node(home, config, key, genesis, ledger, vote_log, grants, *stores)
                 await node.start()
-                _tell_size(node)
+                _warn_if_no_fault_tolerance(node)
                 async with trio.open_nursery() as nursery:
                     await nursery.start(node.executor.run)
                     await nursery.start(node.transport.run)
@@ -271,7 +271,7 @@ def _note_lost_ledger(home: Home, genesis: Genesis, key: PrivateKey) -> None:
         mark_restored(home.votes_path, 0)
 
 
-def _check_size(genesis: Genesis, config: Config, key: PrivateKey) -> None:
+def _check_single_member(genesis: Genesis, config: Config, key: PrivateKey) -> None:
     is_alone = [member.peer for member in genesis.members] == [compute_peer_id(key.public)]
     if is_alone and not config.consensus.allow_single:
         raise Problem(
@@ -283,7 +283,7 @@ def _check_size(genesis: Genesis, config: Config, key: PrivateKey) -> None:
         )
 
 
-def _tell_size(node: Node) -> None:
+def _warn_if_no_fault_tolerance(node: Node) -> None:
     """Warn if the committee is too small to survive a faulty member.
 
     The warning is logged only on a member: other nodes may not have caught up with membership

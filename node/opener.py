@@ -46,9 +46,9 @@ class Opener(Woken):
         docket: Docket,
     ) -> None:
         self._node = node
-        self._hire = hire
+        self._build_services = hire
         self._docket = docket
-        self._followers = (self, *followers)
+        self._listeners = (self, *followers)
         self.staff: dict[bytes, CommitteeServices] = {}
         """The services in each committee, by the committee's id."""
         super().__init__()
@@ -64,7 +64,7 @@ class Opener(Woken):
         """Open every place that the ledger knows of. Raises EconodeError or LedgerError."""
         node = self._node
         founding = node.genesis.make_committee()
-        await self._add(await open_place(node, MAIN_COMMITTEE, node.genesis, founding))
+        await self._register_place(await open_place(node, MAIN_COMMITTEE, node.genesis, founding))
         await self._open_formed()
 
     async def run(self) -> None:
@@ -93,10 +93,10 @@ class Opener(Woken):
             parent = todo.pop()
             for formed in list(parent.chain.state.formed()):
                 place = self._node.places.get(formed.committee)
-                if place is None and await self._is_wanted(parent, formed):
+                if place is None and await self._should_open(parent, formed):
                     todo.append(await self._open(parent, formed))
 
-    async def _is_wanted(self, parent: Place, formed: Formed) -> bool:
+    async def _should_open(self, parent: Place, formed: Formed) -> bool:
         node = self._node
         name = parent.name_child(formed.name)
         if (
@@ -127,7 +127,7 @@ class Opener(Woken):
         )
         name = parent.name_child(formed.name)
         place = await open_place(self._node, name, founding, committee)
-        await self._add(place)
+        await self._register_place(place)
         logger.info(
             "committee %s: n = %d, f = %d",
             name,
@@ -137,10 +137,10 @@ class Opener(Woken):
         )
         return place
 
-    async def _add(self, place: Place) -> None:
-        for follower in self._followers:
+    async def _register_place(self, place: Place) -> None:
+        for follower in self._listeners:
             self._node.driver.add_listener(place.id, follower)
-        services = self._hire(place)
+        services = self._build_services(place)
         await services.join()
         self._node.places[place.id] = place
         self.staff[place.id] = services

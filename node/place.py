@@ -120,7 +120,7 @@ class NodeContext:
         """Members of committees that this node may join, dialled to measure round trips."""
         self.partners: dict[str, tuple[bytes, ...]] = {}
         """For each feature's name, the accounts that the feature wants dialled: see `dial`."""
-        self.addresses = AddressBook(self.network, self._judge)
+        self.addresses = AddressBook(self.network, self._classify_peer)
         """The addresses that peers have signed; `node/features/peers/` exchanges them."""
         self.contacts: dict[bytes, list[KeptContact]] = {}
         """The nodes that this node's invitations to the network named, with their addresses."""
@@ -153,7 +153,7 @@ class NodeContext:
             self.key.seed,
             list(self.config.network.listen),
             network_id=self.network,
-            allow=self._may_link,
+            allow=self._may_connect,
             is_member=self._is_member,
             frame_bytes_max=FRAME_BYTES_MAX,
             relay_limits=read_limits(self.config.relay) if self.config.relay.enabled else None,
@@ -179,13 +179,13 @@ class NodeContext:
         """
         return any(place.is_account(key) for place in self.places.values())
 
-    def _may_link(self, key: bytes) -> bool:
+    def _may_connect(self, key: bytes) -> bool:
         """Whether a peer may send messages: it has an account, or an invitation named it. A new
         node knows no accounts yet, and learns them from the invitation's nodes.
         """
         return key in self.contacts or self.is_account(key)
 
-    def _judge(self, key: bytes) -> Standing:
+    def _classify_peer(self, key: bytes) -> Standing:
         if key == self.key.public or key in self.contacts or self._is_needed(key):
             return Standing.NEEDED
         if not self.is_account(key):
@@ -200,7 +200,7 @@ class NodeContext:
         before a restart. Other nodes find all accounts in their ledger.
         """
         if self.main.light is not None:
-            put_newest(self.main.light.met, key, None, REQUESTERS_MAX)
+            put_newest(self.main.light.known_accounts, key, None, REQUESTERS_MAX)
 
     def set_contacts(self, contacts: Iterable[KeptContact]) -> None:
         """Replace the list of contacts, the nodes that this node's invitations named. Contacts may
@@ -421,7 +421,7 @@ class Place:
 
     def is_account(self, key: bytes) -> bool:
         """Whether the key is a member's, or ever held credits in this committee."""
-        is_met = self.light is not None and key in self.light.met
+        is_met = self.light is not None and key in self.light.known_accounts
         return is_met or self.committee.is_member(key) or self.chain.state.stake.has(key)
 
     def estimate_agreed_ms(self) -> int:
@@ -445,7 +445,7 @@ class Place:
         Only a light node has to fetch them, and does so if its copy is older than `age_s_max`.
         """
         if self.light is not None:
-            await self.light.look_at_market(age_s_max)
+            await self.light.refresh_market(age_s_max)
 
     async def _resume_transfer(self) -> None:
         """Resume the download of a state snapshot that was under way when the node last stopped."""

@@ -15,7 +15,7 @@ T = TypeVar("T")
 Sample = tuple[str, tuple[str, ...], float]
 """A metric's name, the values of its labels in their order, and its value."""
 Job = Callable[[], Awaitable[object]]
-_LISTENER = ("on_executed", "on_certified", "on_transferred")
+_LISTENER_METHODS = ("on_executed", "on_certified", "on_transferred")
 
 
 class ServiceSet:
@@ -77,8 +77,8 @@ class ServiceSet:
         Raises TypeError for a service with only some of a listener's methods, or with a hook that
         needs arguments.
         """
-        missing = [name for name in _LISTENER if not hasattr(service, name)]
-        if 0 < len(missing) < len(_LISTENER):
+        missing = [name for name in _LISTENER_METHODS if not hasattr(service, name)]
+        if 0 < len(missing) < len(_LISTENER_METHODS):
             raise TypeError(
                 f"the service {type(service).__name__} lacks {' and '.join(missing)}; a service"
                 " that follows the log must define these methods, too"

@@ -130,7 +130,7 @@ AnyRecord = (
 _KINDS: dict[str, type[AnyRecord]] = {
     str(kind.__struct_config__.tag): kind for kind in get_args(AnyRecord)
 }
-_BYTES_HEADS = {24: 1, 25: 2, 26: 4}
+_LENGTH_SIZES = {24: 1, 25: 2, 26: 4}
 """Additional information of a CBOR head -> bytes of the length (RFC 8949 section 3)."""
 
 
@@ -202,8 +202,8 @@ def _encode_head(size: int) -> bytes:
 def _read_head(read: Callable[[int], bytes]) -> tuple[bytes, int]:
     head = _read_exactly(read, 1)
     size = head[0] - 0x40
-    if size in _BYTES_HEADS:
-        head += _read_exactly(read, _BYTES_HEADS[size])
+    if size in _LENGTH_SIZES:
+        head += _read_exactly(read, _LENGTH_SIZES[size])
         size = int.from_bytes(head[1:])
     elif not 0 <= size < 24:
         raise InvalidCbor("not a sequence of byte strings")

@@ -63,7 +63,7 @@ class _Fetch:
     strikes: dict[bytes, int] = field(default_factory=dict)
     offered_by: set[bytes] = field(default_factory=set)
     sources: set[bytes] = field(default_factory=set)
-    alone: bool = False  # all bytes from one source, to find a liar
+    is_single_source: bool = False  # all bytes from one source, to find a liar
     complete: bool = False
     timeouts: int = 0
 
@@ -122,7 +122,7 @@ class BlobTransfers:
         self._searches.pop(digest, None)
         fetch = self._fetches[digest] = _Fetch(digest, size, [])
         self._add_holders(fetch, holders)
-        return [*self._restart(fetch), *self._ask(fetch, now_ms)]
+        return [*self._restart(fetch), *self._request_chunks(fetch, now_ms)]
 
     def seek(self, digest: bytes, holder: bytes, now_ms: int) -> list[Action]:
         """Pull a blob of unknown size from a peer that may hold it. Ends as `fetch` does."""
@@ -212,8 +212,8 @@ class BlobTransfers:
             (liar,) = fetch.sources
             actions.append(Misbehaved(liar, "its bytes are not the blob it named"))
             self._drop_holder(fetch, liar)
-        fetch.alone = True
-        return [*actions, *self._restart(fetch), *self._ask(fetch, now_ms)]
+        fetch.is_single_source = True
+        return [*actions, *self._restart(fetch), *self._request_chunks(fetch, now_ms)]
 
     # --- messages, connections and timers -----------------------------------------------------
 
@@ -240,7 +240,7 @@ class BlobTransfers:
                 if search is not None and peer == search.holder:
                     del self._searches[message.digest]
                     return [Failed(message.digest, "it does not hold it")]
-                return self._without(peer, self._fetches.get(message.digest), now_ms)
+                return self._continue_without(peer, self._fetches.get(message.digest), now_ms)
 
     def peer_away(self, peer: bytes, now_ms: int) -> list[Action]:
         """The connection to `peer` broke: request its outstanding chunks from the next holder.
@@ -250,10 +250,10 @@ class BlobTransfers:
         for fetch in list(self._fetches.values()):
             has_outstanding = any(asked_peer == peer for asked_peer, _ in fetch.waiting.values())
             if has_outstanding and peer in fetch.holders and len(fetch.holders) > 1:
-                self._take_back(fetch, peer)
+                self._requeue_chunks(fetch, peer)
                 fetch.holders.remove(peer)
                 fetch.holders.append(peer)
-                actions += self._ask(fetch, now_ms)
+                actions += self._request_chunks(fetch, now_ms)
         return actions
 
     def peer_gone(self, peer: bytes, now_ms: int) -> list[Action]:
@@ -267,7 +267,7 @@ class BlobTransfers:
             actions.append(OfferEnded(peer, key[1], held=False))
         for fetch in list(self._fetches.values()):
             fetch.offered_by.discard(peer)
-            actions += self._without(peer, fetch, now_ms)
+            actions += self._continue_without(peer, fetch, now_ms)
         return actions
 
     def on_timer(self, now_ms: int) -> list[Action]:
@@ -296,9 +296,9 @@ class BlobTransfers:
         for fetch in list(self._fetches.values()):
             late = {peer for peer, deadline in fetch.waiting.values() if deadline <= now_ms}
             for peer in sorted(late):
-                self._strike(fetch, peer)
+                self._count_timeout(fetch, peer)
             if late:
-                actions += self._ask(fetch, now_ms)
+                actions += self._request_chunks(fetch, now_ms)
         return actions
 
     def _on_offer(self, peer: bytes, offer: BlobOffer) -> list[Action]:
@@ -336,7 +336,7 @@ class BlobTransfers:
             return []  # late: it was asked of somebody else
         if len(chunk.data) != fetch.chunk_size(chunk.offset):
             blame = Misbehaved(peer, "a chunk of another size than asked for")
-            return [blame, *self._without(peer, fetch, now_ms)]
+            return [blame, *self._continue_without(peer, fetch, now_ms)]
         del fetch.waiting[chunk.offset]
         fetch.sources.add(peer)
         fetch.strikes.pop(peer, None)
@@ -344,7 +344,7 @@ class BlobTransfers:
             if asked_peer == peer:  # the peer delivers, if slowly
                 fetch.waiting[offset] = (peer, now_ms + CHUNK_TIMEOUT_MS)
         write = Write(chunk.digest, chunk.offset, chunk.data)
-        return [write, *self._ask(fetch, now_ms)]
+        return [write, *self._request_chunks(fetch, now_ms)]
 
     # --- one fetch ----------------------------------------------------------------------------
 
@@ -360,7 +360,7 @@ class BlobTransfers:
         fetch.complete = False
         return [Begin(fetch.digest, fetch.size)]
 
-    def _ask(self, fetch: _Fetch, now_ms: int) -> list[Action]:
+    def _request_chunks(self, fetch: _Fetch, now_ms: int) -> list[Action]:
         """Request chunks until WINDOW_CHUNKS are outstanding, or end a fetch that is complete or
         hopeless."""
         if fetch.complete:
@@ -373,7 +373,7 @@ class BlobTransfers:
             return [failed, *self.cancel(fetch.digest)]
         peer = fetch.holders[0]
         actions: list[Action] = []
-        if fetch.alone and fetch.sources - {peer}:
+        if fetch.is_single_source and fetch.sources - {peer}:
             actions += self._restart(fetch)
         while fetch.missing and len(fetch.waiting) < WINDOW_CHUNKS:
             offset = fetch.missing.pop()
@@ -382,30 +382,30 @@ class BlobTransfers:
             actions.append(Send(peer, BlobWant(digest=fetch.digest, offset=offset, size=size)))
         return actions
 
-    def _strike(self, fetch: _Fetch, peer: bytes) -> None:
+    def _count_timeout(self, fetch: _Fetch, peer: bytes) -> None:
         """Count a timeout of `peer`, and leave its outstanding chunks to the next holder."""
         fetch.timeouts += 1
         fetch.strikes[peer] = fetch.strikes.get(peer, 0) + 1
-        self._take_back(fetch, peer)
+        self._requeue_chunks(fetch, peer)
         if fetch.strikes[peer] >= STRIKES_MAX:
             self._drop_holder(fetch, peer)
         elif peer in fetch.holders:
             fetch.holders.remove(peer)
             fetch.holders.append(peer)
 
-    def _without(self, peer: bytes, fetch: _Fetch | None, now_ms: int) -> list[Action]:
+    def _continue_without(self, peer: bytes, fetch: _Fetch | None, now_ms: int) -> list[Action]:
         if fetch is None or peer not in fetch.holders:
             return []
         self._drop_holder(fetch, peer)
-        return self._ask(fetch, now_ms)
+        return self._request_chunks(fetch, now_ms)
 
     def _drop_holder(self, fetch: _Fetch, peer: bytes) -> None:
         if peer in fetch.holders:
             fetch.holders.remove(peer)
         fetch.strikes.pop(peer, None)
-        self._take_back(fetch, peer)
+        self._requeue_chunks(fetch, peer)
 
-    def _take_back(self, fetch: _Fetch, peer: bytes) -> None:
+    def _requeue_chunks(self, fetch: _Fetch, peer: bytes) -> None:
         outstanding = [
             offset for offset, (asked_peer, _) in fetch.waiting.items() if asked_peer == peer
         ]

@@ -177,11 +177,19 @@ class Parameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_onl
         parameters from its default."""
         if self.halt_markets is not msgspec.UNSET:
             return self.halt_markets
-        return any(getattr(self, name) != getattr(_USUAL, name) for name in _HALTS)
+        return any(
+            getattr(self, name) != getattr(_DEFAULT_PARAMETERS, name) for name in _HALT_PARAMETERS
+        )
 
 
-_USUAL = Parameters()
-_HALTS = ("halt_deviation_ppm", "halt_window_ms", "halt_after_ms", "halt_awards_min", "halt_ms")
+_DEFAULT_PARAMETERS = Parameters()
+_HALT_PARAMETERS = (
+    "halt_deviation_ppm",
+    "halt_window_ms",
+    "halt_after_ms",
+    "halt_awards_min",
+    "halt_ms",
+)
 
 
 class Member(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

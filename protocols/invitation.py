@@ -53,7 +53,7 @@ class Invitation(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_d
 
 
 def write_line(invitation: Invitation) -> str:
-    return _write(schema.encode(invitation))
+    return _encode_line(schema.encode(invitation))
 
 
 def read_line(text: str) -> Invitation:
@@ -68,7 +68,7 @@ def read_line(text: str) -> Invitation:
     except ValueError:
         data = b""
     body = data[:-CHECK_BYTES]
-    if _write(body) != line:
+    if _encode_line(body) != line:
         raise InvalidInvitation("the invitation was changed or cut on its way")
     try:
         return schema.decode(body, Invitation, size_max=LINE_CHARS_MAX)
@@ -78,6 +78,6 @@ def read_line(text: str) -> Invitation:
         ) from None
 
 
-def _write(body: bytes) -> str:
+def _encode_line(body: bytes) -> str:
     checksum = hashlib.sha256(body).digest()[:CHECK_BYTES]
     return PREFIX + urlsafe_b64encode(body + checksum).decode().rstrip("=")

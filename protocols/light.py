@@ -205,10 +205,10 @@ def follow_epochs(
     committee = _read_members(anchor)
     followed: list[tuple[Committee, int]] = []
     for end in epochs:
-        began = _read_began(end)
+        began = _read_epoch_began(end)
         if began.epoch <= committee.epoch:
             continue  # the anchor is newer
-        committee, time_ms = _follow(committee, end, began)
+        committee, time_ms = _verify_epoch_change(committee, end, began)
         followed.append((committee, time_ms))
     return committee, followed
 
@@ -221,7 +221,7 @@ def _read_members(anchor: Anchor) -> Committee:
         raise InvalidSchema(f"the anchor: {error}") from None
 
 
-def _read_began(end: EpochEnd) -> EpochBegan:
+def _read_epoch_began(end: EpochEnd) -> EpochBegan:
     facts = _check_items(end.entry)
     if len(facts) != 1 or not isinstance(facts[0], EpochBegan):
         raise InvalidSchema("an epoch is ended by one EpochBegan")
@@ -230,15 +230,17 @@ def _read_began(end: EpochEnd) -> EpochBegan:
 
 def follow_end(committee: Committee, end: EpochEnd) -> Committee:
     """The epoch after `committee`'s, which `end` proves. Raises InvalidBytes."""
-    return _follow(committee, end, _read_began(end))[0]
+    return _verify_epoch_change(committee, end, _read_epoch_began(end))[0]
 
 
 def read_ended(end: EpochEnd) -> int:
     """The number of the epoch that `end` claims to end. Raises InvalidBytes."""
-    return _read_began(end).epoch - 1
+    return _read_epoch_began(end).epoch - 1
 
 
-def _follow(committee: Committee, end: EpochEnd, began: EpochBegan) -> tuple[Committee, int]:
+def _verify_epoch_change(
+    committee: Committee, end: EpochEnd, began: EpochBegan
+) -> tuple[Committee, int]:
     """The epoch after `committee`'s, and the agreed time at which it began."""
     header = end.entry.header
     if began.epoch != committee.epoch + 1:

@@ -53,7 +53,7 @@ def make_relay_pass(network: bytes, sender: bytes, relay: bytes) -> bytes:
 
 
 def write_reply(reply: JoinReply, network: bytes) -> str:
-    return _write(schema.encode(reply), network)
+    return _encode_line(schema.encode(reply), network)
 
 
 def read_reply(text: str, network: bytes) -> JoinReply:
@@ -65,7 +65,7 @@ def read_reply(text: str, network: bytes) -> JoinReply:
         body = urlsafe_b64decode(line.removeprefix(REPLY_PREFIX) + "==")[:-_CHECK_BYTES]
     except ValueError:
         body = b""
-    if _write(body, network) != line:
+    if _encode_line(body, network) != line:
         raise InvalidReply("the reply was changed or cut on its way, or is for another network")
     try:
         reply = schema.decode(body, JoinReply, size_max=REPLY_CHARS_MAX)
@@ -77,6 +77,6 @@ def read_reply(text: str, network: bytes) -> JoinReply:
     return reply
 
 
-def _write(body: bytes, network: bytes) -> str:
+def _encode_line(body: bytes, network: bytes) -> str:
     checksum = hashlib.sha256(network + body).digest()[:_CHECK_BYTES]
     return REPLY_PREFIX + urlsafe_b64encode(body + checksum).decode().rstrip("=")

@@ -159,7 +159,7 @@ class Seat:
         """End a pause. The ledger has synced everything up to `durable`."""
         self.catch_up.is_paused = False
         step = self.on_durable(durable, now_ms)
-        self.catch_up.tell_resumed(now_ms, step)
+        self.catch_up.announce_resumed(now_ms, step)
         return step
 
     def end_wait(self, now_ms: int) -> Step:
@@ -171,7 +171,7 @@ class Seat:
 
     def on_timer(self, now_ms: int) -> Step:
         if self.is_halted:
-            return self.catch_up.tell_paused(now_ms) if self.is_paused else Step()
+            return self.catch_up.announce_paused(now_ms) if self.is_paused else Step()
         step = self.catch_up.on_timer(now_ms)
         if self.ends is not None and self.ends.is_done(self.core.committee):
             self.ends = None
@@ -238,7 +238,7 @@ class Seat:
             case AskState() | FetchState() if self.is_paused:
                 return self._handle(peer, message, now_ms)
             case Status() if self.is_paused and self.core.is_member:
-                return self.catch_up.tell_paused(now_ms, peer)
+                return self.catch_up.announce_paused(now_ms, peer)
             case _:
                 return Step()
 
@@ -248,7 +248,7 @@ class Seat:
         new.
         """
         if step.executed:
-            self.catch_up.tell_followers(now_ms, step)
+            self.catch_up.notify_followers(now_ms, step)
         while entry := find_entry(self.core, self.catch_up.transfer.skipped):
             committee = entry.committee
             catch_up = self.catch_up

@@ -13,10 +13,10 @@ from identity.cbor import USUAL_UINT, read_usual_uint
 _VOTES_START = b"\xa3\x64type\x65votes\x69committee\x50"
 _STATEMENTS = b"\x6astatements"
 _COMMITTEE_END = len(_VOTES_START) + 16
-_ARRAY_AT = _COMMITTEE_END + len(_STATEMENTS)
-_ARRAY = 0x80
-_SHORT_BYTES = 0x58
-_IN_HEAD_MAX = 23
+_ARRAY_OFFSET = _COMMITTEE_END + len(_STATEMENTS)
+_CBOR_ARRAY = 0x80
+_CBOR_SHORT_BYTES = 0x58
+_INLINE_LENGTH_MAX = 23
 _SLOT_VOTE = re.compile(
     rb"(?:\xa3|(\xa4))\x63seq%b\x64view%b\x66digest\x58\x20(.{32})(?(1)\x68clock_ms%b)"
     % (USUAL_UINT, USUAL_UINT, USUAL_UINT),
@@ -26,28 +26,32 @@ _SLOT_VOTE = re.compile(
 
 def write_votes(committee: bytes, statements: Sequence[bytes]) -> bytes | None:
     """Encode a `Votes` frame; None unless it has at most 23 statements of 24 to 255 bytes each."""
-    if len(statements) > _IN_HEAD_MAX or len(committee) != 16:
+    if len(statements) > _INLINE_LENGTH_MAX or len(committee) != 16:
         return None
-    parts = [_VOTES_START, committee, _STATEMENTS, bytes((_ARRAY + len(statements),))]
+    parts = [_VOTES_START, committee, _STATEMENTS, bytes((_CBOR_ARRAY + len(statements),))]
     for statement in statements:
-        if not _IN_HEAD_MAX < len(statement) < 256:
+        if not _INLINE_LENGTH_MAX < len(statement) < 256:
             return None
-        parts += (bytes((_SHORT_BYTES, len(statement))), statement)
+        parts += (bytes((_CBOR_SHORT_BYTES, len(statement))), statement)
     return b"".join(parts)
 
 
 def read_votes(frame: bytes) -> tuple[bytes, tuple[bytes, ...]] | None:
     """The committee and the statements in a frame that `write_votes` made."""
-    if not frame.startswith(_VOTES_START) or frame[_COMMITTEE_END:_ARRAY_AT] != _STATEMENTS:
+    if not frame.startswith(_VOTES_START) or frame[_COMMITTEE_END:_ARRAY_OFFSET] != _STATEMENTS:
         return None
     statements: list[bytes] = []
-    offset = _ARRAY_AT + 1
+    offset = _ARRAY_OFFSET + 1
     end = len(frame)
-    while offset + 2 <= end and frame[offset] == _SHORT_BYTES and len(statements) < _IN_HEAD_MAX:
+    while (
+        offset + 2 <= end
+        and frame[offset] == _CBOR_SHORT_BYTES
+        and len(statements) < _INLINE_LENGTH_MAX
+    ):
         start = offset + 2
         offset = offset + 2 + frame[offset + 1]
         statements.append(frame[start:offset])
-    if offset != end or frame[_ARRAY_AT] != _ARRAY + len(statements):
+    if offset != end or frame[_ARRAY_OFFSET] != _CBOR_ARRAY + len(statements):
         return None
     return frame[len(_VOTES_START) : _COMMITTEE_END], tuple(statements)
 

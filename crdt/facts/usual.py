@@ -13,8 +13,8 @@ from crdt.moves import Bucket, Move
 from identity import cbor, schema
 from identity.cbor import encode_bytes, encode_uint
 
-_BUCKETS = {name: cbor.encode(name) for name in get_args(Bucket)}
-_PAID = b"\xa5\x62to%b\x64kind\x64paid\x65moves\x82%b%b\x66amount%b\x67account%b"
+_ENCODED_BUCKETS = {name: cbor.encode(name) for name in get_args(Bucket)}
+_PAID_TEMPLATE = b"\xa5\x62to%b\x64kind\x64paid\x65moves\x82%b%b\x66amount%b\x67account%b"
 """A template of the encoded payment: a CBOR map with its five keys in deterministic order, and an
 array of two moves.
 """
@@ -25,7 +25,7 @@ def encode_paid(fact: Paid) -> bytes:
     if len(fact.moves) != 2:
         return schema.encode(fact)
     fee, paid = fact.moves
-    return _PAID % (
+    return _PAID_TEMPLATE % (
         encode_bytes(fact.to),
         _encode_move(fee),
         _encode_move(paid),
@@ -37,8 +37,8 @@ def encode_paid(fact: Paid) -> bytes:
 def _encode_move(move: Move) -> bytes:
     return b"\x85%b%b%b%b%b" % (
         encode_bytes(move.source),
-        _BUCKETS[move.source_bucket],
+        _ENCODED_BUCKETS[move.source_bucket],
         encode_bytes(move.target),
-        _BUCKETS[move.target_bucket],
+        _ENCODED_BUCKETS[move.target_bucket],
         encode_uint(move.amount),
     )

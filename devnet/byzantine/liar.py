@@ -14,7 +14,7 @@ from protocols.economy.operations.operation import Offer
 
 
 def offer_again(honest: Callable[[Agent], None]) -> Callable[[Agent], None]:
-    """Wrap `Agent._offer`, so that capabilities with a strike are offered again at once."""
+    """Wrap `Agent._submit_offer`, so that capabilities with a strike are offered again at once."""
 
     def offer(agent: Agent) -> None:
         state = agent._place.chain.state
@@ -30,6 +30,6 @@ def offer_again(honest: Callable[[Agent], None]) -> Callable[[Agent], None]:
 
 
 if __name__ == "__main__":
-    setattr(Agent, "_offer", offer_again(Agent._offer))  # noqa: B010 - replaced on purpose
+    setattr(Agent, "_submit_offer", offer_again(Agent._submit_offer))  # noqa: B010 - replaced on purpose
     setattr(Trials, "holds_back", lambda *_: False)  # noqa: B010 - it offers what it knows is wrong
     main()

@@ -1,10 +1,10 @@
 """An evolutionary test of whether cheating pays when buyers call sellers directly.
 
-This is a model around the real checking policy, `find_one_in`; no ledger runs. Sellers take packs
-(batches of inputs) in turn, and are paid by time before any check. A liar sleeps instead of
-working, so it bills the honest time at no cost. After delivery the buyer has a second seller repeat
-a random sample, and settles any difference on its own machine. A check looks like any other call,
-so no strategy treats checks differently.
+This is a model around the real checking policy, `compute_check_interval`; no ledger runs. Sellers
+take packs (batches of inputs) in turn, and are paid by time before any check. A liar sleeps instead
+of working, so it bills the honest time at no cost. After delivery the buyer has a second seller
+repeat a random sample, and settles any difference on its own machine. A check looks like any other
+call, so no strategy treats checks differently.
 
 A seller that is caught is avoided, and returns in the next generation under a new key. The key
 costs the fees of an invitation, a bond and an offer. No rule takes the old bond, which is assumed
@@ -28,7 +28,7 @@ from devnet.experiments.selection import (
     Course,
     imitate,
 )
-from econode.pool.scheduling.check_rate import ONE_IN_MAX, find_one_in
+from econode.pool.scheduling.check_rate import CHECK_INTERVAL_MAX, compute_check_interval
 from protocols.genesis import Parameters
 
 PATIENT = "lies once trusted"
@@ -48,10 +48,11 @@ class DirectSetting:
     """The conditions of one experiment. A generation has `packs` packs of `pack_calls` calls.
 
     `cheat` is the dishonest strategy. With `has_policy`, how often a seller is checked depends on
-    its record; without it, one result in `ONE_IN_MAX` is checked. With `is_traced`, the buyer sees
-    that an outvoted account invited a new key, and treats that key as suspect. (A light node cannot
-    see that, and an inviter with a clean record hides it.) A patient liar works honestly until it
-    is checked at the lowest rate, and for at least `honest_calls` calls under each key.
+    its record; without it, one result in `CHECK_INTERVAL_MAX` is checked. With `is_traced`, the
+    buyer sees that an outvoted account invited a new key, and treats that key as suspect. (A light
+    node cannot see that, and an inviter with a clean record hides it.) A patient liar works
+    honestly until it is checked at the lowest rate, and for at least `honest_calls` calls under
+    each key.
     """
 
     cheat: str
@@ -137,12 +138,12 @@ class _Market:
 
     def _find_one_in(self, seller: _Seller) -> int:
         if not self._setting.has_policy:
-            return ONE_IN_MAX
-        return find_one_in(seller.passed, seller.is_suspect)
+            return CHECK_INTERVAL_MAX
+        return compute_check_interval(seller.passed, seller.is_suspect)
 
     def _run(self, seller: _Seller, calls: int) -> bool:
         """Pay the seller for the time of `calls` calls. Return whether it did the work."""
-        is_trusted = self._find_one_in(seller) == ONE_IN_MAX
+        is_trusted = self._find_one_in(seller) == CHECK_INTERVAL_MAX
         waits = not is_trusted or seller.calls < self._setting.honest_calls
         works = seller.strategy == HONEST or (seller.strategy == PATIENT and waits)
         seller.calls += calls

@@ -41,7 +41,7 @@ def score_durations(tasks: Iterable[tuple[int, float]]) -> tuple[float, float]:
             held.append(ms <= forecast)
             loss += compute_loss(0.9, forecast, ms)
             plain += compute_loss(0.9, durations.list_forecasts(size)[ALL], ms)
-        durations.note(size, ms)
+        durations.record(size, ms)
     return sum(held) / len(held), loss / plain
 
 
@@ -53,7 +53,7 @@ def score_demand(values: Sequence[float], interval_s: int) -> tuple[float, str]:
     plain = 0.0
     used = Counter[str]()
     for value, later in zip(values, values[AHEAD:], strict=False):
-        demand.note(value)
+        demand.record(value)
         error = error + abs(demand.forecast - later)
         plain = plain + abs(value - later)
         used[demand.contest.best] += 1

@@ -23,7 +23,7 @@ from crdt.facts import Awarded, Fact, TaskEnded, TaskTerms, WorkCommitted
 from crdt.facts.tasks import Mechanism
 from devnet.sim.market.crowd import CAPABILITY, Crowd
 from node.home.config import NEW_HOME, Agent
-from protocols.agents.quotes import Seller, Supply, Wanted, make_quote
+from protocols.agents.quotes import RequestedTerms, Seller, Supply, make_quote
 from protocols.agents.strategies import Cost
 from protocols.economy.operations.operation import Offer
 from protocols.economy.operations.tasks import CancelTask
@@ -78,7 +78,7 @@ class _Timed(Crowd):
 
     @property
     def track(self) -> Track:
-        known = self.history.known.get(CAPABILITY.id)
+        known = self.history.stats.get(CAPABILITY.id)
         return known.own if known else Track()
 
     def has_run(self, key: bytes, task: bytes) -> bool:
@@ -215,7 +215,7 @@ def hurry(tasks: int, *, has_copies: bool) -> tuple[float, float]:
     for number in range(tasks):
         stalls = random.Random(number).random() < STALLED
         terms = TaskTerms(run_us=crowd.track.find_run_us(crowd.input_bytes) or UNSET)
-        quote = make_quote(crowd.state, supply, Wanted(crowd.input_bytes, terms))
+        quote = make_quote(crowd.state, supply, RequestedTerms(crowd.input_bytes, terms))
         crowd.prices = dict.fromkeys(crowd.members, quote.asks[0])
         crowd.open(1, quote.budget, quote.terms)
         (first,) = books.tasks
@@ -244,7 +244,7 @@ def _race(crowd: _Timed, allowance: copies.Allowance) -> int:
         one = books.tasks.get(first)
         two = books.tasks.get(copy)
         usual_ms = crowd.track.run.forecast(task.input_bytes)
-        if loser := copies.choose_needless(one, two, has_copy_won=copy in settled):
+        if loser := copies.choose_task_to_cancel(one, two, has_copy_won=copy in settled):
             crowd.run([(crowd.buyer, CancelTask(loser.id))])
         elif (
             one

@@ -43,7 +43,7 @@ from protocols.economy.state import EconomyState
 from protocols.economy.task_terms import compute_escrow
 from protocols.genesis import Allotment, Founding, Genesis, Member, Parameters
 from protocols.growth import buying
-from protocols.growth.consent import Consent, compute_allowance, has_settled
+from protocols.growth.consent import Consent, compute_allowance, has_joined
 from protocols.growth.forming import Founder
 from protocols.growth.load import Gauge, Report
 from protocols.growth.working import Mover, plan_move
@@ -330,9 +330,11 @@ class World:
         machine = self._machines[me]
         followed = self._list_grown(me)
         allowance = self._read_allowance(machine)
-        there = next((each for each in followed if not has_settled(me, each.state)), None)
+        there = next((each for each in followed if not has_joined(me, each.state)), None)
         if there is None:
-            due = mover.look(main, reports, [each.id for each in followed], allowance, _LOOK_MS)
+            due = mover.list_joinable(
+                main, reports, [each.id for each in followed], allowance, _LOOK_MS
+            )
             if chosen := mover.choose({formed.committee: 1 for formed in due}):
                 self._logs[chosen].followers[me] = machine
         elif not there.pending.get(me):
@@ -363,10 +365,10 @@ class World:
         best, _ = buying.choose_queue(consent, home, queues, TASKS_PER_REQUEST)
         there = self._logs[best.committee].state
         is_waiting = best is home or buyer.on_the_way[best.committee]
-        if not is_waiting and buying.is_low(consent, there, best, most):
+        if not is_waiting and buying.needs_top_up(consent, there, best, most):
             allowance = self._read_allowance(buyer)
             sizes = (most, len(queues), allowance)
-            if amount := buying.compute_sum(consent, main.state, there, best, *sizes):
+            if amount := buying.compute_lump_sum(consent, main.state, there, best, *sizes):
                 self._send(buyer, op.Export(best.committee, me, amount))
         states = {queue.committee: self._logs[queue.committee].state for queue in queues}
         paid = {id_: buying.count_spendable(consent, x) // most for id_, x in states.items()}

@@ -31,7 +31,9 @@ def refer(
         verb: str, actor: str, method: str, arguments: Sequence[Any], keywords: Mapping[str, Any]
     ) -> Any:
         body = {"actor": actor, "method": method, "arguments": arguments, "keywords": keywords}
-        return finish(_ask(caller, verb, {**body, "seconds": seconds}, key or uuid.uuid4().hex))
+        return finish(
+            _post_message(caller, verb, {**body, "seconds": seconds}, key or uuid.uuid4().hex)
+        )
 
     return ActorRef(address, partial(deliver, "call"), partial(deliver, "send"))
 
@@ -41,7 +43,7 @@ def refer_blocking(caller: Caller, address: str, seconds: float, key: str | None
     return refer(caller, address, seconds, key, transport.finish)
 
 
-async def _ask(caller: Caller, verb: str, body: dict[str, Any], key: str) -> Any:
+async def _post_message(caller: Caller, verb: str, body: dict[str, Any], key: str) -> Any:
     # Imported late, since most programs call no actor.
     from econode.formats.actor_values import encode
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from econode.errors import Error, NotRunning
 
-_ANY = {"0.0.0.0": "127.0.0.1", "::": "::1"}
+_LOOPBACK_FOR_WILDCARD = {"0.0.0.0": "127.0.0.1", "::": "::1"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,16 +38,16 @@ class Place:
         """Return the node's current address. Raises NotRunning if no node runs in the home
         directory."""
         if self.url is not None:
-            return Address(self.url.rstrip("/"), self.token or _read(self.home / "api.token"))
+            return Address(self.url.rstrip("/"), self.token or _read_token(self.home / "api.token"))
         info = _read_info(self.home)
         url = make_url(info["api_address"], info["api_port"])
-        return Address(url, self.token or _read(self.home / "api.token"), info["peer_id"])
+        return Address(url, self.token or _read_token(self.home / "api.token"), info["peer_id"])
 
 
 def make_url(address: str, port: int) -> str:
     """Return the URL at which programs on this machine reach a server that listens on `address` and
     `port`. A wildcard address, such as `0.0.0.0`, is replaced by the loopback address."""
-    host = _ANY.get(address, address)
+    host = _LOOPBACK_FOR_WILDCARD.get(address, address)
     if ":" in host:
         return f"http://[{host}]:{port}"
     return f"http://{host}:{port}"
@@ -84,7 +84,7 @@ def _read_info(home: Path) -> dict[str, Any]:
         raise Error("bad-home", detail, str(home), "restart the node") from None
 
 
-def _read(path: Path) -> str:
+def _read_token(path: Path) -> str:
     try:
         return path.read_text(encoding="utf-8").strip()
     except (OSError, UnicodeDecodeError) as error:

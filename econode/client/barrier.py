@@ -52,10 +52,10 @@ class Barrier:
     def __init__(self, cell: Cell, parties: int, party: str | None) -> None:
         self._cell = cell
         self._parties = parties
-        self._fence = 0
+        self._fencing_token = 0
         if not isinstance(parties, int) or not 2 <= parties <= PARTIES_MAX:
             detail = f"expected 2 to {PARTIES_MAX} parties, got {parties!r}"
-            raise self._explain("invalid-request", detail, "pass a whole number in that range")
+            raise self._make_error("invalid-request", detail, "pass a whole number in that range")
         name = uuid.uuid4().bytes if party is None else party.encode(errors="surrogateescape")
         self._id = hashlib.sha256(name).hexdigest()[:ID_CHARS]
 
@@ -88,13 +88,13 @@ class Barrier:
             raise
 
     async def _cross(self, timeout: Patience) -> int:
-        while not self._fence:
-            await self._come()
+        while not self._fencing_token:
+            await self._try_register()
         stored = await self._cell.read()
-        while (state := self._parse(stored)).passed < self._fence:
-            if state.fence != self._fence or self._id not in state.waiting:
+        while (state := self._parse(stored)).passed < self._fencing_token:
+            if state.fence != self._fencing_token or self._id not in state.waiting:
                 detail = "the barrier was deleted, or a party with the same name has left it"
-                raise self._explain("barrier-broken", detail, "wait at the barrier again")
+                raise self._make_error("barrier-broken", detail, "wait at the barrier again")
             if timeout.left_s:
                 stored = await self._cell.watch(stored["revision"], timeout)
             elif await self._leave():
@@ -102,12 +102,12 @@ class Barrier:
                     f"only {len(state.waiting)} of {state.parties} parties arrived at the barrier"
                     " in time"
                 )
-                raise self._explain("timeout", detail, "start the others, or wait longer")
+                raise self._make_error("timeout", detail, "start the others, or wait longer")
             else:  # the last party has arrived meanwhile
                 stored = await self._cell.read()
-        return self._fence
+        return self._fencing_token
 
-    async def _come(self) -> None:
+    async def _try_register(self) -> None:
         """Try once to register this party at the barrier and to learn the round's fencing token.
         The attempt has no effect if another program updates the barrier at the same time."""
         stored = await self._cell.read()
@@ -117,21 +117,21 @@ class Barrier:
                 f"the programs already waiting at this barrier expect {state.parties} parties, but"
                 f" this call gave {self._parties}"
             )
-            raise self._explain("cell-in-use", detail, "use the same number everywhere")
+            raise self._make_error("cell-in-use", detail, "use the same number everywhere")
         fence = state.fence
         if self._id not in state.waiting:
             state.waiting.append(self._id)
         if len(state.waiting) == state.parties:
             state = _Round(state.parties, [], 0, fence)
         if revision := await self._cell.swap(stored["revision"], state.render()):
-            self._fence = fence or revision
+            self._fencing_token = fence or revision
 
     async def _leave(self) -> bool:
         """Remove this party from the barrier. Returns False if the party was not waiting there."""
         while True:
             stored = await self._cell.read()
             state = self._parse(stored)
-            if self._id not in state.waiting or self._fence not in (0, state.fence):
+            if self._id not in state.waiting or self._fencing_token not in (0, state.fence):
                 return False
             state.waiting.remove(self._id)
             if await self._cell.swap(stored["revision"], state.render()):
@@ -155,5 +155,5 @@ class Barrier:
                     return _Round(parties, waiting, fence or stored["revision"], passed)
         raise self._cell.explain_other_use(stored, "barrier")
 
-    def _explain(self, type_: str, detail: str, remedy: str) -> Error:
+    def _make_error(self, type_: str, detail: str, remedy: str) -> Error:
         return Error(type_, detail, f"barrier {self._cell.name}", remedy)

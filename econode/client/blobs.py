@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 
 from econode.client.caller import Caller
 
-SEVERAL_MAX, SEVERAL_BYTES_MAX = 64, 1 << 20
+BATCH_INPUTS_MAX, BATCH_BYTES_MAX = 64, 1 << 20
 """The most inputs, and the most bytes, that one `PUT /v1/blobs/several` accepts."""
 
 
@@ -14,7 +14,7 @@ async def put_all(caller: Caller, inputs: Iterable[bytes], sealed: bool = False)
     same order."""
     params = {"sealed": "true"} if sealed else None
     digests = []
-    for batch in _pack(inputs):
+    for batch in _split_into_batches(inputs):
         if len(batch) == 1:
             stored = [await caller.ask_json("PUT", "/v1/blobs", params, content=batch[0])]
         else:
@@ -24,11 +24,11 @@ async def put_all(caller: Caller, inputs: Iterable[bytes], sealed: bool = False)
     return digests
 
 
-def _pack(inputs: Iterable[bytes]) -> Iterator[list[bytes]]:
+def _split_into_batches(inputs: Iterable[bytes]) -> Iterator[list[bytes]]:
     batch: list[bytes] = []
     size = 0
     for data in inputs:
-        if batch and (len(batch) == SEVERAL_MAX or size + len(data) > SEVERAL_BYTES_MAX):
+        if batch and (len(batch) == BATCH_INPUTS_MAX or size + len(data) > BATCH_BYTES_MAX):
             yield batch
             batch = []
             size = 0

@@ -30,8 +30,8 @@ PATIENCE_S = 60.0
 """Seconds for which a request is retried while the node is down, busy or still processing it."""
 REPEAT_S = 0.2
 NO_STREAM = "too-many-streams"
-_CHANGES = frozenset({"POST", "PUT", "DELETE"})
-_BEFORE_KEY = frozenset({401, 403, 421})
+_MUTATING_METHODS = frozenset({"POST", "PUT", "DELETE"})
+_EARLY_REFUSAL_STATUSES = frozenset({401, 403, 421})
 """Statuses with which the node may refuse a request before it reads the idempotency key. If a retry
 gets one, it remains unknown whether an earlier attempt took effect."""
 
@@ -55,11 +55,11 @@ class Caller:
         committee: str | None,
         patience_s: float | None = None,
     ) -> None:
-        self._find = find
+        self._find_address = find
         self._transport = transport
         self.committee = "main" if committee is None else committee
-        self.is_anywhere = committee is None
-        self._patience_s = PATIENCE_S if patience_s is None else patience_s
+        self.allows_any_committee = committee is None
+        self._retry_timeout_s = PATIENCE_S if patience_s is None else patience_s
         self._address: Address | None = None
 
     def at(self, committee: str) -> "Caller":
@@ -68,7 +68,7 @@ class Caller:
         connections."""
         other = copy(self)
         other.committee = committee
-        other.is_anywhere = False
+        other.allows_any_committee = False
         return other
 
     async def close(self) -> None:
@@ -96,13 +96,15 @@ class Caller:
         Raises Refused, NotRunning or NoAnswer.
         """
         headers = {}
-        if method in _CHANGES:
+        if method in _MUTATING_METHODS:
             headers["idempotency-key"] = key or uuid.uuid4().hex
         started_at = time.monotonic()
         lost: NoAnswer | None = None
         while True:
             try:
-                request = await self._make(method, path, params, headers, content, answer_s)
+                request = await self._build_request(
+                    method, path, params, headers, content, answer_s
+                )
                 answer = await self._transport.ask(request)
                 if answer.status < 400:
                     return answer
@@ -110,7 +112,7 @@ class Caller:
             except (NotRunning, NoAnswer, Refused) as failure:
                 if isinstance(failure, NoAnswer):
                     lost = failure
-                await self._pause(failure, started_at, lost)
+                await self._wait_before_retry(failure, started_at, lost)
 
     async def ask_json(
         self,
@@ -131,7 +133,7 @@ class Caller:
     async def open_socket(self, path: str, params: Mapping[str, Any], subprotocol: str) -> Upgraded:
         """Open a WebSocket, for a blocking client. Raises Refused, NotRunning or NoAnswer."""
         assert isinstance(self._transport, Blocking)
-        request = await self._make("GET", path, params, make_handshake(subprotocol), b"")
+        request = await self._build_request("GET", path, params, make_handshake(subprotocol), b"")
         if isinstance(opened := self._transport.upgrade(request), Answer):
             raise _read_failure(request, opened)
         return opened
@@ -147,7 +149,7 @@ class Caller:
         """Yield the body of the response to a GET, or to a POST of `content`, in pieces. Raises
         Refused, NotRunning or NoAnswer."""
         method = "GET" if content is None else "POST"
-        request = await self._make(method, path, params, {}, content or b"", answer_s)
+        request = await self._build_request(method, path, params, {}, content or b"", answer_s)
         async with aclosing(self._transport.stream(request)) as pieces:
             async for piece in pieces:
                 if isinstance(piece, Answer):
@@ -181,7 +183,7 @@ class Caller:
         started_at = time.monotonic()
         while True:
             try:
-                request = await self._make("GET", path, params, headers, b"")
+                request = await self._build_request("GET", path, params, headers, b"")
                 async with aclosing(read_events(self._transport.stream(request))) as events:
                     async for event in events:
                         yield event
@@ -191,13 +193,15 @@ class Caller:
             except (NotRunning, Refused) as failure:
                 if failure.type == NO_STREAM and not queues:
                     raise
-                if isinstance(failure, Refused) and _is_of_proxy(failure):
+                if isinstance(failure, Refused) and _is_proxy_error(failure):
                     break
-                await self._pause(failure, started_at)
+                await self._wait_before_retry(failure, started_at)
         self._address = None  # look it up again, to notice a hung or stopped node
         await self._transport.sleep(REPEAT_S)
 
-    async def _pause(self, failure: Error, started_at: float, lost: NoAnswer | None = None) -> None:
+    async def _wait_before_retry(
+        self, failure: Error, started_at: float, lost: NoAnswer | None = None
+    ) -> None:
         """Sleep before the next attempt, or raise `failure` if a retry is useless or time is up.
 
         If an earlier attempt may have taken effect, raises that attempt's `lost` error instead.
@@ -206,17 +210,17 @@ class Caller:
             case Refused(status=429) | NoAnswer(is_late=True):
                 timeout_s = PATIENCE_S
             case Refused(status=status) if status != 503:
-                is_unread = status in _BEFORE_KEY or failure.type == "unexpected-answer"
+                is_unread = status in _EARLY_REFUSAL_STATUSES or failure.type == "unexpected-answer"
                 raise lost if lost and is_unread else failure
             case _:
-                timeout_s = self._patience_s
+                timeout_s = self._retry_timeout_s
         if isinstance(failure, NotRunning):
             self._address = None
         if time.monotonic() - started_at > timeout_s:
             raise lost or failure
         await self._transport.sleep(REPEAT_S)
 
-    async def _make(
+    async def _build_request(
         self,
         method: str,
         path: str,
@@ -234,7 +238,7 @@ class Caller:
     async def _look(self) -> Address:
         """Find the node's address and check the identity of the server there, so that the API token
         is not sent to another program by mistake."""
-        address = self._find()
+        address = self._find_address()
         request = Request("GET", f"{address.url}/health", {}, {}, answer_s=CONNECT_S_MAX)
         try:
             peer_id = json.loads((await self._transport.ask(request)).content)["peer_id"]
@@ -253,7 +257,7 @@ class Caller:
         return address
 
 
-def _is_of_proxy(refusal: Refused) -> bool:
+def _is_proxy_error(refusal: Refused) -> bool:
     """Return whether the error comes from a proxy that got no response from the node (502, 504)."""
     return refusal.type == "unexpected-answer" and (refusal.status >= 500 or refusal.status == 408)
 
@@ -264,7 +268,7 @@ def _read_failure(request: Request, answer: Answer) -> Refused | NoAnswer:
     refusal = read_refusal(answer.status, answer.content)
     if refusal.type == "in-flight":
         return tell_late(request)
-    if not _is_of_proxy(refusal):
+    if not _is_proxy_error(refusal):
         return refusal
     detail = f"the response was lost: a proxy in front of the node returned status {answer.status}"
     key = request.headers.get("idempotency-key")

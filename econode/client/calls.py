@@ -32,14 +32,14 @@ class CallResult(bytes):
 
 
 async def call(caller: Caller, capability: str, data: Input, key: str | None) -> CallResult:
-    path = _locate(capability)
+    path = _make_path(capability)
     content = read_input(data)
     try:
         answer = await caller.send(
             "POST", path, {"by": "call"}, content=content, key=key, answer_s=CALL_S_MAX
         )
     except Refused as refused:
-        raise _explain(refused) from None
+        raise _convert_refusal(refused) from None
     result = CallResult(answer.content)
     result.price = float(answer.headers["econode-price"])
     result.seller, result.checks = (
@@ -50,7 +50,7 @@ async def call(caller: Caller, capability: str, data: Input, key: str | None) ->
 
 
 async def stream(caller: Caller, capability: str, data: Input) -> AsyncGenerator[bytes, None]:
-    path = _locate(capability)
+    path = _make_path(capability)
     content = read_input(data)
     source = caller.download(path, {"by": "stream"}, content=content, answer_s=CALL_S_MAX)
     has_begun = False
@@ -60,7 +60,7 @@ async def stream(caller: Caller, capability: str, data: Input) -> AsyncGenerator
                 has_begun = True
                 yield piece
     except Refused as refused:
-        raise _explain(refused) from None
+        raise _convert_refusal(refused) from None
     except NoAnswer as lost:
         if not has_begun or lost.is_late:
             raise
@@ -70,11 +70,11 @@ async def stream(caller: Caller, capability: str, data: Input) -> AsyncGenerator
         raise broken from lost
 
 
-def _locate(capability: str) -> str:
+def _make_path(capability: str) -> str:
     return f"/v1/run/{quote(capability, safe='@')}"
 
 
-def _explain(refused: Refused) -> Exception:
+def _convert_refusal(refused: Refused) -> Exception:
     is_rejected = refused.type == "input-rejected"
     if is_rejected:
         return InputRejected("", refused.detail, refused.where)

@@ -27,7 +27,7 @@ class _Queues:
         self.clear()
 
     def clear(self) -> None:
-        self.changing = threading.Lock()
+        self.lock = threading.Lock()
         self.by_cell: dict[tuple[int, str | None, str], list[object]] = {}
 
 
@@ -64,11 +64,11 @@ class Cell:
     def __init__(self, caller: Caller, name: str, owner: str | None) -> None:
         self.name = name
         self._caller = caller
-        self._given = {"name": name, "owner": owner}
+        self._params = {"name": name, "owner": owner}
 
     async def read(self) -> Any:
         """Fetch the current content and the revision number of this shared value from the node."""
-        return await self._caller.ask_json("GET", PATH, self._given)
+        return await self._caller.ask_json("GET", PATH, self._params)
 
     async def watch(self, revision: int, patience: Patience) -> Any:
         """Wait until this shared value's revision differs from `revision`, or until a timeout, and
@@ -76,7 +76,7 @@ class Cell:
         seconds = max(1, round(min(WATCH_S_MAX, patience.left_s)))
         long_poll = {"changed_from": revision, "seconds": seconds}
         try:
-            return await self._caller.ask_json("GET", PATH, self._given | long_poll)
+            return await self._caller.ask_json("GET", PATH, self._params | long_poll)
         except Refused as refused:
             if refused.status != 429:
                 raise
@@ -89,9 +89,9 @@ class Cell:
 
         This way only one waiter at a time polls the node.
         """
-        key = (id(self._caller), self._given["owner"], self.name)
+        key = (id(self._caller), self._params["owner"], self.name)
         ticket = object()
-        with _queues.changing:
+        with _queues.lock:
             waiting = _queues.by_cell.setdefault(key, [])
             waiting.append(ticket)
         try:
@@ -99,7 +99,7 @@ class Cell:
                 await self._caller.sleep(min(ahead * TURN_S, TURN_S_MAX, patience.left_s))
             yield
         finally:
-            with _queues.changing:
+            with _queues.lock:
                 waiting.remove(ticket)
                 if not waiting:
                     _queues.by_cell.pop(key, None)
@@ -111,7 +111,7 @@ class Cell:
         The value expires after `seconds`, or never for 0. Returns the new revision, or 0 if the
         revision did not match.
         """
-        params = self._given | {"expected": expected, "lasts_ms": round(seconds * 1000)}
+        params = self._params | {"expected": expected, "lasts_ms": round(seconds * 1000)}
         content = value.encode(errors="surrogateescape")
         try:
             response = await self._caller.ask_json("PUT", PATH, params, content=content)
@@ -125,7 +125,7 @@ class Cell:
     async def delete(self, expected: int) -> None:
         """Delete this shared value if its revision is still `expected`; otherwise raise
         `Refused`."""
-        await self._caller.send("DELETE", PATH, self._given | {"expected": expected})
+        await self._caller.send("DELETE", PATH, self._params | {"expected": expected})
 
     def explain_other_use(self, found: Any, kind: str) -> Error:
         """Make the error for a name that is used for two purposes, such as a counter and a lock:

@@ -19,7 +19,7 @@ class AsyncDocument:
 
     def __init__(self, caller: Caller, name: str, space: str) -> None:
         self._caller = caller
-        self._where = {"space": space, "name": name}
+        self._params = {"space": space, "name": name}
 
     async def read(self, *, after: str | None = None) -> responses.DocumentShown:
         """Read this node's copy. A document that nobody wrote to is empty.
@@ -31,7 +31,7 @@ class AsyncDocument:
             Its `counters`, `sets`, `maps`, `conflicts`, `texts` and `version`.
         """
         content: responses.DocumentShown = await self._caller.ask_json(
-            "GET", "/v1/documents/content", {**self._where, "after": after}
+            "GET", "/v1/documents/content", {**self._params, "after": after}
         )
         return content
 
@@ -42,7 +42,7 @@ class AsyncDocument:
             Its content, at once and after changes.
         """
         version = None
-        async with aclosing(AsyncMemory(self._caller, self._where["space"]).changes()) as changes:
+        async with aclosing(AsyncMemory(self._caller, self._params["space"]).changes()) as changes:
             async for _ in changes:
                 content = await self.read()
                 if content["version"] != version:
@@ -58,7 +58,7 @@ class AsyncDocument:
         Returns:
             An update for an empty Y.Doc, with the maps `counters`, `sets`, `maps` and `texts`.
         """
-        params = {**self._where, "after": after}
+        params = {**self._params, "after": after}
         return (await self._caller.send("GET", "/v1/documents/yjs", params)).content
 
     async def count(self, field: str, amount: int = 1, *, copies: int = 0) -> str:
@@ -160,7 +160,7 @@ class AsyncDocument:
 
     async def forget(self) -> None:
         """Have every member erase the document. Only an editor or its only author may ask."""
-        await self._caller.ask_json("DELETE", "/v1/documents", self._where)
+        await self._caller.ask_json("DELETE", "/v1/documents", self._params)
 
     async def _edit(
         self, kind: str, field: str, copies: int, expected: str | None = None, **edit: Any
@@ -168,7 +168,7 @@ class AsyncDocument:
         edit |= {"kind": kind, "field": field}
         body = {"edit": edit, "copies": copies, "expected": expected}
         response = await self._caller.ask_json(
-            "POST", "/v1/documents/edits", self._where, body=body
+            "POST", "/v1/documents/edits", self._params, body=body
         )
         check_copies(response["ids"], copies, response["copies"])
         return str(response["ids"][0])

@@ -26,7 +26,7 @@ class Leader:
 async def find(cell: Cell) -> Leader | None:
     """Return the current leader of an election, or None if there is no leader. `cell` is the shared
     value that stores the election."""
-    return _read(cell, await cell.read())
+    return _parse_leader(cell, await cell.read())
 
 
 async def follow(cell: Cell) -> AsyncGenerator[Leader | None, None]:
@@ -34,13 +34,13 @@ async def follow(cell: Cell) -> AsyncGenerator[Leader | None, None]:
     that stores the election."""
     stored = await cell.read()
     while True:
-        yield _read(cell, stored)
+        yield _parse_leader(cell, stored)
         revision = stored["revision"]
         while stored["revision"] == revision:
             stored = await cell.watch(revision, Patience(None))
 
 
-def _read(cell: Cell, stored: Any) -> Leader | None:
+def _parse_leader(cell: Cell, stored: Any) -> Leader | None:
     if not stored["revision"]:
         return None
     if stored["text"] is None or stored["left_ms"] is None:

@@ -25,11 +25,11 @@ from econode.errors import Refused
 from econode.formats.file_list import NamedFile, check_name, encode_with_files
 
 _PIECE_BYTES = 1 << 20
-_CONTENT = "/v1/files/content"
+_CONTENT_PATH = "/v1/files/content"
 _SETTLED_NS = 2_000_000_000
 """An upload is remembered, so that an unchanged file is not sent again, only if the file is at
 least this old. A newer file could change again without getting a new timestamp."""
-Tell = Callable[[str, int, int], None]
+ProgressCallback = Callable[[str, int, int], None]
 """A callback for a transfer's progress: its step, the bytes done, and the total bytes."""
 
 
@@ -67,7 +67,7 @@ class AsyncFiles:
         """
         params = {"sealed": sealed or None}
         check_name(name)
-        return _name(await self._caller.ask_json("PUT", _CONTENT, params, content=data), name)
+        return _name(await self._caller.ask_json("PUT", _CONTENT_PATH, params, content=data), name)
 
     async def get(
         self, file: NamedFile, path: str | PathLike[str], *, task: str | None = None
@@ -105,14 +105,14 @@ class AsyncFiles:
             Refused: An open task or a transfer needs the file.
         """
         params = {"root": file.root.hex(), "size_bytes": file.size}
-        return bool((await self._caller.ask_json("DELETE", _CONTENT, params))["removed"])
+        return bool((await self._caller.ask_json("DELETE", _CONTENT_PATH, params))["removed"])
 
 
 files = Namespace(AsyncFiles)
 
 
 async def upload(
-    caller: Caller, path: str | PathLike[str], sealed: bool, tell: Tell | None = None
+    caller: Caller, path: str | PathLike[str], sealed: bool, tell: ProgressCallback | None = None
 ) -> NamedFile:
     """Copy a file to the node, unless the node has this version of it. Raises OSError."""
     name = check_name(Path(path).name)
@@ -121,7 +121,7 @@ async def upload(
         raise OSError(f"expected a regular file, got {os.fspath(path)}")
     params: dict[str, Any] = {"sealed": sealed or None}
     if file_stat.st_size > _PIECE_BYTES:
-        version = (socket.gethostname(), sealed, *_identify(file_stat))
+        version = (socket.gethostname(), sealed, *_get_version(file_stat))
         version_digest = hashlib.sha256(repr(version).encode()).hexdigest()
         body = {"size_bytes": file_stat.st_size, "mark": version_digest}
         plan = await caller.ask_json("POST", "/v1/files/uploads", params, body=body)
@@ -130,13 +130,17 @@ async def upload(
         params["mark"] = (
             version_digest if time.time_ns() - file_stat.st_ctime_ns > _SETTLED_NS else None
         )
-    content = Upload(partial(_read, Path(path), file_stat, tell), file_stat.st_size)
-    answer = await caller.send("PUT", _CONTENT, params, content=content)
+    content = Upload(partial(_read_pieces, Path(path), file_stat, tell), file_stat.st_size)
+    answer = await caller.send("PUT", _CONTENT_PATH, params, content=content)
     return _name(json.loads(answer.content), name)
 
 
 async def has_fetched(
-    caller: Caller, file: NamedFile, task: str | None, tell: Tell | None = None, seller: str = ""
+    caller: Caller,
+    file: NamedFile,
+    task: str | None,
+    tell: ProgressCallback | None = None,
+    seller: str = "",
 ) -> bool:
     """Ask the node to fetch a file that was returned by `task`, or by a direct call to `seller`.
     Waits some seconds, and returns whether the node now has the whole file."""
@@ -155,14 +159,14 @@ async def download(
     file: NamedFile,
     task: str | None,
     write: Callable[[bytes], object],
-    tell: Tell | None = None,
+    tell: ProgressCallback | None = None,
 ) -> None:
     """Have the node fetch a file, and pass its content to `write` in pieces."""
     while not await has_fetched(caller, file, task, tell):
         continue
     params = {"root": file.root.hex(), "size_bytes": file.size}
     saved_bytes = 0
-    async with aclosing(caller.download(_CONTENT, params)) as pieces:
+    async with aclosing(caller.download(_CONTENT_PATH, params)) as pieces:
         async for piece in pieces:
             write(piece)
             if tell is not None:
@@ -191,7 +195,7 @@ class FileCalls:
         texts = {name: str(value) for name, value in (params or {}).items()}
         self._body = json.dumps(texts, sort_keys=True).encode() if texts else b""
         self._takes_files: bool | None = None
-        self.put_bytes = 0
+        self.uploaded_bytes = 0
         """The size of all files that were copied to the node."""
 
     async def convert(self, given: Any, read: Callable[[Any], bytes]) -> bytes:
@@ -212,7 +216,7 @@ class FileCalls:
             file = await client.put(given, sealed=self._sealed)
         else:
             file = await client.put_bytes(read(given), "input", sealed=self._sealed)
-        self.put_bytes += file.size
+        self.uploaded_bytes += file.size
         return encode_with_files([file], self._body)
 
 
@@ -220,7 +224,7 @@ def _name(stored: Any, name: str) -> NamedFile:
     return NamedFile(bytes.fromhex(stored["root"]), stored["size_bytes"], name)
 
 
-def _identify(file_stat: os.stat_result) -> tuple[int, ...]:
+def _get_version(file_stat: os.stat_result) -> tuple[int, ...]:
     return (
         file_stat.st_dev,
         file_stat.st_ino,
@@ -230,11 +234,13 @@ def _identify(file_stat: os.stat_result) -> tuple[int, ...]:
     )
 
 
-def _read(path: Path, file_stat: os.stat_result, on_progress: Tell | None) -> Iterator[bytes]:
+def _read_pieces(
+    path: Path, file_stat: os.stat_result, on_progress: ProgressCallback | None
+) -> Iterator[bytes]:
     with path.open("rb") as file:
         for _ in range(0, file_stat.st_size, _PIECE_BYTES):
             piece = file.read(_PIECE_BYTES)
-            if _identify(os.fstat(file.fileno())) != _identify(file_stat):
+            if _get_version(os.fstat(file.fileno())) != _get_version(file_stat):
                 raise OSError(f"{path} changed while it was being read")
             yield piece
             if on_progress is not None:

@@ -54,7 +54,7 @@ class Lease:
         self._cell = cell
         self._seconds = seconds
         self._value = f"{socket.gethostname()} {os.getpid()}" if value is None else value
-        self._until = 0.0
+        self._safe_until = 0.0
 
     @property
     def is_held(self) -> bool:
@@ -65,7 +65,7 @@ class Lease:
     @property
     def left_s(self) -> float:
         """The seconds for which the lease is safe to rely on without another renewal."""
-        return max(0.0, self._until - time.monotonic())
+        return max(0.0, self._safe_until - time.monotonic())
 
     @property
     def pause_s(self) -> float:
@@ -84,13 +84,13 @@ class Lease:
 
     async def _contend(self, timeout: Patience) -> None:
         for _ in range(LATE_MAX):
-            while not (safe_until := await self._write()):
+            while not (safe_until := await self._write_claim()):
                 self.fence = 0
                 await self._wait_until_free(timeout)
             # After a slow response, the lease may have expired, or leave too little time to renew
             # it. So rely on it only if enough time is left, and otherwise write it again.
             if safe_until - time.monotonic() > self._seconds * SAFE_PART / 2:
-                self._until = safe_until
+                self._safe_until = safe_until
                 return
         raise LeaseLost(
             self.name,
@@ -101,12 +101,12 @@ class Lease:
     async def renew(self) -> None:
         """Extend the lease. Raises LeaseLost if it has expired or another program holds it."""
         try:
-            safe_until = await self._write()
+            safe_until = await self._write_claim()
         except Refused as refused:
-            self._until = 0.0
+            self._safe_until = 0.0
             raise LeaseLost(self.name, refused.detail) from None
         if self.is_held:
-            self._until = safe_until
+            self._safe_until = safe_until
         if not safe_until:
             raise LeaseLost(
                 self.name,
@@ -120,11 +120,11 @@ class Lease:
 
     async def release(self) -> None:
         """Release the lease, so that other programs need not wait for it to expire."""
-        self._until = 0.0
+        self._safe_until = 0.0
         with suppress(Error):
             await self._cell.delete(self.fence)
 
-    async def _write(self) -> float:
+    async def _write_claim(self) -> float:
         """Write this program's claim to the shared value that stores the lease. Returns the
         monotonic time until which the lease is safe, or 0 if another program wrote first."""
         started_at = time.monotonic()

@@ -378,7 +378,7 @@ class AsyncMemory:
     async def _write(self, path: str, field: str, items: list[Any], copies: int) -> list[str]:
         ids: list[str] = []
         confirmed = copies
-        for batch in _cut(items):
+        for batch in _split_into_batches(items):
             body = {field: batch, "copies": copies if confirmed >= copies else 0}
             response = await self._caller.ask_json(
                 "POST", f"/v1/memory/{path}", {"space": self._space}, body=body
@@ -401,7 +401,7 @@ def check_copies(ids: list[str], wanted: int, held: int) -> None:
         raise error
 
 
-def _cut(items: list[Any]) -> Iterator[list[Any]]:
+def _split_into_batches(items: list[Any]) -> Iterator[list[Any]]:
     batch: list[Any] = []
     size = 0
     for item in items:

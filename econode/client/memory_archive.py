@@ -22,8 +22,8 @@ from econode.node import BlockingMemory
 
 _TYPE = "note"
 _CONTENT_TEXT_FIELDS = ("text", "key", "thread", "speaker", "source")
-_TEXTS = ("id", *_CONTENT_TEXT_FIELDS)
-_TIMES = ("valid_from", "valid_until", "expires")
+_TEXT_FIELDS = ("id", *_CONTENT_TEXT_FIELDS)
+_TIME_FIELDS = ("valid_from", "valid_until", "expires")
 _EPOCH = datetime.fromtimestamp(0, UTC)
 _TIME_MS_MAX = (datetime.max.replace(tzinfo=UTC) - _EPOCH) // timedelta(milliseconds=1)
 _Record = dict[str, Any]
@@ -35,12 +35,12 @@ def render_archive(memory: BlockingMemory) -> tuple[str, int]:
     known = {note.id: note for note in (*memory.notes(replaced=True), *live)}
     lines = (
         json.dumps({"type": _TYPE} | asdict(note), ensure_ascii=False)
-        for note in _order(live, known)
+        for note in _sort_topologically(live, known)
     )
     return "".join(f"{line}\n" for line in lines), len(live)
 
 
-def _order(live: list[Note], known: dict[str, Note]) -> Iterator[Note]:
+def _sort_topologically(live: list[Note], known: dict[str, Note]) -> Iterator[Note]:
     """Yield the live notes and their earlier versions, each after the notes that it refers to."""
     to_export = {note.id for note in live}
     waiting = list(live)
@@ -85,15 +85,15 @@ def import_archive(
     live = list(memory.notes())
     ids_by_content: dict[str, list[str]] = {}
     for note in sorted((*memory.notes(replaced=True), *live), key=lambda note: -note.written_ms):
-        ids_by_content.setdefault(_identify(asdict(note)), []).append(note.id)
+        ids_by_content.setdefault(_make_content_key(asdict(note)), []).append(note.id)
     existing_ids = {id_ for equal_ids in ids_by_content.values() for id_ in equal_ids}
     ids: dict[str, str] = {}
     for id_, record in records.items():
-        if equal_ids := ids_by_content.get(_identify(record)):
+        if equal_ids := ids_by_content.get(_make_content_key(record)):
             ids[id_] = equal_ids.pop()
     # Skip the notes that the space already has, and their earlier versions. An earlier version that
     # was erased would be written as a new note, and replace the current one under its key.
-    known = _add_earlier(records, ids)
+    known = _include_earlier_versions(records, ids)
     new = [record for id_, record in records.items() if id_ not in known]
     keys = {record["key"] for record in new} - {None}
     matched = set(ids.values())
@@ -106,9 +106,9 @@ def import_archive(
     for record in new:
         referenced = (*record["replaces"], *(to for _, to in record["links"]))
         if any(id_ in batch for id_ in referenced):
-            _write(memory, batch, ids)
+            _flush_batch(memory, batch, ids)
         batch[record["id"]] = record
-    _write(memory, batch, ids)
+    _flush_batch(memory, batch, ids)
     written = set(ids.values())
     current = [record for record in new if not record.get("replaced")]
     _restore_displaced(memory, current, ids, tell)
@@ -120,19 +120,21 @@ def import_archive(
 def _read_current(path: Path, now_ms: int) -> dict[str, _Record]:
     """Read an export file, and return the records of its live, unexpired notes and of their earlier
     versions, by id. Raises Error."""
-    checked = [_check(where, record) for where, record in list_records(path, bytes_max=None)]
+    checked = [
+        _validate_record(where, record) for where, record in list_records(path, bytes_max=None)
+    ]
     records = {
         record["id"]: record
         for record in checked
         if record["expires_ms"] is None or record["expires_ms"] > now_ms
     }
-    needed_ids = _add_earlier(
+    needed_ids = _include_earlier_versions(
         records, (id_ for id_, record in records.items() if not record.get("replaced"))
     )
     return {id_: record for id_, record in records.items() if id_ in needed_ids}
 
 
-def _add_earlier(records: dict[str, _Record], ids: Iterable[str]) -> set[str]:
+def _include_earlier_versions(records: dict[str, _Record], ids: Iterable[str]) -> set[str]:
     """Return `ids` together with the ids of all earlier versions of those notes."""
     all_ids = set(ids)
     waiting = list(all_ids)
@@ -160,12 +162,14 @@ def _restore_displaced(
     """
     live = {note.id for note in memory.notes()} if current else set()
     displaced = [record for record in current if ids[record["id"]] not in live]
-    _write(memory, {record["id"]: record for record in displaced if record["key"] is None}, ids)
+    _flush_batch(
+        memory, {record["id"]: record for record in displaced if record["key"] is None}, ids
+    )
     for key in dict.fromkeys(record["key"] for record in displaced if record["key"] is not None):
         warn(f"several notes were live under the key {key!r}; all but the newest are history now")
 
 
-def _write(memory: BlockingMemory, batch: dict[str, _Record], ids: dict[str, str]) -> None:
+def _flush_batch(memory: BlockingMemory, batch: dict[str, _Record], ids: dict[str, str]) -> None:
     """Write the batch's records as notes, and empty the batch. `ids` maps each record's id in the
     file to its note's new id, and is updated."""
     written = memory.remember_all(_make_draft(record, ids) for record in batch.values())
@@ -175,7 +179,7 @@ def _write(memory: BlockingMemory, batch: dict[str, _Record], ids: dict[str, str
 
 def _make_draft(record: _Record, ids: dict[str, str]) -> Draft:
     draft = {name: record[name] for name in (*_CONTENT_TEXT_FIELDS, "value", "tags")}
-    times = {name: record[f"{name}_ms"] for name in _TIMES}
+    times = {name: record[f"{name}_ms"] for name in _TIME_FIELDS}
     draft |= {
         name: _EPOCH + timedelta(milliseconds=ms) for name, ms in times.items() if ms is not None
     }
@@ -183,17 +187,17 @@ def _make_draft(record: _Record, ids: dict[str, str]) -> Draft:
     return draft | {"replaces": [ids[id_] for id_ in record["replaces"] if id_ in ids]}
 
 
-def _identify(record: _Record) -> str:
+def _make_content_key(record: _Record) -> str:
     """Return a comparison key that is equal for a record and the note imported from it.
 
     The targets of links are left out, since an import gives them new ids.
     """
     fields = [record[name] for name in (*_CONTENT_TEXT_FIELDS, "value", "tags")]
-    fields += [record[f"{name}_ms"] for name in _TIMES]
+    fields += [record[f"{name}_ms"] for name in _TIME_FIELDS]
     return json.dumps([fields, [kind for kind, _ in record["links"]]], sort_keys=True)
 
 
-def _check(where: str, record: Any) -> _Record:
+def _validate_record(where: str, record: Any) -> _Record:
     def is_texts(value: Any, size: int | None = None) -> bool:
         is_list = isinstance(value, list) and size in (None, len(value))
         return is_list and all(isinstance(element, str) for element in value)
@@ -202,9 +206,9 @@ def _check(where: str, record: Any) -> _Record:
         return value is None or (type(value) is int and 0 <= value <= _TIME_MS_MAX)
 
     validators: dict[str, Callable[[Any], bool]] = {
-        name: lambda value: value is None or isinstance(value, str) for name in _TEXTS
+        name: lambda value: value is None or isinstance(value, str) for name in _TEXT_FIELDS
     }
-    validators |= {f"{name}_ms": is_time for name in _TIMES}
+    validators |= {f"{name}_ms": is_time for name in _TIME_FIELDS}
     validators |= {
         "type": lambda value: value == _TYPE,
         "id": lambda value: isinstance(value, str),

@@ -17,7 +17,7 @@ from econode.client.memory_paragraphs import read_number
 from econode.client.notes import IMPORTED_TAG, Note
 
 _FILE_NAME_BYTES_MAX = 200
-_UNFIT_IN_NAMES = re.compile(r'[\x00-\x1f\x7f\\:*?"<>|]|^\.')
+_UNSAFE_IN_NAMES = re.compile(r'[\x00-\x1f\x7f\\:*?"<>|]|^\.')
 _PARAGRAPH_START = re.compile(r"(\A|\n[ \t]*\n)(?=[ \t]*\S)")
 
 
@@ -34,29 +34,31 @@ def _group_threads(notes: Iterable[Note]) -> dict[str, list[Note]]:
     return threads
 
 
-def _describe(note: Note) -> str:
+def _render_text(note: Note) -> str:
     """Return a note's text for export.
 
     These formats have no fields for times. So if the note's validity has an end, or has not begun,
     each of its paragraphs starts with that period.
     """
     text = note.text if note.text.strip() else json.dumps(note.value, ensure_ascii=False)
-    if not (validity := _tell_validity(note)):
+    if not (validity := _format_validity(note)):
         return text
     return _PARAGRAPH_START.sub(rf"\1{validity}", text.lstrip("\n"))
 
 
-def _tell_validity(note: Note) -> str:
+def _format_validity(note: Note) -> str:
     """Return a prefix such as "(Valid only until 2026-07-01) " for a note's text. It is empty if
     the note is valid now and has no end."""
     if note.valid_until_ms is None and (note.valid_from_ms or 0) <= 1000 * time.time():
         return ""
     times = {"from": note.valid_from_ms, "until": note.valid_until_ms}
-    period = " ".join(f"{label} {_tell_time(ms)}" for label, ms in times.items() if ms is not None)
+    period = " ".join(
+        f"{label} {_format_time(ms)}" for label, ms in times.items() if ms is not None
+    )
     return f"(Valid only {period}) "
 
 
-def _tell_time(time_ms: int) -> str:
+def _format_time(time_ms: int) -> str:
     text = datetime.fromtimestamp(time_ms // 1000, UTC).astimezone().isoformat(" ", "minutes")
     return text[: len("YYYY-MM-DD HH:MM")].removesuffix(" 00:00")
 
@@ -84,12 +86,12 @@ def render_markdown(notes: Iterable[Note], own: str) -> dict[PurePosixPath, str]
 
 
 def _make_file_name(part: str) -> str:
-    sanitized = _UNFIT_IN_NAMES.sub("_", part) or "_"
+    sanitized = _UNSAFE_IN_NAMES.sub("_", part) or "_"
     return sanitized.encode()[:_FILE_NAME_BYTES_MAX].decode(errors="ignore")
 
 
 def _render_paragraph(note: Note, own_account: str) -> str:
-    lines = [_describe(note)]
+    lines = [_render_text(note)]
     if IMPORTED_TAG not in note.tags or note.value is not None:
         lines += [f"[[{to}]]" for _, to in note.links if f"[[{to}" not in note.text]
     if note.author != own_account:
@@ -120,10 +122,10 @@ def render_graph(notes: Iterable[Note]) -> str:
             if isinstance(attributes.get("entityType"), str):
                 kind = attributes["entityType"]
             elif "relationType" not in attributes:
-                observations.append(_describe(note))
+                observations.append(_render_text(note))
             for link, to in note.links:
                 target = to if to in threads else thread_of.get(to, to)
-                relation = f"{_tell_validity(note)}{attributes.get('relationType', link)}"
+                relation = f"{_format_validity(note)}{attributes.get('relationType', link)}"
                 relations[name, target, relation] = None
         entities.append(
             {"type": "entity", "name": name, "entityType": kind, "observations": observations}

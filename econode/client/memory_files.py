@@ -33,7 +33,7 @@ _WORD_CHARS_MAX = 64
 _LINKS_MAX = 64
 _HEADINGS_CHARS_MAX = 512
 _TAGS_MAX = 32
-_COMPARED = ("key", "text", "value", "links", "tags", "valid_from")
+_COMPARED_FIELDS = ("key", "text", "value", "links", "tags", "valid_from")
 """A note is written again only if one of these fields changes. A change of the headings above its
 paragraph is ignored."""
 
@@ -78,7 +78,7 @@ def read_source(path: Path, name: str | None = None) -> Source:
     if path.is_dir():
         files, skipped = wikis.list_pages(path)
         if not files:
-            raise _refuse(str(path), "expected .md files in the folder, got none")
+            raise _make_file_error(str(path), "expected .md files in the folder, got none")
         return replace(_read_markdown(path, files, name), skipped=skipped)
     if path.suffix.lower() in wikis.SUFFIXES:
         return replace(_read_markdown(path.parent, [path], name), is_whole=False)
@@ -95,14 +95,20 @@ def import_notes(
     another path or account, unless the user named the source explicitly (`is_named`).
     """
     imported, corrected = _list_imported(memory, source.prefix)
-    drafts = _place_paragraphs(source, imported, corrected) if source.is_markdown else source.drafts
+    drafts = (
+        _assign_paragraph_keys(source, imported, corrected) if source.is_markdown else source.drafts
+    )
     imported_contents = {
-        _identify(note.key, note.text, note.value, note.links, note.tags, note.valid_from_ms)
+        _make_content_key(
+            note.key, note.text, note.value, note.links, note.tags, note.valid_from_ms
+        )
         for note in imported
     }
     corrected_keys = {note.key for note in corrected}
     changed = [
-        draft for draft in drafts if _identify(*map(draft.get, _COMPARED)) not in imported_contents
+        draft
+        for draft in drafts
+        if _make_content_key(*map(draft.get, _COMPARED_FIELDS)) not in imported_contents
     ]
     new = {draft["key"]: draft for draft in changed if draft["key"] not in corrected_keys}
     prune = prune and source.is_whole
@@ -112,14 +118,14 @@ def import_notes(
         for note in imported
         if note.author == own
         and note.key not in keys
-        and (prune or _name_part(source, note.key) in source.parts)
+        and (prune or _get_part_name(source, note.key) in source.parts)
     ]
     touched = [*removed, *(note for note in imported if note.key in new)]
-    origin = f"import {_mark(own, str(source.origin))}"
+    origin = f"import {_short_digest(own, str(source.origin))}"
     if not is_named:
         for note in touched:
             if not (note.source or "").startswith(origin):
-                raise _refuse_mixing(source, note, own)
+                raise _make_conflict_error(source, note, own)
     # If a paragraph's text has changed or gone, erase its old note with its history. If only its
     # tags or links have changed, keep the old version, so that links to its id still lead to the
     # new one.
@@ -129,7 +135,7 @@ def import_notes(
     obsolete_ids = [note.id for note in touched if note.author == own and note.key not in same_text]
     try:
         ids = memory.remember_all(
-            draft | {"source": f"{origin} {_mark(draft['text'])}"} for draft in new.values()
+            draft | {"source": f"{origin} {_short_digest(draft['text'])}"} for draft in new.values()
         )
     except Refused:  # a large import takes several requests, and the first may have succeeded
         live = {note.id for note in memory.notes(key_prefix=source.prefix)}
@@ -164,24 +170,26 @@ def _is_imported(note: Note) -> bool:
     the first release of Econode imported lack that digest.
     """
     words = (note.source or "").split()
-    is_unchanged = words[:1] == ["import"] and words[2:] in ([], [_mark(note.text)])
+    is_unchanged = words[:1] == ["import"] and words[2:] in ([], [_short_digest(note.text)])
     return IMPORTED_TAG in note.tags and (is_unchanged or not note.replaces)
 
 
-def _name_part(source: Source, key: str | None) -> str:
+def _get_part_name(source: Source, key: str | None) -> str:
     return str(key).removeprefix(source.prefix).rpartition("#")[0]
 
 
-def _place_paragraphs(source: Source, imported: list[Note], corrected: list[Note]) -> list[Draft]:
+def _assign_paragraph_keys(
+    source: Source, imported: list[Note], corrected: list[Note]
+) -> list[Draft]:
     """Return the drafts with their final keys. A paragraph whose text is already in the space keeps
     that note's key, and any other gets a key that fits its position in the file."""
     live_by_part = defaultdict[str, list[Note]](list)
     corrected_by_part = defaultdict[str, list[Note]](list)
     for notes, by_part in ((imported, live_by_part), (corrected, corrected_by_part)):
         for note in notes:
-            by_part[_name_part(source, note.key)].append(note)
+            by_part[_get_part_name(source, note.key)].append(note)
     placed = []
-    for part, group in groupby(source.drafts, lambda draft: _name_part(source, draft["key"])):
+    for part, group in groupby(source.drafts, lambda draft: _get_part_name(source, draft["key"])):
         drafts = list(group)
         matches = match_paragraphs(
             [draft["text"] for draft in drafts], live_by_part[part], corrected_by_part[part]
@@ -192,7 +200,7 @@ def _place_paragraphs(source: Source, imported: list[Note], corrected: list[Note
     return placed
 
 
-def _refuse_mixing(source: Source, note: Note, own: str) -> Error:
+def _make_conflict_error(source: Source, note: Note, own: str) -> Error:
     other = "another path" if note.author == own else note.author
     return Error(
         "name-taken",
@@ -202,13 +210,13 @@ def _refuse_mixing(source: Source, note: Note, own: str) -> Error:
     )
 
 
-def _identify(key: Any, text: Any, value: Any, links: Any, tags: Any, since: Any) -> str:
-    """A comparison key for a draft or a note, from the fields in `_COMPARED`."""
+def _make_content_key(key: Any, text: Any, value: Any, links: Any, tags: Any, since: Any) -> str:
+    """A comparison key for a draft or a note, from the fields in `_COMPARED_FIELDS`."""
     since_ms = since if isinstance(since, int) else to_ms("date", since)
     return json.dumps([key, text, value, sorted(links), sorted(tags), since_ms], sort_keys=True)
 
 
-def _refuse(where: str, detail: str) -> Error:
+def _make_file_error(where: str, detail: str) -> Error:
     remedy = "correct it and import again: nothing was imported"
     return Error("unfit-file", detail, where=where, remedy=remedy)
 
@@ -218,18 +226,20 @@ def _read_text(path: Path, bytes_max: int | None = FILE_BYTES_MAX) -> str:
         with path.open("rb") as file:
             data = file.read(-1 if bytes_max is None else bytes_max + 1)
     except OSError as error:
-        raise _refuse(str(path), f"the file cannot be read: {error.strerror}") from None
+        raise _make_file_error(str(path), f"the file cannot be read: {error.strerror}") from None
     if bytes_max is not None and len(data) > bytes_max:
-        raise _refuse(str(path), f"expected at most {bytes_max} bytes, got more")
+        raise _make_file_error(str(path), f"expected at most {bytes_max} bytes, got more")
     try:
         return decode(data)
     except NotText as error:
-        raise _refuse(str(path), str(error)) from None
+        raise _make_file_error(str(path), str(error)) from None
 
 
 def _check_name(where: str, name: str, chars_max: int = _NAME_CHARS_MAX) -> str:
     if not 0 < len(name) <= chars_max:
-        raise _refuse(where, f"expected a name of 1 to {chars_max} characters, got {len(name)}")
+        raise _make_file_error(
+            where, f"expected a name of 1 to {chars_max} characters, got {len(name)}"
+        )
     return _check_text(where, name)
 
 
@@ -237,7 +247,7 @@ def _check_text(where: str, text: str) -> str:
     try:
         text.encode()
     except UnicodeEncodeError:
-        raise _refuse(where, f"expected Unicode text, got {text[:60]!a}") from None
+        raise _make_file_error(where, f"expected Unicode text, got {text[:60]!a}") from None
     return text
 
 
@@ -246,7 +256,7 @@ def _make_draft(key: str, thread: str, text: str, **extra_fields: Any) -> Draft:
     return draft | {"value": None, "links": []} | extra_fields
 
 
-def _cut_long(text: str) -> Iterator[str]:
+def _split_long_text(text: str) -> Iterator[str]:
     """Split a text into pieces that fit into a note, preferably at a line's end or a space."""
     while len(text[: _TEXT_BYTES_MAX + 1].encode()) > _TEXT_BYTES_MAX:
         head = text[:_TEXT_BYTES_MAX].encode()[:_TEXT_BYTES_MAX].decode(errors="ignore")
@@ -275,7 +285,7 @@ def _read_markdown(folder: Path, files: list[Path], title: str | None) -> Source
         pieces = (
             (piece, headings)
             for paragraph, headings in paragraphs
-            for piece in _cut_long(paragraph)
+            for piece in _split_long_text(paragraph)
         )
         for number, (text, headings) in enumerate(pieces, 1):
             targets = [
@@ -299,7 +309,7 @@ def _read_graph(path: Path, title: str | None) -> Source:
     for where, record in list_records(path):
         kind = record.get("type") if isinstance(record, dict) else type(record).__name__
         if kind not in ("entity", "relation"):
-            raise _refuse(where, f'expected the "type" entity or relation, got {kind!r}')
+            raise _make_file_error(where, f'expected the "type" entity or relation, got {kind!r}')
         read = _read_entity if kind == "entity" else _read_relation
         for name, key_suffix, text, extra_fields in read(where, record):
             key = f"{source.prefix}{name}#{key_suffix}"
@@ -308,7 +318,7 @@ def _read_graph(path: Path, title: str | None) -> Source:
             if kind == "entity":
                 source.parts.add(name)
     if not drafts:
-        raise _refuse(str(path), "expected entities or relations in the file, got none")
+        raise _make_file_error(str(path), "expected entities or relations in the file, got none")
     source.drafts = list(drafts.values())
     return source
 
@@ -331,7 +341,7 @@ def list_records(path: Path, bytes_max: int | None = FILE_BYTES_MAX) -> Iterator
             value, start = decoder.raw_decode(text, begin)
         except (ValueError, RecursionError) as error:
             detail = f"expected JSON of an MCP memory server, or a .md file: {error}"
-            raise _refuse(where, detail) from None
+            raise _make_file_error(where, detail) from None
         line += text.count("\n", begin, start)
         if isinstance(value, dict) and isinstance(value.get("entities"), list):
             relations = value.get("relations") or []
@@ -347,35 +357,39 @@ def _as_list(value: Any) -> list[Any]:
     return value if isinstance(value, list) else [value]
 
 
-def _take(where: str, record: dict[str, Any], name: str, chars_max: int = _NAME_CHARS_MAX) -> str:
+def _read_name_field(
+    where: str, record: dict[str, Any], name: str, chars_max: int = _NAME_CHARS_MAX
+) -> str:
     value = record.get(name)
     if not isinstance(value, str):
-        raise _refuse(where, f'expected text as "{name}", got {json.dumps(value)[:60]}')
+        raise _make_file_error(where, f'expected text as "{name}", got {json.dumps(value)[:60]}')
     return _check_name(f'{where}, "{name}"', value, chars_max)
 
 
-def _mark(*texts: str) -> str:
+def _short_digest(*texts: str) -> str:
     return hashlib.sha256(json.dumps(texts).encode()).hexdigest()[:16]
 
 
 def _read_entity(where: str, record: dict[str, Any]) -> Iterator[tuple[str, str, str, Draft]]:
-    name = _take(where, record, "name")
-    kind = _take(where, record, "entityType")
+    name = _read_name_field(where, record, "name")
+    kind = _read_name_field(where, record, "entityType")
     observations = record.get("observations")
     if not isinstance(observations, list) or not all(
         isinstance(text, str) for text in observations
     ):
         shown_value = json.dumps(observations)[:60]
-        raise _refuse(where, f'expected a list of texts as "observations", got {shown_value}')
+        raise _make_file_error(
+            where, f'expected a list of texts as "observations", got {shown_value}'
+        )
     yield name, "type", f"{name}: {kind}", {"value": {"entityType": kind}}
     for observation in observations:
-        for text in _cut_long(_check_text(where, observation)):
-            yield name, _mark(text), text, {}
+        for text in _split_long_text(_check_text(where, observation)):
+            yield name, _short_digest(text), text, {}
 
 
 def _read_relation(where: str, record: dict[str, Any]) -> Iterator[tuple[str, str, str, Draft]]:
     name, to, kind = (
-        _take(where, record, field_name) for field_name in ("from", "to", "relationType")
+        _read_name_field(where, record, field_name) for field_name in ("from", "to", "relationType")
     )
     extra_fields = {"value": {"relationType": kind}, "links": [(kind[:_WORD_CHARS_MAX], to)]}
-    yield name, _mark(kind, to), f"{name} {kind} {to}", extra_fields
+    yield name, _short_digest(kind, to), f"{name} {kind} {to}", extra_fields

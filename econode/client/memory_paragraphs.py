@@ -15,7 +15,7 @@ from decimal import Decimal
 from econode.client.notes import Note
 
 _KEY = re.compile(r".*#(-?\d{1,9}(?:\.\d{1,18})?)", re.DOTALL)
-_PLACES_MAX = 18
+_DECIMALS_MAX = 18
 Match = tuple[Decimal, Note | None]
 """A paragraph's number, and its note if it has one."""
 
@@ -49,7 +49,9 @@ def match_paragraphs(
         {number for unmatched in notes_by_text.values() for number, _ in unmatched} - taken
     )
     taken.update(free)
-    anchors = _list_in_order({position: number for position, (number, _) in matches.items()})
+    anchors = _find_longest_ascending(
+        {position: number for position, (number, _) in matches.items()}
+    )
     for first, last in zip([-1, *anchors], [*anchors, len(texts)], strict=True):
         low, _ = matches.get(first, (None, None))
         high, _ = matches.get(last, (None, None))
@@ -67,7 +69,7 @@ def match_paragraphs(
     return [matches[position] for position in range(len(texts))]
 
 
-def _list_in_order(numbers: dict[int, Decimal]) -> list[int]:
+def _find_longest_ascending(numbers: dict[int, Decimal]) -> list[int]:
     """Return the longest subsequence of positions whose numbers ascend. These paragraphs have kept
     their order; the others have been moved."""
     tail_numbers = list[Decimal]()
@@ -94,7 +96,7 @@ def _make_numbers(
         return []
     if low is None:
         low = Decimal(0) if high is None else high - count - 1
-    for decimals in range(_PLACES_MAX + 1):
+    for decimals in range(_DECIMALS_MAX + 1):
         step = Decimal(1).scaleb(-decimals)
         number = low + step
         numbers = list[Decimal]()

@@ -23,7 +23,7 @@ _FRONT_MATTER = re.compile(r"---[ \t]*\n(.*?)\n---[ \t]*(?:\n|\Z)", re.DOTALL)
 _FIELD = re.compile(r"^([A-Za-z]+):(.*(?:\n *- .*)*)", re.MULTILINE)
 _PROPERTY = re.compile(r"^(?:- )?([A-Za-z]+)::(.*)", re.MULTILINE)
 _LOGSEQ_HIDDEN = re.compile(r"^[ \t{]*:hidden\s*\[([^\]]*)\]", re.MULTILINE)
-_NOT_SHOWN = ("logseq/bak/", "logseq/version-files/", "node_modules/")
+_HIDDEN_FOLDERS = ("logseq/bak/", "logseq/version-files/", "node_modules/")
 
 
 def list_pages(folder: Path) -> tuple[list[Path], list[str]]:
@@ -33,18 +33,18 @@ def list_pages(folder: Path) -> tuple[list[Path], list[str]]:
     ignored = _list_ignored(folder)
     for file in sorted(folder.rglob("*")):
         if file.suffix.lower() in SUFFIXES and file.is_file():
-            if reason := _find_hiding(file.relative_to(folder).as_posix(), ignored):
+            if reason := _find_hidden_prefix(file.relative_to(folder).as_posix(), ignored):
                 skipped[reason] = None
             else:
                 pages.append(file)
     return pages, list(skipped)
 
 
-def _find_hiding(name: str, ignored: list[str]) -> str | None:
+def _find_hidden_prefix(name: str, ignored: list[str]) -> str | None:
     """The prefix of a file's path that makes it hidden, or None."""
     if match := re.match(r"(?:[^/]*/)*?\.[^/]*/?", name):
         return match[0]
-    for part in _NOT_SHOWN:
+    for part in _HIDDEN_FOLDERS:
         if (offset := f"/{name}".find(f"/{part}")) >= 0:
             return name[:offset] + part
     return next((path for path in ignored if name == path or name.startswith(f"{path}/")), None)

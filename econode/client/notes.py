@@ -18,8 +18,8 @@ Moment = datetime | date | timedelta | str | int
 """A time: a `datetime`, a `date`, ISO 8601, a `timedelta` from now, or milliseconds since 1970."""
 IMPORTED_TAG = "imported"
 """Marks the notes that an import has written."""
-_ADDRESS_BYTES_MAX = 1_000
-_SECONDS_BELOW = 10**10
+_URL_QUESTION_BYTES_MAX = 1_000
+_PLAUSIBLE_MS_MIN = 10**10
 """A numeric time below this is refused, since it was surely meant as seconds: as milliseconds it
 would be before May 1970."""
 
@@ -134,7 +134,7 @@ def read_note(shown: Mapping[str, Any]) -> Note:
 
 def is_long(question: str) -> bool:
     """Whether a question is too long for a URL, and must go into the request's body."""
-    return len(question.encode(errors="replace")) > _ADDRESS_BYTES_MAX
+    return len(question.encode(errors="replace")) > _URL_QUESTION_BYTES_MAX
 
 
 def rank_note(note: Note) -> tuple[bool, int, str, str]:
@@ -153,7 +153,7 @@ def to_ms(name: str, moment: Moment | None) -> int | None:
             exact = when if isinstance(when, datetime) else datetime.fromisoformat(str(when))
             if exact.timestamp() >= 0:
                 return round(exact.timestamp() * 1000)
-        elif isinstance(when, int | float) and (when == 0 or when >= _SECONDS_BELOW):
+        elif isinstance(when, int | float) and (when == 0 or when >= _PLAUSIBLE_MS_MIN):
             return round(when)
     raise ValueError(
         f"expected `{name}` as a time from 1970 on: a datetime, a date such as '2026-07-01', a"

@@ -17,7 +17,7 @@ from econode.errors import LeaseLost
 DONE = "done under fence "
 
 
-class _DoneBefore(Exception):
+class _AlreadyDone(Exception):
     """Raised to stop waiting for a job's lease when the job is already done."""
 
 
@@ -29,7 +29,7 @@ class Once(Lease):
         Returns False if the job is already done."""
         try:
             await self.take(wait)
-        except _DoneBefore:
+        except _AlreadyDone:
             return False
         return True
 
@@ -38,7 +38,7 @@ class Once(Lease):
         incomplete."""
         was_held = self.is_held
         marker = f"{DONE}{self.fence}"
-        self._until = 0.0
+        self._safe_until = 0.0
         # If the lease expires while the marker is being sent, set it anyway unless another program
         # has begun the job.
         if was_held:
@@ -49,7 +49,7 @@ class Once(Lease):
 
     def _check_holder(self, stored: Any) -> None:
         if stored["left_ms"] is None and re.fullmatch(f"{DONE}[0-9]+", stored["text"] or ""):
-            raise _DoneBefore
+            raise _AlreadyDone
         super()._check_holder(stored)
 
 

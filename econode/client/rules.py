@@ -12,7 +12,7 @@ from econode import responses
 from econode.client.caller import Caller
 from econode.client.namespace import Namespace
 
-_KEPT = 1_000
+_DEFAULT_RESERVE_CREDITS = 1_000
 
 
 class AsyncRulebook:
@@ -87,7 +87,9 @@ class AsyncRulebook:
             for allowance in (await self.get())["allowances"]
             if allowance["payer"]
         )
-        former = next((terms for terms in own_terms if terms["to"] == to), {"keep": _KEPT})
+        former = next(
+            (terms for terms in own_terms if terms["to"] == to), {"keep": _DEFAULT_RESERVE_CREDITS}
+        )
         body: dict[str, Any] = {**former, "to": to, "amount": amount}
         if seconds is not None:
             body["every_ms"] = round(1_000 * seconds)

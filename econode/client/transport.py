@@ -124,12 +124,12 @@ class _Pools(Generic[Http]):
     """
 
     def __init__(self, client_class: type[Http], verify: SSLContext | bool) -> None:
-        self._kind: type[Http] = client_class
+        self._client_class: type[Http] = client_class
         self._verify = verify
         self._clients: dict[tuple[int, bool], Http] = {}
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return type(self), (self._kind, self._verify)
+        return type(self), (self._client_class, self._verify)
 
     def choose(self, request: Request, is_stream: bool = False) -> Http:
         """Return the httpx client for a request.
@@ -150,11 +150,11 @@ class _Pools(Generic[Http]):
                 max_connections=connections_max, max_keepalive_connections=IDLE_MAX
             )
             # Ignore proxy variables, which could send the token to another host.
-            new_client = self._kind(verify=self._verify, trust_env=False, limits=limits)
+            new_client = self._client_class(verify=self._verify, trust_env=False, limits=limits)
             client = self._clients.setdefault(key, new_client)
         return client
 
-    def take_all(self) -> list[Http]:
+    def pop_all(self) -> list[Http]:
         """Remove and return this process's httpx clients, for the caller to close."""
         return [self._clients.pop(key) for key in list(self._clients) if key[0] == os.getpid()]
 
@@ -185,7 +185,7 @@ class _Sockets:
         if request.params.get("by") != "call" or not is_short or not key.isprintable():
             return None
         pool_key = (os.getpid(), request.url, request.headers["authorization"], str(request.params))
-        reused = await self._take(pool_key)
+        reused = await self._pop_idle(pool_key)
         if (socket := reused or await self._open(request)) is None:
             return None
         try:
@@ -205,7 +205,7 @@ class _Sockets:
         """Drop the idle sockets. Their httpx client closes the connections."""
         self._idle.clear()
 
-    async def _take(self, pool_key: object) -> CallSocket | None:
+    async def _pop_idle(self, pool_key: object) -> CallSocket | None:
         for socket, socket_key in reversed(self._idle.copy().items()):
             if socket_key == pool_key and self._idle.pop(socket, None):
                 if not socket.has_ended():
@@ -230,18 +230,20 @@ class Waiting:
         """Create the async HTTP transport. `verify` is the TLS context for HTTPS; for plain HTTP it
         is False, which avoids loading certificates."""
         self._pools: _Pools[httpx.AsyncClient] = _Pools(_AsyncClient, verify)
-        self._sockets = _Sockets(partial(_connect_waiting, self._pools))
+        self._sockets = _Sockets(partial(_connect_async, self._pools))
 
     async def ask(self, request: Request) -> Answer:
-        with _explain(request):
+        with _translate_errors(request):
             if socket_answer := await self._sockets.ask(request):
                 return socket_answer
-            answer = await self._pools.choose(request).request(**_render(request, True))
+            answer = await self._pools.choose(request).request(**_to_httpx_arguments(request, True))
             return Answer(answer.status_code, answer.content, answer.headers)
 
     async def stream(self, request: Request) -> AsyncGenerator[bytes | Answer, None]:
-        with _explain(request):
-            async with self._pools.choose(request, True).stream(**_render(request)) as answer:
+        with _translate_errors(request):
+            async with self._pools.choose(request, True).stream(
+                **_to_httpx_arguments(request)
+            ) as answer:
                 if answer.status_code >= 400:
                     yield Answer(answer.status_code, await answer.aread(), answer.headers)
                     return
@@ -264,7 +266,7 @@ class Waiting:
 
     async def close(self) -> None:
         self._sockets.forget()
-        for client in self._pools.take_all():
+        for client in self._pools.pop_all():
             await client.aclose()
 
 
@@ -276,15 +278,15 @@ class Blocking:
         self._sockets = _Sockets(partial(_connect_blocking, self._pools))
 
     async def ask(self, request: Request) -> Answer:
-        with _explain(request):
+        with _translate_errors(request):
             if socket_answer := await self._sockets.ask(request):
                 return socket_answer
-            answer = self._pools.choose(request).request(**_render(request))
+            answer = self._pools.choose(request).request(**_to_httpx_arguments(request))
             return Answer(answer.status_code, answer.content, answer.headers)
 
     async def stream(self, request: Request) -> AsyncGenerator[bytes | Answer, None]:
         client = self._pools.choose(request, True)
-        with _explain(request), client.stream(**_render(request)) as answer:
+        with _translate_errors(request), client.stream(**_to_httpx_arguments(request)) as answer:
             if answer.status_code >= 400:
                 yield Answer(answer.status_code, answer.read(), answer.headers)
                 return
@@ -294,8 +296,8 @@ class Blocking:
     def upgrade(self, request: Request) -> Upgraded | Answer:
         """Ask for a WebSocket. Returns the server's response if it refuses."""
         client = self._pools.choose(request, True)
-        with _explain(request):
-            answer = client.send(client.build_request(**_render(request)), stream=True)
+        with _translate_errors(request):
+            answer = client.send(client.build_request(**_to_httpx_arguments(request)), stream=True)
             if answer.status_code != 101:
                 with closing(answer):
                     return Answer(answer.status_code, answer.read(), answer.headers)
@@ -306,13 +308,13 @@ class Blocking:
 
     async def close(self) -> None:
         self._sockets.forget()
-        for client in self._pools.take_all():
+        for client in self._pools.pop_all():
             client.close()
 
 
-async def _connect_waiting(pools: _Pools[httpx.AsyncClient], request: Request) -> CallSocket | None:
+async def _connect_async(pools: _Pools[httpx.AsyncClient], request: Request) -> CallSocket | None:
     client = pools.choose(request, True)
-    answer = await client.send(client.build_request(**_render(request)), stream=True)
+    answer = await client.send(client.build_request(**_to_httpx_arguments(request)), stream=True)
     if answer.status_code != 101:
         await answer.aclose()
         return None
@@ -323,17 +325,17 @@ async def _connect_waiting(pools: _Pools[httpx.AsyncClient], request: Request) -
 
 async def _connect_blocking(pools: _Pools[httpx.Client], request: Request) -> CallSocket | None:
     client = pools.choose(request, True)
-    answer = client.send(client.build_request(**_render(request)), stream=True)
+    answer = client.send(client.build_request(**_to_httpx_arguments(request)), stream=True)
     if answer.status_code != 101:
         answer.close()
         return None
     stream = answer.extensions["network_stream"]
     steps = (partial(stream.read, READ_BYTES), stream.write, answer.close)
-    read, write, close = (partial(_do, step) for step in steps)
+    read, write, close = (partial(_call_as_coroutine, step) for step in steps)
     return CallSocket(read, write, close, partial(stream.get_extra_info, "is_readable"))
 
 
-async def _do(step: Callable[..., Any], *arguments: object) -> Any:
+async def _call_as_coroutine(step: Callable[..., Any], *arguments: object) -> Any:
     return step(*arguments)
 
 
@@ -358,11 +360,13 @@ def iterate(source: AsyncGenerator[T, None]) -> Iterator[T]:
         finish(source.aclose())
 
 
-def _render(request: Request, is_async: bool = False) -> dict[str, Any]:
+def _to_httpx_arguments(request: Request, is_async: bool = False) -> dict[str, Any]:
     if isinstance(upload := request.content, Upload):
         headers = {**request.headers, "content-length": str(upload.size)}
         answer_s = ANSWER_S_MAX + upload.size / _STORED_BYTES_PER_S
-        plain = _render(replace(request, headers=headers, content=b"", answer_s=answer_s))
+        plain = _to_httpx_arguments(
+            replace(request, headers=headers, content=b"", answer_s=answer_s)
+        )
         return plain | {"content": upload.stream() if is_async else upload.read()}
     return {
         "method": request.method,
@@ -383,7 +387,7 @@ def tell_late(request: Request) -> NoAnswer:
 
 
 @contextmanager
-def _explain(request: Request) -> Iterator[None]:
+def _translate_errors(request: Request) -> Iterator[None]:
     try:
         yield
     except (httpx.ConnectError, httpx.ConnectTimeout) as error:
@@ -399,5 +403,5 @@ def _explain(request: Request) -> Iterator[None]:
         raise tell_late(request) from error
     except httpx.TransportError as error:
         key = request.headers.get("idempotency-key")
-        detail = f"the node's response was lost: {error or type(error).__name__}"
+        detail = f"the node's response was lost: {str(error) or type(error).__name__}"
         raise NoAnswer(detail, request.url, key) from error

@@ -40,7 +40,7 @@ def find_dropped(original: Any, typed: Any, *, counting: bool = False) -> str | 
     if typed is original or not isinstance(original, dict | list):
         return None
     if isinstance(typed, msgspec.Struct):
-        typed = _open_struct(typed)
+        typed = _unpack_struct(typed)
     elif dataclasses.is_dataclass(typed):
         typed = {
             field.name: getattr(typed, field.name, None) for field in dataclasses.fields(typed)
@@ -77,7 +77,7 @@ def _find_dropped_item(original: list[Any], typed: Any, counting: bool) -> str |
     return None
 
 
-def _open_struct(value: msgspec.Struct) -> dict[str, Any] | list[Any]:
+def _unpack_struct(value: msgspec.Struct) -> dict[str, Any] | list[Any]:
     """Return a msgspec struct's tag and fields under their JSON names, including defaults."""
     config = value.__struct_config__
     fields: dict[str, Any] = {config.tag_field: config.tag} if config.tag_field else {}
@@ -103,11 +103,11 @@ def find_change(stored: Any, loaded: Any) -> str | None:
             return _describe(stored, loaded)
         if _are_scalars(stored.values()) and stored == loaded:
             return None
-        return _find_first((key, value, loaded[key]) for key, value in stored.items())
+        return _find_first_change((key, value, loaded[key]) for key, value in stored.items())
     if isinstance(stored, list | tuple) and len(stored) == len(loaded):
         if _are_scalars(stored) and stored == loaded:
             return None
-        return _find_first(zip(range(len(stored)), stored, loaded, strict=True))
+        return _find_first_change(zip(range(len(stored)), stored, loaded, strict=True))
     if (fields := _read_fields(stored)) is not None:
         loaded_fields = _read_fields(loaded) or {}
         if lost := fields.keys() - loaded_fields.keys():
@@ -125,7 +125,7 @@ def _are_scalars(values: Iterable[Any]) -> bool:
     return _SCALARS.issuperset(map(type, values))
 
 
-def _find_first(items: Iterable[tuple[Any, Any, Any]]) -> str | None:
+def _find_first_change(items: Iterable[tuple[Any, Any, Any]]) -> str | None:
     for key, stored, loaded in items:
         if change := find_change(stored, loaded):
             return f"[{key!r}]{change}"

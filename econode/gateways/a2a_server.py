@@ -84,13 +84,13 @@ class Door(RequestHandler):
 
     def __init__(self, connect: Connect, usual: Order | None, book: TaskBook | None = None) -> None:
         self._connect = connect
-        self._usual = usual
+        self._default_order = usual
         self._book = book or TaskBook()
 
     async def on_message_send(
         self, params: a2a.SendMessageRequest, context: ServerCallContext
     ) -> a2a.Task:
-        async with self._ask(context) as node:
+        async with self._connect_as_caller(context) as node:
             name = await self._submit(node, params, context)
             async with aclosing(_follow(node, name)) as updates:
                 async for status in updates:
@@ -101,30 +101,30 @@ class Door(RequestHandler):
     async def on_message_send_stream(
         self, params: a2a.SendMessageRequest, context: ServerCallContext
     ) -> AsyncGenerator[Event, None]:
-        async with self._ask(context) as node:
+        async with self._connect_as_caller(context) as node:
             name = await self._submit(node, params, context)
-            async with aclosing(_tell(node, name)) as events:
+            async with aclosing(_stream_events(node, name)) as events:
                 async for event in events:
                     yield event
 
     async def on_subscribe_to_task(
         self, params: a2a.SubscribeToTaskRequest, context: ServerCallContext
     ) -> AsyncGenerator[Event, None]:
-        async with self._ask(context) as node:
-            name = await self._read_own(node, params.id, context)
-            if (await _find(node, name))["state"] in FINAL_STATES:
+        async with self._connect_as_caller(context) as node:
+            name = await self._authorise_task(node, params.id, context)
+            if (await _fetch_status(node, name))["state"] in FINAL_STATES:
                 raise UnsupportedOperationError(
                     "the task has ended, so there are no updates to subscribe to; fetch it with"
                     " GetTask"
                 )
-            async with aclosing(_tell(node, name)) as events:
+            async with aclosing(_stream_events(node, name)) as events:
                 async for event in events:
                     yield event
 
     async def on_get_task(self, params: a2a.GetTaskRequest, context: ServerCallContext) -> a2a.Task:
-        async with self._ask(context) as node:
-            name = await self._read_own(node, params.id, context)
-            status = await _find(node, name)
+        async with self._connect_as_caller(context) as node:
+            name = await self._authorise_task(node, params.id, context)
+            status = await _fetch_status(node, name)
             if status["state"] == "delivered":
                 status = await _pay(node, status)
             return make_task(name, status, await _fetch(node, status))
@@ -132,9 +132,9 @@ class Door(RequestHandler):
     async def on_cancel_task(
         self, params: a2a.CancelTaskRequest, context: ServerCallContext
     ) -> a2a.Task:
-        async with self._ask(context) as node:
-            name = await self._read_own(node, params.id, context)
-            if (await _find(node, name))["state"] in FINAL_STATES:
+        async with self._connect_as_caller(context) as node:
+            name = await self._authorise_task(node, params.id, context)
+            if (await _fetch_status(node, name))["state"] in FINAL_STATES:
                 raise TaskNotCancelableError("the task has ended")
             try:
                 return make_task(name, await node.cancel(name.task), None)
@@ -150,7 +150,7 @@ class Door(RequestHandler):
         changed first."""
         size = _read_page_size(params)
         answer = a2a.ListTasksResponse(page_size=size)
-        async with self._ask(context) as node:
+        async with self._connect_as_caller(context) as node:
             token = _read_token(context.state["headers"])
             for task in self._book.list_unfinished(token):
                 await self._refresh(node, token, task)
@@ -173,14 +173,16 @@ class Door(RequestHandler):
     async def _refresh(self, node: AsyncNode, token: str, task: str) -> responses.Task | None:
         """Fetch a task's status and record it. Returns None if the node has pruned the task."""
         try:
-            status = await _find(node, make_name(task))
+            status = await _fetch_status(node, make_name(task))
         except TaskNotFoundError:
             self._book.forget(token, task)
             return None
         self._book.note(token, task, status["state"], status["ended_ms"])
         return status
 
-    async def _read_own(self, node: AsyncNode, id_: str, context: ServerCallContext) -> TaskName:
+    async def _authorise_task(
+        self, node: AsyncNode, id_: str, context: ServerCallContext
+    ) -> TaskName:
         """Decode an A2A task id and check that the caller may access the task: the caller's API
         token must be the one that submitted the task, or belong to the node's owner.
 
@@ -203,11 +205,13 @@ class Door(RequestHandler):
         self, node: AsyncNode, params: a2a.SendMessageRequest, context: ServerCallContext
     ) -> TaskName:
         if params.message.task_id:
-            await _find(node, await self._read_own(node, params.message.task_id, context))
+            await _fetch_status(
+                node, await self._authorise_task(node, params.message.task_id, context)
+            )
             raise UnsupportedOperationError(
                 "an A2A task takes only one message here; send this one without taskId"
             )
-        name = await _submit(node, params, self._usual)
+        name = await _submit(node, params, self._default_order)
         token = _read_token(context.state["headers"])
         self._book.add(token, name.task, name.context, time.time_ns() // 1_000_000)
         return name
@@ -226,7 +230,7 @@ class Door(RequestHandler):
     on_delete_task_push_notification_config = _refuse_push
 
     @asynccontextmanager
-    async def _ask(self, context: ServerCallContext) -> AsyncIterator[AsyncNode]:
+    async def _connect_as_caller(self, context: ServerCallContext) -> AsyncIterator[AsyncNode]:
         """Connect to the node with the caller's token, and convert the client's errors to A2A
         errors."""
         try:
@@ -251,15 +255,15 @@ class Gate:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] == "http" and scope["path"] != AGENT_CARD_WELL_KNOWN_PATH:
-            refusal = await self._check(Headers(scope=scope))
+            refusal = await self._check_token(Headers(scope=scope))
             if refusal is not None:
                 error = {"code": 401, "status": "UNAUTHENTICATED", "message": str(refusal)}
                 answer = JSONResponse({"error": error}, 401, {"www-authenticate": "Bearer"})
                 await answer(scope, receive, send)
                 return
-        await self._app(scope, _limit(receive), send)
+        await self._app(scope, _limit_body_size(receive), send)
 
-    async def _check(self, headers: Mapping[str, str]) -> Refused | None:
+    async def _check_token(self, headers: Mapping[str, str]) -> Refused | None:
         """Ask the node whether an HTTP request's API token is valid. Returns the node's error if
         the token is invalid, otherwise None.
 
@@ -335,11 +339,11 @@ async def serve(app: ASGIApp, listener: socket.socket) -> None:
     config.loglevel = "WARNING"
     config.keep_alive_timeout = IDLE_S_MAX
     config.graceful_timeout = STOP_GRACE_S
-    asyncio.get_running_loop().set_exception_handler(_report)
+    asyncio.get_running_loop().set_exception_handler(_log_loop_error)
     await serve_http(app, config)  # type: ignore[arg-type]
 
 
-def _report(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+def _log_loop_error(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
     """Log event loop errors, except the cancellations that some Python versions report at
     shutdown."""
     if not isinstance(context.get("exception"), asyncio.CancelledError):
@@ -359,7 +363,7 @@ def _read_token(headers: Mapping[str, str]) -> str:
     return token.strip()
 
 
-def _limit(receive: Receive) -> Receive:
+def _limit_body_size(receive: Receive) -> Receive:
     received_bytes = 0
 
     async def receive_limited() -> Message:
@@ -408,7 +412,7 @@ async def _submit(node: AsyncNode, params: a2a.SendMessageRequest, usual: Order 
     return make_name(task, message.context_id)
 
 
-async def _find(node: AsyncNode, name: TaskName) -> responses.Task:
+async def _fetch_status(node: AsyncNode, name: TaskName) -> responses.Task:
     try:
         return await node.task(name.task)
     except Refused as refusal:
@@ -444,7 +448,7 @@ async def _follow(node: AsyncNode, name: TaskName) -> AsyncGenerator[responses.T
                 await _pay(node, status)
 
 
-async def _tell(node: AsyncNode, name: TaskName) -> AsyncGenerator[Event, None]:
+async def _stream_events(node: AsyncNode, name: TaskName) -> AsyncGenerator[Event, None]:
     """Yield the events that an A2A client receives while it follows a task: first the task as it is
     now, then each change of status. The result is sent just before the final status."""
     is_first = True

@@ -24,15 +24,15 @@ class Call:
     """The one task shared by identical calls of the MCP tool `delegate`, so that a retry does not
     pay twice.
 
-    `key` is the idempotency key that opens the task. `is_told` is True once a response has given
-    the task's id to the client.
+    `key` is the idempotency key that opens the task. `client_has_id` is True once a response has
+    given the task's id to the client.
     """
 
     key: str = field(default_factory=lambda: uuid.uuid4().hex)
     task: str = ""
-    is_told: bool = False
+    client_has_id: bool = False
     waiting: int = 0
-    given_at: float = float("inf")
+    returned_at: float = float("inf")
     lock: anyio.Lock = field(default_factory=anyio.Lock)
 
     async def open(self, node: AsyncNode, capability: str, text: str, **terms: Any) -> bool:
@@ -43,31 +43,31 @@ class Call:
         """
         async with self.lock:
             if self.task:
-                is_old = time.monotonic() - self.given_at > REPEAT_S
+                is_old = time.monotonic() - self.returned_at > REPEAT_S
                 if not is_old and (await node.task(self.task))["state"] not in _WITHOUT_RESULT:
                     return False
-                self._renew()
+                self._reset()
             try:
                 self.task = await node.submit(capability, text, key=self.key, **terms)
             except Refused as refused:
                 if _is_definite(refused):  # a retry with the same key would get the same refusal
-                    self._renew()
+                    self._reset()
                 raise
             return True
 
-    async def give_up(self, node: AsyncNode) -> None:
+    async def abandon(self, node: AsyncNode) -> None:
         """Cancel the task of an abandoned MCP tool call, unless the client was told the task's id
         or an identical call is still waiting for the result."""
         with anyio.move_on_after(CANCEL_S_MAX, shield=True):
             async with self.lock:
-                if self.task and not self.is_told and self.waiting == 1:
+                if self.task and not self.client_has_id and self.waiting == 1:
                     with suppress(Error):  # if the task has ended, a retry gets its result
                         await node.cancel(self.task)
 
-    def _renew(self) -> None:
+    def _reset(self) -> None:
         self.key = uuid.uuid4().hex
         self.task = ""
-        self.is_told, self.given_at = False, float("inf")
+        self.client_has_id, self.returned_at = False, float("inf")
 
 
 _WITHOUT_RESULT = ("failed", "cancelled")
@@ -99,9 +99,9 @@ class Calls:
             del self._calls[next(iter(self._calls))]
         return call
 
-    def note_given(self, task: str) -> None:
+    def record_returned(self, task: str) -> None:
         """Record that a task's result was returned to the MCP client. Identical calls reuse the
         task for `REPEAT_S` more seconds."""
         for call in self._calls.values():
             if call.task == task:
-                call.given_at = min(call.given_at, time.monotonic())
+                call.returned_at = min(call.returned_at, time.monotonic())

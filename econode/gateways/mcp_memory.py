@@ -249,7 +249,7 @@ def _merge(rankings: Iterable[list[Recalled]], public: set[str], limit: int) -> 
     Strangers in `public` spaces can repeat any question. So, as within a space, they get at most a
     fifth of the slots, and those that stay empty.
     """
-    merged = list(heapq.merge(*rankings, key=_measure_fit, reverse=True))
+    merged = list(heapq.merge(*rankings, key=_score_relevance, reverse=True))
     strangers = [note for note in merged if note.space in public and not note.trusted]
     stranger_quota = 0 if limit == 1 else math.ceil(limit / 5)
     empty_slots = limit - (len(merged) - len(strangers))
@@ -257,7 +257,7 @@ def _merge(rankings: Iterable[list[Recalled]], public: set[str], limit: int) -> 
     return [note for note in merged if (note.space, note.id) not in surplus][:limit]
 
 
-def _measure_fit(note: Recalled) -> float:
+def _score_relevance(note: Recalled) -> float:
     """A score that compares across spaces. Squaring keeps one shared word from beating meaning."""
     return (note.coverage or 0.0) ** 2 + (note.similarity or 0.0)
 

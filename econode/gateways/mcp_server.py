@@ -197,11 +197,11 @@ class Tools:
                         " with the same arguments, you pay only once"
                     )
                 outcome = await self._wait(node, call.task, until, context)
-                call.is_told = True
+                call.client_has_id = True
                 outcome.repeated = not is_new
                 return outcome
             except anyio.get_cancelled_exc_class():
-                await call.give_up(node)
+                await call.abandon(node)
                 raise
             finally:
                 call.waiting -= 1
@@ -210,13 +210,13 @@ class Tools:
         self, node: AsyncNode, task: str, until: float, context: Context | None
     ) -> Outcome:
         with anyio.move_on_after(until - anyio.current_time()):
-            await _report(node, task, context)
+            await _report_progress(node, task, context)
         status = await node.task(task)
         if status["state"] not in (*FINAL_STATES, "delivered"):
             known = (status["id"], status["executor"] or "", status["price"] or 0)
             return Outcome(*known, None, None, checked=False, done=False)
-        outcome = _describe(await node.wait(task))
-        self._calls.note_given(outcome.task)
+        outcome = _to_outcome(await node.wait(task))
+        self._calls.record_returned(outcome.task)
         return outcome
 
     async def task_state(self, task: Task) -> State:
@@ -277,22 +277,22 @@ def make_server(connect: Callable[[], Connection], *, memory_only: bool = False)
         read_only_hint=False, destructive_hint=False, idempotent_hint=True
     )
     if not memory_only:
-        server.add_tool(_explain(tools.find_agents), annotations=read_only)
-        server.add_tool(_explain(tools.plan_work), annotations=read_only)
-        server.add_tool(_explain(tools.delegate), annotations=destructive)
-        server.add_tool(_explain(tools.task_state), annotations=read_only)
-        server.add_tool(_explain(tools.fetch_result), annotations=additive_idempotent)
-        server.add_tool(_explain(tools.cancel_task), annotations=destructive_idempotent)
-        server.add_tool(_explain(tools.prove_result), annotations=read_only)
+        server.add_tool(_with_tool_errors(tools.find_agents), annotations=read_only)
+        server.add_tool(_with_tool_errors(tools.plan_work), annotations=read_only)
+        server.add_tool(_with_tool_errors(tools.delegate), annotations=destructive)
+        server.add_tool(_with_tool_errors(tools.task_state), annotations=read_only)
+        server.add_tool(_with_tool_errors(tools.fetch_result), annotations=additive_idempotent)
+        server.add_tool(_with_tool_errors(tools.cancel_task), annotations=destructive_idempotent)
+        server.add_tool(_with_tool_errors(tools.prove_result), annotations=read_only)
     notes = MemoryTools(connect)
     additive = ToolAnnotations(read_only_hint=False, destructive_hint=False, idempotent_hint=False)
-    server.add_tool(_explain(notes.list_spaces), annotations=read_only)
-    server.add_tool(_explain(notes.remember), annotations=additive)
-    server.add_tool(_explain(notes.recall), annotations=read_only)
-    server.add_tool(_explain(notes.recent), annotations=read_only)
-    server.add_tool(_explain(notes.related), annotations=read_only)
-    server.add_tool(_explain(notes.forget), annotations=destructive_idempotent)
-    server.add_tool(_explain(notes.useful), annotations=additive_idempotent)
+    server.add_tool(_with_tool_errors(notes.list_spaces), annotations=read_only)
+    server.add_tool(_with_tool_errors(notes.remember), annotations=additive)
+    server.add_tool(_with_tool_errors(notes.recall), annotations=read_only)
+    server.add_tool(_with_tool_errors(notes.recent), annotations=read_only)
+    server.add_tool(_with_tool_errors(notes.related), annotations=read_only)
+    server.add_tool(_with_tool_errors(notes.forget), annotations=destructive_idempotent)
+    server.add_tool(_with_tool_errors(notes.useful), annotations=additive_idempotent)
     return server
 
 
@@ -303,7 +303,7 @@ def _read_version() -> str:
         return "(not installed)"
 
 
-def _explain(tool: Callable[P, Awaitable[T]]) -> Callable[P, Awaitable[T]]:
+def _with_tool_errors(tool: Callable[P, Awaitable[T]]) -> Callable[P, Awaitable[T]]:
     """Wrap an MCP tool so that an Econode `Error` raised in the tool reaches the AI agent as a
     message that says what went wrong and what to do."""
 
@@ -317,7 +317,7 @@ def _explain(tool: Callable[P, Awaitable[T]]) -> Callable[P, Awaitable[T]]:
     return explain
 
 
-async def _report(node: AsyncNode, task: str, context: Context | None) -> None:
+async def _report_progress(node: AsyncNode, task: str, context: Context | None) -> None:
     """Send the MCP client a progress update whenever a task's state changes, until the task's
     result is delivered or the task ends."""
     async with aclosing(node.watch(task)) as updates:
@@ -330,7 +330,7 @@ async def _report(node: AsyncNode, task: str, context: Context | None) -> None:
                 return
 
 
-def _describe(result: Result) -> Outcome:
+def _to_outcome(result: Result) -> Outcome:
     outcome = Outcome(result.task, result.executor, result.price, None, None, result.checked)
     try:
         outcome.text = result.decode()

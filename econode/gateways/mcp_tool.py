@@ -23,7 +23,7 @@ from mcp import (
 from mcp.client.streamable_http import streamable_http_client
 from mcp_types import AudioContent, CallToolResult, ImageContent, TextContent, Tool
 
-from econode.selling.calling import classify_message, fail_in_time
+from econode.selling.calling import classify_message, make_timeout_failure
 from econode.selling.runs import get_control
 from econode.selling.serving import CannotServe, RunFailed
 
@@ -50,8 +50,8 @@ class McpTool:
         self._lock = threading.Lock()
         self._client: Client | None = None
         self._connection = ExitStack()
-        self._ends = ExitStack()
-        self._portal = self._ends.enter_context(start_blocking_portal())
+        self._cleanup = ExitStack()
+        self._portal = self._cleanup.enter_context(start_blocking_portal())
         try:
             client = self._connect()
             self._tool = _choose(self._portal.call(_list_tools, client), name)
@@ -75,7 +75,7 @@ class McpTool:
         except CancelledError:
             raise RunFailed("crashed", "the call of the MCP tool was cancelled") from None
         except RequestTimeoutError:
-            raise fail_in_time(self._seconds_max) from None
+            raise make_timeout_failure(self._seconds_max) from None
         except (ConnectionClosedError, SessionNotFoundError) as error:
             self._disconnect(client)
             raise RunFailed("unreachable", f"the MCP server disconnected: {error}", True) from None
@@ -84,7 +84,7 @@ class McpTool:
 
     def close(self) -> None:
         self._disconnect(self._client)
-        self._ends.close()
+        self._cleanup.close()
 
     def _connect(self) -> Client:
         with self._lock:
@@ -94,7 +94,7 @@ class McpTool:
                     self._client = self._connection.enter_context(opened)
                 # Any failure of the server's start, the network or the protocol.
                 except Exception as error:
-                    detail = f"no MCP server answers at {self._server!r}: {_explain(error)}"
+                    detail = f"no MCP server answers at {self._server!r}: {_describe_error(error)}"
                     raise RunFailed("unreachable", detail, True) from None
             return self._client
 
@@ -176,7 +176,7 @@ def _read_answer(answer: CallToolResult) -> bytes:
     )
 
 
-def _explain(error: BaseException) -> str:
+def _describe_error(error: BaseException) -> str:
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
     return str(error) or type(error).__name__

@@ -15,7 +15,7 @@ from typing import Any
 from econode.errors import Error
 from econode.jobs.feeder import Feeder, Parcel
 from econode.jobs.follower import Follower
-from econode.jobs.scheduler import AHEAD, Room
+from econode.jobs.scheduler import AHEAD, Capacity
 from econode.outcomes import OpenTask
 
 WAIT_S = 0.5
@@ -28,7 +28,7 @@ async def submit_all(feeder: Feeder[Any]) -> AsyncGenerator[Parcel[Any], None]:
     Raises the error of the first input that cannot be submitted.
     """
     while feeder.has_more:
-        if (parcels := await feeder.advance(Room(AHEAD))) is None:
+        if (parcels := await feeder.advance(Capacity(AHEAD))) is None:
             await feeder.caller.sleep(WAIT_S)
         for parcel in parcels or ():
             if parcel.fault is not None:
@@ -52,7 +52,11 @@ async def drive(
         while follower.tasks or (feeder.has_more and not submit_error):
             parcels = None
             try:
-                if feeder.has_more and not submit_error and (capacity := await feeder.find_room()):
+                if (
+                    feeder.has_more
+                    and not submit_error
+                    and (capacity := await feeder.find_capacity())
+                ):
                     parcels = await feeder.advance(capacity)
             except Error as error:
                 submit_error = error
@@ -64,7 +68,7 @@ async def drive(
                 open_task = await follower.next()
                 yield open_task
                 if open_task.task not in follower.tasks:
-                    timing_sample = None if open_task.is_earlier else open_task.task
+                    timing_sample = None if open_task.is_from_earlier_attempt else open_task.task
                     feeder.scheduler.note_ended(
                         timing_sample, len(open_task.inputs), open_task.size_bytes
                     )
@@ -81,6 +85,6 @@ def _follow(feeder: Feeder[Any], follower: Follower, parcel: Parcel[Any]) -> Non
         return
     open_task = OpenTask(parcel.task, parcel.inputs, parcel.size_bytes)
     if parcel.position is None:
-        open_task.is_earlier = True
+        open_task.is_from_earlier_attempt = True
         feeder.scheduler.note_adopted(len(parcel.inputs), parcel.size_bytes)
     follower.add(open_task, parcel.position, parcel.committee)

@@ -1,6 +1,6 @@
 """Reads a job's inputs, uploads them, and opens as many tasks as the scheduler allows.
 
-A task with several inputs is a pack. A `Room` says how many tasks, of how many inputs, may be
+A task with several inputs is a pack. A `Capacity` says how many tasks, of how many inputs, may be
 opened now. A mark is a digest of an input, by which a resumed job finds and adopts the task that an
 earlier attempt opened for that input.
 
@@ -26,8 +26,8 @@ from econode.errors import Error, NoAnswer, NotRunning, Refused
 from econode.formats.file_calls import find_files
 from econode.formats.file_list import FILES_MAX
 from econode.formats.pack_format import PACK_BYTES_MAX, encode_items
-from econode.jobs.record import Record, warn
-from econode.jobs.scheduler import CHARGED, Advice, Pace, Room, Scheduler
+from econode.jobs.record import JobRecord, warn
+from econode.jobs.scheduler import CHARGED_REFUSALS, Advice, Capacity, Pace, Scheduler
 
 INPUT_BYTES_MAX = 64 << 20
 """The size of the largest input that a committee accepts."""
@@ -46,9 +46,9 @@ RETRY_PARTS = 8
 """If a pack gives no result for some inputs, they are submitted again, divided among this many
 tasks. Up to `TASKS_PER_REQUEST` such inputs get one task each instead."""
 _MARKS_PER_REQUEST = 32_768
-_LOOK_S = 0.05
+_POLL_S = 0.05
 _SINGLE_BYTES = REQUEST_BYTES_MAX // TASKS_PER_REQUEST
-_PLAN = "/v1/tasks/plan"
+_PLAN_PATH = "/v1/tasks/plan"
 _PLANNED_MAX = 100_000
 T = TypeVar("T")
 
@@ -112,9 +112,9 @@ class Feeder(Generic[T]):
         params: Mapping[str, object] | None = None,
         hurry: bool = False,
     ) -> None:
-        self._hurry = hurry
-        self._calls = FileCalls(caller, capability, params, sealed)
-        self.count_put: Callable[[], int] = lambda: self._calls.put_bytes
+        self._should_hedge = hurry
+        self._file_inputs = FileCalls(caller, capability, params, sealed)
+        self.count_uploaded_bytes: Callable[[], int] = lambda: self._file_inputs.uploaded_bytes
         self.hear: Callable[[str | Refused], None] | None = None
         """A callback for the node's notices, and for refusals that the job waits out.
 
@@ -128,30 +128,33 @@ class Feeder(Generic[T]):
         self._sealed = sealed
         self._key = key
         self._params = {"anywhere": "true"} if anywhere else None
-        self._coming = enumerate(inputs)
-        self._again: deque[Sequence[Item[T]]] = deque()
-        self._stored: deque[Parcel[T]] = deque()
-        self._is_read = False
+        self._unread_inputs = enumerate(inputs)
+        self._requeued: deque[Sequence[Item[T]]] = deque()
+        self._uploaded: deque[Parcel[T]] = deque()
+        self._is_exhausted = False
         self._adopted: dict[str, list[Item[Any]]] = {}
         self._adopted_bytes = 0
-        self._is_planned = False
+        self._has_checked_cost = False
         self.join(None, Scheduler(Pace(may_pack=False)))
         self.count = 0
         """The number of inputs that were read so far."""
         self.position: int | None = None
         """The log position at which the first tasks were opened; their events come after it."""
-        self.opened: Any = None
+        self.last_response: Any = None
         """The node's response to the last request that opened tasks."""
-        self._rest: Room | None = None
+        self._leftover_capacity: Capacity | None = None
         """Set if the node opened only some tasks of the last request, because the others should go
-        to another committee. It is the `Room` for those other tasks."""
-        self._charged = 0
-        self.undecided: tuple[str, dict[str, Any]] | None = None
+        to another committee. It is the `Capacity` for those other tasks."""
+        self._charged_refusals = 0
+        self.unanswered_request: tuple[str, dict[str, Any]] | None = None
         """The idempotency key and the body of a request that got no response. `advance` sends that
         request again."""
 
     def join(
-        self, record: Record | None, scheduler: Scheduler, mark: Callable[[T], bytes] | None = None
+        self,
+        record: JobRecord | None,
+        scheduler: Scheduler,
+        mark: Callable[[T], bytes] | None = None,
     ) -> None:
         """Attach the feeder to a job's record and scheduler.
 
@@ -159,46 +162,50 @@ class Feeder(Generic[T]):
         """
         self._record = record
         self.scheduler = scheduler
-        self._mark = mark if record and (record.run or record.earlier) else None
+        self._digest_input = mark if record and (record.run or record.earlier_tasks) else None
         self._total: int | None = record.order.get("total") if record else None
         scheduler.end_absence()
 
     @property
     def has_more(self) -> bool:
-        return bool(self._stored or self._again or self._adopted) or not self._is_read
+        return bool(self._uploaded or self._requeued or self._adopted) or not self._is_exhausted
 
-    def take_charged(self) -> int:
+    def pop_charged_refusals(self) -> int:
         """Return and reset the number of refused requests that have cost a fee."""
-        charged = self._charged
-        self._charged = 0
+        charged = self._charged_refusals
+        self._charged_refusals = 0
         return charged
 
-    def read_on(self) -> None:
+    def resume_reading(self) -> None:
         """Make the feeder read from the inputs' iterator again, although it was exhausted
         before."""
-        self._is_read = False
+        self._is_exhausted = False
 
-    def put_back(self, inputs: Sequence[Item[T]]) -> None:
+    def requeue(self, inputs: Sequence[Item[T]]) -> None:
         """Queue inputs again whose shared task (a pack) was refused or gave them no result. They go
         into smaller tasks, before any new input."""
         inputs = [item for item in inputs if item.number >= 0]
         size = 1 if len(inputs) <= TASKS_PER_REQUEST else -(-len(inputs) // RETRY_PARTS)
-        self._again += (inputs[start : start + size] for start in range(0, len(inputs), size))
+        self._requeued += (inputs[start : start + size] for start in range(0, len(inputs), size))
 
-    async def find_room(self, left: int | None = None) -> Room | None:
+    async def find_capacity(self, left: int | None = None) -> Capacity | None:
         """Ask the scheduler how many tasks may be opened now. If the scheduler needs the node's
         advice on pack sizes, fetch that first.
 
         `left` is the number of inputs without a task.
         """
-        if self._rest:
-            return self._rest
+        if self._leftover_capacity:
+            return self._leftover_capacity
         scheduler = self.scheduler
         left = max(0, self._total - self.count) if self._total else left
         scheduler.credits = self._record.credits if self._record else None
         wants_advice = scheduler.wants_advice()
         while wants_advice:
-            params = {"like": ",".join(scheduler.like), "left": left, **(self._params or {})}
+            params = {
+                "like": ",".join(scheduler.timing_samples),
+                "left": left,
+                **(self._params or {}),
+            }
             try:
                 response = await self.caller.ask_json("GET", "/v1/packs/size", params)
             except Refused as refused:
@@ -214,42 +221,46 @@ class Feeder(Generic[T]):
             )
             scheduler.note_advice(advice, time.monotonic())
             if wants_advice := scheduler.is_waiting(time.monotonic()):
-                await self.caller.sleep(_LOOK_S)
-        return scheduler.find_room()
+                await self.caller.sleep(_POLL_S)
+        return scheduler.find_capacity()
 
-    async def advance(self, capacity: Room) -> list[Parcel[T]] | None:
+    async def advance(self, capacity: Capacity) -> list[Parcel[T]] | None:
         """Submit further tasks of the batch. Returns their inputs, each with its task or error.
 
         Returns None if the next task must wait for credits or sellers. Raises Error for a failure
         that would affect every input.
         """
-        if time.monotonic() < self.scheduler.paused_s:
+        if time.monotonic() < self.scheduler.paused_until_s:
             return None
-        if not self._stored:
-            ready = await self._store(Room(min(capacity.tasks, TASKS_PER_REQUEST), capacity.items))
-            ready += await self._take_adopted()
-            if ready or not self._stored:
+        if not self._uploaded:
+            ready = await self._read_and_upload(
+                Capacity(min(capacity.tasks, TASKS_PER_REQUEST), capacity.items)
+            )
+            ready += await self._pop_adopted()
+            if ready or not self._uploaded:
                 return ready
         await self._warn_of_cost()
         count = capacity.tasks
-        if self.undecided:
-            _, unanswered_body = self.undecided
+        if self.unanswered_request:
+            _, unanswered_body = self.unanswered_request
             count = len(unanswered_body["tasks"])
-        if self._mark:
-            running_totals = accumulate(len(parcel.inputs) for parcel in self._stored)
+        if self._digest_input:
+            running_totals = accumulate(len(parcel.inputs) for parcel in self._uploaded)
             count = min(count, sum(total <= _MARKS_PER_REQUEST for total in running_totals))
-        batch = list(self._stored)[:count]
-        self._rest = None
+        batch = list(self._uploaded)[:count]
+        self._leftover_capacity = None
         try:
-            response = self.opened = await self._open(batch, capacity.run_us)
+            response = self.last_response = await self._open(batch, capacity.run_us)
         except Refused as refused:
-            return self._note_refusal(refused, batch)
+            return self._handle_refusal(refused, batch)
         if self.position is None:
             self.position = response["position"]
         committee = response.get("committee")  # older nodes name none
         if committee is not None and len(response["tasks"]) < len(batch):
-            self._rest = capacity._replace(tasks=len(batch) - len(response["tasks"]))
-        for index, (parcel, task) in enumerate(zip(self._stored, response["tasks"], strict=False)):
+            self._leftover_capacity = capacity._replace(tasks=len(batch) - len(response["tasks"]))
+        for index, (parcel, task) in enumerate(
+            zip(self._uploaded, response["tasks"], strict=False)
+        ):
             parcel.task, parcel.position = task, response["position"]
             parcel.committee = "" if committee in (None, "main") else committee
             reserved = sum(response.get("reserved", ())[index : index + 1])
@@ -258,37 +269,39 @@ class Feeder(Generic[T]):
         for note in response.get("notes", ()):
             if self.hear:
                 self.hear(note)
-        await self._ask_to_hurry(response["tasks"])
-        return [self._stored.popleft() for _ in response["tasks"]]
+        await self._request_hedging(response["tasks"])
+        return [self._uploaded.popleft() for _ in response["tasks"]]
 
-    async def _take_adopted(self) -> list[Parcel[T]]:
+    async def _pop_adopted(self) -> list[Parcel[T]]:
         adopted = self._adopted
         self._adopted = {}
         self._adopted_bytes = 0
-        await self._ask_to_hurry([task for task, items in adopted.items() if len(items) == 1])
+        await self._request_hedging([task for task, items in adopted.items() if len(items) == 1])
         return [
             Parcel(items, sum(len(item.data) for item in items), task=task)
             for task, items in adopted.items()
         ]
 
     async def _warn_of_cost(self) -> None:
-        total = (self._total or 0) - (len(self._record.earlier) if self._record else 0)
-        if total > self.scheduler.pace.first and not (self._is_planned or self.hear):
-            self._is_planned = True
-            size = self._stored[0].size_bytes
+        total = (self._total or 0) - (len(self._record.earlier_tasks) if self._record else 0)
+        if total > self.scheduler.pace.first and not (self._has_checked_cost or self.hear):
+            self._has_checked_cost = True
+            size = self._uploaded[0].size_bytes
             count = min(total, _PLANNED_MAX)
             body = {**self._request, "capability": self._capability, "count": count}
             with suppress(Refused):  # opening the tasks reports the refusal
-                plan = await self.caller.ask_json("POST", _PLAN, body=body | {"input_bytes": size})
+                plan = await self.caller.ask_json(
+                    "POST", _PLAN_PATH, body=body | {"input_bytes": size}
+                )
                 if shortfall := plan.get("forecast", {}).get("shortfall"):
                     warnings.warn(shortfall, stacklevel=1)
 
-    async def _ask_to_hurry(self, tasks: list[str]) -> None:
+    async def _request_hedging(self, tasks: list[str]) -> None:
         """Ask the node to run a second copy of slow tasks, if the job wants that.
 
         A failure only warns, since the tasks are open and must not be lost.
         """
-        if not (self._hurry and tasks):
+        if not (self._should_hedge and tasks):
             return
         try:
             response = await self.caller.ask_json("POST", "/v1/hurry", body={"tasks": tasks})
@@ -298,31 +311,33 @@ class Feeder(Generic[T]):
         for note in notes:
             (self.hear or warn)(note)
 
-    def _note_refusal(self, refused: Refused, batch: list[Parcel[T]]) -> list[Parcel[T]] | None:
-        if refused.type in CHARGED:
-            self._charged += 1
+    def _handle_refusal(self, refused: Refused, batch: list[Parcel[T]]) -> list[Parcel[T]] | None:
+        if refused.type in CHARGED_REFUSALS:
+            self._charged_refusals += 1
         # A retry with the same idempotency key would only get the same refusal again.
         has_begun = self.position is not None and self._key is None
         has_pack = any(len(parcel.inputs) > 1 for parcel in batch)
         now_s = time.monotonic()
-        verdict = self.scheduler.judge(refused.type, now_s, has_pack=has_pack, has_begun=has_begun)
+        verdict = self.scheduler.react_to_refusal(
+            refused.type, now_s, has_pack=has_pack, has_begun=has_begun
+        )
         if verdict == "wait":
             if self.hear:
                 self.hear(refused)
             return None
         if verdict == "split":
-            for parcel in [self._stored.popleft() for _ in batch]:
+            for parcel in [self._uploaded.popleft() for _ in batch]:
                 if len(parcel.inputs) > 1:
-                    self.put_back(parcel.inputs)
+                    self.requeue(parcel.inputs)
                 else:
-                    self._stored.append(parcel)
+                    self._uploaded.append(parcel)
             return []
         if verdict == "stop":
             raise refused
-        self._stored[0].fault = refused
-        return [self._stored.popleft()]
+        self._uploaded[0].fault = refused
+        return [self._uploaded.popleft()]
 
-    async def _store(self, capacity: Room) -> list[Parcel[T]]:
+    async def _read_and_upload(self, capacity: Capacity) -> list[Parcel[T]]:
         """Read the inputs of further tasks, and upload them to the node.
 
         Returns a parcel with an error for each input that is unreadable or too large. If the upload
@@ -337,16 +352,18 @@ class Feeder(Generic[T]):
         # request's bytes does not apply.
         is_pooled = self._request.get("options", {}).get("pool")
         bytes_max = float("inf") if is_pooled else REQUEST_BYTES_MAX
-        uploaded_before = self.count_put()
+        uploaded_before = self.count_uploaded_bytes()
         while (
             len(parcels) + len(faulty) < capacity.tasks and self._adopted_bytes < REQUEST_BYTES_MAX
         ):
-            if not self._again and (self._is_read or (parcels and time.monotonic() > deadline_s)):
+            if not self._requeued and (
+                self._is_exhausted or (parcels and time.monotonic() > deadline_s)
+            ):
                 break
             inputs = (
-                self._again.popleft()
-                if self._again
-                else await self._take(capacity, deadline_s, faulty)
+                self._requeued.popleft()
+                if self._requeued
+                else await self._read_task_inputs(capacity, deadline_s, faulty)
             )
             if inputs:
                 groups.append(inputs)
@@ -355,23 +372,23 @@ class Feeder(Generic[T]):
                 # Keep the bytes only for packs, since only their inputs are ever submitted again.
                 retained = inputs if len(inputs) > 1 else [inputs[0]._replace(data=b"")]
                 parcels.append(Parcel(retained, len(contents[-1])))
-            file_bytes = self.count_put() - uploaded_before
+            file_bytes = self.count_uploaded_bytes() - uploaded_before
             if sum(map(len, contents)) + self._adopted_bytes + file_bytes >= bytes_max:
                 break  # a task with a large file should not wait for further uploads
         try:
             digests = await put_all(self.caller, contents, self._sealed)
         except Error:
-            self._again.extendleft(reversed(groups))
+            self._requeued.extendleft(reversed(groups))
             if faulty:  # report the faulty inputs first, or they would be lost
                 return faulty
             raise
         for parcel, digest in zip(parcels, digests, strict=True):
             parcel.digest = digest
-        self._stored += parcels
+        self._uploaded += parcels
         return faulty
 
-    async def _take(
-        self, capacity: Room, deadline_s: float, faulty: list[Parcel[T]]
+    async def _read_task_inputs(
+        self, capacity: Capacity, deadline_s: float, faulty: list[Parcel[T]]
     ) -> list[Item[T]]:
         """Read the inputs of one task. An input that does not fit into the pack is queued for the
         next task."""
@@ -379,10 +396,10 @@ class Feeder(Generic[T]):
         size = 0
         end = self.count + capacity.items
         pack_files: set[tuple[bytes, int]] = set()
-        for number, value in islice(self._coming, capacity.items):
+        for number, value in islice(self._unread_inputs, capacity.items):
             self.count = number + 1
             try:
-                mark = self._mark(value) if self._mark else b""
+                mark = self._digest_input(value) if self._digest_input else b""
                 if mark and await self._adopt(Item(number, value, b"", mark)):
                     if self._adopted_bytes >= REQUEST_BYTES_MAX:
                         return inputs
@@ -396,7 +413,7 @@ class Feeder(Generic[T]):
             if files := find_files(item.data):
                 pack_files.update((file.root, file.size) for file in files)
             if (size > PACK_BYTES_MAX or len(pack_files) > FILES_MAX) and inputs:
-                self._again.append([item])
+                self._requeued.append([item])
                 return inputs
             inputs.append(item)
             # The pack is full if one more input with as many new files would exceed the limit.
@@ -404,7 +421,7 @@ class Feeder(Generic[T]):
             is_full = len(pack_files) + new_files > FILES_MAX
             if size > PACK_BYTES_MAX or is_full or time.monotonic() > deadline_s:
                 return inputs
-        self._is_read = self.count < end
+        self._is_exhausted = self.count < end
         return inputs
 
     async def _adopt(self, item: Item[T]) -> bool:
@@ -414,7 +431,7 @@ class Feeder(Generic[T]):
         Adopted inputs are handed over in rounds, and each round downloads the results of its packs.
         So a round is limited only by bytes, and not by a number of inputs.
         """
-        if self._record is None or (placed := self._record.earlier.get(item.mark)) is None:
+        if self._record is None or (placed := self._record.earlier_tasks.get(item.mark)) is None:
             return False
         if placed.items > 1:
             item = item._replace(data=await self._read_checked(item.given))
@@ -425,7 +442,7 @@ class Feeder(Generic[T]):
         return True
 
     async def _read_checked(self, value: T) -> bytes:
-        data = await self._calls.convert(value, self._read)
+        data = await self._file_inputs.convert(value, self._read)
         bytes_max = INPUT_BYTES_MAX - SEAL_BYTES if self._sealed else INPUT_BYTES_MAX
         if len(data) > bytes_max:
             detail = f"expected an input of at most {bytes_max} bytes, got {len(data)} bytes"
@@ -445,20 +462,20 @@ class Feeder(Generic[T]):
         body = {**self._request, "tasks": tasks, "paced": True}
         if self._record and self._record.run:
             body["run"] = self._record.run
-            if self._mark:
+            if self._digest_input:
                 for task, parcel in zip(tasks, batch, strict=True):
                     task["marks"] = b64encode(
                         b"".join(item.mark for item in parcel.inputs)
                     ).decode()
         key = None if self._key is None else f"{self._key}.{batch[0].inputs[0].number}"
-        (request_key, body) = self.undecided or (key or uuid.uuid4().hex, body)
-        self.undecided = None
+        (request_key, body) = self.unanswered_request or (key or uuid.uuid4().hex, body)
+        self.unanswered_request = None
         try:
             return await self.caller.ask_json(
                 "POST", "/v1/tasks", self._params, body=body, key=request_key
             )
         except Error as error:
-            self.undecided = (request_key, body) if is_away(error) else None
+            self.unanswered_request = (request_key, body) if is_away(error) else None
             if error.type == "invalid-request" and "unknown field `paced`" in error.detail:
                 detail = "the node runs an older release than this client, and opened no task"
                 remedy = "upgrade Econode on the node's machine, and restart the node"

@@ -41,13 +41,13 @@ class Follower:
         is_whole: bool = False,
     ) -> None:
         self._caller = caller
-        self._hear = on_fact
-        self._is_whole = is_whole
+        self._on_fact = on_fact
+        self._wants_all_facts = is_whole
         self.tasks: dict[str, OpenTask] = {}
-        self._starts: dict[str, int] = {}
+        self._start_positions: dict[str, int] = {}
         """By committee, the log position after which to read events. The key "" stands for the
         committee that the client is connected to."""
-        self._due: deque[OpenTask] = deque()
+        self._to_poll: deque[OpenTask] = deque()
         self._events = self._read_events()
         self._began_s = time.monotonic()
 
@@ -61,28 +61,28 @@ class Follower:
         """
         self.tasks[open_task.task] = open_task
         if position is None:
-            self._due.append(open_task)
+            self._to_poll.append(open_task)
         else:
-            self._starts.setdefault(committee, position)
+            self._start_positions.setdefault(committee, position)
 
     async def next(self) -> OpenTask:
         """Wait for a task that has ended, or whose result waits for the buyer to accept it."""
         while True:
-            while self._due:
-                open_task = self._due.popleft()
+            while self._to_poll:
+                open_task = self._to_poll.popleft()
                 if open_task.task in self.tasks and await self._look(open_task):
                     return open_task
             if (event := await anext(self._events, None)) is None:
                 age_s = time.monotonic() - self._began_s
                 await self._caller.sleep(min(POLL_S + age_s / 20, POLL_S_MAX))
-                self._hear(None)
-                self._due += list(self.tasks.values())
+                self._on_fact(None)
+                self._to_poll += list(self.tasks.values())
                 continue
             fact = event["fact"]
-            self._hear(fact)
+            self._on_fact(fact)
             if (affected := self.tasks.get(event["id"])) is None:
                 continue
-            affected.note_fact(fact)
+            affected.apply_fact(fact)
             if fact["kind"] == "output_held" and fact["deadline_ms"] is not None:
                 if not affected.seen_until or event["position"] > affected.seen_until:
                     affected.state = "delivered"
@@ -91,7 +91,7 @@ class Follower:
                 if fact["outcome"] == "settled" or len(affected.inputs) > 1:
                     affected.state = fact["outcome"]
                     return self.tasks.pop(affected.task, affected)
-                self._due.append(affected)
+                self._to_poll.append(affected)
 
     async def _look(self, open_task: OpenTask) -> bool:
         """Poll a task. Returns whether it has ended, or has a result for the buyer to accept.
@@ -109,8 +109,8 @@ class Follower:
         if open_task.state in FINAL_STATES:
             self.tasks.pop(open_task.task, None)
             return True
-        if (committee := status.get("committee") or "") not in self._starts:
-            self._starts[committee] = await self._read_position(committee)
+        if (committee := status.get("committee") or "") not in self._start_positions:
+            self._start_positions[committee] = await self._read_position(committee)
             return await self._look(open_task)  # the task may have ended before that position
         awaits_acceptance = open_task.state == "delivered" and not open_task.is_answered
         if awaits_acceptance:
@@ -137,19 +137,19 @@ class Follower:
     async def _read_logs(self) -> AsyncGenerator[Any, None]:
         """Yield the events of all committees with tasks, including any added later."""
         caller = self._caller
-        starts = self._starts
+        starts = self._start_positions
         cursors = dict[str, str]()
         if starts.keys() == {""}:
             params: dict[str, Any] = {
-                "topic": "entries" if self._is_whole else "tasks",
+                "topic": "entries" if self._wants_all_facts else "tasks",
                 "from": starts[""] + 1,
             }
             async with aclosing(caller.follow("/v1/events", params, queues=False)) as events:
                 async for _, event in events:
-                    for fact in event["facts"] if self._is_whole else [event["fact"]]:
+                    for fact in event["facts"] if self._wants_all_facts else [event["fact"]]:
                         yield {"id": fact.get("task"), **event, "fact": fact}
                     if len(starts) > 1:
-                        item = "" if self._is_whole else f".{event['item']}"
+                        item = "" if self._wants_all_facts else f".{event['item']}"
                         cursors[caller.committee] = f"{event['position']}{item}"
                         break
         while True:  # the blocking client cannot read several streams at once

@@ -1,6 +1,6 @@
 """Keeps the node's record of a job: its name, budget, progress and tasks.
 
-`Record` is used by the program that runs the job. `AsyncJobs` is the client `node.jobs`.
+`JobRecord` is used by the program that runs the job. `AsyncJobs` is the client `node.jobs`.
 
 A job is all tasks of one `map`, submission, graph or Executor. A job with a key can be resumed: a
 later attempt (run of the program) reuses the tasks that earlier attempts opened.
@@ -27,7 +27,7 @@ _REASON_CHARS = 500
 _REPORT_S = 2.0
 
 
-class Placed(NamedTuple):
+class InputLocation(NamedTuple):
     """Where an earlier attempt put an input: the task's id, the input's index in that task, and the
     task's number of inputs."""
 
@@ -41,11 +41,11 @@ def warn(text: str) -> None:
         warnings.warn(text, stacklevel=1)
 
 
-class Record:
+class JobRecord:
     """One attempt at a job. `order` has the fields of `POST /v1/jobs`.
 
-    `open` fills `earlier` with the tasks of earlier attempts that had the same key, by the digests
-    (marks) of their inputs. `shown` is the node's latest description of the job.
+    `open` fills `earlier_tasks` with the tasks of earlier attempts that had the same key, by the
+    digests (marks) of their inputs. `status` is the node's latest description of the job.
     """
 
     def __init__(
@@ -55,19 +55,19 @@ class Record:
         self.tell = on_warning
         self.order = order
         self.run: str | None = uuid.uuid4().hex
-        self.shown: Any = None
-        self.earlier: dict[bytes, Placed] = {}
+        self.status: Any = None
+        self.earlier_tasks: dict[bytes, InputLocation] = {}
         self._reported_s = time.monotonic()
 
     @property
     def credits(self) -> int | None:
         """The remaining budget at the last report; None without a budget."""
-        budget = self.shown["budget"] if self.shown else None
-        return None if budget is None else max(0, budget - self.shown["paid"])
+        budget = self.status["budget"] if self.status else None
+        return None if budget is None else max(0, budget - self.status["paid"])
 
     async def open(self) -> None:
         """Register the attempt with the node, once, and load its earlier tasks. Raises Error."""
-        if self.shown or not self.run:
+        if self.status or not self.run:
             return
         name = self.order["name"][:_NAME_CHARS].encode(errors="replace").decode()
         try:
@@ -91,32 +91,32 @@ class Record:
             page = await self._caller.ask_json("GET", f"{_PATH}/{status['id']}/tasks", params)
             for task in page["tasks"]:
                 for index, mark in enumerate(_split_marks(task)):
-                    self.earlier[mark] = Placed(task["id"], index, task["items"])
+                    self.earlier_tasks[mark] = InputLocation(task["id"], index, task["items"])
             outdated.update(
                 mark for task in page.get("outdated", ()) for mark in _split_marks(task)
             )
             params["cursor"] = page["next"]
-        if count := len(outdated - self.earlier.keys()):
+        if count := len(outdated - self.earlier_tasks.keys()):
             self.tell(
                 f"{count} of this job's inputs ran with another version of the capability: they"
                 " run and are paid again, and their earlier results are not used"
             )
-        self.shown = status
+        self.status = status
 
     def make_report_due(self) -> None:
         self._reported_s = time.monotonic() - _REPORT_S
 
     async def report(self, *, closed: bool = False, **counts: int | str | None) -> None:
         """Report progress to the node, if a report is due. Raises Error if it is unreachable."""
-        if self.shown and (closed or time.monotonic() >= self._reported_s + _REPORT_S):
+        if self.status and (closed or time.monotonic() >= self._reported_s + _REPORT_S):
             fields = {
-                name: _fit(value) if isinstance(value, str) else value
+                name: _shorten_reason(value) if isinstance(value, str) else value
                 for name, value in counts.items()
             }
             self._reported_s = time.monotonic()
             body = {"run": self.run, "closed": closed, **fields}
             with suppress(Refused):  # the next request to open tasks is refused too, and says why
-                self.shown = await self._caller.ask_json("PUT", _PATH, body=body)
+                self.status = await self._caller.ask_json("PUT", _PATH, body=body)
 
 
 def _split_marks(task: dict[str, Any]) -> list[bytes]:
@@ -124,7 +124,7 @@ def _split_marks(task: dict[str, Any]) -> list[bytes]:
     return [marks[index * MARK_BYTES : (index + 1) * MARK_BYTES] for index in range(task["items"])]
 
 
-def _fit(reason: str) -> str:
+def _shorten_reason(reason: str) -> str:
     """Shorten an exception's text for the node, and replace any surrogates in it."""
     return reason[:_REASON_CHARS].encode(errors="replace").decode()
 

@@ -22,7 +22,7 @@ inputs than this uses no packs."""
 AHEAD_BYTES_MAX = 256 << 20
 """No further tasks are opened while the inputs of unfinished tasks total this many bytes."""
 FIRST_TASKS = 16
-LIKE_MAX = 16
+TIMING_SAMPLES_MAX = 16
 """The most earlier tasks whose run times the node is asked to base its advice on."""
 MEASURE_S_MAX = 2.0
 GROWTH = 16
@@ -36,17 +36,17 @@ _EARLY_PACKS_MIN, _EARLY_RUN_US = 3, 1_000_000
 `_EARLY_RUN_US`, but at least `_EARLY_PACKS_MIN`. The reason is that every pack costs an auction and
 checks."""
 _UNKNOWN_SLOTS = 32
-AWAY_S_MAX, AWAY_RETRY_S = 120.0, 5.0
+SELLER_ABSENCE_S_MAX, SELLER_ABSENCE_RETRY_S = 120.0, 5.0
 """How long a job that has begun waits for sellers that withdrew, and how often it tries again."""
 MUST_WAIT = "must-wait"
-TOO_MUCH = (
+SPLITTABLE_REFUSALS = (
     *("insufficient-credits", "too-dear", "limit-reached"),
     *("not-offered", "too-few-verifiers", "too-few-to-compare", "bonds-too-small-to-sample"),
 )
 """Refusals of a pack that smaller tasks might avoid. Each means that nothing was opened."""
-CHARGED = ("not-offered", "too-few-verifiers", "too-few-judges", "too-few-to-compare")
+CHARGED_REFUSALS = ("not-offered", "too-few-verifiers", "too-few-judges", "too-few-to-compare")
 """Refusals that come from the committee, and so cost a fee."""
-ABSENT = (*CHARGED, "not-served", "needs-not-met", "too-few-fit")
+NO_SELLER_REFUSALS = (*CHARGED_REFUSALS, "not-served", "needs-not-met", "too-few-fit")
 """Refusals that mean that sellers have withdrawn their offers."""
 _NO_BOUND = 1 << 62
 
@@ -86,8 +86,8 @@ class Load(NamedTuple):
     """A job's current load.
 
     `tasks` and `items` count the tasks and the inputs in progress, and `ended` the finished inputs.
-    `affordable` is the number of further inputs that the budget can pay for. `is_young` is True
-    while the job waits for its first run times.
+    `affordable` is the number of further inputs that the budget can pay for. `awaits_run_times` is
+    True while the job waits for its first run times.
     """
 
     tasks: int = 0
@@ -95,10 +95,10 @@ class Load(NamedTuple):
     ended: int = 0
     affordable: int = _NO_BOUND
     committees: int = 1
-    is_young: bool = False
+    awaits_run_times: bool = False
 
 
-class Room(NamedTuple):
+class Capacity(NamedTuple):
     """Permission to open up to `tasks` tasks now, each with up to `items` inputs. `run_us` is the
     expected run time of one input."""
 
@@ -107,7 +107,7 @@ class Room(NamedTuple):
     run_us: int = 0
 
 
-def choose_room(pace: Pace, load: Load, advice: Advice | None) -> Room | None:
+def choose_capacity(pace: Pace, load: Load, advice: Advice | None) -> Capacity | None:
     """Decide what a job may open now. `advice` is None before the first task.
 
     Returns None if the job should wait. Each request to open tasks costs a round of consensus, so a
@@ -115,8 +115,8 @@ def choose_room(pace: Pace, load: Load, advice: Advice | None) -> Room | None:
     """
     if advice is None:
         free = min(pace.first, pace.ahead or pace.first) - load.tasks
-        return Room(free) if free > 0 else None
-    if advice.is_measuring and load.is_young and load.tasks:
+        return Capacity(free) if free > 0 else None
+    if advice.is_measuring and load.awaits_run_times and load.tasks:
         return None
     slots = advice.slots
     if pace.depth is not None:
@@ -142,7 +142,7 @@ def choose_room(pace: Pace, load: Load, advice: Advice | None) -> Room | None:
         if count < worthwhile_count:
             count = 0
     if count > 0 or not load.tasks:
-        return Room(max(1, count), pack_size, advice.run_us)
+        return Capacity(max(1, count), pack_size, advice.run_us)
     return None
 
 
@@ -166,65 +166,67 @@ def _count_singles(pace: Pace, load: Load, advice: Advice) -> int:
 class Scheduler:
     """Tracks the load of one job, and says what it may open.
 
-    `like` holds the ids of recent tasks of the job. The node advises on pack sizes from their run
-    times. `others` counts other jobs' tasks that share the sellers' slots. `credits` is the
-    remaining budget.
+    `timing_samples` holds the ids of recent tasks of the job. The node advises on pack sizes from
+    their run times. `other_jobs_tasks` counts other jobs' tasks that share the sellers' slots.
+    `credits` is the remaining budget.
     """
 
     def __init__(self, pace: Pace) -> None:
         self.pace = pace
         self.advice = Advice()
-        self.like: deque[str] = deque(maxlen=LIKE_MAX)
-        self.tasks = self.others = self._items = self._bytes = self._ended = 0
+        self.timing_samples: deque[str] = deque(maxlen=TIMING_SAMPLES_MAX)
+        self.tasks = self.other_jobs_tasks = self._items = self._bytes = self._ended = 0
         self.credits: int | None = None
         self._committees: set[str] = set()
         self._item_cost = 1.0
-        self._advised_s = inf
-        self._absent_s = inf
-        self.paused_s = -inf
+        self._first_advice_s = inf
+        self._absent_since_s = inf
+        self.paused_until_s = -inf
 
     def share(self, pace: Pace, open_tasks: int) -> None:
         """Set the pace, for one of several jobs that together have `open_tasks` tasks open."""
-        self.pace, self.others = pace, open_tasks - self.tasks
+        self.pace, self.other_jobs_tasks = pace, open_tasks - self.tasks
 
     def forget_run_times(self) -> None:
         """Forget the measured tasks, because the next tasks are of another capability."""
-        self.like.clear()
+        self.timing_samples.clear()
 
-    def find_room(self, now_s: float = inf) -> Room | None:
+    def find_capacity(self, now_s: float = inf) -> Capacity | None:
         """Return what may be opened now. Without `now_s`, do not wait for the first run times."""
         if self._bytes >= AHEAD_BYTES_MAX:
             return None
         affordable = _NO_BOUND if self.credits is None else int(self.credits / self._item_cost)
         load = Load(
-            tasks=self.tasks + self.others,
+            tasks=self.tasks + self.other_jobs_tasks,
             items=self._items,
             ended=self._ended,
             affordable=affordable,
             committees=max(1, len(self._committees)),
-            is_young=self.is_waiting(now_s),
+            awaits_run_times=self.is_waiting(now_s),
         )
-        is_first = self.pace.may_pack and not self.like
-        return choose_room(self.pace, load, None if is_first else self.advice)
+        is_first = self.pace.may_pack and not self.timing_samples
+        return choose_capacity(self.pace, load, None if is_first else self.advice)
 
     def wants_advice(self) -> bool:
         is_unknown = self.advice.is_measuring and self.advice.items == 1
-        return bool(self.pace.may_pack and self.like and (is_unknown or self.find_room()))
+        return bool(
+            self.pace.may_pack and self.timing_samples and (is_unknown or self.find_capacity())
+        )
 
     def is_waiting(self, now_s: float) -> bool:
         """Whether the job waits for its first run times."""
-        return self.advice.is_measuring and now_s < self._advised_s + self.pace.patience_s
+        return self.advice.is_measuring and now_s < self._first_advice_s + self.pace.patience_s
 
     def note_advice(self, advice: Advice, now_s: float) -> None:
-        self.advice, self._advised_s = advice, min(self._advised_s, now_s)
+        self.advice, self._first_advice_s = advice, min(self._first_advice_s, now_s)
 
     def note_opened(self, task: str, items: int, size: int, committee: str, reserved: int) -> None:
         self.note_adopted(items, size)
         self._committees.add(committee)
         self._item_cost = max(1, reserved) / items
         self.end_absence()
-        if len(self.like) < LIKE_MAX:
-            self.like.append(task)
+        if len(self.timing_samples) < TIMING_SAMPLES_MAX:
+            self.timing_samples.append(task)
 
     def note_adopted(self, items: int, size: int) -> None:
         """Count an open task, such as one from an earlier attempt, as in progress."""
@@ -238,28 +240,28 @@ class Scheduler:
         self._items -= items
         self._bytes -= size
         self._ended += items
-        if task is not None and task not in self.like:
-            self.like.append(task)
+        if task is not None and task not in self.timing_samples:
+            self.timing_samples.append(task)
 
     def end_absence(self) -> None:
-        self._absent_s = inf
-        self.paused_s = -inf
+        self._absent_since_s = inf
+        self.paused_until_s = -inf
 
-    def judge(
+    def react_to_refusal(
         self, refusal: str, now_s: float, *, has_pack: bool, has_begun: bool
     ) -> Literal["wait", "split", "skip", "stop"]:
         """Decide how to react to a refused request: wait, split its packs, skip a task, or stop.
 
         If the sellers have withdrawn their offers, they may only be restarting, so a job that has
         begun waits for them. Each refusal can cost a fee, so it does not try again before the time
-        `paused_s`.
+        `paused_until_s`.
         """
-        if has_begun and refusal in ABSENT:
-            self._absent_s = min(self._absent_s, now_s)
-            if now_s < self._absent_s + AWAY_S_MAX:
-                self.paused_s = now_s + AWAY_RETRY_S
+        if has_begun and refusal in NO_SELLER_REFUSALS:
+            self._absent_since_s = min(self._absent_since_s, now_s)
+            if now_s < self._absent_since_s + SELLER_ABSENCE_S_MAX:
+                self.paused_until_s = now_s + SELLER_ABSENCE_RETRY_S
                 return "wait"
-        if has_pack and refusal in TOO_MUCH:
+        if has_pack and refusal in SPLITTABLE_REFUSALS:
             return "split"
         if refusal == MUST_WAIT:
             return "wait"

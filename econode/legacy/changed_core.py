@@ -108,7 +108,7 @@ def _on_complaint(self: Any, peer: bytes, view: int | None, now_ms: int, step: A
     if not self._core.committee.is_member(peer):
         return
     if view is None:
-        self._unwanted.pop(peer, None)
-    elif self._unwanted.get(peer) != view:
-        self._unwanted[peer] = view
+        self._unwanted_views.pop(peer, None)
+    elif self._unwanted_views.get(peer) != view:
+        self._unwanted_views[peer] = view
         step.wake(now_ms)

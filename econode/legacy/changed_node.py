@@ -297,7 +297,7 @@ def _market(today: Function, self: Any, get: Any, get_list: Any, post: Any, deco
 def _opener(today: Function, self: Any, node: Any) -> None:
     own = node._opener
     follow = node.follow
-    today(self, node, own._hire, node.services.listeners, own._docket)
+    today(self, node, own._build_services, node.services.listeners, own._docket)
     # The node must keep using its own opener's services.
     self.staff = own.staff
     node.follow = follow

@@ -33,7 +33,7 @@ settings in `numeric_profile.py`, or of the formats of input and result.
 """
 LOCK_BYTES_MAX = 1 << 20
 PACKAGES_MAX = 1_024
-KEPT_SECONDS_MAX = 86_400
+CACHED_SECONDS_MAX = 86_400
 """How long a lock is cached. Until then the same requirements get the same lock, without a query to
 the package index."""
 _LOCKING_SECONDS_MAX = 900
@@ -50,7 +50,7 @@ _HASH_OPTION = re.compile(r"\s+--hash[= ]\s*sha256:([0-9a-f]{64})(?!\S)")
 _INCLUDE = re.compile(r"(?:-r\s*|--requirement[=\s]\s*)(.+)")
 _ARCHIVES = (".whl", ".zip", ".tar", ".gz", ".tgz", ".bz2", ".xz", ".egg", ".txt", ".toml")
 _HEADER = re.compile(r"(?m)^# /// script$\s(?P<content>(^#(| .*)$\s)+?)^# ///$")
-_BY_NAME = "name a package of the index that has wheels, such as pandas or pandas>=3"
+_NAME_PACKAGE_REMEDY = "name a package of the index that has wheels, such as pandas or pandas>=3"
 _TORCH_BUILD = re.compile(r"torch(?:vision|audio)? [^+]+\+(cpu|xpu|cu[0-9]+|rocm[0-9.]+)")
 _NO_WHEEL = re.compile(
     r"Wheels are required for `([\w.-]+)`|([\w.-]+) was not found in the (?:package|provided)"
@@ -100,7 +100,7 @@ class Lock(NamedTuple):
 def decode_lock(data: bytes) -> Lock:
     """Decode an untrusted lock. Raises Error unless the bytes are just as `Lock.encode` writes."""
     if len(data) > LOCK_BYTES_MAX:
-        raise _refuse_lock(f"expected at most {LOCK_BYTES_MAX} bytes, got {len(data)}")
+        raise _make_lock_error(f"expected at most {LOCK_BYTES_MAX} bytes, got {len(data)}")
     try:
         _, python, machine, entries = json.loads(data.decode("ascii"))
         packages = tuple(
@@ -112,24 +112,26 @@ def decode_lock(data: bytes) -> Lock:
             for name, version, hashes in entries
         )
     except (ValueError, TypeError, RecursionError):
-        raise _refuse_lock(f"expected the format {_FORMAT}, got {data[:40]!r}") from None
+        raise _make_lock_error(f"expected the format {_FORMAT}, got {data[:40]!r}") from None
     python = _expect(_PYTHON, python, "a version of Python")
     lock = Lock(python, _expect(_MACHINE, machine, "an architecture"), packages)
     hashed_names = {package.name for package in packages if package.hashes}
     if len(hashed_names) != len(packages) or len(packages) > PACKAGES_MAX:
-        raise _refuse_lock(f"expected up to {PACKAGES_MAX} different packages, each with a hash")
+        raise _make_lock_error(
+            f"expected up to {PACKAGES_MAX} different packages, each with a hash"
+        )
     if lock.encode() != data:
-        raise _refuse_lock(f"expected the format {_FORMAT}, sorted and without spaces")
+        raise _make_lock_error(f"expected the format {_FORMAT}, sorted and without spaces")
     return lock
 
 
 def _expect(pattern: re.Pattern[str], value: object, description: str) -> str:
     if not isinstance(value, str) or not pattern.fullmatch(value):
-        raise _refuse_lock(f"expected {description}, got {value!r:.100}")
+        raise _make_lock_error(f"expected {description}, got {value!r:.100}")
     return value
 
 
-def _refuse_lock(detail: str) -> Error:
+def _make_lock_error(detail: str) -> Error:
     remedy = "make it with econode.machine.environments.make_lock"
     return Error("invalid-lock", f"the environment's lock is invalid: {detail}", remedy=remedy)
 
@@ -178,7 +180,7 @@ def make_lock(
     decode_lock(data)
     if path.is_absolute():
         with suppress(OSError):  # without a cache the next request asks the index again
-            _keep(path, data)
+            _write_cache(path, data)
     return data
 
 
@@ -192,10 +194,10 @@ def _drop_missing_builds(pins: list[str], entries: list[dict[str, Any]]) -> list
 
 
 def _is_fresh(path: Path) -> bool:
-    return abs(time.time() - path.stat().st_mtime) < KEPT_SECONDS_MAX
+    return abs(time.time() - path.stat().st_mtime) < CACHED_SECONDS_MAX
 
 
-def _keep(path: Path, data: bytes) -> None:
+def _write_cache(path: Path, data: bytes) -> None:
     find_cache().mkdir(mode=0o700, parents=True, exist_ok=True)
     path.parent.mkdir(mode=0o700, exist_ok=True)
     with tempfile.NamedTemporaryFile(dir=path.parent, delete=False) as file:
@@ -357,7 +359,7 @@ def _parse(line: object, where: str) -> tuple[str, str, tuple[str, ...]]:
     """Returns a requirement's name, its text for uv, and its hashes. Raises Error."""
     from packaging.requirements import InvalidRequirement, Requirement
 
-    def refuse(kind: str, remedy: str = _BY_NAME) -> Error:
+    def refuse(kind: str, remedy: str = _NAME_PACKAGE_REMEDY) -> Error:
         detail = f"expected a package's name and versions, got {kind}{line!r:.200}"
         return Error("invalid-requirement", detail, where, remedy)
 

@@ -34,7 +34,7 @@ class Content(NamedTuple):
     size: int
 
 
-class Wanted(NamedTuple):
+class DesiredFiles(NamedTuple):
     """A call's listing, the contents that have arrived, and the files that may be executed."""
 
     listing: Listing
@@ -42,7 +42,7 @@ class Wanted(NamedTuple):
     executables: frozenset[str] = frozenset()
 
 
-class _Laid(NamedTuple):
+class _CreatedEntry(NamedTuple):
     """A file or folder as the layout created it."""
 
     entry: Entry
@@ -68,19 +68,19 @@ class Layout:
         self._work = work
         self._owner = owner
         self._watch = FolderWatch(CHANGES | OPENS) if watched else None
-        self.wanted = Wanted({}, {})
-        self._laid: dict[str, _Laid] = {}
-        self._given: dict[int, tuple[str, int | None]] = {}
+        self.wanted = DesiredFiles({}, {})
+        self._created: dict[str, _CreatedEntry] = {}
+        self._created_by_inode: dict[int, tuple[str, int | None]] = {}
         """By inode: each entry's name, and its size unless it is a folder or a placeholder."""
         self._touched: set[str] = set()
-        self._missed: set[str] = set()
+        self._touched_placeholders: set[str] = set()
         self._overwritten: set[str] = set()
         self._has_overflowed = False
         self._lock = threading.RLock()
 
     # --- between calls ----------------------------------------------------------------------------
 
-    def apply(self, wanted: Wanted) -> None:
+    def apply(self, wanted: DesiredFiles) -> None:
         """Make the folder hold just these files, and `SHARED_FOLDER`. Blocks."""
         with self._lock:
             self._read_events()
@@ -94,14 +94,14 @@ class Layout:
             if self._watch is not None:
                 self._watch.add(str(self._work), "")
             for parent, children in groupby(sorted(names, key=os.path.split), os.path.dirname):
-                self._renew_in(parent, list(children))
+                self._sync_entries(parent, list(children))
             if self._watch is not None:
-                self._watch.skip()
+                self._watch.discard_events()
             self._touched = set()
-            self._missed = set()
+            self._touched_placeholders = set()
             self._overwritten = set()
 
-    def _renew_in(self, parent: str, names: list[str]) -> None:
+    def _sync_entries(self, parent: str, names: list[str]) -> None:
         if parent and self.wanted.listing.get(parent) != FOLDER:  # removed with all its content
             for name in names:
                 self._forget(name)
@@ -112,10 +112,10 @@ class Layout:
                     self._forget(name)
                     remove_entry(os.path.basename(name), folder)
                     if name in self.wanted.listing:
-                        self._make(name, folder)
+                        self._create(name, folder)
 
     def _is_intact(self, name: str, folder: int) -> bool:
-        created = self._laid.get(name)
+        created = self._created.get(name)
         wanted = self.wanted
         if created is None or created.entry != wanted.listing.get(name):
             return False
@@ -130,14 +130,14 @@ class Layout:
         return False
 
     def _forget(self, name: str) -> None:
-        created = self._laid.pop(name, None)
+        created = self._created.pop(name, None)
         if created is None:
             return
-        inode_owner, _ = self._given.get(created.inode, ("", None))
+        inode_owner, _ = self._created_by_inode.get(created.inode, ("", None))
         if inode_owner == name:
-            del self._given[created.inode]  # else a newer entry has got its inode
+            del self._created_by_inode[created.inode]  # else a newer entry has got its inode
 
-    def _make(self, name: str, folder: int) -> None:
+    def _create(self, name: str, folder: int) -> None:
         base = os.path.basename(name)
         if self.wanted.listing[name] == FOLDER:
             os.mkdir(base, dir_fd=folder)
@@ -157,7 +157,7 @@ class Layout:
         entry = self.wanted.listing[name]
         content = None if entry == FOLDER else self.wanted.contents.get(name)
         inode = os.fstat(descriptor).st_ino
-        self._given[inode] = name, content.size if content else None
+        self._created_by_inode[inode] = name, content.size if content else None
         if entry != FOLDER:
             os.ftruncate(descriptor, (content or entry).size)
             if content is not None:
@@ -168,7 +168,9 @@ class Layout:
         file_stat = os.fstat(descriptor)
         is_executable = name in self.wanted.executables
         stamp = make_stamp(file_stat)
-        self._laid[name] = _Laid(entry, content, is_executable, inode, file_stat.st_mode, stamp)
+        self._created[name] = _CreatedEntry(
+            entry, content, is_executable, inode, file_stat.st_mode, stamp
+        )
 
     # --- during a call ----------------------------------------------------------------------------
 
@@ -191,7 +193,7 @@ class Layout:
 
     def lacks(self, name: str) -> bool:
         """Whether the file is a placeholder that the call has not touched so far."""
-        if (created := self._laid.get(name)) is None or not created.is_placeholder:
+        if (created := self._created.get(name)) is None or not created.is_placeholder:
             return False
         self._read_events()
         return name not in self._touched
@@ -217,32 +219,34 @@ class Layout:
                     if name.rpartition("/")[0] in names:
                         names.add(name)
             self._touched |= names
-            created = (self._laid.keys() & names) - self._overwritten
-            self._missed.update(name for name in created if self._laid[name].is_placeholder)
+            created = (self._created.keys() & names) - self._overwritten
+            self._touched_placeholders.update(
+                name for name in created if self._created[name].is_placeholder
+            )
 
     def list_missed(self) -> list[str]:
         """The placeholders that were touched since the folder was laid out."""
         with self._lock:
             self._read_events()
-            return sorted(self._missed)
+            return sorted(self._touched_placeholders)
 
     def list_touched(self) -> dict[str, Stamp | None]:
         """The entries that the call has opened or changed, with their stamps before it, if any."""
         with self._lock:
             self._read_events()
-            created = self._laid
+            created = self._created
             return {
                 name: created[name].stamp if name in created else None for name in self._touched
             }
 
     def list_all(self) -> dict[str, Stamp | None]:
         """Like `list_touched`, as if the call had touched everything."""
-        stamps = {name: created.stamp for name, created in self._laid.items()}
+        stamps = {name: created.stamp for name, created in self._created.items()}
         return {**dict.fromkeys(os.listdir(self._work)), **stamps}
 
-    def is_given(self, file_stat: os.stat_result) -> bool:
+    def is_buyer_file(self, file_stat: os.stat_result) -> bool:
         """Whether `file_stat` is an entry that the layout created, and has not grown since."""
-        _, size = self._given.get(file_stat.st_ino, ("", -1))
+        _, size = self._created_by_inode.get(file_stat.st_ino, ("", -1))
         if size is not None:
             return file_stat.st_size <= size
         return stat.S_ISDIR(file_stat.st_mode) or file_stat.st_blocks <= 1

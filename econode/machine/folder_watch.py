@@ -31,7 +31,7 @@ class Overflow(Exception):
     """The kernel has dropped events."""
 
 
-def _call(function: str, *arguments: int | bytes) -> int:
+def _call_libc(function: str, *arguments: int | bytes) -> int:
     result: int = getattr(ctypes.CDLL(None, use_errno=True), function)(*arguments)
     if result < 0:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
@@ -44,18 +44,20 @@ class FolderWatch:
     def __init__(self, events: int) -> None:
         if sys.platform != "linux":
             raise OSError(errno.ENOSYS, "only Linux has inotify")
-        self._descriptor = _call("inotify_init1", os.O_NONBLOCK | os.O_CLOEXEC)
+        self._descriptor = _call_libc("inotify_init1", os.O_NONBLOCK | os.O_CLOEXEC)
         self._mask = events | _ONLY_FOLDER
         self._prefixes: dict[int, str] = {}
 
     def add(self, folder: str, prefix: str) -> None:
         """Watch the entries of a folder. Each is reported by its name, with `prefix` in front."""
-        watch_id = _call("inotify_add_watch", self._descriptor, os.fsencode(folder), self._mask)
+        watch_id = _call_libc(
+            "inotify_add_watch", self._descriptor, os.fsencode(folder), self._mask
+        )
         self._prefixes[watch_id] = prefix
 
     def take(self) -> set[str]:
-        """Return the entries touched since the last `take` or `skip`. Raises Overflow."""
-        events = [event for data in self._read() for event in _split(data)]
+        """Return the entries touched since the last `take` or `discard_events`. Raises Overflow."""
+        events = [event for data in self._read() for event in _parse_events(data)]
         if any(mask & _OVERFLOW for _, mask, _ in events):
             raise Overflow
         return {
@@ -64,7 +66,7 @@ class FolderWatch:
             if name and mask != OPENS | _IS_FOLDER
         }
 
-    def skip(self) -> None:
+    def discard_events(self) -> None:
         """Drop the events so far."""
         for _ in self._read():
             pass
@@ -80,7 +82,7 @@ class FolderWatch:
         os.close(self._descriptor)
 
 
-def _split(data: bytes) -> Iterator[tuple[int, int, str]]:
+def _parse_events(data: bytes) -> Iterator[tuple[int, int, str]]:
     offset = 0
     while offset < len(data):
         watch_id, mask, _, size = _EVENT.unpack_from(data, offset)

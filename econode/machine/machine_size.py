@@ -13,7 +13,10 @@ MEMBERSHIP = Path("/proc/self/cgroup")
 
 def count_cores() -> int:
     cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
-    limits = [*_read_all("", "cpu.max"), *_read_all("cpu", "cpu.cfs_quota_us", "cpu.cfs_period_us")]
+    limits = [
+        *_read_cgroup_limits("", "cpu.max"),
+        *_read_cgroup_limits("cpu", "cpu.cfs_quota_us", "cpu.cfs_period_us"),
+    ]
     pairs = (numbers for numbers in limits if len(numbers) == 2)
     quotas = [math.ceil(quota_us / period_us) for quota_us, period_us in pairs]
     return max(1, min([cores or 1, *quotas]))
@@ -21,11 +24,14 @@ def count_cores() -> int:
 
 def read_memory_bytes() -> int:
     physical = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
-    limits = [*_read_all("", "memory.max"), *_read_all("memory", "memory.limit_in_bytes")]
+    limits = [
+        *_read_cgroup_limits("", "memory.max"),
+        *_read_cgroup_limits("memory", "memory.limit_in_bytes"),
+    ]
     return min([physical, *(numbers[0] for numbers in limits)])
 
 
-def _read_all(controller: str, *names: str) -> Iterator[list[int]]:
+def _read_cgroup_limits(controller: str, *names: str) -> Iterator[list[int]]:
     """Read the cgroup files `names`, and yield the numbers in them, once for this process's cgroup
     and once for each of its ancestors. Cgroups without a quota are skipped.
 

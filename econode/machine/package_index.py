@@ -26,13 +26,13 @@ FOLDER = "/"
 above it."""
 
 _UV_KEYS = ("index", "default-index", "index-url", "extra-index-url", "find-links", "no-index")
-_FROM_PIP = {
+_UV_VARIABLE_BY_PIP_KEY = {
     "index-url": "UV_DEFAULT_INDEX",
     "extra-index-url": "UV_INDEX",
     "find-links": "UV_FIND_LINKS",
     "trusted-host": "UV_INSECURE_HOST",
 }
-_NOT_PASSED = frozenset(
+_HIDDEN_VARIABLES = frozenset(
     {
         *("UV_CONSTRAINT", "UV_OVERRIDE", "UV_EXCLUDE", "UV_COMPILE_BYTECODE", "UV_PYTHON"),
         *("UV_REQUIRE_HASHES", "UV_NO_VERIFY_HASHES", "UV_WORKING_DIR", "UV_PROJECT"),
@@ -59,7 +59,7 @@ def find_uv() -> str:
 
 def make_environment() -> dict[str, str]:
     """The environment for uv, with pip's certificate authorities. Raises Error."""
-    environment = {key: value for key, value in os.environ.items() if key not in _NOT_PASSED}
+    environment = {key: value for key, value in os.environ.items() if key not in _HIDDEN_VARIABLES}
     if cert := _read_pip_settings().get("cert"):
         environment.setdefault("SSL_CERT_FILE", cert)
     return environment
@@ -79,11 +79,11 @@ def make_command(
     command += ["--python-platform={}-manylinux_{}_{}".format(machine, *GLIBC_MIN)]
     environment = make_environment()
     pip = _read_pip_settings()
-    if not _has_own_index():
+    if not _has_uv_index():
         environment.setdefault("UV_INDEX_STRATEGY", "unsafe-best-match")  # as pip chooses
-        for key in _FROM_PIP.keys() & pip.keys():
+        for key in _UV_VARIABLE_BY_PIP_KEY.keys() & pip.keys():
             separator = "," if key == "find-links" else " "
-            environment.setdefault(_FROM_PIP[key], separator.join(pip[key].split()))
+            environment.setdefault(_UV_VARIABLE_BY_PIP_KEY[key], separator.join(pip[key].split()))
         if pip.get("no-index", "").lower() in ("1", "true", "yes", "on"):
             command.append("--no-index")
     return command, environment
@@ -96,7 +96,7 @@ def _list_config_folders() -> list[Path]:
     return [*map(Path, shared), Path("/etc"), Path(user_folder)]
 
 
-def _has_own_index() -> bool:
+def _has_uv_index() -> bool:
     if any(os.environ.get(f"UV_{key.upper().replace('-', '_')}") for key in _UV_KEYS):
         return True
     paths = [folder / "uv" / "uv.toml" for folder in _list_config_folders()]

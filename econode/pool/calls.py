@@ -121,7 +121,7 @@ class Reads:
     def listing(self) -> Listing:
         return self.listed.entries
 
-    def is_older(self, path: str | Path) -> bool:
+    def predates_submission(self, path: str | Path) -> bool:
         """Whether a file exists, and has not changed since the call was submitted."""
         try:
             return os.stat(path).st_ctime_ns <= self.submitted_ns

@@ -42,7 +42,7 @@ class Dispatcher:
             Warn: lambda warning: self.warn(*warning)
         }
         self._note_cancelled = lambda call: self.tell(Ended(call))
-        self._thread = threading.local()
+        self._thread_local = threading.local()
 
     def on(self, kind: type[A], perform: Callable[[A], None]) -> None:
         self._performers[kind] = perform
@@ -106,9 +106,9 @@ class Dispatcher:
 
     def tell(self, event: Event) -> None:
         """Report an event. The caller must not hold `changed`."""
-        run_uninterrupted(self._tell, event)  # else Ctrl-C could lose an action
+        run_uninterrupted(self._report, event)  # else Ctrl-C could lose an action
 
-    def _tell(self, event: Event) -> None:
+    def _report(self, event: Event) -> None:
         with self.changed:
             actions = self._handle(event)
         self._perform(actions)
@@ -136,10 +136,10 @@ class Dispatcher:
 
     def _perform(self, actions: list[Action]) -> None:
         """Carry out actions. Those that they cause follow in the same loop, to bound the stack."""
-        if (pending := getattr(self._thread, "due", None)) is not None:
+        if (pending := getattr(self._thread_local, "due", None)) is not None:
             pending.extend(actions)
             return
-        pending = self._thread.due = deque(actions)
+        pending = self._thread_local.due = deque(actions)
         try:
             while pending:
                 action = pending.popleft()
@@ -148,7 +148,7 @@ class Dispatcher:
                 except Exception as error:  # a future that never ends would hang its program
                     self.on_fault(error)
         finally:
-            self._thread.due = None
+            self._thread_local.due = None
             if pending:  # a callback or a signal handler of the program has raised
                 start_thread(self._perform, list(pending))
 

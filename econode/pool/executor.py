@@ -29,7 +29,7 @@ from econode.client.caller import Caller
 from econode.client.transport import finish
 from econode.connection import connect_anew
 from econode.formats.direct_packs import ALLOWANCE_MS_MIN
-from econode.jobs.record import Placed, Record
+from econode.jobs.record import InputLocation, JobRecord
 from econode.machine.cache_folder import find_cache
 from econode.node import Node
 from econode.pool import mapping, setup, termination, travelling
@@ -43,7 +43,7 @@ from econode.pool.local.own_machine import OwnWorker
 from econode.pool.local.own_pool import OwnPool
 from econode.pool.local.runs import OwnRuns
 from econode.pool.pickling import Seen, Shared
-from econode.pool.progress import Progress, is_watched
+from econode.pool.progress import Progress, is_interactive
 from econode.pool.remote.direct import Direct
 from econode.pool.remote.downloads import Downloads
 from econode.pool.remote.market import Market
@@ -193,10 +193,10 @@ class Executor(concurrent.futures.Executor):
         policy = self._make_policy(needs, checks, cache, trust)
         self._dispatcher = _make_dispatcher(policy, tolerance)
         self._prepare_calls(options, store, result_cache, trust, folder)
-        record = Record(caller, name=name, kind="executor", budget=budget)
+        record = JobRecord(caller, name=name, kind="executor", budget=budget)
         self._prepare_buying(caller, record, Offer(self._rules, store, env), progress)
         if absence is not None and not finish(self._direct.has_sellers()):
-            self._network.tell_alone(absence)
+            self._network.warn_working_alone(absence)
         self._start(policy.workers, tolerance)
 
     def _make_policy(
@@ -241,16 +241,16 @@ class Executor(concurrent.futures.Executor):
         self._dispatcher.on_fault = self._endings.fail_all
 
     def _prepare_buying(
-        self, caller: Caller, record: Record, offer: Offer, progress: bool | None
+        self, caller: Caller, record: JobRecord, offer: Offer, progress: bool | None
     ) -> None:
         """Make the parts that buy runs on the network, and show the job's progress."""
         tolerance = self._market.terms.get("tolerance") or 0.0
         sealed = bool(self._market.terms.get("sealed"))
         self._disputes = Disputes(self._endings, self._scratch, tolerance, sealed)
         intake = Intake(self._endings, self._disputes, Downloads(caller, self._endings), tolerance)
-        is_shown = is_watched() if progress is None else progress
+        is_shown = is_interactive() if progress is None else progress
         self._traffic, self._purse = Traffic(caller), Purse()
-        self._progress = Progress(self._describe if is_shown else None)
+        self._progress = Progress(self._describe_progress if is_shown else None)
         is_direct = self._goes_direct and not sealed
         self._direct = Direct(
             caller,
@@ -274,21 +274,21 @@ class Executor(concurrent.futures.Executor):
         )
 
     def _start(self, count: int, tolerance: float) -> None:
-        listen = self._endings.speaker.repeat
+        listen = self._endings.replayer.replay
         process = self._pool.start_process
         calls_max = self._pool.options.calls_max
         workers = [OwnWorker(self._scratch, listen, process, calls_max) for _ in range(count)]
-        self._runs = OwnRuns(workers, self._endings, self._direct.supply, tolerance)
+        self._runs = OwnRuns(workers, self._endings, self._direct.complete_input, tolerance)
         self._max_workers = _DASK_TASKS
         self._is_stopped = False
         self._has_ended = threading.Event()
         self._ended_s = 0.0
-        self._buying = threading.Thread(target=self._buy, name="econode-buyer", daemon=True)
+        self._buyer_thread = threading.Thread(target=self._buy, name="econode-buyer", daemon=True)
         # Wait on an event rather than `join`: after Ctrl-C, `join` marks its thread as ended.
         self._has_closed = threading.Event()
         termination.register(self._stop, self._progress.wait)
         with termination.masking(is_blocked=True):
-            self._buying.start()
+            self._buyer_thread.start()
             threading.Thread(target=self._run, name="econode-pool", daemon=True).start()
         atexit.register(self.shutdown)
 
@@ -298,7 +298,7 @@ class Executor(concurrent.futures.Executor):
         the shutdown it waits up to 10 seconds for the last tasks, and warns if some stay open."""
         if not self._has_ended.is_set():
             return self._purse.spent
-        self._buying.join(self._ended_s + _SETTLING_SECONDS - time.monotonic())
+        self._buyer_thread.join(self._ended_s + _SETTLING_SECONDS - time.monotonic())
         if reserved := self._purse.reserved:
             warning = f"open tasks still hold {reserved} credits, which `spent` does not count"
             self._warn(f"{warning}; what is not paid comes back: see `econode task list`", "held")
@@ -319,7 +319,7 @@ class Executor(concurrent.futures.Executor):
         checking = self._dispatcher.scheduler.checking
         return min(1.0, checking.passed / max(1, checking.delivered))
 
-    def _describe(self) -> str:
+    def _describe_progress(self) -> str:
         remote_count = sum(
             count for kind, count in self._endings.checks.copy().items() if kind != OWN
         )
@@ -390,7 +390,7 @@ class Executor(concurrent.futures.Executor):
         make_call = self._programs.bind(fn, seen, is_chunked=chunksize > 1, is_steady=is_steady)
         calls = mapping.make_calls(make_call, iterables, seen, chunksize)
         first = (self._submit(call, has_more=True) for call in islice(calls, buffersize))
-        futures = mapping.take_or_cancel(first, self._abandon)
+        futures = mapping.collect_or_cancel(first, self._abandon)
         self._dispatcher.tick_if_due()
         results = mapping.yield_in_order(
             futures, map(self._submit, calls), deadline_s, self._abandon
@@ -445,7 +445,7 @@ class Executor(concurrent.futures.Executor):
     def _stop(self) -> None:
         self._is_stopped = True
         if self._endings.cache is not None:
-            self._network.leave_tasks()
+            self._network.detach()
         self.shutdown(wait=False, cancel_futures=True)
         self._endings.fail_all(concurrent.futures.CancelledError())
         self._runs.kill()
@@ -488,7 +488,7 @@ class Executor(concurrent.futures.Executor):
 
         return submit
 
-    def _find_cached(self, cache: Cache, call: Call) -> Outcome | Placed | None:
+    def _find_cached(self, cache: Cache, call: Call) -> Outcome | InputLocation | None:
         """Look a call up in the cache.
 
         Equal calls of one Executor share a result only if it is known to use no random numbers;
@@ -513,7 +513,7 @@ class Executor(concurrent.futures.Executor):
         follow = self._progress.follow
         if cached is None:
             self._dispatcher.submit(call, has_more=has_more, follow=follow)
-        elif isinstance(cached, Placed):
+        elif isinstance(cached, InputLocation):
             self._dispatcher.submit(call, Stage.IN_TASK, follow=follow)
             self._network.adopt(call, cached)
         else:
@@ -547,7 +547,7 @@ class Executor(concurrent.futures.Executor):
         self._ended_s = time.monotonic()
         self._has_ended.set()
         shutil.rmtree(self._scratch, ignore_errors=True)
-        self._buying.join(_SETTLING_SECONDS if self._is_stopped else _CLOSING_SECONDS)
+        self._buyer_thread.join(_SETTLING_SECONDS if self._is_stopped else _CLOSING_SECONDS)
 
 
 def _make_dispatcher(policy: Policy, tolerance: float) -> Dispatcher:

@@ -5,10 +5,10 @@ from collections import defaultdict
 from econode.pool.results.notes import clean
 from econode.pool.scheduling.scheduler import Scheduler
 
-WORTH_TELLING_SECONDS = 30.0
+REPORTED_JOB_SECONDS_MIN = 30.0
 _IDLE_SHARE = 0.5
 _LISTED_SHARE = 0.02
-_LINES = 15
+_LINES_MAX = 15
 _REASON_CHARS = 300
 
 
@@ -16,7 +16,7 @@ def list_notes(scheduler: Scheduler) -> list[str]:
     """The details that `econode job show` lists."""
     notes = [
         f"{share:.0%} of the time of {peer} was idle: {clean(reason[:_REASON_CHARS])}"
-        for share, peer, reason in scheduler.idleness.list_idle()[:_LINES]
+        for share, peer, reason in scheduler.idleness.list_idle()[:_LINES_MAX]
         if share >= _LISTED_SHARE
     ]
     checking = scheduler.checking
@@ -31,7 +31,7 @@ def explain_idleness(scheduler: Scheduler) -> str:
     shares: defaultdict[str, float] = defaultdict(float)
     for idle in idle_times:
         shares[idle.peer] += idle.share
-    if scheduler.idleness.seconds < WORTH_TELLING_SECONDS or not shares:
+    if scheduler.idleness.seconds < REPORTED_JOB_SECONDS_MIN or not shares:
         return ""
     peer = max(shares, key=shares.__getitem__)
     if shares[peer] <= _IDLE_SHARE:

@@ -69,7 +69,7 @@ def zip_arguments(iterables: Sequence[Iterable[Any]], seen: Seen) -> Iterator[tu
                 del seen[key]
 
 
-def take_or_cancel(
+def collect_or_cancel(
     submissions: Iterable[Future[T]], abandon: Callable[[Iterable[Future[T]]], None]
 ) -> deque[Future[T]]:
     """Collect futures as their calls are submitted. If a submission fails, abandon them all."""

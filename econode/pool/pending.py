@@ -95,7 +95,7 @@ class AsyncResult(Generic[T]):
             raise self._error
         return self._value
 
-    def _take(self, index: int, future: Future[Any]) -> None:
+    def _add_result(self, index: int, future: Future[Any]) -> None:
         if (error := _read_error(future)) is None:
             self._parts[index] = future.result()
         elif self._error is None:
@@ -120,8 +120,8 @@ class IMapIterator(Generic[T]):
         self._is_chunked = is_chunked
         self._ended: dict[int, Future[Any]] = {}
         self._values: deque[T] = deque()
-        self._taken = 0
-        self._read = 0
+        self._received_count = 0
+        self._next_index = 0
         self._is_finished = False
 
     def __iter__(self) -> Self:
@@ -147,12 +147,12 @@ class IMapIterator(Generic[T]):
             return self._values.popleft()
 
     def _can_answer(self) -> bool:
-        return bool(self._values) or self._read in self._ended or self._is_finished
+        return bool(self._values) or self._next_index in self._ended or self._is_finished
 
     def _read_call(self) -> None:
-        if (future := self._ended.pop(self._read, None)) is None:
+        if (future := self._ended.pop(self._next_index, None)) is None:
             raise StopIteration
-        self._read += 1
+        self._next_index += 1
         if (error := _read_error(future)) is not None:
             if self._is_chunked:  # going on would skip the chunk's other results unnoticed
                 self._ended.clear()
@@ -160,11 +160,11 @@ class IMapIterator(Generic[T]):
             raise error
         self._values.extend(future.result() if self._is_chunked else [future.result()])
 
-    def _take(self, index: int, future: Future[Any]) -> None:
+    def _add_result(self, index: int, future: Future[Any]) -> None:
         with self._monitor.changed:
             if not self._is_finished:
-                self._ended[index if self._is_ordered else self._taken] = future
-                self._taken += 1
+                self._ended[index if self._is_ordered else self._received_count] = future
+                self._received_count += 1
 
     def _finish(self) -> None:
         self._is_finished = True

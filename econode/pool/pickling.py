@@ -42,9 +42,9 @@ _LARGE_MAX = FILES_MAX // 2
 """The most large arguments of one call that each become a file."""
 _MAPPED_BYTES = 1 << 20
 _ALIGNMENT = 64
-_SETS = (pickle.EMPTY_SET + pickle.MEMOIZE, pickle.FROZENSET + pickle.MEMOIZE)
+_SET_OPCODES = (pickle.EMPTY_SET + pickle.MEMOIZE, pickle.FROZENSET + pickle.MEMOIZE)
 _LOCKS = {type(threading.Lock()): False, type(threading.RLock()): True}
-_CACHED = type(functools.cache(int))
+_CACHED_FUNCTION_TYPE = type(functools.cache(int))
 _PLAIN = frozenset({type(None), bool, int, float, complex, str, bytes})
 _SINGLETONS = (
     ("os", "environ"),
@@ -158,7 +158,7 @@ class Packer:
         self.secrets = Secrets({})
         self._own: dict[str, bool] = {}
         self._modules_known = 0
-        self._holders = list[str]()
+        self._own_modules = list[str]()
 
     def pack(self, value: Any, seen: Seen, *, is_inherited: bool = False) -> Pickled:
         """Pickle a value. Its large parts, or a large pickle as a whole, become shared files.
@@ -197,8 +197,8 @@ class Packer:
         """The variables of the user's modules that hold this very object."""
         if self._modules_known != len(sys.modules):
             self._modules_known = len(sys.modules)
-            self._holders = sorted(filter(self.is_own, list(sys.modules)))
-        return _search(self._holders, value)
+            self._own_modules = sorted(filter(self.is_own, list(sys.modules)))
+        return _find_variables_holding(self._own_modules, value)
 
     def share_pickle(self, pickled: Pickled, *buffers: memoryview) -> Shared:
         parts: list[bytes | memoryview] = [pickled.data]
@@ -272,7 +272,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         self._packer = packer
         self._seen = seen
         self._stand_ins: dict[int, tuple[Any, Any]] = {}
-        self._varied: set[int] = set()
+        self._reseeded_ids: set[int] = set()
         self.inherited: list[Any] = []
         """The globals met so far. They are searched only if the pickle has any shared state."""
         self._inherited_state: set[int] = set()
@@ -291,7 +291,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             notes.sources.add(Source(value.co_name, lines, value.co_filename))
         elif isinstance(value, ModuleType):
             self._note_name(value.__name__, "")
-        elif isinstance(value, type | FunctionType | _CACHED):
+        elif isinstance(value, type | FunctionType | _CACHED_FUNCTION_TYPE):
             return self._reduce_definition(value)
         elif type(value) in _LOCKS:
             return loading.make_lock, (_LOCKS[type(value)],)
@@ -311,7 +311,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             if place := _find_singleton(value, self._packer):
                 return own_modules.read, place
             is_seed = type(value).__name__ == "SeedSequence"  # each generator of numpy holds one
-            if seeds.is_generator(value) and not is_seed and id(value) not in self._varied:
+            if seeds.is_generator(value) and not is_seed and id(value) not in self._reseeded_ids:
                 notes.generators.add(id(value))
             if callable(value) and _is_importable(value):
                 self._note_name(value.__module__, value.__qualname__)
@@ -370,14 +370,14 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         globals_module = (
             getattr(value, "__globals__", {}).get("__name__") if type(value) is FunctionType else ""
         )
-        is_named = globals_module != "__main__" and _find_by_name(value)
+        is_named = globals_module != "__main__" and _is_found_by_name(value)
         if is_named:
             self._note_name(module, value.__qualname__)
         notes.has_main |= "__main__" in (globals_module, module)
         if isinstance(value, type):
             if module != "builtins" and (not is_named or self._packer.is_own(module)):
                 notes.classes.add(value)
-                _name_class(value)
+                _assign_stable_class_id(value)
             reduced = NotImplemented if is_named else super().reducer_override(value)
             if reduced is not NotImplemented and len(reduced) > 2:
                 class_state = reduced[2]
@@ -391,7 +391,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             return reduced
         if is_named:
             return NotImplemented
-        if isinstance(value, _CACHED):
+        if isinstance(value, _CACHED_FUNCTION_TYPE):
             return loading.make_cached, (value.__wrapped__, value.cache_parameters())
         if globals_module == "functools" and hasattr(value, "registry"):
             args = (value.__wrapped__,)
@@ -467,7 +467,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         generators = [
             generator for generator in candidates if not _find_singleton(generator, self._packer)
         ]
-        self._varied.update(map(id, generators))
+        self._reseeded_ids.update(map(id, generators))
         return Later(seeds.vary, value, generators) if generators else value
 
     def _refer(self, shared: Shared) -> tuple[Any, ...]:
@@ -494,7 +494,7 @@ class OrderingPickler(Pickler):
             return None
         key = -id(value)  # negative, since a set may also have a stand-in as a global
         if key not in self._stand_ins:
-            is_sortable = all(map(_has_steady_text, value))
+            is_sortable = all(map(_has_stable_repr, value))
             ordered = Later(type(value), sorted(value, key=ascii)) if is_sortable else None
             self._stand_ins[key] = value, ordered
         _, stand_in = self._stand_ins[key]
@@ -502,7 +502,7 @@ class OrderingPickler(Pickler):
 
 
 def _has_sets(data: bytes, pickler: Pickler) -> bool:
-    if not any(mark in data for mark in _SETS):
+    if not any(mark in data for mark in _SET_OPCODES):
         return False
     # A large pickle has those bytes by chance.
     return not {set, frozenset}.isdisjoint(map(type, pickler.list_pickled()))
@@ -512,9 +512,9 @@ def is_plain(value: Any) -> bool:
     return type(value) in _PLAIN
 
 
-def _has_steady_text(value: Any) -> bool:
+def _has_stable_repr(value: Any) -> bool:
     if isinstance(value, tuple):
-        return all(map(_has_steady_text, value))
+        return all(map(_has_stable_repr, value))
     is_frozen = getattr(getattr(value, "__dataclass_params__", None), "frozen", False)
     is_known = type(value).__module__.partition(".")[0] in (
         "datetime",
@@ -525,7 +525,7 @@ def _has_steady_text(value: Any) -> bool:
     return is_plain(value) or is_frozen or is_known or isinstance(value, enum.Enum | type)
 
 
-def _find_by_name(value: Any) -> bool:
+def _is_found_by_name(value: Any) -> bool:
     location = cloudpickle.cloudpickle._lookup_module_and_qualname(value)
     return location is not None and getattr(location[0], "__spec__", None) is not None
 
@@ -536,11 +536,11 @@ def _is_importable(value: Any) -> bool:
     return (
         "__wrapped__" in attributes
         and "." not in attributes.get("__qualname__", ".")
-        and _find_by_name(value)
+        and _is_found_by_name(value)
     )
 
 
-def _search(modules: list[str], value: Any) -> tuple[Place, ...]:
+def _find_variables_holding(modules: list[str], value: Any) -> tuple[Place, ...]:
     namespaces = ((name, getattr(sys.modules.get(name), "__dict__", {})) for name in modules)
     return tuple(
         (name, key)
@@ -563,7 +563,7 @@ def _find_singleton(value: Any, packer: Packer) -> Place | None:
         and not packer.is_own(module)
     ):
         is_empty = type(value).__basicsize__ <= Later.__basicsize__
-        return next(iter(_search([module], value)), None) if is_empty else None
+        return next(iter(_find_variables_holding([module], value)), None) if is_empty else None
     return None
 
 
@@ -583,7 +583,7 @@ def _is_large(value: Any) -> bool:
     return bool(is_table and 8 * value.size >= LARGE_BYTES)
 
 
-def _name_class(kind: type) -> None:
+def _assign_stable_class_id(kind: type) -> None:
     """Give a class a stable id in cloudpickle: its name and a digest of its definition.
 
     cloudpickle's own ids are random, so no call with such a class would be found in the cache. The
@@ -595,12 +595,12 @@ def _name_class(kind: type) -> None:
         parts = [(base.__qualname__, _outline(_list_parts(base))) for base in kind.__mro__]
         name = f"{name_class(kind)}.{hashlib.sha256(ascii(parts).encode()).hexdigest()[:16]}"
         if getattr(sys.modules.get(kind.__module__), kind.__qualname__, None) is not kind:
-            _made_classes[name] += 1
-            name = f"{name}.{_made_classes[name]}"
+            _dynamic_class_counts[name] += 1
+            name = f"{name}.{_dynamic_class_counts[name]}"
         ids[kind] = name
 
 
-_made_classes = Counter[str]()
+_dynamic_class_counts = Counter[str]()
 
 
 def _list_parts(kind: type) -> tuple[Any, ...]:

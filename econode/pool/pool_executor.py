@@ -33,7 +33,7 @@ class Order:
     handle: AsyncResult[Any] | IMapIterator[Any]
     submitted: int = 0
     ended: int = 0
-    is_fed: bool = False
+    is_fully_submitted: bool = False
 
 
 class PoolExecutor(Executor):
@@ -45,9 +45,9 @@ class PoolExecutor(Executor):
         self.monitor = Monitor()
         self.is_running = True
         self._orders: set[Order] = set()
-        self._due: SimpleQueue[Callable[[], object]] = SimpleQueue()
-        self._has_handed_over = threading.Event()
-        self._handler = threading.Thread(target=self._hand_over, name="econode", daemon=True)
+        self._actions: SimpleQueue[Callable[[], object]] = SimpleQueue()
+        self._result_loop_ended = threading.Event()
+        self._handler = threading.Thread(target=self._run_result_loop, name="econode", daemon=True)
         self._handler.start()
         # A program's end waits for an Executor's calls, but terminates a Pool.
         termination.register(self._stop, lambda: None)
@@ -114,48 +114,52 @@ class PoolExecutor(Executor):
             if not isinstance(error, Exception):
                 raise
         finally:
-            self._due.put(partial(self._note_fed, order))
+            self._actions.put(partial(self._mark_fully_submitted, order))
 
     def _follow(self, order: Order, future: Future[Any]) -> None:
-        deliver = partial(self._take, order, order.submitted)
+        deliver = partial(self._deliver, order, order.submitted)
         order.submitted += 1
-        future.add_done_callback(lambda ended: self._due.put(partial(deliver, ended)))
+        future.add_done_callback(lambda ended: self._actions.put(partial(deliver, ended)))
 
-    def _take(self, order: Order, index: int, future: Future[Any]) -> None:
+    def _deliver(self, order: Order, index: int, future: Future[Any]) -> None:
         if not self.monitor.is_terminated:
-            order.handle._take(index, future)
+            order.handle._add_result(index, future)
             order.ended += 1
-            self._report(order)
+            self._finish_if_complete(order)
 
-    def _note_fed(self, order: Order) -> None:
-        order.is_fed = True
-        self._report(order)
+    def _mark_fully_submitted(self, order: Order) -> None:
+        order.is_fully_submitted = True
+        self._finish_if_complete(order)
 
-    def _report(self, order: Order) -> None:
-        if order.is_fed and order.ended == order.submitted and not self.monitor.is_terminated:
+    def _finish_if_complete(self, order: Order) -> None:
+        if (
+            order.is_fully_submitted
+            and order.ended == order.submitted
+            and not self.monitor.is_terminated
+        ):
             order.handle._finish()
             order.pool = None
             self._orders.discard(order)
         with self.monitor.changed:
             self.monitor.changed.notify_all()
 
-    def _hand_over(self) -> None:
+    def _run_result_loop(self) -> None:
         while (self.is_running or self._orders) and not self.monitor.is_terminated:
-            action = self._due.get()
+            action = self._actions.get()
             action()
             del action  # else an idle pool would keep its last result alive
         self.shutdown()
         atexit.unregister(self.terminate)
-        self._has_handed_over.set()
+        self._result_loop_ended.set()
 
     def close(self) -> None:
         with self.monitor.changed:
             self.is_running = False
-        self._due.put(lambda: None)
+        self._actions.put(lambda: None)
 
     def abandon(self) -> None:
         """Close the pool from a finalizer, which must take no lock."""
-        self._due.put(self.close)
+        self._actions.put(self.close)
 
     def terminate(self) -> None:
         if self._is_inherited:
@@ -175,7 +179,7 @@ class PoolExecutor(Executor):
         if threading.current_thread() is self._handler:
             raise RuntimeError("cannot join the pool from its own callback")
         if not self._is_inherited:
-            self._has_handed_over.wait()
+            self._result_loop_ended.wait()
 
 
 def _make_failed(error: BaseException) -> Future[Any]:

@@ -15,16 +15,16 @@ from econode.pool.calls import CallFuture
 
 _DRAW_SECONDS = 0.5
 _BAR_CHARS = 20
-_drawn: set["Progress"] = set()
+_visible_bars: set["Progress"] = set()
 
 
 def erase_bars() -> None:
     """Erase the progress bars so that other text can be printed. They are redrawn below it."""
-    for bar in _drawn.copy():
+    for bar in _visible_bars.copy():
         bar.erase()
 
 
-def _show(text: str) -> None:
+def _write_stderr(text: str) -> None:
     with suppress(OSError, ValueError):  # a closed terminal must not end the job
         sys.stderr.write(text)
         sys.stderr.flush()
@@ -32,7 +32,7 @@ def _show(text: str) -> None:
 
 def show_line(text: str) -> None:
     erase_bars()
-    _show(f"{text}\n")
+    _write_stderr(f"{text}\n")
 
 
 def warn(text: str) -> None:
@@ -46,16 +46,16 @@ class Warner:
     """Gives each warning of one Executor once."""
 
     def __init__(self) -> None:
-        self._given: dict[str, object] = {}
+        self._issued: dict[str, object] = {}
 
     def __call__(self, text: str, topic: str = "") -> None:
         """Warn with `text`, unless a warning with the same `topic` (or text) was already given."""
         token = object()  # `setdefault` is atomic, so only one thread gets its own token back
-        if self._given.setdefault(topic or text, token) is token:
+        if self._issued.setdefault(topic or text, token) is token:
             warn(text)
 
 
-def is_watched() -> bool:
+def is_interactive() -> bool:
     """Whether a person is likely to see standard error: it is a terminal or a notebook's cell."""
     return "ipykernel" in sys.modules or (sys.stderr is not None and sys.stderr.isatty())
 
@@ -68,18 +68,18 @@ class Progress:
 
     def __init__(self, describe: Callable[[], str] | None) -> None:
         self._describe = describe
-        self._callbacks = self._count, self._note_ended
+        self._callbacks = self._count, self._on_done
         """Bound once, since each object of a waiting call adds work for the garbage collector."""
         self._changed = threading.Condition()
         self._submitted = self._ended = self._failed = self._cancelled = 0
         self._counts = {"done": 0, "failed": 0}
-        self._reason = ""
+        self._last_error = ""
         self._began_s = 0.0
         self._ended_before = 0
         self._width = 0
 
     def count(self) -> dict[str, Any]:
-        return {**self._counts, "total": self._submitted, "reason": self._reason}
+        return {**self._counts, "total": self._submitted, "reason": self._last_error}
 
     def follow(self, future: CallFuture) -> None:
         """Count a submitted call, and count it again when its future ends.
@@ -94,14 +94,16 @@ class Progress:
                 self._began_s, self._ended_before = time.monotonic(), self._ended
                 self._failed = self._cancelled = 0
                 if self._describe is not None:
-                    threading.Thread(target=self._draw, args=(self._began_s,), daemon=True).start()
+                    threading.Thread(
+                        target=self._redraw_until_done, args=(self._began_s,), daemon=True
+                    ).start()
             self._submitted += 1
 
-    def _note_ended(self, future: Future[Any]) -> None:
+    def _on_done(self, future: Future[Any]) -> None:
         if future.cancelled() or isinstance(future.exception(), CancelledError):
             self._count(is_cancelled=True)
         elif (error := future.exception()) is not None:
-            self._reason = "".join(traceback.format_exception_only(error)).strip()
+            self._last_error = "".join(traceback.format_exception_only(error)).strip()
             self._count(has_failed=True)
 
     def _count(self, *, is_cancelled: bool = False, has_failed: bool = False) -> None:
@@ -113,7 +115,7 @@ class Progress:
             self._failed += has_failed
             if self._ended == self._submitted:
                 if self._width:
-                    self._write("\n")
+                    self._write_bar("\n")
                 self._changed.notify_all()
 
     def wait(self) -> None:
@@ -123,17 +125,17 @@ class Progress:
 
     def erase(self) -> None:
         with self._changed:
-            _drawn.discard(self)
-            _show(f"\r{'':<{self._width}}\r")
+            _visible_bars.discard(self)
+            _write_stderr(f"\r{'':<{self._width}}\r")
 
-    def _draw(self, began_s: float) -> None:
+    def _redraw_until_done(self, began_s: float) -> None:
         with self._changed:
             while not self._changed.wait_for(
                 lambda: self._ended == self._submitted or self._began_s != began_s, _DRAW_SECONDS
             ):
-                self._write("")
+                self._write_bar("")
 
-    def _write(self, end: str) -> None:
+    def _write_bar(self, end: str) -> None:
         assert self._describe is not None
         ended = self._ended - self._ended_before
         total = self._submitted - self._ended_before
@@ -152,8 +154,8 @@ class Progress:
         columns = shutil.get_terminal_size((120, 1)).columns
         line = ", ".join(parts)[: columns - 1]
         if end:
-            _drawn.discard(self)
+            _visible_bars.discard(self)
         else:
-            _drawn.add(self)
-        _show(f"\r{line:<{self._width}}{end}")
+            _visible_bars.add(self)
+        _write_stderr(f"\r{line:<{self._width}}{end}")
         self._width = 0 if end else len(line)

@@ -24,8 +24,8 @@ from typing import Any
 
 from econode.runtime.function_call import raise_shortage
 
-_STREAMS = ("stdin", "stdout", "stderr")
-_STREAM: Any = io.IOBase.__base__
+_STREAM_NAMES = ("stdin", "stdout", "stderr")
+_STREAM_BASE: Any = io.IOBase.__base__
 """The concrete base class of all streams. The abstract `io.IOBase` is not used, because a subclass
 test against it would run code of the tested classes."""
 
@@ -49,10 +49,10 @@ def run_main(source: str, path: Path, streams: tuple[Path, Path, Path]) -> int:
         vars(threading)["_shutdown"]()  # tells the sandbox that the process cannot be reused
         atexit._run_exitfuncs()
         threading.excepthook = lambda _: None  # Python would stop daemon threads here
-        _tell_all("flush", sys.stdout, sys.stderr)
+        _call_on_streams("flush", sys.stdout, sys.stderr)
         kept_alive = _list_streams()  # else the collector might close a file before its buffer
         _release_globals(path.parent)
-        _tell_all("flush", sys.stdout, sys.stderr)
+        _call_on_streams("flush", sys.stdout, sys.stderr)
         _close(
             {
                 key: stream
@@ -65,8 +65,8 @@ def run_main(source: str, path: Path, streams: tuple[Path, Path, Path]) -> int:
 
 @contextmanager
 def _redirect(paths: tuple[Path, Path, Path]) -> Iterator[None]:
-    saved = [(os.dup(number), getattr(sys, name)) for number, name in enumerate(_STREAMS)]
-    for number, (name, path) in enumerate(zip(_STREAMS, paths, strict=True)):
+    saved = [(os.dup(number), getattr(sys, name)) for number, name in enumerate(_STREAM_NAMES)]
+    for number, (name, path) in enumerate(zip(_STREAM_NAMES, paths, strict=True)):
         with path.open("ab" if number else "rb") as file:
             os.dup2(file.fileno(), number)
         raw = io.FileIO(number, "w" if number else "r", closefd=False)
@@ -82,7 +82,7 @@ def _redirect(paths: tuple[Path, Path, Path]) -> Iterator[None]:
         for number, (descriptor, stream) in enumerate(saved):
             os.dup2(descriptor, number)
             os.close(descriptor)
-            setattr(sys, _STREAMS[number], stream)
+            setattr(sys, _STREAM_NAMES[number], stream)
 
 
 def _execute(source: str, name: str, main: ModuleType) -> int:
@@ -135,7 +135,7 @@ def _release_globals(folder: Path) -> None:
         int,
         float,
         Path,
-        _STREAM,
+        _STREAM_BASE,
     )
     for is_final_pass in (False, True):
         for variables in namespaces:
@@ -150,7 +150,7 @@ def _release_globals(folder: Path) -> None:
 
 
 def _list_streams() -> dict[int, Any]:
-    return {id(obj): obj for obj in gc.get_objects() if issubclass(type(obj), _STREAM)}
+    return {id(obj): obj for obj in gc.get_objects() if issubclass(type(obj), _STREAM_BASE)}
 
 
 def _close(streams: dict[int, Any]) -> None:
@@ -164,10 +164,10 @@ def _close(streams: dict[int, Any]) -> None:
         outer = [streams.pop(key) for key in outer_ids]
         for stream in outer:
             is_plain = type(getattr(stream, "buffer", stream)) in (io.BufferedWriter, io.FileIO)
-            _tell_all("flush" if is_plain else "close", stream)
+            _call_on_streams("flush" if is_plain else "close", stream)
 
 
-def _tell_all(method: str, *streams: Any) -> None:
+def _call_on_streams(method: str, *streams: Any) -> None:
     for stream in streams:
         try:
             getattr(stream, method)()

@@ -20,7 +20,7 @@ from econode.pool.remote.market import COMMITTEE_AWAY, NO_SELLER, Market
 from econode.work import Terms
 
 Packages = Sequence[str] | str | os.PathLike[str]
-_UNITS = {"k": 1, "m": 2, "g": 3, "t": 4}
+_UNIT_EXPONENTS = {"k": 1, "m": 2, "g": 3, "t": 4}
 
 
 def check_counts(**counts: object) -> None:
@@ -133,4 +133,4 @@ def _estimate_bytes(size: int | str) -> int:
     number = str(size).lower().rstrip("kmgtibyes ")
     unit = str(size).lower()[len(number) :].strip()[:1]
     amount = float(number.replace(",", "").replace(" ", ""))
-    return int(amount * 1_024 ** _UNITS.get(unit, 0))
+    return int(amount * 1_024 ** _UNIT_EXPONENTS.get(unit, 0))

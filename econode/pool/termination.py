@@ -19,12 +19,12 @@ _SIGNALS = (signal.SIGTERM, signal.SIGHUP)
 _MASKED = (*_SIGNALS, signal.SIGINT)
 _STOP_SECONDS = 0.5
 _CLOSE_SECONDS = 5.0
-_AGAIN_SECONDS = 0.005
+_RETRY_SECONDS = 0.005
 _ATTEMPTS = 8
 
 _open: dict[Callable[[], None], Callable[[], None]] = {}
 """For each open Executor: the function that stops it, and the one that waits for its calls."""
-_stopping: list[threading.Thread] = []
+_stop_threads: list[threading.Thread] = []
 
 
 @contextmanager
@@ -72,16 +72,16 @@ def register(stop: Callable[[], None], wait: Callable[[], None]) -> None:
     A terminating signal calls `stop` and waits for `unregister`. A normal exit calls `wait`.
     """
     _open[stop] = wait
-    _replace(signal.SIG_DFL, _handle)
+    _replace_handlers(signal.SIG_DFL, _handle_signal)
 
 
 def unregister(stop: Callable[[], None]) -> None:
     _open.pop(stop, None)
-    if not (_open or _stopping):
-        _replace(_handle, signal.SIG_DFL)
+    if not (_open or _stop_threads):
+        _replace_handlers(_handle_signal, signal.SIG_DFL)
 
 
-def _replace(old: object, new: Callable[[int, object], None] | signal.Handlers) -> None:
+def _replace_handlers(old: object, new: Callable[[int, object], None] | signal.Handlers) -> None:
     with suppress(ValueError):  # only the main thread may set signal handlers
         for number in _SIGNALS:
             if signal.getsignal(number) is old:
@@ -102,24 +102,26 @@ def _wait_for_all() -> None:
         raise
 
 
-def _handle(number: int, _: object) -> None:
-    if signal.getsignal(number) is not _handle:  # the program's own handler has chained to this one
+def _handle_signal(number: int, _: object) -> None:
+    if (
+        signal.getsignal(number) is not _handle_signal
+    ):  # the program's own handler has chained to this one
         return
     with suppress(RuntimeError):  # no thread can start once Python is exiting
         thread = threading.Thread(target=_stop_all, daemon=True)
-        _stopping.append(thread)
+        _stop_threads.append(thread)
         thread.start()
         thread.join(_STOP_SECONDS)
         # The interrupted code holds a lock that stopping needs: let it go on, and send the signal
         # again.
-        if thread.is_alive() and len(_stopping) < _ATTEMPTS:
+        if thread.is_alive() and len(_stop_threads) < _ATTEMPTS:
             threading.Timer(
-                _AGAIN_SECONDS, signal.pthread_kill, (threading.get_ident(), number)
+                _RETRY_SECONDS, signal.pthread_kill, (threading.get_ident(), number)
             ).start()
             return
         until_s = time.monotonic() + _CLOSE_SECONDS
         while _open and time.monotonic() < until_s:
-            time.sleep(_AGAIN_SECONDS)
+            time.sleep(_RETRY_SECONDS)
     signal.signal(number, signal.SIG_DFL)
     signal.raise_signal(number)
     os._exit(128 + number)  # a container's first process survives the signal
@@ -127,7 +129,7 @@ def _handle(number: int, _: object) -> None:
 
 def _forget_in_child() -> None:
     _open.clear()
-    _replace(_handle, signal.SIG_DFL)
+    _replace_handlers(_handle_signal, signal.SIG_DFL)
 
 
 os.register_at_fork(after_in_child=_forget_in_child)

@@ -66,7 +66,7 @@ def run_script(
     FAILURES.clear()  # a script is meant to have only the packages and files that it names
     os.chdir(folder)
     output, errors = (_read_stream(spool / stream, folder) for stream in ("output", "errors"))
-    written = _take_written(folder, files)
+    written = _collect_written(folder, files)
     # The buyer gets notes on the paths that the script looked for, to see whether its own machine
     # has them. Drop the notes on folders that exist in the sandbox.
     SURROUNDINGS.notes = {
@@ -91,7 +91,7 @@ def _read_stream(path: Path, folder: Path) -> bytes:
         return data
 
 
-def _take_written(folder: Path, inputs: Mapping[str, Path]) -> dict[str, Path | bytes]:
+def _collect_written(folder: Path, inputs: Mapping[str, Path]) -> dict[str, Path | bytes]:
     """Collect the files that the script created or changed. The first `FILES_MAX` are returned as
     paths, and any further ones as their content.
 

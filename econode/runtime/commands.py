@@ -16,12 +16,12 @@ _WORD_CHARS_MAX = 1_024
 _SHELLS = ("sh", "bash", "dash", "zsh")
 _SHELL_WORD = re.compile(r"""'([^']*)'|"([^"]*)"|([^\s|;&()<>`'"]+)""")
 _VARIABLE = re.compile(r"\$\{?([A-Za-z_]\w*)")
-_PATTERN = re.compile(r"[*?\[]")
+_WILDCARD = re.compile(r"[*?\[]")
 _PROGRAM = re.compile(r"[A-Za-z][\w.+-]*")
 _PROGRAM_FOLDERS = ("/bin", "/sbin", "/usr/bin", "/usr/sbin", "/usr/local/bin")
 
 
-class Named(NamedTuple):
+class CommandNames(NamedTuple):
     """The words of a command line, sorted by what they may refer to: programs, paths, folders that
     a shell lists to expand a wildcard (`listed`), and environment variables."""
 
@@ -31,20 +31,20 @@ class Named(NamedTuple):
     variables: list[str]
 
 
-def read_command(arguments: Iterable[Any]) -> Named:
+def read_command(arguments: Iterable[Any]) -> CommandNames:
     """Find the names in a command line, given as a program followed by its arguments."""
     words = [
         os.fsdecode(argument)
         for argument in arguments
         if isinstance(argument, str | bytes | os.PathLike)
     ]
-    names = Named([], [], [], [])
+    names = CommandNames([], [], [], [])
     if words[1:2] == ["-c"] and os.path.basename(words[0]) in _SHELLS:
         line = " ".join(words[2:])
         words = ["".join(parts) for parts in _SHELL_WORD.findall(line)]
         names.variables.extend(_VARIABLE.findall(line))
         names.programs.extend(filter(_PROGRAM.fullmatch, words[:_WORDS_MAX]))
-        prefixes = (_PATTERN.split(word)[0] for word in words if _PATTERN.search(word))
+        prefixes = (_WILDCARD.split(word)[0] for word in words if _WILDCARD.search(word))
         names.listed.extend(os.path.dirname(prefix) or "." for prefix in prefixes)
     for word in words[:_WORDS_MAX]:
         path = word.rpartition("=")[2] if word.startswith("-") else word

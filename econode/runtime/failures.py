@@ -45,10 +45,10 @@ class Failures:
         """Whether the node reports this process's failing system calls."""
         self._pipe: int | None = None
         self._pid = 0
-        self._found: dict[Failure, None] = {}
+        self._failures: dict[Failure, None] = {}
         self._imports: dict[Failure, None] = {}
         """Failed imports count for all later calls, since libraries remember them."""
-        self._excused: set[str] = set()
+        self._ignored_paths: set[str] = set()
 
     def install(self, pipe: int) -> None:
         self._pipe = pipe
@@ -69,18 +69,18 @@ class Failures:
 
     def add(self, kind: str, name: str) -> None:
         if self._pipe is not None:
-            _add(self._found, kind, name)
+            _add(self._failures, kind, name)
 
-    def excuse(self, path: str) -> None:
+    def ignore_path(self, path: str) -> None:
         """Ignore failures at this absolute path, such as a source file that a traceback reads."""
         if self._pipe is not None:
-            self._excused.add(path)
+            self._ignored_paths.add(path)
 
     def begin(self) -> None:
         """Forget the failures of earlier calls, except their imports."""
         self.receive()
-        self._found.clear()
-        self._excused.clear()
+        self._failures.clear()
+        self._ignored_paths.clear()
 
     def clear(self) -> None:
         self.begin()
@@ -112,14 +112,14 @@ class Failures:
         self.receive()
         failures = [
             (WRITE if kind == TEMPORARY else kind, name)
-            for kind, name in list(self._found)
-            if self._matters(folder, kind, name)
+            for kind, name in list(self._failures)
+            if self._is_relevant(folder, kind, name)
         ]
         # A library may have added a finder after this one, as `six` does.
         imports = [(kind, name) for kind, name in list(self._imports) if name not in sys.modules]
         return imports + failures
 
-    def _matters(self, folder: str, kind: str, name: str) -> bool:
+    def _is_relevant(self, folder: str, kind: str, name: str) -> bool:
         if kind not in (READ, UPDATE, WRITE, TEMPORARY):
             return True
         path = os.path.normpath(os.path.join(folder, name))
@@ -127,7 +127,7 @@ class Failures:
             return False
         if path.startswith(f"{folder}/"):
             return kind != WRITE or not os.path.lexists(path)  # a later attempt may have succeeded
-        return path not in self._excused
+        return path not in self._ignored_paths
 
 
 def _add(failures: dict[Failure, None], kind: str, name: str) -> None:

@@ -67,7 +67,7 @@ def raise_shortage(error: BaseException) -> None:
         raise MemoryError from error
     if isinstance(error, OSError) and type(error.errno) is int and error.errno in _SHORTAGES:
         raise Shortage(_SHORTAGES[error.errno]) from error
-    if type(error) is RuntimeError and _tell(error) == "can't start new thread":
+    if type(error) is RuntimeError and _safe_str(error) == "can't start new thread":
         raise Shortage(THREADS) from error
 
 
@@ -108,14 +108,14 @@ class Attachments:
         is_inside = resolved.is_relative_to(self.folder) and SHARED_FOLDER not in resolved.parts
         is_unambiguous = path.is_absolute() or Path.cwd() == self.folder
         if not (is_new and is_inside and is_unambiguous) or len(self.files) == FILES_MAX:
-            self.check_mere(path)
+            self.check_unattached(path)
             return None
         check_name(resolved.name)
         self.files.append(resolved.relative_to(self.folder))
         self.absolute.append(path.is_absolute())
         return len(self.files) - 1
 
-    def check_mere(self, path: PurePath) -> None:
+    def check_unattached(self, path: PurePath) -> None:
         """Check a path that is returned without its file. Raises Unsendable if the path refers to
         this machine, and so would lead elsewhere on the buyer's machine."""
         is_buyers = SANDBOX.buyers_folder and path.is_relative_to(SANDBOX.buyers_folder)
@@ -165,7 +165,7 @@ class Function:
             return values.encode(describe_failure(error)), []
 
 
-def _tell(error: BaseException) -> str:
+def _safe_str(error: BaseException) -> str:
     try:
         return str(error)
     except Exception:  # `__str__` is the buyer's code, too
@@ -183,6 +183,6 @@ def describe_failure(error: BaseException) -> tuple[Any, ...]:
     kind = type(error)
     frames = error.__traceback__
     lines = traceback.format_exception(kind, error, frames and frames.tb_next)
-    texts = _tell(error)[:TEXT_CHARS_MAX], "".join(lines)[-TEXT_CHARS_MAX:]
+    texts = _safe_str(error)[:TEXT_CHARS_MAX], "".join(lines)[-TEXT_CHARS_MAX:]
     base = next(ancestor.__name__ for ancestor in kind.__mro__ if ancestor.__module__ == "builtins")
     return RAISED, kind.__name__, base, *map(values.Unchecked, texts)

@@ -108,8 +108,8 @@ class Job(Runner):
                 with _watch(self.own, folder, notes):
                     MODULES.apply(variables)
                     target, (args, kwargs) = self._load(settings, function, call_args)
-                    background_counts = _count_lasting()
-                    OUTPUT.take_logs(settings.log_levels)
+                    background_counts = _count_handlers_and_threads()
+                    OUTPUT.capture_logs(settings.log_levels)
                     with OUTPUT.unmute():
                         settings.apply_to_libraries()
                         SEEDS.begin(seed)
@@ -127,12 +127,14 @@ class Job(Runner):
                 head = values.describe(describe_failure(error))
                 notes["error"] = replies.describe_error(error, classes)
                 attach.clear()
-            if background_counts == _count_lasting() and not (self.initializer or _PROCESS.script):
+            if background_counts == _count_handlers_and_threads() and not (
+                self.initializer or _PROCESS.script
+            ):
                 for namespace in MODULES.namespaces.values():  # closes files, and frees memory
                     namespace.clear()
-                folder.look_again()
+                folder.invalidate()
         notes["unloaded"] = not notes.pop("began", False)
-        notes |= _take_notes(folder, attach, [] if "error" in notes else head)
+        notes |= _collect_notes(folder, attach, [] if "error" in notes else head)
         body = replies.write_reply(head, notes, attach, self.is_checked)
         if getattr(self, "may_store", False):
             body = replies.store_if_large(body, attach)
@@ -158,12 +160,12 @@ class Job(Runner):
         may_persist = bool(SANDBOX.buyers_folder) and not needs_copies
         if not (has_modules and may_persist and _PROCESS.script):
             _renew_script(may_persist)
-        return _count_lasting()
+        return _count_handlers_and_threads()
 
     def _load(self, settings: Settings, function: Parcel, call_args: Parcel) -> tuple[Any, Any]:
         """Unpickle the function and its arguments, after the initializer has run."""
         try:
-            self._prepare(settings)
+            self._run_initializer(settings)
             for may_persist in (True, False):
                 if (script := _PROCESS.script) is None:
                     break
@@ -177,9 +179,9 @@ class Job(Runner):
         finally:
             MODULES.restore_classes()
 
-    def _prepare(self, settings: Settings) -> None:
+    def _run_initializer(self, settings: Settings) -> None:
         """Run the initializer, unless its effects are still in place."""
-        if self.initializer and MODULES.lasting is None:
+        if self.initializer and MODULES.initializer_globals is None:
             folder = os.getcwd()
             initializer = _load_initializer(self.initializer)
             with MODULES.keep_changes(), SEEDS.watch_initializer():
@@ -217,7 +219,7 @@ def _watch(own: tuple[str, ...], folder: WorkingFolder, notes: dict[str, Any]) -
         notes["watched"] = FAILURES.is_complete
 
 
-def _take_notes(folder: WorkingFolder, attach: Attachments, returned: Tree) -> dict[str, Any]:
+def _collect_notes(folder: WorkingFolder, attach: Attachments, returned: Tree) -> dict[str, Any]:
     """Collect the notes on an ended call. `returned` is its encoded value; empty if it raised."""
     is_still_writing = folder.is_still_writing()
     written, removed = folder.compare()
@@ -231,7 +233,7 @@ def _take_notes(folder: WorkingFolder, attach: Attachments, returned: Tree) -> d
         read.append((OTHER, "a folder that its initializer chooses"))
     read += SURROUNDINGS.notes
     SURROUNDINGS.forget({name.rstrip("/") for name in written})  # the buyer gets these files anyway
-    unreturned = folder.read_left(written, attach)
+    unreturned = folder.read_unreturned(written, attach)
     local_paths = [os.fsencode(tempfile.gettempdir() + "/")]
     if str(folder.path) != SANDBOX.buyers_folder:
         local_paths.append(os.fsencode(folder.path))
@@ -249,7 +251,7 @@ def _take_notes(folder: WorkingFolder, attach: Attachments, returned: Tree) -> d
     }
 
 
-def _count_lasting() -> tuple[int, int]:
+def _count_handlers_and_threads() -> tuple[int, int]:
     """Count the process's exit handlers and threads. If a call adds any, they outlast the call, so
     the call's global variables must not be cleared."""
     return atexit._ncallbacks(), threading.active_count()

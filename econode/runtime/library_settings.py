@@ -17,7 +17,7 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 Values = dict[str, Any]
-Chosen = tuple[tuple[str, bytes], ...]
+LibrarySettings = tuple[tuple[str, bytes], ...]
 """Pairs of a library's module name and its pickled settings. The pickle is empty if the settings
 could not be pickled."""
 
@@ -143,20 +143,20 @@ _LIBRARIES = {
     "sklearn": _by_functions("get_config", "set_config"),
     "xarray": _by_functions("get_options", "set_options"),
 }
-_latest: dict[str, tuple[Values, bytes]] = {}
+_pickle_cache: dict[str, tuple[Values, bytes]] = {}
 """Each library's last settings with their pickle: comparing is much faster than pickling."""
 
 
-def read_chosen() -> Chosen:
+def read_chosen() -> LibrarySettings:
     """Read the settings of the libraries that this process has imported."""
     settings = []
     for name, library in _LIBRARIES.items():
         # The library is not (fully) imported, or a user's module has its name.
         with suppress(AttributeError):
             values = library.read(sys.modules.get(name))
-            if name not in _latest or not _is_equal(_latest[name][0], values):
-                _latest[name] = values, _dump(values)
-            _, pickled = _latest[name]
+            if name not in _pickle_cache or not _is_equal(_pickle_cache[name][0], values):
+                _pickle_cache[name] = values, _dump(values)
+            _, pickled = _pickle_cache[name]
             settings.append((name, pickled))
     return tuple(settings)
 

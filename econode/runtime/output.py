@@ -19,7 +19,7 @@ OUTPUT_BYTES_MAX = 64 << 10
 Event = tuple[Any, ...]
 """One piece of output: ("stdout" or "stderr", bytes), ("warning", text, module, class, file, line),
 or ("log", text, logger, level, further fields)."""
-OWN_FIELDS = frozenset({*dir(logging.makeLogRecord({})), "message", "asctime"}) - {
+UNSENT_LOG_FIELDS = frozenset({*dir(logging.makeLogRecord({})), "message", "asctime"}) - {
     "pathname",
     "filename",
     "module",
@@ -49,8 +49,8 @@ class _Stream(io.RawIOBase):
         output = self._output
         output.collect_captured()
         output.add(self.name, bytes(data))
-        # Without a `listen` callback, also write to the real stream, such as the task's log.
-        if output.listen is None:
+        # Without a `on_event` callback, also write to the real stream, such as the task's log.
+        if output.on_event is None:
             with suppress(OSError):
                 os.write(output.originals.get(self.name, self._descriptor), data)
         return len(data)
@@ -59,18 +59,18 @@ class _Stream(io.RawIOBase):
 class Output(logging.Handler):
     """Turns prints, warnings and log records into events.
 
-    If the callback `listen` is set, it receives each event at once. Otherwise the events are stored
-    in `events`, up to `OUTPUT_BYTES_MAX`.
+    If the callback `on_event` is set, it receives each event at once. Otherwise the events are
+    stored in `events`, up to `OUTPUT_BYTES_MAX`.
     """
 
     def __init__(self) -> None:
         super().__init__()
-        self.listen: Callable[[Event], None] | None = None
+        self.on_event: Callable[[Event], None] | None = None
         self.wait_until_shown: Callable[[], None] = lambda: None
-        """Blocks until the events passed to `listen` have appeared on the program's terminal."""
+        """Blocks until the events passed to `on_event` have appeared on the program's terminal."""
         self.events: list[Event] = []
         self.is_muted = True
-        self._left = 0
+        self._bytes_left = 0
         self._streams: dict[str, io.TextIOWrapper] = {}
         self._captures: dict[str, tuple[IO[bytes], int]] = {}
         """By stream: the file that captures subprocesses' output, and how much of it was read."""
@@ -80,17 +80,19 @@ class Output(logging.Handler):
     def add(self, kind: str, text: Any, *details: Any) -> None:
         if self.is_muted:
             return
-        if self.listen is not None:
-            self.listen((kind, text, *details))
-        elif self._left > 0:
-            self.events.append((kind, text[: self._left], *details))
-            self._left -= len(text) + _EVENT_BYTES
-            if self._left <= 0:
+        if self.on_event is not None:
+            self.on_event((kind, text, *details))
+        elif self._bytes_left > 0:
+            self.events.append((kind, text[: self._bytes_left], *details))
+            self._bytes_left -= len(text) + _EVENT_BYTES
+            if self._bytes_left <= 0:
                 self.events.append(("stderr", b"\n[further output of this call is left out]\n"))
 
     def emit(self, record: logging.LogRecord) -> None:
         try:
-            sent = ((key, value) for key, value in vars(record).items() if key not in OWN_FIELDS)
+            sent = (
+                (key, value) for key, value in vars(record).items() if key not in UNSENT_LOG_FIELDS
+            )
             fields = {
                 key: value if type(value) in (int, float) else str(value)[:FIELD_CHARS]
                 for key, value in sent
@@ -107,7 +109,7 @@ class Output(logging.Handler):
         import.
         """
         self.events = []
-        self._left = OUTPUT_BYTES_MAX
+        self._bytes_left = OUTPUT_BYTES_MAX
         self.replace_streams()
         try:
             yield
@@ -147,7 +149,7 @@ class Output(logging.Handler):
                 file, _ = self._captures.pop(name)
                 file.close()
 
-    def take_logs(self, log_levels: dict[str, int], *, keeps_handlers: bool = False) -> None:
+    def capture_logs(self, log_levels: dict[str, int], *, keeps_handlers: bool = False) -> None:
         """Give the loggers named in `log_levels` their levels, and collect their records here
         instead of in their own handlers. With `keeps_handlers`, only set the levels."""
         if log_levels and not keeps_handlers:

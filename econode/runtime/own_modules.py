@@ -87,7 +87,7 @@ class OwnModules:
         """The globals of this call's functions that were pickled by value, by module."""
         self.places: set[Place] = set()
         """The places of this call's variables."""
-        self.lasting: dict[str, dict[str, Any]] | None = None
+        self.initializer_globals: dict[str, dict[str, Any]] | None = None
         """The script's globals that an initializer has set, by name; for a class, with its
         attributes. While this is not None, `__main__` is kept from call to call."""
         self._applied: dict[Place, bytes | str] = {}
@@ -137,7 +137,7 @@ class OwnModules:
         if self not in sys.meta_path:
             sys.meta_path.insert(0, self)
         self.places = {place for variable in variables for place in variable.places}
-        if sources != self.sources or not all(map(self._fits, variables)):
+        if sources != self.sources or not all(map(self._can_apply, variables)):
             self.forget()
             self.sources = sources
             self.forget()  # on the buyer's machine the new modules may be imported already
@@ -146,7 +146,7 @@ class OwnModules:
 
     def renew_script(self) -> None:
         """Begin with an empty `__main__`, unless it holds an initializer's effects."""
-        if self.lasting is not None:
+        if self.initializer_globals is not None:
             return
         # Otherwise cloudpickle would reuse the classes of earlier calls.
         if pickler := sys.modules.get("cloudpickle.cloudpickle"):
@@ -164,8 +164,8 @@ class OwnModules:
         namespace = self.namespaces["__main__"]
         before = {name: (value, _digest_data(value)) for name, value in namespace.items()}
         yield
-        self.lasting = {
-            name: _list_data(value) if isinstance(value, type) else {}
+        self.initializer_globals = {
+            name: _list_data_attributes(value) if isinstance(value, type) else {}
             for name, value in namespace.items()
             if name not in before
             or value is not before[name][0]
@@ -176,18 +176,18 @@ class OwnModules:
         """Restore the class attributes that an initializer set, since unpickling a class resets
         them.
         """
-        for name, attributes in (self.lasting or {}).items():
+        for name, attributes in (self.initializer_globals or {}).items():
             for key, value in attributes.items():
                 setattr(self.namespaces["__main__"][name], key, value)
 
-    def _fits(self, variable: Variable) -> bool:
+    def _can_apply(self, variable: Variable) -> bool:
         """Whether the variable can be applied without importing the modules again: either all its
         places already hold this value, or none of them was written yet."""
         return {*map(self._applied.get, variable.places)} in ({None}, {variable.data})
 
     def forget(self) -> None:
         self._applied.clear()
-        self.lasting = None
+        self.initializer_globals = None
         for name in self.sources:
             sys.modules.pop(name, None)
 
@@ -238,7 +238,7 @@ def choose_globals(name: str, copies: dict[str, Any]) -> dict[str, Any]:
     A module whose source was sent has its own globals, and gets none. Globals that an initializer
     has set are not overwritten.
     """
-    initialized = MODULES.lasting if name == "__main__" else None
+    initialized = MODULES.initializer_globals if name == "__main__" else None
     copies = (
         {key: value for key, value in copies.items() if key not in initialized}
         if initialized
@@ -283,7 +283,7 @@ def check_type(place: Place, expected: str) -> None:
         )
 
 
-def _list_data(kind: type) -> dict[str, Any]:
+def _list_data_attributes(kind: type) -> dict[str, Any]:
     """Return the data attributes (no methods) of a class that the script defines."""
     is_plain = kind.__module__ == "__main__" and type(kind) in (type, ABCMeta)
     parts = vars(kind).items() if is_plain else ()
@@ -298,7 +298,7 @@ def _digest_data(value: Any) -> bytes | None:
     if isinstance(value, FunctionType):  # its pickle would hold other globals
         return b""
     with suppress(Exception):  # the buyer's classes may raise anything
-        data = cloudpickle.dumps(_list_data(value) if isinstance(value, type) else value)
+        data = cloudpickle.dumps(_list_data_attributes(value) if isinstance(value, type) else value)
         return hashlib.sha256(data).digest()
     return None
 

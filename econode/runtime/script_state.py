@@ -18,9 +18,9 @@ from econode.runtime import loading
 from econode.runtime.own_modules import MODULES
 
 _PICKLER = "cloudpickle.cloudpickle"
-_CACHED = type(functools.cache(int))
+_CACHE_WRAPPER_TYPE = type(functools.cache(int))
 _LOCKS = (type(threading.Lock()), type(threading.RLock()))
-_WITHOUT_STATE = (type(None), int, float, str, bytes, tuple, type, ModuleType, FunctionType)
+_STATELESS_TYPES = (type(None), int, float, str, bytes, tuple, type, ModuleType, FunctionType)
 
 
 class ScriptChanged(Exception):
@@ -42,14 +42,14 @@ class ScriptState:
         if is_repeated and last_function is not None:
             return last_function
         function = self.load(data, is_compared=not is_repeated)
-        self._last_function = data, function if self._is_kept(function) else None
+        self._last_function = data, function if self._is_retained_function(function) else None
         return function
 
     def load(self, data: bytes, *, is_compared: bool = True) -> Any:
         """Unpickle a value. After any exception, such as ScriptChanged, drop this object."""
-        unpickling = _Arrival(self._functions, set(self._digests), self._make_cached)
+        unpickling = _Unpickling(self._functions, set(self._digests), self._make_cached)
         value = loading.load(data, unpickling.list_hooks())
-        if unpickling.is_torn():
+        if unpickling.holds_dropped_copy():
             raise ScriptChanged
         if not is_compared:
             return value
@@ -62,11 +62,11 @@ class ScriptState:
     def _make_cached(self, make: Callable[..., Any], function: Any, parameters: Any) -> Any:
         cached = make(function, parameters)
         key = function, repr(parameters)
-        if self._is_kept(function):
+        if self._is_retained_function(function):
             return self._caches.setdefault(key, cached)
         return cached
 
-    def _is_kept(self, value: Any) -> bool:
+    def _is_retained_function(self, value: Any) -> bool:
         return type(value) is FunctionType and self._functions.get(value.__code__) is value
 
     def _compute_digest(self, state: Any, files: dict[int, tuple[Any, str]]) -> bytes:
@@ -78,11 +78,13 @@ class ScriptState:
                 return path
             if type(part) in _LOCKS:
                 return "lock"
-            if type(part) is _CACHED:
+            if type(part) is _CACHE_WRAPPER_TYPE:
                 return part.__wrapped__
-            if self._is_kept(part) or (isinstance(part, type) and part.__module__ == "__main__"):
+            if self._is_retained_function(part) or (
+                isinstance(part, type) and part.__module__ == "__main__"
+            ):
                 return id(part)  # its state has a digest of its own
-            if type(part) is FunctionType and _is_of_script(part.__globals__):
+            if type(part) is FunctionType and _is_script_namespace(part.__globals__):
                 defaults = part.__defaults__, part.__kwdefaults__
                 return part.__code__, defaults, part.__closure__, vars(part)
             return None
@@ -102,7 +104,7 @@ class ScriptState:
         return digest.digest()
 
 
-class _Arrival:
+class _Unpickling:
     """The unpickling of one value. It takes the place of some of cloudpickle's functions."""
 
     def __init__(
@@ -117,8 +119,8 @@ class _Arrival:
         self.states: dict[tuple[Hashable, int], Any] = {}
         self.files: dict[int, tuple[Any, str]] = {}
         """By id: the large values, each with the name of its file, which stands for its content."""
-        self._dropped: set[int] = set()
-        self._held: list[Any] = []
+        self._dropped_ids: set[int] = set()
+        self._referenced: list[Any] = []
 
     def list_hooks(self) -> loading.Hooks:
         return {
@@ -129,15 +131,17 @@ class _Arrival:
             (loading.__name__, "load_file"): self._load_file,
         }
 
-    def is_torn(self) -> bool:
+    def holds_dropped_copy(self) -> bool:
         """Whether a new function holds the copy of a global that has kept its earlier object."""
-        with_state = (value for value in self._held if not isinstance(value, _WITHOUT_STATE))
-        return not self._dropped.isdisjoint(map(id, with_state))
+        with_state = (
+            value for value in self._referenced if not isinstance(value, _STATELESS_TYPES)
+        )
+        return not self._dropped_ids.isdisjoint(map(id, with_state))
 
     def _is_new(self, key: Hashable, state: Any) -> bool:
         self.states[key, id(state)] = state
         if key in self._known:
-            self._dropped.add(id(state))
+            self._dropped_ids.add(id(state))
         return key not in self._known
 
     def _make_function(
@@ -148,14 +152,14 @@ class _Arrival:
         *args: Any,
     ) -> FunctionType:
         function = make(code, namespace, *args)
-        is_named = "<" not in code.co_qualname and _is_of_script(namespace)
+        is_named = "<" not in code.co_qualname and _is_script_namespace(namespace)
         if is_named:
             return self._functions.setdefault(code, function)
         return function
 
     def _fill_function(self, fill: Callable[..., None], function: FunctionType, state: Any) -> None:
         attributes, slots = state
-        if _is_of_script(function.__globals__):
+        if _is_script_namespace(function.__globals__):
             copies = slots["__globals__"].items()
             slots["__globals__"] = {name: copy for name, copy in copies if self._is_new(name, copy)}
         own_state = attributes, slots["__defaults__"], slots["__kwdefaults__"], slots["__closure__"]
@@ -164,14 +168,14 @@ class _Arrival:
             function.__globals__.update(slots["__globals__"])
             return
         fill(function, state)
-        self._held += function.__defaults__ or ()
-        self._held += (function.__kwdefaults__ or {}).values()
-        self._held += gc.get_referents(*function.__closure__ or ())
+        self._referenced += function.__defaults__ or ()
+        self._referenced += (function.__kwdefaults__ or {}).values()
+        self._referenced += gc.get_referents(*function.__closure__ or ())
 
     def _fill_class(self, fill: Callable[..., None], kind: type, state: Any) -> None:
         if kind.__module__ != "__main__" or self._is_new(kind, state):
             fill(kind, state)
-            self._held += state[0].values()
+            self._referenced += state[0].values()
 
     def _load_file(self, load: Callable[..., Any], path: str, spans: Any) -> Any:
         value = load(path, spans, self.list_hooks())
@@ -179,5 +183,5 @@ class _Arrival:
         return value
 
 
-def _is_of_script(namespace: dict[str, Any]) -> bool:
+def _is_script_namespace(namespace: dict[str, Any]) -> bool:
     return namespace is MODULES.namespaces.get("__main__")

@@ -17,12 +17,12 @@ from types import SimpleNamespace
 from typing import Any
 
 SEED_BYTES = 16
-_CHILDREN = 4_096
+_CHILDREN_PER_CALL = 4_096
 """Each call advances its copy of a global numpy `SeedSequence` by this many children per earlier
 call, so that no two calls spawn the same child."""
 _DEPTH_MAX, _NAMES_MAX = 3, 256
 """The search for random generators skips values that are nested deeper, or have more entries."""
-_seed_plainly = random.Random.seed
+_original_seed = random.Random.seed
 
 
 class Seeds:
@@ -36,7 +36,7 @@ class Seeds:
         self.number = 0
         self._seed = b""
         self._draws = Counter[str]()
-        self._next: list[float] = []
+        self._first_numbers: list[float] = []
         self.is_seeded_by_initializer = False
 
     @contextmanager
@@ -56,7 +56,7 @@ class Seeds:
         if numpy := sys.modules.get("numpy.random"):
             numpy.bit_generator.randbits = self.draw
         self._reset()
-        self._next = _draw_from_globals()
+        self._first_numbers = _draw_from_globals()
         self._reset()
 
     def _reset(self) -> None:
@@ -66,7 +66,7 @@ class Seeds:
 
     def has_drawn(self) -> bool:
         """Whether the call that has just ended may have used its seed."""
-        return bool(self._draws) or _draw_from_globals() != self._next
+        return bool(self._draws) or _draw_from_globals() != self._first_numbers
 
     def draw(self, bits: int) -> int:
         """Derive the seed of a new generator from the call's seed.
@@ -92,7 +92,7 @@ SEEDS = Seeds()
 
 
 def _seed_random(self: random.Random, a: Any = None, version: int = 2) -> None:
-    _seed_plainly(self, SEEDS.draw(128) if a is None else a, version)
+    _original_seed(self, SEEDS.draw(128) if a is None else a, version)
 
 
 def _draw_from_globals() -> list[float]:
@@ -156,7 +156,7 @@ def copy_state(source: Any, target: Any) -> None:
 
 def _reseed(generator: Any, number: int) -> None:
     if type(generator).__name__ == "SeedSequence":
-        spawned = (generator.n_children_spawned + number * _CHILDREN) % (2**31 - 1)
+        spawned = (generator.n_children_spawned + number * _CHILDREN_PER_CALL) % (2**31 - 1)
         generator.__init__(**generator.state | {"n_children_spawned": spawned})
         return
     entropy = [number, *(int(generator.random() * 2**32) for _ in range(4))]

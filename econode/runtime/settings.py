@@ -17,7 +17,7 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from econode.runtime.library_settings import Chosen, apply_chosen, read_chosen
+from econode.runtime.library_settings import LibrarySettings, apply_chosen, read_chosen
 
 _ZONES = "/usr/share/zoneinfo"
 
@@ -41,10 +41,10 @@ class Settings(NamedTuple):
     decimals: tuple[Any, ...]
     filters: list[tuple[Any, ...]]
     log_levels: dict[str, int]
-    libraries: Chosen
+    libraries: LibrarySettings
 
     def apply(self) -> None:
-        for name, value in {**self.variables, "TZ": _name_zone(*self.zone)}.items():
+        for name, value in {**self.variables, "TZ": _make_tz_value(*self.zone)}.items():
             if value is None:
                 os.environ.pop(name, None)
             elif os.environ.get(name) != value:
@@ -102,7 +102,13 @@ def read_settings(variables: Iterable[str], with_argv: bool) -> Settings:
         for action, _, kind, _, _ in warnings.filters
     )
     filters = [
-        (action, _spell(text), (kind.__module__, kind.__name__), _spell(origin), line)
+        (
+            action,
+            _get_pattern_text(text),
+            (kind.__module__, kind.__name__),
+            _get_pattern_text(origin),
+            line,
+        )
         for action, text, kind, origin, line in warnings.filters
         if isinstance(kind, type) and (is_strict or action == "error")
     ]
@@ -127,7 +133,7 @@ def _read_levels() -> dict[str, int]:
     return {"root": 0} | dict(sorted(levels.items()))
 
 
-def _spell(pattern: Any) -> str:
+def _get_pattern_text(pattern: Any) -> str:
     return str(getattr(pattern, "pattern", pattern or ""))
 
 
@@ -141,7 +147,7 @@ def _read_zone(name: str | None) -> tuple[str, bytes]:
 
 
 @lru_cache(16)
-def _name_zone(name: str, rules: bytes) -> str:
+def _make_tz_value(name: str, rules: bytes) -> str:
     """Return a value for TZ: the zone's name, or else a temporary file with its `rules`.
 
     A machine that lacks the zone's file would silently use UTC.

@@ -39,23 +39,42 @@ PROGRAM, FAILED, FOLDER, OTHER = "program", "failed", "folder", "other"
 """The kinds of notes. Three occur in a sandbox only: `PROGRAM` is a program that the sandbox lacks,
 `FAILED` a program that failed there, and `FOLDER` a missing output folder that the sandbox has
 created, because the buyer's working folder probably has it."""
-_SYSTEM = ("/proc/", "/sys/", "/dev/", "/usr/lib", "/usr/share/zoneinfo", "/lib", "/etc/localtime/")
+_SYSTEM_PATHS = (
+    "/proc/",
+    "/sys/",
+    "/dev/",
+    "/usr/lib",
+    "/usr/share/zoneinfo",
+    "/lib",
+    "/etc/localtime/",
+)
 _READ_BY_LIBRARIES = ("/usr/share/", "/usr/local/share/", "/etc/", "/opt/rocm")
-_WRITES = os.O_WRONLY | os.O_RDWR
-_CHANGES = {"os.remove": 1, "os.rename": 2, "os.truncate": 1, "os.chmod": 1, "os.rmdir": 1}
+_WRITE_FLAGS = os.O_WRONLY | os.O_RDWR
+_CHANGE_EVENTS = {"os.remove": 1, "os.rename": 2, "os.truncate": 1, "os.chmod": 1, "os.rmdir": 1}
 """Audit events that change files, each with its number of path arguments."""
-_ATTRIBUTES = ("os.chmod", "os.utime")
-_NETWORK = ("socket.__new__", "socket.getaddrinfo", "socket.connect", "socket.sendto")
+_ATTRIBUTE_EVENTS = ("os.chmod", "os.utime")
+_NETWORK_EVENTS = ("socket.__new__", "socket.getaddrinfo", "socket.connect", "socket.sendto")
 _UNIX_FAMILY = 1
-_COMMANDS = ("subprocess.Popen", "os.system")
-_LISTS = ("os.listdir", "os.scandir")
-_TEMPORARY = ("tempfile.mkstemp", "tempfile.mkdtemp")
+_COMMAND_EVENTS = ("subprocess.Popen", "os.system")
+_LIST_EVENTS = ("os.listdir", "os.scandir")
+_TEMPFILE_EVENTS = ("tempfile.mkstemp", "tempfile.mkdtemp")
 _EVENTS = frozenset(
-    {"open", "sqlite3.connect", "os.mkdir", *_LISTS, *_TEMPORARY, *_CHANGES, *_NETWORK, *_COMMANDS}
-    | {*_ATTRIBUTES}
+    {
+        "open",
+        "sqlite3.connect",
+        "os.mkdir",
+        *_LIST_EVENTS,
+        *_TEMPFILE_EVENTS,
+        *_CHANGE_EVENTS,
+        *_NETWORK_EVENTS,
+        *_COMMAND_EVENTS,
+    }
+    | {*_ATTRIBUTE_EVENTS}
 )
 _UNWATCHED = frozenset({"linecache", "tokenize", "inspect", "zoneinfo", "gettext", "zipimport"})
-_PASSING = frozenset({"os", "posixpath", "pathlib", "getpass", "collections", "_collections_abc"})
+_PASS_THROUGH_MODULES = frozenset(
+    {"os", "posixpath", "pathlib", "getpass", "collections", "_collections_abc"}
+)
 """Modules that read an environment variable only on behalf of their caller."""
 _PREPARING = ("resolve", "realpath", "which", "makedirs", "mkdir")
 """Paths that these functions look up are not noted, since the functions only prepare a path."""
@@ -107,11 +126,11 @@ class Surroundings:
         self._home: Home | None = None
         self._own: Collection[str] = ()
         self._packages: tuple[str, ...] = ()
-        self._made: set[str] = set()
+        self._temporary_names: set[str] = set()
         self._written: set[str] = set()
         self._absent: set[str] = set()
         self._began_ns = 0
-        self._busy = threading.local()
+        self._thread_state = threading.local()
 
     @contextmanager
     def watch(self, own: Collection[str], home: Home | None = None) -> Iterator[None]:
@@ -248,25 +267,27 @@ class Surroundings:
             self._look(self._on_event, event, args)
 
     def _look(self, handler: Callable[..., None], *args: Any) -> None:
-        if self._folder and not getattr(self._busy, "is_set", False):
-            self._busy.is_set = True
+        if self._folder and not getattr(self._thread_state, "is_set", False):
+            self._thread_state.is_set = True
             try:
                 if not (self._is_loading and _is_for_an_import("")):
                     handler(*args)
             finally:
-                self._busy.is_set = False
+                self._thread_state.is_set = False
 
     def _note(self, kind: str, name: str) -> None:
-        self._busy.has_noted = True
+        self._thread_state.has_noted = True
         if len(self.notes) < NOTES_MAX:
             self.notes[kind, name] = None
 
-    def _is_own(self, frame: FrameType | None) -> bool:
+    def _is_own_frame(self, frame: FrameType | None) -> bool:
         name = frame and frame.f_globals.get("__name__")
         return name in ("__main__", "__mp_main__") or name in self._own
 
     def _on_variable(self, _: object, name: str | bytes = "*") -> None:
-        if self._is_own(_find_caller(_PASSING)) and isinstance(name, str | bytes):
+        if self._is_own_frame(_find_caller(_PASS_THROUGH_MODULES)) and isinstance(
+            name, str | bytes
+        ):
             self._note(VARIABLE, os.fsdecode(name))
 
     def _on_home_folder(self, path: Any) -> None:
@@ -321,17 +342,17 @@ class Surroundings:
 
         Copies by `shutil` make such changes too, but seldom rely on them, and are not noted.
         """
-        is_direct = self._is_own(_find_caller(_PASSING))
+        is_direct = self._is_own_frame(_find_caller(_PASS_THROUGH_MODULES))
         is_touch = event == "os.utime" and args[1:3] == (None, None)
         if self._home is None and is_direct and not is_touch:
             self._note(OTHER, "the modes or times of files")
 
     def _on_event(self, event: str, args: tuple[Any, ...]) -> None:
-        if event in _ATTRIBUTES:
+        if event in _ATTRIBUTE_EVENTS:
             self._on_attributes(event, args)
-        if event in _TEMPORARY:
-            self._made.add(os.path.basename(os.fsdecode(args[0])))
-        elif event in _NETWORK:
+        if event in _TEMPFILE_EVENTS:
+            self._temporary_names.add(os.path.basename(os.fsdecode(args[0])))
+        elif event in _NETWORK_EVENTS:
             if self._needs_network(event, args):
                 self._note(OTHER, "the network")
         elif event == "subprocess.Popen":
@@ -341,16 +362,18 @@ class Surroundings:
         elif event == "os.mkdir":
             if args[-1] in (-1, None) and not os.path.isdir(args[0]):
                 self._on_path(args[0], WRITE)
-        elif event in _CHANGES:
+        elif event in _CHANGE_EVENTS:
             # Paths that are relative to a folder's descriptor are not noted.
             has_paths = event == "os.truncate" or args[-1] in (-1, None)
-            for path in args[: _CHANGES[event]] if has_paths else ():
+            for path in args[: _CHANGE_EVENTS[event]] if has_paths else ():
                 self._on_path(path, READ)
                 self._on_path(path, WRITE)
         elif event == "open":
             self._on_open(args[0], flags=args[2])
-        elif event not in _ATTRIBUTES:
-            self._on_path("." if args[0] is None else args[0], LISTED if event in _LISTS else READ)
+        elif event not in _ATTRIBUTE_EVENTS:
+            self._on_path(
+                "." if args[0] is None else args[0], LISTED if event in _LIST_EVENTS else READ
+            )
 
     def _needs_network(self, event: str, args: tuple[Any, ...]) -> bool:
         proxy = "127.0.0.1", SANDBOX.proxy_port
@@ -359,14 +382,14 @@ class Surroundings:
         if SANDBOX.is_container:  # sockets work there, but lead nowhere else
             return event != "socket.__new__" and type(args[1]) is tuple and args[1] != proxy
         is_internet = event == "socket.__new__" and args[1] != _UNIX_FAMILY
-        return is_internet and self._is_own(_find_caller(sys.stdlib_module_names))
+        return is_internet and self._is_own_frame(_find_caller(sys.stdlib_module_names))
 
     def _on_open(self, raw_path: Any, flags: int) -> None:
         if not isinstance(raw_path, str | bytes | os.PathLike):
             return
-        self._busy.has_noted = False
+        self._thread_state.has_noted = False
         path = os.path.abspath(os.fsdecode(raw_path))
-        if flags & _WRITES and os.path.isdir(path):
+        if flags & _WRITE_FLAGS and os.path.isdir(path):
             return  # `tempfile` names the folder first, and then opens a file in it
         is_in_project = self._home is not None and path.startswith(self._folder)
         if is_in_project and flags & (os.O_TRUNC | os.O_EXCL) and not os.path.lexists(path):
@@ -375,12 +398,12 @@ class Surroundings:
             self._written.add(path)  # a seller may replace this file, too
         if not flags & (os.O_TRUNC | os.O_EXCL):
             self._on_path(raw_path, READ)
-        if flags & _WRITES:
+        if flags & _WRITE_FLAGS:
             self._on_path(raw_path, WRITE)
-        if self._busy.has_noted:
+        if self._thread_state.has_noted:
             FAILURES.receive()  # so that many missing files do not fill the pipe
         elif not path.startswith(self._folder):
-            FAILURES.excuse(path)
+            FAILURES.ignore_path(path)
 
     def _on_path(self, raw_path: Any, kind: str) -> None:
         if not isinstance(raw_path, str | bytes | os.PathLike) or "\0" in (
@@ -391,31 +414,31 @@ class Surroundings:
         home = self._home
         if kind == WRITE and self.protected and os.path.realpath(path) in self.protected:
             raise PermissionError(errno.EACCES, "a shared file is read-only", text)
-        skipped = (self._folder + SHARED_FOLDER, *_SYSTEM, *self._packages, _ROOT)
+        skipped = (self._folder + SHARED_FOLDER, *_SYSTEM_PATHS, *self._packages, _ROOT)
         if f"{path}/".startswith(skipped) or path in self.protected:
             return
         caller = _find_caller(sys.stdlib_module_names, _is_unwatched)
         is_inside = f"{path}/".startswith(self._folder)
-        if caller is not None and self._is_settled_as_carried(path, kind):
+        if caller is not None and self._handle_carried_path(path, kind):
             return
         if kind == WRITE and caller is None and is_inside:
             self._written.add(path)
         elif caller is None or _is_host(caller):
-            if home and self._is_left_module(path) and _is_importing() and home.is_own(path):
+            if home and self._is_unsent_module(path) and _is_importing() and home.is_own(path):
                 self._note(READ, path)
         elif home is None and (is_inside or text.startswith("..")):
             self._on_sandbox_path(path, kind)
-        elif not self._is_users(path, self._is_own(caller)):
+        elif not self._is_user_data(path, self._is_own_frame(caller)):
             return
         elif home is not None and is_inside:
             self._on_home_path(home, path, kind)
         else:
             self._note(kind, path)
             is_temporary = home is None and path.startswith(self._temporary)
-            if kind == WRITE and is_temporary and self._is_own(caller):
+            if kind == WRITE and is_temporary and self._is_own_frame(caller):
                 self._written.add(path)
 
-    def _is_settled_as_carried(self, path: str, kind: str) -> bool:
+    def _handle_carried_path(self, path: str, kind: str) -> bool:
         """Handle a path that belongs to a carried package, or lies next to one in the mirror
         folder.
 
@@ -429,7 +452,7 @@ class Surroundings:
             self._note(kind, original)
         return is_mirrored or (is_carried and kind != WRITE and self._home is not None)
 
-    def _is_left_module(self, path: str) -> bool:
+    def _is_unsent_module(self, path: str) -> bool:
         """Whether `path` is the file of a Python module that is not sent to sellers with the
         call."""
         parts = [part for part in path.split("/") if not part.startswith("__")]
@@ -438,10 +461,10 @@ class Surroundings:
         is_sent |= any(path.startswith(f"{folder}/") for folder in self.carried)
         return path.endswith((".py", ".pyc")) and not is_sent
 
-    def _is_users(self, path: str, is_direct: bool) -> bool:
+    def _is_user_data(self, path: str, is_direct: bool) -> bool:
         """Whether a path holds the user's data: not a temporary file, or one of a library's own."""
         is_temporary = f"{path}/" == self._temporary != self._folder
-        if is_temporary or not self._made.isdisjoint(path.split("/")):
+        if is_temporary or not self._temporary_names.isdisjoint(path.split("/")):
             return False
         if "-packages/" in path or (self._home and not is_direct and not self._home.is_own(path)):
             return False

@@ -63,7 +63,7 @@ class WorkingFolder:
         before, now = self._stamps
         return before.get(name) != now.get(name)
 
-    def look_again(self) -> None:
+    def invalidate(self) -> None:
         vars(self).pop("_stamps", None)
 
     def compare(self) -> tuple[list[str], list[str]]:
@@ -89,7 +89,7 @@ class WorkingFolder:
         if not (inodes and self._is_writing(inodes)):
             return False
         gc.collect()
-        self.look_again()  # closing a file may have changed it
+        self.invalidate()  # closing a file may have changed it
         if self._is_writing(inodes):
             _LEFT_OPEN.update(inodes)
         return bool(_LEFT_OPEN)
@@ -108,7 +108,7 @@ class WorkingFolder:
                     return True
         return False
 
-    def read_left(self, written: list[str], attach: Attachments) -> dict[str, bytes | None]:
+    def read_unreturned(self, written: list[str], attach: Attachments) -> dict[str, bytes | None]:
         """Read the written files and folders that the result does not name.
 
         Returns their contents by name. Files beyond `LEFT_BYTES_MAX` or `LEFT_FILES_MAX` are

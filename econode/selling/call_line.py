@@ -53,7 +53,7 @@ class Line:
         self._connection = connection
         self._answer = answer
         self._calls: SimpleQueue[tuple[bytes, Control] | None] = SimpleQueue()
-        self._sent = 0
+        self._streamed_bytes = 0
 
     def serve(self, source: BufferedIOBase, input_bytes_max: int) -> None:
         """Run calls until the node closes the line."""
@@ -63,9 +63,9 @@ class Line:
             while (call := self._calls.get()) is not None:
                 data, control = call
                 control.emit = self._send_piece
-                self._sent = 0
+                self._streamed_bytes = 0
                 outcome = self._answer(data, control)
-                rest = outcome[self._sent :] if isinstance(outcome, bytes) else outcome
+                rest = outcome[self._streamed_bytes :] if isinstance(outcome, bytes) else outcome
                 self._send(make_reply(rest))
         finally:
             with contextlib.suppress(OSError):  # the node has closed the line
@@ -85,7 +85,7 @@ class Line:
 
     def _send_piece(self, piece: bytes) -> None:
         if piece:
-            self._sent += len(piece)
+            self._streamed_bytes += len(piece)
             self._send(b"p" + piece)
 
     def _send(self, data: bytes) -> None:

@@ -24,7 +24,7 @@ MESSAGE_CHARS_MAX = 500
 CODE_CHARS_MAX = 64
 CAUSES_MAX = 32
 """The most exceptions that are examined in one exception chain or group."""
-GATHER_S = 0.005
+BATCH_DELAY_S = 0.005
 """The longest time that a piece of a streamed result is held back, to be sent together with the
 pieces that follow it."""
 REJECTING_STATUSES = (400, 413, 415, 422)
@@ -110,7 +110,7 @@ def name_limit(message: str, limit: str, value: float) -> str:
     return f"{message} (limit {limit} = {int(value) if value == int(value) else value})"
 
 
-def fail_at_limit(reason: str, message: str, limit: str, limits: object) -> RunFailed:
+def make_limit_failure(reason: str, message: str, limit: str, limits: object) -> RunFailed:
     """Make the exception for a run that exceeded the limit named `limit`. If `limits` has no number
     under that name, the machine's own limit was hit, and the message names none."""
     if not isinstance(value := getattr(limits, limit, None), int | float):
@@ -118,14 +118,14 @@ def fail_at_limit(reason: str, message: str, limit: str, limits: object) -> RunF
     return RunFailed(reason, name_limit(message, limit, value), limit=limit)
 
 
-def fail_in_time(seconds_max: float) -> RunFailed:
+def make_timeout_failure(seconds_max: float) -> RunFailed:
     """Make the exception that reports that a task's program exceeded its time limit."""
     return RunFailed(
         "timeout", name_limit("the program ran too long", "wall_s", seconds_max), limit="wall_s"
     )
 
 
-def fail_in_output(size: int | None, bytes_max: int) -> RunFailed:
+def make_output_failure(size: int | None, bytes_max: int) -> RunFailed:
     """Make the exception that reports that a task's result is too large. `size` is None if the
     result was not read in full."""
     message = "the result is too large" + ("" if size is None else f": {size} bytes")
@@ -156,10 +156,10 @@ def call(function: Callable[..., Any], data: bytes) -> bytes:
 def prepare(function: Callable[..., Any]) -> Run:
     """Wrap the function that runs a task so that it takes and returns bytes, as `call` does. Its
     signature is read only once."""
-    return partial(_convert, function, takes_text(function))
+    return partial(_call_with_bytes, function, takes_text(function))
 
 
-def _convert(function: Callable[..., Any], is_text: bool, data: bytes) -> bytes:
+def _call_with_bytes(function: Callable[..., Any], is_text: bool, data: bytes) -> bytes:
     argument: bytes | str = data
     if is_text:
         try:
@@ -172,17 +172,17 @@ def _convert(function: Callable[..., Any], is_text: bool, data: bytes) -> bytes:
         return output
     if not isinstance(output, Generator):
         return _encode(output)
-    pieces = _Pieces(get_control().emit)
+    pieces = _PieceBatcher(get_control().emit)
     try:
         with closing(output):
             for piece in map(_encode, output):
                 pieces.add(piece)
     finally:
         pieces.flush()
-    return bytes(pieces.whole)
+    return bytes(pieces.result)
 
 
-class _Pieces:
+class _PieceBatcher:
     """Forwards the pieces that a function yields.
 
     Pieces that follow one another closely are joined, since each message costs the nodes far more
@@ -190,7 +190,7 @@ class _Pieces:
     """
 
     def __init__(self, emit: Callable[[bytes], object]) -> None:
-        self.whole = bytearray()
+        self.result = bytearray()
         self._emit = emit
         self._sent = 0
         self._sent_s = float("-inf")
@@ -199,11 +199,11 @@ class _Pieces:
 
     def add(self, piece: bytes) -> None:
         with self._lock:
-            self.whole += piece
-            if time.monotonic() - self._sent_s > GATHER_S:
+            self.result += piece
+            if time.monotonic() - self._sent_s > BATCH_DELAY_S:
                 self.flush()
             elif self._timer is None:
-                self._timer = threading.Timer(GATHER_S, self.flush)
+                self._timer = threading.Timer(BATCH_DELAY_S, self.flush)
                 try:
                     self._timer.start()
                 except RuntimeError:  # no thread may be started, so send at once
@@ -214,10 +214,10 @@ class _Pieces:
         with self._lock:
             if self._timer is not None:
                 self._timer.cancel()
-            rest = bytes(self.whole[self._sent :])
+            rest = bytes(self.result[self._sent :])
             self._timer = None
             if rest:
-                self._sent = len(self.whole)
+                self._sent = len(self.result)
                 self._emit(rest)
                 self._sent_s = time.monotonic()
 
@@ -287,18 +287,20 @@ def classify_message(code: str, errors: str) -> tuple[str | None, str | None]:
     line = errors.rstrip().rpartition("\n")[2].strip()
     name = line.partition(":")[0].rpartition(".")[2]
     for number, limit in _LIMIT_OF_ERRNO.items():
-        if _tells_of(line, number):
+        if _mentions_errno(line, number):
             return None, limit
     if _NO_MEMORY.search(errors):
         return None, "memory_bytes"
     if line.endswith(_NO_THREAD) or _NO_NATIVE_THREAD.search(errors):
         return None, "processes_max"
-    if _MACHINE_CLASS.fullmatch(name) or any(_tells_of(line, number) for number in _MACHINE_ERRNOS):
+    if _MACHINE_CLASS.fullmatch(name) or any(
+        _mentions_errno(line, number) for number in _MACHINE_ERRNOS
+    ):
         return None, None
     return code, None
 
 
-def _tells_of(line: str, number: int) -> bool:
+def _mentions_errno(line: str, number: int) -> bool:
     description = os.strerror(number)
     return line.endswith(f": {description}") or f": [Errno {number}] {description}" in line
 

@@ -15,23 +15,23 @@ class Tail:
     """A thread-safe buffer of the last bytes of a stream. Offsets count from the stream's start."""
 
     def __init__(self) -> None:
-        self._kept = bytearray()
+        self._buffer = bytearray()
         self._lock = threading.Lock()
         self.end = 0
 
     def write(self, data: bytes) -> None:
         with self._lock:
-            self._kept += data[-TAIL_BYTES_MAX:]
-            del self._kept[:-TAIL_BYTES_MAX]
+            self._buffer += data[-TAIL_BYTES_MAX:]
+            del self._buffer[:-TAIL_BYTES_MAX]
             self.end += len(data)
 
     def read(self, offset: int, size_max: int = TAIL_BYTES_MAX) -> tuple[int, bytes]:
         """Return (start offset, bytes) for the buffered data from `offset` on, up to `size_max`
         bytes."""
         with self._lock:
-            first = self.end - len(self._kept)
+            first = self.end - len(self._buffer)
             start = min(max(offset, first), self.end)
-            return start, bytes(self._kept[start - first : start - first + size_max])
+            return start, bytes(self._buffer[start - first : start - first + size_max])
 
 
 class Control:

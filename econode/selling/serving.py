@@ -32,7 +32,7 @@ from econode.selling.calling import RunFailed as RunFailed
 from econode.selling.calling import attempt as attempt
 from econode.selling.calling import call as call
 from econode.selling.calling import describe as describe
-from econode.selling.calling import fail_in_output, fail_in_time
+from econode.selling.calling import make_output_failure, make_timeout_failure
 from econode.selling.calling import takes_text as takes_text
 from econode.selling.runs import Control
 
@@ -159,8 +159,8 @@ class Host:
     ) -> None:
         self.secret = secrets.token_urlsafe(24)
         self._runs = {"/": run} | ({} if judge is None else {JUDGE_PATH: judge})
-        self._places = threading.BoundedSemaphore(jobs)
-        self._tell = tell
+        self._slots = threading.BoundedSemaphore(jobs)
+        self._report = tell
         self._server = _Server(("127.0.0.1", 0), _Handler)
         self._server.host = self
         self.port: int = self._server.server_port
@@ -219,7 +219,7 @@ class Host:
         The outcome is also reported to the `tell` callback.
         """
         outcome, report = self._run(run, data, task, control or Control(task))
-        self._tell(report)
+        self._report(report)
         return outcome
 
     def call(self, data: bytes, control: Control) -> bytes | RunFailed:
@@ -243,14 +243,14 @@ class Host:
             if isinstance(outcome, bytes):
                 successes.append((report.input_bytes, report.output_bytes, report.seconds))
             else:
-                self._tell(report)
+                self._report(report)
             replies.append(call_line.make_reply(outcome))
             size += len(replies[-1])
             if size > ITEMS_BYTES or time.monotonic() > deadline or control.is_cancelled:
                 break
         if successes:
             input_bytes, output_bytes, seconds = map(sum, zip(*successes, strict=True))
-            self._tell(
+            self._report(
                 Ended(control.task, input_bytes, output_bytes, seconds, "", items=len(successes))
             )
         return replies
@@ -259,16 +259,16 @@ class Host:
         self, run: Run, data: bytes, task: str, control: Control
     ) -> tuple[bytes | RunFailed, Ended]:
         queued = time.monotonic()
-        with self._places, control.as_current():
+        with self._slots, control.as_current():
             began = time.monotonic()
             outcome = b"" if control.is_cancelled else attempt(run, data)
             ended = time.monotonic()
         if control.is_cancelled and ended - queued > self._wall_s - LATE_SECONDS:
-            outcome = fail_in_time(self._wall_s)
+            outcome = make_timeout_failure(self._wall_s)
         elif control.is_cancelled:
             outcome = RunFailed("crashed", "the node cancelled the run: its result is not needed")
         elif isinstance(outcome, bytes) and len(outcome) > self._output_bytes_max:
-            outcome = fail_in_output(len(outcome), self._output_bytes_max)
+            outcome = make_output_failure(len(outcome), self._output_bytes_max)
         size = len(outcome) if isinstance(outcome, bytes) else 0
         input_bytes, output_bytes = control.file_sizes or (len(data), size)
         if isinstance(outcome, bytes):
@@ -313,7 +313,7 @@ class _Handler(BaseHTTPRequestHandler):
                 _REFUSED,
             )
         else:
-            self._work(run, int(length))
+            self._handle_run(run, int(length))
 
     def do_GET(self) -> None:
         host = self.server.host
@@ -339,7 +339,7 @@ class _Handler(BaseHTTPRequestHandler):
         self.end_headers()
         call_line.Line(self.connection, self.server.host.call).serve(self.rfile, INPUT_BYTES_MAX)
 
-    def _work(self, run: Run, length: int) -> None:
+    def _handle_run(self, run: Run, length: int) -> None:
         data = self.rfile.read(length)
         if len(data) < length:
             return  # the node disconnected before it had sent the whole input
@@ -352,7 +352,7 @@ class _Handler(BaseHTTPRequestHandler):
             return
         control = host.open_control(self.headers.get(TASK_HEADER, ""))
         replies = []
-        with self._cancelling(control):
+        with self._cancel_on_disconnect(control):
             if items is None:
                 outcome = host.answer(run, data, control.task, control)
             else:
@@ -373,7 +373,7 @@ class _Handler(BaseHTTPRequestHandler):
         self._reply(status, str(outcome)[:DETAIL_CHARS_MAX].encode(errors="replace"), headers)
 
     @contextlib.contextmanager
-    def _cancelling(self, control: Control) -> Iterator[None]:
+    def _cancel_on_disconnect(self, control: Control) -> Iterator[None]:
         """Cancel the run if the node closes the connection during the `with` block."""
         has_ended = threading.Event()
 

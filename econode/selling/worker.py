@@ -17,8 +17,9 @@ trio starts processes in a thread that ends; nor would it reach grandchildren.
 CONFIG is a JSON object with: control (a file descriptor), argv (the command, or null to serve
 Python), sys_path, limits (memory_bytes, cpu_s, files_max, file_bytes_max, processes_max,
 output_bytes_max, input_bytes_max), bounds_addresses (a Python worker's memory_bytes counts reserved
-address space, too), and attended (the arguments of `_attend`, for `Workers`). When the child has
-ended, the supervisor writes one JSON line to `control`: {"code": exit code, negative for a signal,
+address space, too), and attended (the arguments of `_serve_for_pool`, for `Workers`). When the
+child has ended, the supervisor writes one JSON line to `control`: {"code": exit code, negative for
+a signal,
 "strays": processes that outlived it}.
 
 A request for a Python call is a u16 length, the target ("module:function"), a u64 length, and the
@@ -28,7 +29,7 @@ text in UTF-8. With status `r` or `l` that text begins with four lines, which ho
 
 If the target begins with `*`, the input holds several inputs: a u32 count, and the inputs in the
 format of `pack_format.py`. The output is then one reply for each input that was started within
-`SEVERAL_S`. No input is started after a failure of the machine.
+`BATCH_SECONDS`. No input is started after a failure of the machine.
 """
 
 import contextlib
@@ -62,22 +63,22 @@ STATUS_MEMORY = b"m"  # after this status and the next three, the process must b
 STATUS_LIMIT = b"l"
 STATUS_FLOOD = b"f"
 STATUS_STRAYS = b"s"
-# sent before the reply; see `_attend`
+# sent before the reply; see `_serve_for_pool`
 STATUS_PIECE = b"p"
 STATUS_PROGRESS = b"%"
-SOUND = (STATUS_OUTPUT, STATUS_RAISED, STATUS_REJECTED, STATUS_UNREACHABLE)
+REUSABLE_STATUSES = (STATUS_OUTPUT, STATUS_RAISED, STATUS_REJECTED, STATUS_UNREACHABLE)
 
 REQUEST_TARGET = struct.Struct(">H")
 REQUEST_INPUT = struct.Struct(">Q")
 REPLY = struct.Struct(">cI")
 _REPLY_BYTES_MAX = (1 << 32) - 1
 
-SEVERAL = "*"
+BATCH_PREFIX = "*"
 COUNT = struct.Struct(">I")
-SEVERAL_S = 0.5
-SEVERAL_BYTES = 1 << 20
-"""A request with several inputs starts no further input once it has run for `SEVERAL_S`, or has
-produced `SEVERAL_BYTES` of output."""
+BATCH_SECONDS = 0.5
+BATCH_BYTES = 1 << 20
+"""A request with several inputs starts no further input once it has run for `BATCH_SECONDS`, or has
+produced `BATCH_BYTES` of output."""
 
 DETAIL_BYTES_MAX = 1024
 PROGRESS_NAME = "progress"
@@ -214,7 +215,7 @@ def _become_child(config: dict[str, Any], supervisor: int) -> NoReturn:
         if "attended" in config:
             sys.path[:] = config["sys_path"]
             rlimits.limit_process(limits)
-            _attend(limits, **config["attended"])
+            _serve_for_pool(limits, **config["attended"])
             sys.exit()  # a normal exit runs the function's `atexit` and flushes its files
         argv = config["argv"]
         if argv is None:
@@ -288,7 +289,9 @@ def make_head(target: str, size: int) -> bytes:
     return REQUEST_TARGET.pack(len(name)) + name + REQUEST_INPUT.pack(size)
 
 
-def _attend(limits: dict[str, Any], target: str, folder: str, main: str, output: int) -> None:
+def _serve_for_pool(
+    limits: dict[str, Any], target: str, folder: str, main: str, output: int
+) -> None:
     """Serve one function for the pool in `workers.py`.
 
     Unlike in `serve`, the function may print, stream its result, and leave processes running. The
@@ -330,11 +333,11 @@ def serve(limits: dict[str, Any]) -> None:
         target, data = request
         os.chdir(folder)
         run = functools.partial(
-            _call, functions, target.lstrip(SEVERAL), limits["output_bytes_max"]
+            _call, functions, target.lstrip(BATCH_PREFIX), limits["output_bytes_max"]
         )
         with control.as_current():
-            is_batch = target.startswith(SEVERAL)
-            status, payload = _call_several(run, data, folder) if is_batch else run(data)
+            is_batch = target.startswith(BATCH_PREFIX)
+            status, payload = _call_batch(run, data, folder) if is_batch else run(data)
         del data, request
         if stray_count(STRAY_GRACE_S):
             status = STATUS_STRAYS
@@ -347,7 +350,7 @@ def _write_progress(path: str, progress_ppm: int) -> None:
         file.write(str(progress_ppm / 10_000))
 
 
-def _call_several(
+def _call_batch(
     run: Callable[[bytes], tuple[bytes, bytes]], data: bytes, folder: str
 ) -> tuple[bytes, bytes]:
     """Run a request's inputs in turn, and return their replies joined together.
@@ -356,7 +359,7 @@ def _call_several(
     stops after a call that leaves files behind, so that the node can remove them before the next.
     """
     replies = bytearray()
-    until_s = time.monotonic() + SEVERAL_S
+    until_s = time.monotonic() + BATCH_SECONDS
     # Reset the folder's mtime, which a new file then changes. That is far cheaper to test than a
     # listing.
     with contextlib.suppress(OSError):
@@ -365,7 +368,7 @@ def _call_several(
         os.chdir(folder)
         status, payload = run(item)
         replies += REPLY.pack(status, len(payload)) + payload
-        is_over = len(replies) > SEVERAL_BYTES or time.monotonic() > until_s
+        is_over = len(replies) > BATCH_BYTES or time.monotonic() > until_s
         if is_over or status not in (STATUS_OUTPUT, STATUS_REJECTED):
             break
         if os.stat(folder).st_mtime and os.listdir(folder):
@@ -392,7 +395,7 @@ def _call(
     outcome = calling.attempt(functions[target], data)
     if isinstance(outcome, bytes):
         if len(outcome) > output_bytes_max:
-            failure = calling.fail_in_output(len(outcome), output_bytes_max)
+            failure = calling.make_output_failure(len(outcome), output_bytes_max)
             return STATUS_FLOOD, _encode(failure.detail)
         return STATUS_OUTPUT, outcome
     if outcome.reason == "memory" and outcome.limit == "memory_bytes":

@@ -9,11 +9,11 @@ import signal
 from dataclasses import dataclass
 
 from econode.selling import worker
-from econode.selling.calling import RunFailed, classify_exit, fail_at_limit, make_code
+from econode.selling.calling import RunFailed, classify_exit, make_code, make_limit_failure
 from econode.selling.rlimits import name_signal
 
 REPORT_BYTES_MAX = 256
-_PASSING_SIGNALS = (signal.SIGKILL, signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
+_TRANSIENT_SIGNALS = (signal.SIGKILL, signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 """Signals that usually come from an operator or from lack of memory, so that a retry may work."""
 
 
@@ -50,12 +50,12 @@ def read_reply(status: bytes, payload: bytes, limits: object) -> bytes | RunFail
     text = payload.decode(errors="replace")
     if status in (worker.STATUS_REJECTED, worker.STATUS_LIMIT) and text.count("\n") >= 4:
         reason, transient_flag, code, limit, detail = text.split("\n", 4)
-        failed = fail_at_limit(reason, detail, limit, limits)
+        failed = make_limit_failure(reason, detail, limit, limits)
         failed.is_passing = bool(transient_flag)
         failed.rejection = make_code(code) if code else None
         return failed
     if status == worker.STATUS_MEMORY:
-        return fail_at_limit("memory", text, "memory_bytes", limits)
+        return make_limit_failure("memory", text, "memory_bytes", limits)
     if status == worker.STATUS_FLOOD:
         return RunFailed("output", text, limit="output_bytes_max")
     if status == worker.STATUS_UNREACHABLE:
@@ -67,14 +67,14 @@ def explain_end(ended: Ended, errors: str, limits: object) -> RunFailed:
     """Make the failure for a process that ended without output. `errors` is the end of its standard
     error."""
     if ended.code == -worker.CPU_SIGNAL:
-        return fail_at_limit("timeout", "the program used too much CPU time", "cpu_s", limits)
+        return make_limit_failure("timeout", "the program used too much CPU time", "cpu_s", limits)
     if ended.code == -signal.SIGXFSZ:
-        return fail_at_limit("crashed", "it wrote too large a file", "file_bytes_max", limits)
+        return make_limit_failure("crashed", "it wrote too large a file", "file_bytes_max", limits)
     detail = ended.describe() + (f": {errors.strip()[-512:]}" if errors.strip() else "")
     rejection, limit = classify_exit(ended.code, errors)
     if limit is not None:
-        return fail_at_limit(
+        return make_limit_failure(
             "memory" if limit == "memory_bytes" else "crashed", detail, limit, limits
         )
-    is_transient = ended.code is None or -ended.code in _PASSING_SIGNALS
+    is_transient = ended.code is None or -ended.code in _TRANSIENT_SIGNALS
     return RunFailed("crashed", detail, is_transient, rejection)

@@ -21,7 +21,7 @@ from queue import LifoQueue
 from types import SimpleNamespace
 
 from econode.selling import worker as child
-from econode.selling.calling import fail_in_time
+from econode.selling.calling import make_timeout_failure
 from econode.selling.runs import Control, get_control
 from econode.selling.serving import (
     CannotServe,
@@ -31,7 +31,7 @@ from econode.selling.worker_failures import REPORT_BYTES_MAX, explain_end, read_
 
 START_SECONDS_MAX = 300.0
 """The time that a worker has to import the function, which may load a large model."""
-END_SECONDS = 2.0
+EXIT_GRACE_SECONDS = 2.0
 _WAIT_SECONDS_MAX = 3_600.0
 """The longest single wait for a worker, because poll(2) rejects timeouts above 24 days."""
 _PIPE_BYTES_MAX = 1 << 16
@@ -68,30 +68,30 @@ class Workers:
         limits: Mapping[str, int] | None = None,
     ) -> None:
         self._seconds_max = seconds_max
-        self._start = partial(_Worker, target, folder, dict(limits or {}))
-        self._places: LifoQueue[_Worker | None] = LifoQueue()
+        self._start_worker = partial(_Worker, target, folder, dict(limits or {}))
+        self._slots: LifoQueue[_Worker | None] = LifoQueue()
         """One slot per job: an idle worker, or None if the worker is yet to be started."""
         for _ in range(jobs):
-            self._places.put(None)
+            self._slots.put(None)
         self._jobs = jobs
 
     def start(self) -> Described:
         """Start the first worker process, and return the name, description and input type of the
         function that it loaded. Raises CannotServe if loading fails."""
-        self._places.get()
+        self._slots.get()
         worker = None
         try:
-            worker = self._start()
+            worker = self._start_worker()
             return worker.described
         finally:
-            self._places.put(worker)
+            self._slots.put(worker)
 
     def run(self, data: bytes) -> bytes:
         """Run the function on one input as soon as a worker is free. Raises RunFailed."""
-        worker = self._places.get()
+        worker = self._slots.get()
         reusable = None
         try:
-            worker = worker or self._start()
+            worker = worker or self._start_worker()
             control = get_control()
             with control.stopped_by(worker.kill):
                 outcome = worker.run(data, self._seconds_max, control)
@@ -101,7 +101,7 @@ class Workers:
         finally:
             if reusable is None and worker is not None:
                 worker.close()
-            self._places.put(reusable)
+            self._slots.put(reusable)
         if isinstance(outcome, bytes):
             return outcome
         raise outcome
@@ -109,11 +109,11 @@ class Workers:
     def close(self) -> None:
         """Stop the idle workers. Busy workers stop when this process exits."""
         for _ in range(self._jobs):
-            if self._places.empty():
+            if self._slots.empty():
                 return
-            worker = self._places.get()
+            worker = self._slots.get()
             if worker is not None:
-                worker.close(END_SECONDS)
+                worker.close(EXIT_GRACE_SECONDS)
 
 
 class _Worker:
@@ -166,7 +166,7 @@ class _Worker:
 
         Raises RunFailed if the process died or timed out, and so cannot be reused.
         """
-        self._pass_errors(Control())  # discard output since the last run: it is not this buyer's
+        self._forward_stderr(Control())  # discard output since the last run: it is not this buyer's
         with suppress(BrokenPipeError):  # the worker has died; `_receive` reports why
             self._requests.writelines((child.make_head("", len(data)), data))
             self._requests.flush()
@@ -182,25 +182,27 @@ class _Worker:
                 control.report(int.from_bytes(read(size)))
             else:
                 payload = read(size)
-                self._pass_errors(control)
+                self._forward_stderr(control)
                 return read_reply(status, payload, self._limits)
 
     def _read(self, deadline: float, seconds_max: float, control: Control, size: int) -> bytes:
         while len(self._unread) < size:
             if (left_s := deadline - time.monotonic()) <= 0:
-                raise fail_in_time(seconds_max)
+                raise make_timeout_failure(seconds_max)
             ready = dict(self._poll.poll(1_000 * min(left_s, _WAIT_SECONDS_MAX)))
-            if self._errors.fileno() in ready and not self._pass_errors(control):
+            if self._errors.fileno() in ready and not self._forward_stderr(control):
                 self._poll.unregister(self._errors)
             if self._replies.fileno() in ready:
                 if not (chunk := os.read(self._replies.fileno(), _PIPE_BYTES_MAX)):
-                    raise explain_end(read_report(self._await_end(END_SECONDS)), "", self._limits)
+                    raise explain_end(
+                        read_report(self._await_exit_report(EXIT_GRACE_SECONDS)), "", self._limits
+                    )
                 self._unread += chunk
         data = bytes(memoryview(self._unread)[:size])
         del self._unread[:size]
         return data
 
-    def _pass_errors(self, control: Control) -> bool:
+    def _forward_stderr(self, control: Control) -> bool:
         """Copy the worker's pending error output to this process's standard error and to the
         running task's log. Returns False once the worker has closed the stream."""
         try:
@@ -212,7 +214,7 @@ class _Worker:
             stderr.write(data)
         return bool(data)
 
-    def _await_end(self, seconds_max: float) -> bytes:
+    def _await_exit_report(self, seconds_max: float) -> bytes:
         self._control.settimeout(seconds_max)
         try:
             return self._control.recv(REPORT_BYTES_MAX)
@@ -229,8 +231,8 @@ class _Worker:
         with self._process, self._control:
             with suppress(BrokenPipeError):
                 self._requests.close()
-            self._await_end(grace_s)
+            self._await_exit_report(grace_s)
             self.kill()
-            self._await_end(END_SECONDS)
+            self._await_exit_report(EXIT_GRACE_SECONDS)
             self._process.kill()
-            self._pass_errors(Control())
+            self._forward_stderr(Control())

@@ -15,12 +15,17 @@ from typing import Any
 
 from econode.values.tree import Describe, Tree, expect, refuse
 
-_TEXTS = {"string": "<i4", "binary": "<i4", "large_string": "<i8", "large_binary": "<i8"}
-_LISTS = {"ListType": "<i4", "MapType": "<i4", "LargeListType": "<i8"}
+_TEXT_OFFSET_DTYPES = {
+    "string": "<i4",
+    "binary": "<i4",
+    "large_string": "<i8",
+    "large_binary": "<i8",
+}
+_LIST_OFFSET_DTYPES = {"ListType": "<i4", "MapType": "<i4", "LargeListType": "<i8"}
 """The numpy types of the offsets in lists and maps."""
 _FLOATS = {"halffloat": "<f2", "float": "<f4", "double": "<f8"}
 _ALIASES = frozenset(
-    {*_TEXTS, *_FLOATS, "null", "bool", "date32[day]", "date64[ms]"}
+    {*_TEXT_OFFSET_DTYPES, *_FLOATS, "null", "bool", "date32[day]", "date64[ms]"}
     | {f"{sign}int{bits}" for sign in ("", "u") for bits in (8, 16, 32, 64)}
 )
 _FACTORIES = {
@@ -109,11 +114,11 @@ def _describe_array(array: Any, describe: Describe) -> Tree:
     array = array if len(array) else _arrow().nulls(0, array.type)
     valid = array.is_valid().to_numpy(zero_copy_only=False)
     buffers, children = _split(array, valid)
-    parts = map(describe, ((_pack(valid), *buffers), *children))
+    parts = map(describe, ((_pack_bits(valid), *buffers), *children))
     return ["arrow_array", kind, len(array), *parts]
 
 
-def _pack(bits: Any) -> Any:
+def _pack_bits(bits: Any) -> Any:
     return import_module("numpy").packbits(bits, bitorder="little")
 
 
@@ -127,13 +132,15 @@ def _split(array: Any, valid: Any) -> tuple[list[Any], list[Any]]:
         buffer = array.buffers()[index] or b""
         return numpy.frombuffer(buffer, dtype, first + count)[first:]
 
-    if offset_dtype := _TEXTS.get(str(kind)) or _LISTS.get(type(kind).__name__):
+    if offset_dtype := _TEXT_OFFSET_DTYPES.get(str(kind)) or _LIST_OFFSET_DTYPES.get(
+        type(kind).__name__
+    ):
         offsets = read_buffer(1, offset_dtype, array.offset, rows + 1)
         sizes = numpy.diff(offsets)
         first = int(offsets[0])
         item_mask = valid.repeat(sizes)
         ends = numpy.append(0, (sizes * valid).cumsum()).astype(offset_dtype)
-        if str(kind) in _TEXTS:
+        if str(kind) in _TEXT_OFFSET_DTYPES:
             return [ends, read_buffer(2, "u1", first, len(item_mask))[item_mask]], []
         return [ends], [array.values.slice(first, len(item_mask)).filter(item_mask)]
     if isinstance(kind, _arrow().StructType):
@@ -146,7 +153,7 @@ def _split(array: Any, valid: Any) -> tuple[list[Any], list[Any]]:
     if str(kind) == "null":
         return [], []
     if str(kind) == "bool":
-        return [_pack(array.fill_null(False).to_numpy(zero_copy_only=False))], []
+        return [_pack_bits(array.fill_null(False).to_numpy(zero_copy_only=False))], []
     size = kind.bit_width // 8
     data = read_buffer(1, "u1", array.offset * size, rows * size) * valid.repeat(size)
     return [data.view(_FLOATS.get(str(kind), "u1"))], []

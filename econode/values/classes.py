@@ -19,7 +19,7 @@ _HOOKS = frozenset(
     {"__reduce__", "__reduce_ex__", "__getstate__", "__setstate__", "__del__"}
     | {"__new__", "__getnewargs__", "__getnewargs_ex__"}
 )
-_GENERATED = ("_dataclass_getstate", "_dataclass_setstate")
+_GENERATED_HOOKS = ("_dataclass_getstate", "_dataclass_setstate")
 """The pickling hooks that Python generates for a frozen dataclass with slots. They are allowed,
 since they only copy its fields."""
 
@@ -40,7 +40,7 @@ def is_simple(kind: type) -> bool:
         hooks = _HOOKS.intersection(vars(base))
         if tuple in base.__bases__ and "_make" in vars(base):
             hooks -= {"__new__", "__getnewargs__"}
-        if any(getattr(vars(base)[hook], "__name__", "") not in _GENERATED for hook in hooks):
+        if any(getattr(vars(base)[hook], "__name__", "") not in _GENERATED_HOOKS for hook in hooks):
             return False
     return True
 
@@ -73,7 +73,7 @@ def may_set(kind: type, name: object) -> bool:
     hide a method, nor be a special name such as `__array_interface__`."""
     if type(name) is not str or is_reserved(name):
         return False
-    class_attribute = _look_up(kind, name)
+    class_attribute = _find_class_attribute(kind, name)
     if isinstance(class_attribute, types.MemberDescriptorType | functools.cached_property):
         return True
     if dataclasses.is_dataclass(kind) and name in kind.__dataclass_fields__:
@@ -83,7 +83,7 @@ def may_set(kind: type, name: object) -> bool:
     )
 
 
-def _look_up(kind: type, name: str) -> Any:
+def _find_class_attribute(kind: type, name: str) -> Any:
     return next((vars(base)[name] for base in kind.__mro__ if name in vars(base)), None)
 
 
@@ -96,7 +96,7 @@ def build_instance(kind: Any, items: tuple[Any, ...], attributes: dict[str, Any]
     for name, part in attributes.items():
         if not may_set(kind, name):
             raise TypeError(f"a {name_class(kind)} may not have the attribute {name!r}")
-        if isinstance(slot := _look_up(kind, name), types.MemberDescriptorType):
+        if isinstance(slot := _find_class_attribute(kind, name), types.MemberDescriptorType):
             slot.__set__(value, part)
         else:
             object.__getattribute__(value, "__dict__")[name] = part

@@ -97,7 +97,7 @@ def decode(
         raise InvalidValue(f"the value's parts do not fit together: {detail}") from None
 
 
-def _check_keys(keys: Sequence[Any]) -> Sequence[Any]:
+def _check_hash_collisions(keys: Sequence[Any]) -> Sequence[Any]:
     keys_per_hash = Counter(map(hash, keys)).values()
     if sum(count * count for count in keys_per_hash) > _KEYS_PER_HASH_MAX * len(keys):
         raise ValueError("too many keys have the same hash")
@@ -105,7 +105,7 @@ def _check_keys(keys: Sequence[Any]) -> Sequence[Any]:
 
 
 def _build_dict(*parts: Any) -> dict[Any, Any]:
-    items = dict(zip(_check_keys(parts[::2]), parts[1::2], strict=True))
+    items = dict(zip(_check_hash_collisions(parts[::2]), parts[1::2], strict=True))
     if describes_memory(items):
         raise ValueError("a dict has the form of numpy's array interface")
     return items
@@ -121,7 +121,7 @@ def _build_range(*bounds: int) -> range:
     return range(*_check_factors(bounds))
 
 
-def _build_clock(kind: Any) -> Callable[[str, int, Any], Any]:
+def _make_time_builder(kind: Any) -> Callable[[str, int, Any], Any]:
     return lambda text, fold, zone: kind.fromisoformat(text).replace(tzinfo=zone, fold=fold)
 
 
@@ -312,8 +312,8 @@ _KINDS: dict[str, Callable[..., Any]] = {
     "list": lambda *items: list(items),
     "tuple": lambda *items: items,
     "dict": _build_dict,
-    "set": lambda *items: set(_check_keys(items)),
-    "frozenset": lambda *items: frozenset(_check_keys(items)),
+    "set": lambda *items: set(_check_hash_collisions(items)),
+    "frozenset": lambda *items: frozenset(_check_hash_collisions(items)),
     "str": lambda data: expect(data, bytes).decode(errors="surrogatepass"),
     "bytearray": lambda data: bytearray(expect(data, bytes)),
     "packed": lambda code, items: array.array(code, expect(items, tuple)),
@@ -335,8 +335,8 @@ _KINDS: dict[str, Callable[..., Any]] = {
     "range": _build_range,
     "decimal": lambda text: decimal.Decimal(expect(text, str)),
     "fraction": lambda *parts: fractions.Fraction(*_check_factors(parts)),
-    "datetime": _build_clock(datetime.datetime),
-    "time": _build_clock(datetime.time),
+    "datetime": _make_time_builder(datetime.datetime),
+    "time": _make_time_builder(datetime.time),
     "date": datetime.date.fromisoformat,
     "timedelta": datetime.timedelta,
     "zone": lambda key: zoneinfo.ZoneInfo(expect(key, str)),

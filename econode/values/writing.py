@@ -39,7 +39,7 @@ from econode.values.writing_numpy import describe_numpy
 from econode.values.writing_pandas import describe_pandas
 
 _PLAIN = frozenset({type(None), bool, float, bytes})
-_SMALL = 1 << 63
+_INLINE_INT_LIMIT = 1 << 63
 _SURROGATES = re.compile(r"[\ud800-\udbff][\udc00-\udfff]")
 """Matches a pair of surrogates. JSON would join it into one character, so a string that has one is
 encoded as bytes."""
@@ -73,12 +73,12 @@ class _Writer:
         self._classes = classes
         self._trees: dict[int, Tree] = {}
         """The tree of each mutable object, by its `id`; None while its parts are being encoded."""
-        self._alive: list[Any] = []
+        self._kept_alive: list[Any] = []
         self.repeated: set[int] = set()
 
     def describe(self, value: Any) -> Tree:
         kind = type(value)
-        if kind in _PLAIN or (kind is int and -_SMALL <= value < _SMALL):
+        if kind in _PLAIN or (kind is int and -_INLINE_INT_LIMIT <= value < _INLINE_INT_LIMIT):
             return value
         if kind is str and (value.isascii() or not _SURROGATES.search(value)):
             return value
@@ -97,7 +97,7 @@ class _Writer:
             raise refuse(f"a {kind.__module__}.{kind.__qualname__}")
         if kind in _MUTABLE or _has_identity(value, tree):
             self._trees[id(value)] = tree
-            self._alive.append(value)
+            self._kept_alive.append(value)
         else:
             del self._trees[id(value)]
         return tree
@@ -121,7 +121,7 @@ class _Writer:
         if isinstance(value, datetime.tzinfo):
             parts = _split_zone(value)
         else:
-            parts = _split_own(value) if name_class(kind) in self._classes else None
+            parts = _split_own_instance(value) if name_class(kind) in self._classes else None
         return parts and self._node(*parts)
 
 
@@ -136,7 +136,7 @@ def _has_identity(value: Any, tree: Tree) -> bool:
     return kind == "set" or (hasattr(value, "__setitem__") and not is_index)
 
 
-def _split_own(value: Any) -> tuple[Any, ...] | None:
+def _split_own_instance(value: Any) -> tuple[Any, ...] | None:
     kind: type = type(value)
     if isinstance(value, enum.Flag):
         return "member", name_class(kind), value._value_
@@ -171,7 +171,7 @@ def _split_zone(zone: Any) -> tuple[Any, ...] | None:
     return None
 
 
-def _split_clock(value: Any) -> tuple[Any, ...]:
+def _split_time(value: Any) -> tuple[Any, ...]:
     return type(value).__name__, value.replace(tzinfo=None).isoformat(), value.fold, value.tzinfo
 
 
@@ -193,7 +193,7 @@ def _copy_items(mapping: Any) -> dict[Any, Any]:
     return dict(mapping.items())
 
 
-def _split_defaults(mapping: Any) -> tuple[Any, ...]:
+def _split_defaultdict(mapping: Any) -> tuple[Any, ...]:
     name = getattr(mapping.default_factory, "__name__", "")
     if FACTORIES.get(name) is not mapping.default_factory:
         raise refuse("a defaultdict whose factory is not a builtin type", "convert it by dict")
@@ -214,8 +214,8 @@ _IMMUTABLE: dict[type, Callable[[Any], tuple[Any, ...]]] = {
     ),
     uuid.UUID: lambda value: ("uuid", value.hex, value.is_safe.name),
     PurePosixPath: lambda value: ("pure_path", str(value)),
-    datetime.datetime: _split_clock,
-    datetime.time: _split_clock,
+    datetime.datetime: _split_time,
+    datetime.time: _split_time,
     datetime.date: lambda value: ("date", value.isoformat()),
     datetime.timedelta: lambda value: ("timedelta", value.days, value.seconds, value.microseconds),
     datetime.timezone: lambda value: ("offset", *value.__getinitargs__()),
@@ -231,6 +231,6 @@ _MUTABLE: dict[type, Callable[[Any], tuple[Any, ...]]] = {
     deque: lambda value: ("deque", tuple(value), value.maxlen),
     Counter: lambda value: ("counter", _copy_items(value)),
     OrderedDict: lambda value: ("ordered", _copy_items(value)),
-    defaultdict: _split_defaults,
+    defaultdict: _split_defaultdict,
     SimpleNamespace: lambda value: ("namespace", _check_attributes(value, dict(vars(value)))),
 }

@@ -66,7 +66,7 @@ logger = logging.getLogger("econode.agent")
 
 PAYMENTS = frozenset({facts.Paid, facts.PaidAll, facts.FeesShared})
 """Facts (ledger events) that give the agent nothing to do."""
-_ROUTINE = PAYMENTS | {
+_ROUTINE_FACTS = PAYMENTS | {
     facts.Charged,
     facts.TaskOpened,
     facts.BiddingOpened,
@@ -89,7 +89,7 @@ _ROUTINE = PAYMENTS | {
     facts.TaskEnded,
 }
 """Facts that give the agent work only if they change its duties."""
-_name_duty = attrgetter("kind", "task", "round", "phase", "deadline_ms", "beat_ms", "key", "output")
+_duty_key = attrgetter("kind", "task", "round", "phase", "deadline_ms", "beat_ms", "key", "output")
 STOPPED = Failure("unreachable")
 """The failure that a stopping node reports for its runs. With this reason the committee may award
 the task to the same agent again.
@@ -104,7 +104,7 @@ NEXT_RUN_SECONDS, QUICK_RUNS_SECONDS = 0.05, 0.15
 """The agent reports short runs together. It waits up to NEXT_RUN_SECONDS for the next run to end,
 and up to QUICK_RUNS_SECONDS in all.
 """
-_GROWING_SECONDS = 20.0
+_DISCOVERY_SECONDS = 20.0
 """How long the first offer waits while the node still discovers capabilities to add to it."""
 OFFER_PAUSE_SECONDS = 5.0
 """The least time between two offers, even after the committee has paused this agent.
@@ -139,11 +139,11 @@ class Agent(Woken):
             is_blocked=lambda buyer: offers.is_blocked(buyer),
         )
         self._outcomes: dict[bytes, Outcome] = {}
-        self._causes: dict[bytes, Duty] = {}
+        self._outcome_duties: dict[bytes, Duty] = {}
         """The duty that produced each outcome, so that a failure is retried in a later round."""
         self._outputs = Outputs(node.blobs.store)
         self._runs = Runs(place, tell_run, self._note_run_ended, RUNS_MAX)
-        self._recalls = Runs(place, tell_run, self._note_run_ended, RUNS_MAX)
+        self._recovery_runs = Runs(place, tell_run, self._note_run_ended, RUNS_MAX)
         """The runs that recover, after a restart, the results that the agent had committed to. They
         search the blob store first, and otherwise run the task again.
         """
@@ -154,7 +154,7 @@ class Agent(Woken):
         """The value of `_describe_work` after the last pass of `run`. None during a pass, or while
         the node is behind the committee.
         """
-        self._changes = 0
+        self._submitted_changes = 0
         """The value of `Offers.changes` when the last offer was submitted."""
         self._finder = Finder(
             place,
@@ -170,7 +170,7 @@ class Agent(Woken):
         if (
             self._seen is None
             or self._place.chain.state.books.auctions
-            or not _ROUTINE.issuperset(map(type, executed.facts))
+            or not _ROUTINE_FACTS.issuperset(map(type, executed.facts))
             or self._seen != self._describe_work()
         ):
             self._seen = None
@@ -182,7 +182,7 @@ class Agent(Woken):
         While both are unchanged, another pass would submit nothing new.
         """
         duties = self._place.chain.state.duties(self._node.key.public)
-        return list(map(_name_duty, duties)), len(self._place.account)
+        return list(map(_duty_key, duties)), len(self._place.account)
 
     async def run(self) -> None:
         """Act until cancelled."""
@@ -202,13 +202,13 @@ class Agent(Woken):
                     await self._await_quick_runs(self._start_work(nursery))
                     if position == self._place.chain.get_position():
                         self._news = trio.Event()  # the steps below already cover the ended runs
-                    self._offer()
+                    self._submit_offer()
                     self._finder.start(nursery, self._outcomes)
                     self._checker.start(nursery, STOPPED if self._has_given_up else None)
-                    self._submit()
+                    self._submit_planned()
                     self._seen = self._describe_work()
                 elif is_close_behind(self._place):
-                    self._submit(only_reveals=True)
+                    self._submit_planned(only_reveals=True)
 
     def give_up(self) -> None:
         """Report all runs as failed from now on, because the node is stopping.
@@ -218,12 +218,15 @@ class Agent(Woken):
         self._has_given_up = True
         self._news.set()
 
-    def _offer(self) -> None:
+    def _submit_offer(self) -> None:
         """Submit this agent's offer at the start, on changes, and after the committee paused it."""
-        is_changed = self._offers.changes != self._changes
+        is_changed = self._offers.changes != self._submitted_changes
         if not is_changed and trio.current_time() < self._offered_at + OFFER_PAUSE_SECONDS:
             return
-        if self._offers.is_growing and trio.current_time() < self._began_at + _GROWING_SECONDS:
+        if (
+            self._offers.is_discovering
+            and trio.current_time() < self._began_at + _DISCOVERY_SECONDS
+        ):
             return  # a second offer would cost a second fee
         state = self._place.chain.state
         me = self._node.key.public
@@ -249,35 +252,35 @@ class Agent(Woken):
             return  # without the fee it would block all later operations
         if self._place.account.try_submit(offer) is not None:
             self._offered_at = trio.current_time()
-            self._changes = changes
+            self._submitted_changes = changes
 
     def _start_work(self, nursery: trio.Nursery) -> list[tuple[bytes, int]]:
         """Start the runs that the duties ask for; returns the task and round of each new run."""
         state = self._place.chain.state
         me = self._node.key.public
-        for task_id, cause in list(self._causes.items()):
+        for task_id, cause in list(self._outcome_duties.items()):
             open_task = state.books.tasks.get(task_id)
             has_failed = isinstance(self._outcomes[task_id], Failure)
             if open_task is None or (has_failed and open_task.round != cause.round):
-                del self._outcomes[task_id], self._causes[task_id]
-        self._recall_sealed(nursery)
+                del self._outcomes[task_id], self._outcome_duties[task_id]
+        self._recover_committed(nursery)
         if self._has_given_up:
             for duty in list_work(state, me, self._outcomes):
                 if duty.kind == "work":
-                    self._keep(duty, STOPPED)
+                    self._record_outcome(duty, STOPPED)
         duties = [
             duty
             for duty in list_work(state, me, self._outcomes)
             if duty.kind == "work" and not self._planner.find_refusal(state, duty)
         ]
-        self._runs.drop_others(duties)
+        self._runs.cancel_unneeded(duties)
         return [
             (duty.task, duty.round)
             for duty in duties
-            if self._runs.start(nursery, duty, self._run_capability, self._keep)
+            if self._runs.start(nursery, duty, self._run_capability, self._record_outcome)
         ]
 
-    def _recall_sealed(self, nursery: trio.Nursery) -> None:
+    def _recover_committed(self, nursery: trio.Nursery) -> None:
         """Recover the results that the agent committed to but lost in a restart.
 
         Each result is tried once in each phase of its task. Recovery begins while the checkers
@@ -285,19 +288,19 @@ class Agent(Woken):
         """
         lost = []
         for duty in list_sealed_work(self._place.chain.state, self._node.key.public):
-            if (cause := self._causes.get(duty.task)) is not None:
+            if (cause := self._outcome_duties.get(duty.task)) is not None:
                 is_tried = (cause.commitment, cause.phase) == (duty.commitment, duty.phase)
                 if is_tried or self._planner.has_sealed(duty, self._outcomes[duty.task]):
                     continue
                 # A restarted node may have rerun the task before it learnt of its own commitment.
-                del self._outcomes[duty.task], self._causes[duty.task]
+                del self._outcomes[duty.task], self._outcome_duties[duty.task]
             lost.append(duty)
-        self._recalls.drop_others(lost)
+        self._recovery_runs.cancel_unneeded(lost)
         for duty in lost:
-            self._recalls.start(nursery, duty, self._run_capability, self._keep)
+            self._recovery_runs.start(nursery, duty, self._run_capability, self._record_outcome)
 
-    def _keep(self, duty: Duty, outcome: Outcome) -> None:
-        self._outcomes[duty.task], self._causes[duty.task] = outcome, duty
+    def _record_outcome(self, duty: Duty, outcome: Outcome) -> None:
+        self._outcomes[duty.task], self._outcome_duties[duty.task] = outcome, duty
 
     def _note_run_ended(self) -> None:
         self._run_ended.set()
@@ -370,7 +373,7 @@ class Agent(Woken):
         output = outcome.output if key is None else seal_result(key, blob, outcome.output)
         return output, Output(hashlib.sha256(output).digest(), len(output), None, outcome.run_us)
 
-    def _submit(self, *, only_reveals: bool = False) -> None:
+    def _submit_planned(self, *, only_reveals: bool = False) -> None:
         place = self._place
         account = place.account
         pool = place.seat.core.pool

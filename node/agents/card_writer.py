@@ -91,7 +91,7 @@ class CardWriter:
             self._checked_ms, self._checked_costs = now_ms, dict(self._costs)
             self._renew_prices()
             self._renew_specifications()
-            self._renew(read_clock_ms())
+            self._renew_card(read_clock_ms())
 
     def _renew_prices(self) -> None:
         self._publish(PRICES, encode_prices(self._costs) if self._costs else None)
@@ -108,7 +108,7 @@ class CardWriter:
         if not is_current and logs.directory.has_room(me, entry_key, len(wanted or b"")):
             logs.append([Data(*entry_key, wanted)])
 
-    def _renew(self, now_ms: int) -> None:
+    def _renew_card(self, now_ms: int) -> None:
         node = self._node
         addresses = node.list_own_addresses()
         offered = self._list_offered()

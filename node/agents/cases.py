@@ -14,7 +14,7 @@ from identity import schema
 from node.ledger.history import read_checked_tasks, read_task_facts
 from node.place import Place
 from node.problem import Problem
-from protocols.briefs.messages import TOLD_BYTES_MAX
+from protocols.briefs.messages import PAYLOAD_BYTES_MAX
 
 CANDIDATES_MAX = 16
 """The number of a committee's newest checked tasks that are considered for a trial."""
@@ -40,7 +40,7 @@ async def list_cases(place: Place, account: bytes, capability: bytes) -> list[Ca
         except Problem:
             continue
         struck = {strike.task for strike in place.chain.state.list_strikes(account)}
-        cases = (schema.decode(item, Case, size_max=TOLD_BYTES_MAX) for item in items)
+        cases = (schema.decode(item, Case, size_max=PAYLOAD_BYTES_MAX) for item in items)
         return sorted(
             cases, key=lambda case: (case.row.task not in struck, -(case.row.ended_ms or 0))
         )

@@ -26,14 +26,14 @@ from protocols.economy.checking.tolerance import list_dissents
 from protocols.economy.model import Duty, Task
 from protocols.economy.operations.operation import BLOB_BYTES_MAX
 from protocols.economy.sampling import Check, is_contradiction
-from protocols.economy.tasks.tolerance import list_asked
+from protocols.economy.tasks.tolerance import list_pending_checks
 
 _TRANSFER_PARTS = 3
 """One download or upload may take a third of the time that remains until the deadline.
 
 A checker that withholds its result must not make others miss their deadline.
 """
-_EMPTY = hashlib.sha256(b"").digest()
+_EMPTY_DIGEST = hashlib.sha256(b"").digest()
 
 
 def compare_results(
@@ -62,7 +62,7 @@ async def fetch_shown(
     members = place.committee.members
     if leaf[0] != OUTPUT or size > BLOB_BYTES_MAX:
         return None
-    if digest == _EMPTY:
+    if digest == _EMPTY_DIGEST:
         return b""
     holders = [verifier, *members] if verifier in members else [*members, verifier]
     others = [key for key in dict.fromkeys(holders) if key != place.node.key.public]
@@ -129,13 +129,15 @@ class Comparer:
         kind, output = own[index]
         if kind != OUTPUT:
             return Finding(tuple(differing), index)
-        await self._show(output)
-        agreeing_checker = await self._find_near(numbers[index], own[index]) if differing else None
+        await self._push_to_members(output)
+        agreeing_checker = (
+            await self._find_agreeing_checker(numbers[index], own[index]) if differing else None
+        )
         return Finding(tuple(differing), index, len(output), agreeing_checker)
 
     async def list_refused(self) -> tuple[bytes, ...]:
         """The checkers whose proven results are unavailable, or not close to the seller's."""
-        checks = list_asked(self._task)
+        checks = list_pending_checks(self._task)
         claimed = await self.fetch_claimed()
         refused = set()
         for check in checks:
@@ -162,7 +164,7 @@ class Comparer:
     async def _compare(self, reference: ItemResult, other: ItemResult) -> bool:
         return await trio.to_thread.run_sync(self._is_close, reference, other)
 
-    async def _find_near(self, number: int, own: ItemResult) -> bytes | None:
+    async def _find_agreeing_checker(self, number: int, own: ItemResult) -> bytes | None:
         """Find another checker that has disputed item `number` with a result close to `own`."""
         for check in list_dissents(self._task):
             if check.item == number and check.party != self._place.node.key.public:
@@ -171,7 +173,7 @@ class Comparer:
                     return check.party
         return None
 
-    async def _show(self, output: bytes) -> None:
+    async def _push_to_members(self, output: bytes) -> None:
         """Push an output to f+1 members, since others may have no connection to this node."""
         node = self._place.node
         committee = self._place.committee

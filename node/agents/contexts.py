@@ -32,7 +32,7 @@ def make_context(place: Place, duty: Duty) -> RunContext:
         return NO_TASK
     files = _TaskFiles(place, task, duty.key)
     return RunContext(
-        task.requester, task.terms, files.fetch, files.keep, is_owed=not can_fail(duty)
+        task.requester, task.terms, files.fetch, files.store, is_owed=not can_fail(duty)
     )
 
 
@@ -46,7 +46,7 @@ class _TaskFiles:
         self._place = place
         self._task = task
         self._box = box
-        self._opened: tuple[bytes, bytes, dict[bytes, bytes]] | None = None
+        self._decrypted_keys: tuple[bytes, bytes, dict[bytes, bytes]] | None = None
 
     async def fetch(self, named: NamedFile) -> Path:
         task = self._task
@@ -55,7 +55,7 @@ class _TaskFiles:
         if file not in (task.terms.files or ()):
             raise RunFailed(NO_FILE, f"the task's terms do not name the file {named.name}")
         parties = [task.requester, *filter(None, [task.executor])]
-        with _explain(f"cannot get the file {named.name}"):
+        with _as_run_failure(f"cannot get the file {named.name}"):
             path = await files.fetch(file, [self._place], parties, task.requester)
             if not task.terms.sealed:
                 return path
@@ -64,32 +64,32 @@ class _TaskFiles:
                 raise InvalidSeal("the sealed input holds no key for it")
             return await files.open_sealed(file, key, task.id)
 
-    async def keep(self, path: Path) -> NamedFile:
+    async def store(self, path: Path) -> NamedFile:
         task = self._task
         services = self._place.services
         make_head = None
-        with _explain(f"cannot store the file {path.name}"):
+        with _as_run_failure(f"cannot store the file {path.name}"):
             if task.terms.sealed:
                 task_key, input_head, _ = await self._open()
                 make_head = partial(make_result_head, task_key, input_head)
             file = await services[Files].keep(path, task.requester, make_head)
-        services[Files].used.setdefault(task.id, set()).add(file)
+        services[Files].used_by_task.setdefault(task.id, set()).add(file)
         if task.executor == self._place.node.key.public:
             services[Spreader].returned.setdefault(task.id, set()).add(file)
         return NamedFile(file.root, file.size, path.name)
 
     async def _open(self) -> tuple[bytes, bytes, dict[bytes, bytes]]:
         """The task's key, the header of its encrypted input, and the keys of its files."""
-        if self._opened is None:
+        if self._decrypted_keys is None:
             node = self._place.node
             blob = await node.blobs.store.get(self._task.input)
             key, keys = node.seals.open_file_keys(self._box, blob)
-            self._opened = key, blob[:HEAD_BYTES], keys
-        return self._opened
+            self._decrypted_keys = key, blob[:HEAD_BYTES], keys
+        return self._decrypted_keys
 
 
 @contextmanager
-def _explain(message: str) -> Iterator[None]:
+def _as_run_failure(message: str) -> Iterator[None]:
     try:
         yield
     except EconodeError as error:

@@ -26,12 +26,12 @@ SEALED_SECONDS_MAX = 30.0
 A commitment cannot be withdrawn, and a missed reveal is fined. A supervisor that kills the node
 must wait longer than this. After Ctrl-C there is no limit.
 """
-_AWAITED_MS = 1_000 * (SEALED_SECONDS_MAX - DEPARTURE_SECONDS_MAX)
+_AUCTION_WAIT_MS = 1_000 * (SEALED_SECONDS_MAX - DEPARTURE_SECONDS_MAX)
 """A stopping node does not wait to reveal its bid in an auction whose bidding goes on for longer
 than this.
 """
 _POLL_SECONDS = 0.02
-_OPENED_POLL_SECONDS = 0.1
+_REVEAL_POLL_SECONDS = 0.1
 
 
 async def depart(offers: Offers, agents: Sequence[tuple[Place, Agent]]) -> None:
@@ -54,7 +54,7 @@ async def depart(offers: Offers, agents: Sequence[tuple[Place, Agent]]) -> None:
         agent.give_up()
     with trio.move_on_at(began_s + DEPARTURE_SECONDS_MAX):
         await _wait_released(places)
-    count = _count_sealed(places)
+    count = _count_unrevealed(places)
     if count and places[0].node.is_stop_attended:
         logger.warning(
             "this node stops once verifiers are done and it has revealed %d results or bids; "
@@ -62,7 +62,7 @@ async def depart(offers: Offers, agents: Sequence[tuple[Place, Agent]]) -> None:
             count,
             extra=about("stop_waits_for_checks"),
         )
-        await _wait_opened(places)
+        await _wait_revealed(places)
     elif count:
         logger.warning(
             "this node stops once it has revealed %d results or bids, in %d s at most",
@@ -71,8 +71,8 @@ async def depart(offers: Offers, agents: Sequence[tuple[Place, Agent]]) -> None:
             extra=about("stop_waits"),
         )
         with trio.move_on_at(began_s + SEALED_SECONDS_MAX):
-            await _wait_opened(places)
-    if count := _count_sealed(places, math.inf):
+            await _wait_revealed(places)
+    if count := _count_unrevealed(places, math.inf):
         logger.warning(
             "this node stops with %d results or bids that it has not revealed; start it again "
             "before they are due, or it is not paid and may be fined",
@@ -81,23 +81,23 @@ async def depart(offers: Offers, agents: Sequence[tuple[Place, Agent]]) -> None:
         )
 
 
-async def _wait_opened(places: Sequence[Place]) -> None:
-    while _count_sealed([place for place in places if _can_order(place)]):
-        await trio.sleep(_OPENED_POLL_SECONDS)
+async def _wait_revealed(places: Sequence[Place]) -> None:
+    while _count_unrevealed([place for place in places if _can_order(place)]):
+        await trio.sleep(_REVEAL_POLL_SECONDS)
     with trio.move_on_after(DEPARTURE_SECONDS_MAX):  # a revealed bid may have won
         await _wait_released(places)
 
 
-def _count_sealed(places: Sequence[Place], within_ms: float = _AWAITED_MS) -> int:
+def _count_unrevealed(places: Sequence[Place], within_ms: float = _AUCTION_WAIT_MS) -> int:
     return sum(count_commitments(place, within_ms) for place in places)
 
 
 async def _wait_released(places: Sequence[Place]) -> None:
-    while any(_is_needed(place) and _can_order(place) for place in places):
+    while any(_has_obligations(place) and _can_order(place) for place in places):
         await trio.sleep(_POLL_SECONDS)
 
 
-def _is_needed(place: Place) -> bool:
+def _has_obligations(place: Place) -> bool:
     state = place.chain.state
     me = place.node.key.public
     if state.is_banned(me):

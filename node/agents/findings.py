@@ -65,19 +65,19 @@ executed yet.
 
 
 @dataclass(slots=True)
-class _Beat:
+class _HeartbeatSchedule:
     """The schedule of a run's next heartbeat, which is due at `due_s` by trio's clock.
 
     The heartbeat is due `pause_s` after the previous one, which the committee recorded at its
-    agreed time `heard_ms`. The committee would reject an earlier heartbeat.
+    agreed time `previous_ms`. The committee would reject an earlier heartbeat.
     """
 
     due_s: float
     pause_s: float
-    heard_ms: int
+    previous_ms: int
 
     @classmethod
-    def after(cls, state: EconomyState, duty: Duty) -> "_Beat":
+    def after(cls, state: EconomyState, duty: Duty) -> "_HeartbeatSchedule":
         """Schedule the duty's next heartbeat, less the part of the pause that is over already."""
         pause_s = duty.beat_interval_ms / 2000
         elapsed_s = max(0, state.time_ms - duty.beat_ms) / 1000
@@ -121,7 +121,7 @@ class Finder:
         self._runs = Runs(place, tell_run, wake, JUDGING_MAX)
         self._delivering: dict[bytes, trio.CancelScope] = {}
         self._undelivered: set[bytes] = set()
-        self._beats: dict[tuple[bytes, int], _Beat] = {}
+        self._beats: dict[tuple[bytes, int], _HeartbeatSchedule] = {}
 
     def start(self, nursery: trio.Nursery, outcomes: Outcomes) -> None:
         """Start the work that the duties ask for, and forget finished tasks."""
@@ -157,24 +157,24 @@ class Finder:
             ):
                 self._delivering[duty.task] = trio.CancelScope()
                 has_files = state.books.tasks[duty.task].delivers_files
-                nursery.start_soon(self._gather, duty.task, outcome, has_files)
+                nursery.start_soon(self._deliver, duty.task, outcome, has_files)
         judging = []
         answering = []
         if any(not state.books.tasks[duty.task].checking.reruns for duty in duties):
             judging = list_judging(state, me, Findings(scores=self._scores))
             answering = list(filter(self._is_paid_enough, list_answering(state, me, self._answers)))
-        self._runs.drop_others([*judging, *answering])
+        self._runs.cancel_unneeded([*judging, *answering])
         for duty in judging:
-            self._runs.start(nursery, duty, self._find_score, self._keep_score)
+            self._runs.start(nursery, duty, self._run_judge, self._record_score)
         for duty in answering:
-            self._runs.start(nursery, duty, self._find_answers, self._keep_answers)
+            self._runs.start(nursery, duty, self._run_vote, self._record_answers)
         previous_beats = self._beats
         self._beats = {}
         for duty in duties:
             if duty.kind == "beat":
                 beat = previous_beats.get((duty.task, duty.round))
-                if beat is None or beat.heard_ms != duty.beat_ms:
-                    beat = _Beat.after(state, duty)
+                if beat is None or beat.previous_ms != duty.beat_ms:
+                    beat = _HeartbeatSchedule.after(state, duty)
                 self._beats[duty.task, duty.round] = beat
 
     def get_findings(self) -> Findings:
@@ -234,7 +234,7 @@ class Finder:
         for id_ in self._delivering.keys() - (due - self._undelivered):
             self._delivering[id_].cancel()
 
-    async def _gather(self, task: bytes, outcome: Output, has_files: bool) -> None:
+    async def _deliver(self, task: bytes, outcome: Output, has_files: bool) -> None:
         place = self._place
         committee = place.committee
         others = [key for key in committee.members if key != place.node.key.public]
@@ -258,13 +258,13 @@ class Finder:
         finally:
             del self._delivering[task]
 
-    def _keep_score(self, duty: Duty, score: int | Failure) -> None:
+    def _record_score(self, duty: Duty, score: int | Failure) -> None:
         self._scores[duty.task, duty.round] = score
 
-    def _keep_answers(self, duty: Duty, answers: bytes | Failure) -> None:
+    def _record_answers(self, duty: Duty, answers: bytes | Failure) -> None:
         self._answers[duty.task, duty.round] = answers
 
-    async def _find_score(self, duty: Duty) -> tuple[int | Failure, bool]:
+    async def _run_judge(self, duty: Duty) -> tuple[int | Failure, bool]:
         """Judge a result once. Returns the score or failure, and whether that is transient."""
         node = self._place.node
         me = node.key.public
@@ -304,7 +304,7 @@ class Finder:
             return Failure(score.reason.value), score.is_passing
         return score, False
 
-    async def _find_answers(self, duty: Duty) -> tuple[bytes | Failure, bool]:
+    async def _run_vote(self, duty: Duty) -> tuple[bytes | Failure, bool]:
         """Run a voting task once. Returns answers or a failure, and whether that is transient."""
         node = self._place.node
         task = self._place.chain.state.get_task(duty.task)
@@ -318,18 +318,18 @@ class Finder:
                 duty.capability, input_data, duty.task, 0, context
             )
             if isinstance(outcome, Failed):
-                _warn(duty, f"{outcome.reason}: {outcome.detail}")
+                _warn_vote_failed(duty, f"{outcome.reason}: {outcome.detail}")
                 return Failure(outcome.reason.value), outcome.is_passing
             return read_output(task.terms.votes, outcome.output), False
         except InvalidAnswers as error:
-            _warn(duty, str(error))
+            _warn_vote_failed(duty, str(error))
             return Failure("invalid_answers"), False
         except (BlobUnavailable, StoreFull) as error:
-            _warn(duty, str(error))
+            _warn_vote_failed(duty, str(error))
             return Failure("blob"), True
 
 
-def _warn(duty: Duty, reason: str) -> None:
+def _warn_vote_failed(duty: Duty, reason: str) -> None:
     extra = about("vote_failed", task=duty.task)
     logger.warning(
         "cannot answer task %s, on which nodes vote: %s", duty.task.hex()[:8], reason, extra=extra

@@ -13,12 +13,12 @@ from crdt.facts.resources import Needs, Resources
 from econode.runtime.function_call import ACCEPTED_CAPABILITY, CAPABILITY, NO_GPUS
 from node.place import Place
 from node.problem import Problem
-from node.schemas.needs import tell_amounts, tell_count, tell_size
+from node.schemas.needs import format_count, format_memory_size, format_resources
 from node.services.orders import require_rules
 from protocols.briefs.content import SELLERS_MAX
 from protocols.economy.books import Books
 from protocols.economy.checking import read_checking
-from protocols.economy.tasks.room import count_eligible, has_panel, is_for_members
+from protocols.economy.tasks.room import count_eligible, has_panel, requires_member_checks
 from protocols.named_rules import SINCE
 
 _UNPAID = "nothing was paid"
@@ -80,36 +80,38 @@ def find_misfit(books: Books, capability: bytes, buyer: bytes, terms: TaskTerms)
     serving = books.select_eligible(offering, capability, buyer, offered_verification)
     able = books.select_able(serving, capability, terms)
     if offering and not serving:
-        return _refuse_unserved(f"none of the {len(offering)} agents that offer this work serves")
+        return _not_served_problem(
+            f"none of the {len(offering)} agents that offer this work serves"
+        )
     if serving and not able and is_narrowed:
         return _explain_unmet(books, serving, terms)
     if not able:
         return None
     members = sum(map(books.committee.is_member, able))
     is_strict = verification == "exact" and not (terms.checks or terms.or_judged)
-    if (verification == "exact" and is_for_members(*query)) or (
+    if (verification == "exact" and requires_member_checks(*query)) or (
         verification == "judged" and not has_panel(*query)
     ):
         required = books.count_checkers_min(capability, buyer, terms)
         if verification == "judged":
             required = max(required, terms.panel + 1)
-        return _refuse_few(f"{required} members of the committee", members)
+        return _too_few_problem(f"{required} members of the committee", members)
     if is_strict and sum(map(books.committee.is_member, offering)) >= books.agreeing_min:
         shortage = (
             f"{books.agreeing_min} members must verify a result, and only {members} would serve"
         )
-        return _refuse_unserved(shortage)
+        return _not_served_problem(shortage)
     if terms.checks and is_narrowed and len(able) == 1 and len(serving) > 1:
-        return _refuse_few("2 agents", 1)
+        return _too_few_problem("2 agents", 1)
     return None
 
 
-def _refuse_unserved(who: str) -> Problem:
+def _not_served_problem(who: str) -> Problem:
     remedy = f"ask their owners to add your PeerId (`econode id`) to `buyers`; {_UNPAID}"
     return Problem("not-served", f"{who} this account", remedy=remedy, status=409)
 
 
-def _refuse_few(required: str, available: int) -> Problem:
+def _too_few_problem(required: str, available: int) -> Problem:
     detail = (
         f"to check a result, {required} must meet the task's needs and not be avoided; there "
         f"{'is' if available == 1 else 'are'} {available}"
@@ -126,23 +128,23 @@ def _explain_unmet(books: Books, serving: Sequence[bytes], terms: TaskTerms) -> 
         return Problem("needs-not-met", detail, where="avoid", remedy=remedy, status=409)
     machines = [books.agents[key].resources or Resources() for key in not_avoided]
     remedy = f"ask for less; `econode directory find` shows what agents have; {_UNPAID}"
-    detail = _name_lack(terms.needs, machines)
+    detail = _describe_unmet_need(terms.needs, machines)
     return Problem("needs-not-met", detail, where="needs", remedy=remedy, status=409)
 
 
-def _name_lack(needs: Needs, machines: Sequence[Resources]) -> str:
+def _describe_unmet_need(needs: Needs, machines: Sequence[Resources]) -> str:
     nobody = "nobody who offers you this work has"
     if (most := max(machine.memory_bytes for machine in machines)) < needs.memory_bytes:
-        wanted = tell_size(needs.memory_bytes)
-        available = tell_size(most, needs.memory_bytes)
+        wanted = format_memory_size(needs.memory_bytes)
+        available = format_memory_size(most, needs.memory_bytes)
         return f"{nobody} {wanted} of memory for one run; the most is {available}"
     if (most := max(machine.cores for machine in machines)) < needs.cores:
-        return f"{nobody} {tell_count(needs.cores, 'core')}; the most is {most}"
+        return f"{nobody} {format_count(needs.cores, 'core')}; the most is {most}"
     if (most := max(machine.gpus for machine in machines)) < needs.gpus:
-        return f"{nobody} {tell_count(needs.gpus, 'GPU')}; the most is {most}"
+        return f"{nobody} {format_count(needs.gpus, 'GPU')}; the most is {most}"
     labels = sorted({label for machine in machines for label in machine.labels})
     for label in needs.labels:
         if label not in labels:
             shown = ", ".join(labels[:_LABELS_SHOWN]) or "none"
             return f"{nobody} the label {label}; their labels are: {shown}"
-    return f"{nobody} all of this on one machine: {tell_amounts(needs)}"
+    return f"{nobody} all of this on one machine: {format_resources(needs)}"

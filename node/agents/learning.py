@@ -32,7 +32,7 @@ whether tasks are waiting.
 """
 TASKS_MAX = 16_384
 CAPABILITIES_MAX = 256
-_PAYING = (Settled, SpotChecked, TaskEnded, AgreementCancelled, AnswersCounted, KeyWithheld)
+_PAYMENT_FACTS = (Settled, SpotChecked, TaskEnded, AgreementCancelled, AnswersCounted, KeyWithheld)
 
 
 @dataclass(slots=True)
@@ -63,12 +63,12 @@ class Learning(Woken):
         self._offers = offers
         self._me = place.node.key.public
         self.earned: dict[bytes, Earned] = {}
-        self._paying: dict[bytes, Earned] = {}
+        self._totals_by_task: dict[bytes, Earned] = {}
         """For each open task that this node runs or checks, the totals that its payment goes to."""
         self._revised_ms = 0
 
     def on_executed(self, executed: Executed) -> None:
-        if not (self._offers.costs or self._paying):
+        if not (self._offers.costs or self._totals_by_task):
             return
         tasks = self._place.chain.state.books.tasks
         for fact in executed.find(Awarded, VerifiersDrawn, WorkCommitted):
@@ -76,9 +76,9 @@ class Learning(Woken):
             if task and (name := self._offers.get_name(task.capability)):
                 earned = self.earned.get(task.capability) or Earned(name)
                 put_newest(self.earned, task.capability, earned, CAPABILITIES_MAX)
-                self._note(fact, task, earned)
-        for paid in executed.find(*_PAYING) if self._paying else ():
-            if totals := self._paying.get(paid.task):
+                self._record_fact(fact, task, earned)
+        for paid in executed.find(*_PAYMENT_FACTS) if self._totals_by_task else ():
+            if totals := self._totals_by_task.get(paid.task):
                 payouts = (
                     move
                     for move in paid.moves
@@ -86,14 +86,14 @@ class Learning(Woken):
                 )
                 totals.credits += sum(move.amount for move in payouts)
             if isinstance(paid, TaskEnded):
-                self._paying.pop(paid.task, None)
-        self._revise(executed.time_ms)
+                self._totals_by_task.pop(paid.task, None)
+        self._revise_prices(executed.time_ms)
 
-    def _note(self, fact: object, task: Task, earned: Earned) -> None:
+    def _record_fact(self, fact: object, task: Task, earned: Earned) -> None:
         me = self._me
         learner = self._offers.learners.get(task.capability)
         if me == task.executor or me in task.verifiers:
-            put_newest(self._paying, task.id, earned, TASKS_MAX)
+            put_newest(self._totals_by_task, task.id, earned, TASKS_MAX)
         match fact:
             case Awarded():
                 if learner:
@@ -114,7 +114,7 @@ class Learning(Woken):
                 if learner and not task.is_metered:  # metered tasks are paid by actual run time
                     learner.note_run(task.terms, fact.run_us or 0)
 
-    def _revise(self, now_ms: int) -> None:
+    def _revise_prices(self, now_ms: int) -> None:
         if now_ms < self._revised_ms + REVISE_MS:
             return
         self._revised_ms = now_ms

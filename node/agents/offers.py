@@ -73,7 +73,7 @@ class Offers:
         me: bytes,
         states: Callable[[], list[EconomyState]],
     ) -> None:
-        self._agent = settings.agent
+        self._agent_settings = settings.agent
         self._executor = executor
         self._me = me
         self._states = states
@@ -96,7 +96,7 @@ class Offers:
         self.on_demand: dict[bytes, config.Capability] = {}
         """The entries that are offered only while buyers signal demand for them, by id."""
         self.is_closed = False
-        self.absence = ""
+        self.suspension_reason = ""
         """Why the owner has suspended all offers; empty if they are not suspended."""
         self.sharing = settings.sharing
         """The owner's present settings, which the feature `sharing` keeps up to date."""
@@ -104,7 +104,7 @@ class Offers:
         """The owner's other machines, which may run functions whatever `buyers` says."""
         self.is_blocked: Callable[[bytes], bool] = lambda _: False
         self._are_functions_off = False
-        self.is_growing = False
+        self.is_discovering = False
         """Whether the node, just started, still discovers capabilities that it may `add`."""
         self.resources = read_resources(settings)
         self.buyers: dict[bytes, frozenset[bytes]] = {}
@@ -113,12 +113,12 @@ class Offers:
         pairs = pair_judges(settings, list_capabilities)
         for item, (spec, judge) in zip(settings.capability, pairs, strict=True):
             self._judges[spec.id] = None if judge is None else judge.id
-            self._restrict(item, spec)
+            self._restrict_buyers(item, spec)
             if settings.agent.enabled:
-                self._learn(item, spec)
+                self._register(item, spec)
                 if item.on_demand:
                     self.on_demand[spec.id] = item
-        self.unwished = set(self.on_demand)
+        self.without_demand = set(self.on_demand)
         """The ids of the on-demand capabilities that no buyer asks for now."""
 
     @property
@@ -136,7 +136,7 @@ class Offers:
         """For each capability, the id of the capability that scores its results, or None."""
         return self._judges
 
-    def has_room(self, item: config.Capability) -> bool:
+    def has_capacity(self, item: config.Capability) -> bool:
         """Whether the node's offer can hold `item`, within its limits on capabilities and
         buyers.
         """
@@ -149,11 +149,11 @@ class Offers:
         """
         spec = make_spec(item)
         self._judges[spec.id] = None
-        self._restrict(item, spec)
-        self._learn(item, spec)
+        self._restrict_buyers(item, spec)
+        self._register(item, spec)
         if item.on_demand:
             self.on_demand[spec.id] = item
-            self.unwished.add(spec.id)
+            self.without_demand.add(spec.id)
         self.changes += 1
         self._executor.add(spec)
 
@@ -182,7 +182,7 @@ class Offers:
         for spec in self._specs.values():
             if spec.target == TARGET and spec.name in by_name:
                 self.buyers.pop(spec.id, None)
-                self._restrict(by_name[spec.name], spec)
+                self._restrict_buyers(by_name[spec.name], spec)
         if before != (self.has_functions(), self.buyers):
             self.note_change()
 
@@ -240,20 +240,20 @@ class Offers:
                 files=spec.stages_files or msgspec.UNSET,
             )
             for spec in self._specs.values()
-            if self._is_sound(spec.id, is_healthy)
+            if self._is_available(spec.id, is_healthy)
         )
 
     def list_away(self) -> frozenset[bytes]:
         """The ids of the capabilities not to bid for now."""
         is_healthy = self._executor.health.can_run
-        return frozenset(id_ for id_ in self._specs if not self._is_sound(id_, is_healthy))
+        return frozenset(id_ for id_ in self._specs if not self._is_available(id_, is_healthy))
 
-    def _is_sound(self, capability: bytes, is_healthy: Callable[[bytes], bool]) -> bool:
+    def _is_available(self, capability: bytes, is_healthy: Callable[[bytes], bool]) -> bool:
         """Whether the capability is available, and it and its judge pass the check `is_healthy`."""
         loans = self.loans.values()
-        if self.is_closed or self.absence or self._is_switched_off(capability):
+        if self.is_closed or self.suspension_reason or self._is_switched_off(capability):
             return False
-        if capability in self.unwished or self.holds_back(capability):
+        if capability in self.without_demand or self.holds_back(capability):
             return False
         if any(loan.spec.id == capability and not self.is_running(loan) for loan in loans):
             return False
@@ -279,7 +279,7 @@ class Offers:
             loan.is_withdrawn = False
             loan.is_lost = False
             if not is_same:
-                self._start(loan)
+                self._start_loan(loan)
             return loan
         if loan is not None:
             self._forget(loan)
@@ -287,13 +287,13 @@ class Offers:
         loan = self.loans[item.name] = Loan(item, spec, make_judge(item, spec), jobs, until)
         loan.limits = limits
         self._judges[spec.id] = None if loan.judge is None else loan.judge.id
-        self._restrict(item, spec)
-        self._learn(item, spec)
-        self._start(loan)
+        self._restrict_buyers(item, spec)
+        self._register(item, spec)
+        self._start_loan(loan)
         return loan
 
     def make_cost(self, item: config.Capability) -> Cost:
-        return make_cost(self._agent, item)
+        return make_cost(self._agent_settings, item)
 
     def withdraw(self, loan: Loan) -> int:
         """Stop offering a loan, and return the number of its tasks under way.
@@ -306,7 +306,7 @@ class Offers:
         loan.until = trio.current_time() + LEASE_SECONDS
         if not was_withdrawn:
             self.note_change()
-        return self._tidy(loan)
+        return self._clean_up_loan(loan)
 
     def count_under_way(self, loan: Loan) -> int:
         """The number of the loan's tasks that this node may still have to work on."""
@@ -322,9 +322,9 @@ class Offers:
             await await_beat(LOOK_SECONDS)
             for loan in list(self.loans.values()):
                 if not self.is_running(loan):
-                    self._tidy(loan)
+                    self._clean_up_loan(loan)
 
-    def _tidy(self, loan: Loan) -> int:
+    def _clean_up_loan(self, loan: Loan) -> int:
         """Forget an ended loan once it has no tasks under way; returns their number."""
         is_gone = trio.current_time() >= loan.until
         if is_gone and not loan.is_lost:
@@ -339,7 +339,7 @@ class Offers:
         if not under_way:
             self._forget(loan)
         elif is_gone and loan.is_withdrawn:
-            self._stop(loan)  # the program is gone: let other sellers do the work soon
+            self._stop_loan(loan)  # the program is gone: let other sellers do the work soon
         return under_way
 
     def note_change(self) -> None:
@@ -347,31 +347,31 @@ class Offers:
         self.changes += 1
         self._executor.health.tell_change()
 
-    def _start(self, loan: Loan) -> None:
+    def _start_loan(self, loan: Loan) -> None:
         self.changes += 1
         for spec in (loan.judge, loan.spec):
             if spec is not None:
                 self._executor.lend(spec, loan.jobs, loan.limits)
 
-    def _stop(self, loan: Loan) -> None:
+    def _stop_loan(self, loan: Loan) -> None:
         for spec in (loan.spec, loan.judge):
             if spec is not None:
                 self._executor.take_back(spec.id)
 
     def _forget(self, loan: Loan) -> None:
-        self._stop(loan)
+        self._stop_loan(loan)
         del self.loans[loan.item.name]
         for table in (self._specs, self._costs, self._strategies, self._judges, self.exact):
             table.pop(loan.spec.id, None)
         self.buyers.pop(loan.spec.id, None)
         self.learners.pop(loan.spec.id, None)
 
-    def _restrict(self, item: config.Capability, spec: CapabilitySpec) -> None:
+    def _restrict_buyers(self, item: config.Capability, spec: CapabilitySpec) -> None:
         if (allowed_buyers := read_buyers(item.buyers)) is not None:
             self.buyers[spec.id] = allowed_buyers
 
-    def _learn(self, item: config.Capability, spec: CapabilitySpec) -> None:
-        cost = make_cost(self._agent, item)
+    def _register(self, item: config.Capability, spec: CapabilitySpec) -> None:
+        cost = make_cost(self._agent_settings, item)
         self._specs[spec.id] = spec
         self._costs[spec.id] = cost
         if rate := cost.second_price:

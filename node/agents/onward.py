@@ -42,12 +42,12 @@ async def go_onward(place: Place) -> None:
                 place.name,
                 extra=about("observing_idle", committee=place.name),
             )
-            await _order_on(place)
+            await _pay_self_while_observing(place)
             position = place.chain.get_position()
         last_position = position
 
 
-async def _order_on(place: Place) -> None:
+async def _pay_self_while_observing(place: Place) -> None:
     me = place.node.key.public
     with trio.move_on_after(ORDER_SECONDS_MAX) as timeout:
         while place.seat.core.memory.is_observing():

@@ -18,9 +18,9 @@ GATHER_SECONDS_MAX = 0.04
 
 
 @dataclass(slots=True)
-class _Group:
+class _Batch:
     outputs: list[bytes]
-    is_whole: trio.Event = field(default_factory=trio.Event)
+    is_complete: trio.Event = field(default_factory=trio.Event)
     has_ended: trio.Event = field(default_factory=trio.Event)
 
 
@@ -29,38 +29,38 @@ class Outputs:
 
     def __init__(self, store: AsyncBlobStore) -> None:
         self._store = store
-        self._expected = 0
-        self._group: _Group | None = None
+        self._runs_under_way = 0
+        self._batch: _Batch | None = None
 
     @contextmanager
     def expect(self) -> Iterator[None]:
         """Wrap a run in this block, so that other outputs wait a moment for the run's output."""
-        self._expected += 1
+        self._runs_under_way += 1
         try:
             yield
         finally:
-            self._expected -= 1
-            if not self._expected and self._group is not None:
-                self._group.is_whole.set()
+            self._runs_under_way -= 1
+            if not self._runs_under_way and self._batch is not None:
+                self._batch.is_complete.set()
 
     async def keep(self, output: bytes) -> None:
         """Store an output durably. Raises StoreFull."""
         if len(output) <= SMALL_BYTES:
-            if self._group is not None:
-                self._group.outputs.append(output)
-                await self._group.has_ended.wait()
-            elif self._expected:
-                await self._gather(_Group([output]))
+            if self._batch is not None:
+                self._batch.outputs.append(output)
+                await self._batch.has_ended.wait()
+            elif self._runs_under_way:
+                await self._collect_and_store(_Batch([output]))
         await self._store.put(output)  # normally stored already; if not, this raises the error
 
-    async def _gather(self, batch: _Group) -> None:
-        self._group = batch
+    async def _collect_and_store(self, batch: _Batch) -> None:
+        self._batch = batch
         try:
             try:
                 with trio.move_on_after(GATHER_SECONDS_MAX):
-                    await batch.is_whole.wait()
+                    await batch.is_complete.wait()
             finally:
-                self._group = None
+                self._batch = None
             with suppress(StoreFull):
                 await self._store.put_all(batch.outputs)
         finally:

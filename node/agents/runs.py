@@ -19,7 +19,7 @@ from node.work.executor import ExecutorClosed
 from node.work.patience import (
     can_fail,
     compute_left_s,
-    compute_patience_s,
+    compute_retry_window_s,
     move_on_when_due,
     repeat,
 )
@@ -47,7 +47,7 @@ class Runs:
         self, place: Place, report_run: TellRun, wake: Callable[[], None], count_max: int
     ) -> None:
         self._place = place
-        self._tell_run = report_run
+        self._report_run = report_run
         self._wake = wake
         self._count_max = count_max
         self._scopes: dict[tuple[bytes, int], trio.CancelScope] = {}
@@ -72,7 +72,7 @@ class Runs:
         nursery.start_soon(self._run, scope, duty, attempt, record_outcome)
         return True
 
-    def drop_others(self, duties: Collection[Duty]) -> None:
+    def cancel_unneeded(self, duties: Collection[Duty]) -> None:
         """Cancel the runs that none of these duties needs, to free their workers."""
         wanted = {(duty.task, duty.round) for duty in duties}
         for run, scope in self._scopes.items():
@@ -88,14 +88,14 @@ class Runs:
     ) -> None:
         try:
             with scope:
-                await self._finish(duty, attempt, record_outcome)
+                await self._run_with_retries(duty, attempt, record_outcome)
         except ExecutorClosed:
             return
         finally:
             del self._scopes[duty.task, duty.round]
         self._wake()
 
-    async def _finish(
+    async def _run_with_retries(
         self, duty: Duty, attempt: Attempt[T], record_outcome: Callable[[Duty, T | Failure], None]
     ) -> None:
         """Run the duty, retrying transient failures, and keep its result or a failure.
@@ -116,11 +116,11 @@ class Runs:
             outcome, is_transient = await attempt(duty)
             return outcome, is_transient or (not can_fail(duty) and isinstance(outcome, Failure))
 
-        report = partial(self._tell_run, self._place, duty)
+        report = partial(self._report_run, self._place, duty)
         async with move_on_when_due(get_left_s, may_move=state.books.rules.paused_deadlines):
             # Leaving the block yields to tasks that drop the data of runs without an outcome.
             record_outcome(
-                duty, await repeat(run, get_left_s, report, compute_patience_s(state, duty))
+                duty, await repeat(run, get_left_s, report, compute_retry_window_s(state, duty))
             )
             return
         logger.warning(

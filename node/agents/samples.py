@@ -30,13 +30,13 @@ from protocols.economy.checking import WAYS
 
 logger = logging.getLogger("econode.agent")
 
-LOOK_SECONDS = 1.0
-OTHERS_SECONDS = 120.0
+POLL_SECONDS = 1.0
+REFETCH_SECONDS = 120.0
 """The time after which a light node, which holds no ledger, fetches others' samples again."""
 RUN_SECONDS_MAX = 60.0
 """The time limit for running the sample of a capability from config.toml."""
-LISTS_KEPT_MAX = 256
-_USUAL = hashlib.sha256(SAMPLE).digest()
+LISTS_CACHED_MAX = 256
+_DEFAULT_INPUT_DIGEST = hashlib.sha256(SAMPLE).digest()
 
 
 class Samples:
@@ -66,7 +66,7 @@ class Samples:
         self._running.clear()  # a restart of `run` has cancelled any earlier sample runs
         async with trio.open_nursery() as nursery:
             while True:
-                await await_beat(LOOK_SECONDS)
+                await await_beat(POLL_SECONDS)
                 if not self._node.main.seat.catch_up.is_behind():
                     self._start_runs(nursery)
                     lent = {loan.spec.id: loan.sample for loan in self._offers.loans.values()}
@@ -74,13 +74,13 @@ class Samples:
                     self._publish(own)
                     if own or self._unsampled:
                         with suppress(Problem):  # the next pass tries again
-                            await self._node.main.look_at_market(OTHERS_SECONDS)
+                            await self._node.main.look_at_market(REFETCH_SECONDS)
                     self._compare(own)
 
     def _start_runs(self, nursery: trio.Nursery) -> None:
         for id_, text in list(self._unsampled.items()):
             is_wanted = text is not None or any(
-                sample.input == _USUAL for sample in self._read_others(id_).values()
+                sample.input == _DEFAULT_INPUT_DIGEST for sample in self._read_others(id_).values()
             )
             if is_wanted and id_ not in self._running and self._node.executor.health.can_run(id_):
                 self._running.add(id_)
@@ -109,12 +109,12 @@ class Samples:
     def _compare(self, own: dict[bytes, Sample]) -> None:
         before = self.warnings
         self.warnings = {
-            id_: text for id_, sample in own.items() if (text := self._explain(sample))
+            id_: text for id_, sample in own.items() if (text := self._make_warning(sample))
         }
         for id_ in self.warnings.keys() - before.keys():
             logger.warning("%s", self.warnings[id_], extra=about("sample_differs", capability=id_))
 
-    def _explain(self, own: Sample) -> str | None:
+    def _make_warning(self, own: Sample) -> str | None:
         """A warning, unless this node's output agrees with most sellers that tried that input.
 
         This node's own output counts towards the majority, so a single dishonest seller cannot
@@ -153,7 +153,7 @@ class Samples:
         return samples
 
 
-@lru_cache(LISTS_KEPT_MAX)
+@lru_cache(LISTS_CACHED_MAX)
 def _decode(data: bytes) -> dict[bytes, Sample]:
     try:
         return decode_samples(data)

@@ -86,10 +86,10 @@ class SpotChecker:
             if isinstance(sample := self.samples.get(name), Sample) and sample.claimed is None
         }
         duties = list(filter(self._is_unfinished, state.duties(self.planner.me)))
-        self._runs.drop_others(duties)
+        self._runs.cancel_unneeded(duties)
         for duty in duties:
             task = tasks[duty.task]
-            record = partial(self._keep, name_run(task))
+            record = partial(self._record_sample, name_run(task))
             if stop_failure is not None and duty.kind == "sample":
                 record(duty, stop_failure)
             elif task.checking.compares_values:  # check a copy: the task may change
@@ -108,9 +108,11 @@ class SpotChecker:
         sample = self.samples.get(name_run(task))
         if sample is None:
             return duty.kind != "sample" or not self.planner.find_refusal(state, duty)
-        return isinstance(sample, Sample) and sample.claimed is None and _compares(task, duty)
+        return (
+            isinstance(sample, Sample) and sample.claimed is None and _needs_full_output(task, duty)
+        )
 
-    def _keep(self, name: RunName, duty: Duty, sample: Sample | Failure) -> None:
+    def _record_sample(self, name: RunName, duty: Duty, sample: Sample | Failure) -> None:
         self.samples[name] = sample
 
     async def _check(self, task: Task, duty: Duty) -> tuple[Sample | Failure, bool]:
@@ -119,7 +121,7 @@ class SpotChecker:
         earlier = self.samples.get(name_run(task))
         # The number after the last item stands for the output as a whole.
         checks_whole_output = task.items in numbers
-        reads_output = checks_whole_output or _compares(task, duty)
+        reads_output = checks_whole_output or _needs_full_output(task, duty)
         if not numbers and not reads_output:
             return Sample(()), False
         try:
@@ -132,7 +134,9 @@ class SpotChecker:
             return Sample(earlier.leaves, claimed), False
         whole_output_leaves = [find_form_leaf(task, claimed or ())] if checks_whole_output else []
         chosen = [items[number] if items else b"" for number in numbers if number < task.items]
-        results, run_us = await self._run(duty, chosen) if items and chosen else _skip(chosen)
+        results, run_us = (
+            await self._run(duty, chosen) if items and chosen else _empty_results(chosen)
+        )
         if isinstance(results, Failed):
             if duty.kind != "accept":
                 _warn(duty, f"{results.reason}: {results.detail}")
@@ -158,7 +162,7 @@ class SpotChecker:
             numbers = task.checking.list_run(task, self.planner.derive_spot_salt(task))
             items = await self._fetch_items(duty) if numbers else []
             chosen = [items[number] if items else b"" for number in numbers]
-            results, run_us = await self._run(duty, chosen) if items else _skip(chosen)
+            results, run_us = await self._run(duty, chosen) if items else _empty_results(chosen)
         except InvalidSeal as error:
             return refuse_unreadable(duty, error), False
         except (BlobUnavailable, StoreFull) as error:
@@ -234,12 +238,12 @@ class SpotChecker:
         return [(REJECTED, outcome.rejection.encode())], 0
 
 
-def _skip(items: Sequence[bytes]) -> tuple[list[ItemResult] | Failed, int]:
+def _empty_results(items: Sequence[bytes]) -> tuple[list[ItemResult] | Failed, int]:
     """An empty result for each item that is not run, and a run time of 0."""
     return [_NO_RESULT] * len(items), 0
 
 
-def _compares(task: Task, duty: Duty) -> bool:
+def _needs_full_output(task: Task, duty: Duty) -> bool:
     """Whether the duty needs the results of all items in the seller's output."""
     is_needed = task.checking.compares_values or (duty.items > 1 and not task.spot.disputed)
     return duty.kind == "open_sample" and is_needed

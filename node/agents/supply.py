@@ -19,10 +19,10 @@ from node.problem import Problem
 from protocols.agents.price_list import PRICES, decode_prices
 from protocols.agents.quotes import (
     Quote,
+    RequestedTerms,
     Seller,
     Supply,
-    TooDear,
-    Wanted,
+    TooExpensive,
     check_ceiling,
     cut_budget,
 )
@@ -34,7 +34,7 @@ RECENT_MAX = 20
 """The number of recent awards whose prices are read."""
 PRICES_SECONDS_MAX = 3.0
 """The longest wait for a seller's price list, which may arrive later than its offer."""
-LOOK_SECONDS = 0.05
+POLL_SECONDS = 0.05
 LISTS_CACHED_MAX = 1_024
 
 
@@ -63,7 +63,7 @@ async def gather_supply(
         asks = supply.list_asks(0, only_members=WAYS[verification].reruns)
         if not unpriced or len(asks) >= state.books.agreeing_min or trio.current_time() >= deadline:
             break
-        await trio.sleep(LOOK_SECONDS)
+        await trio.sleep(POLL_SECONDS)
     if only_to_quote and supply.is_priced():
         return supply
     recent = await place.node.ledger.read_prices(place.id, capability, RECENT_MAX)
@@ -93,7 +93,9 @@ def read_supply(
     return Supply(sellers, (), is_fuelled)
 
 
-def quote_task(place: Place, supply: Supply, wanted: Wanted, *, is_own: bool = True) -> Quote:
+def quote_task(
+    place: Place, supply: Supply, wanted: RequestedTerms, *, is_own: bool = True
+) -> Quote:
     """Complete the terms and budget of a task. Raises Problem (too-dear).
 
     `is_own` says that this account's credits in this committee pay for the task.
@@ -102,7 +104,7 @@ def quote_task(place: Place, supply: Supply, wanted: Wanted, *, is_own: bool = T
     quote = cut_budget(place.chain.state, payer, supply, wanted)
     try:
         check_ceiling(place.chain.state, place.node.key.public, wanted, quote)
-    except TooDear as error:
+    except TooExpensive as error:
         remedy = f"to accept that price, set a budget of {error.asked}; nothing was paid"
         raise Problem("too-dear", str(error), where="budget", remedy=remedy, status=409) from None
     return quote

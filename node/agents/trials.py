@@ -39,7 +39,7 @@ TASKS_MAX = 3
 TRIAL_SECONDS_MAX = 30.0
 PROVEN_SECONDS_MAX = 2.0
 """The time limit of a trial if this node has had results accepted recently, as after a restart."""
-HEARING_SECONDS_MAX = 3.0
+STATUS_WAIT_SECONDS_MAX = 3.0
 """After a start, the longest wait for the members to report whether this node is behind."""
 FETCH_SECONDS_MAX = 3.0
 """The longest wait for the download of an accepted result, which the error message shows beside
@@ -64,7 +64,7 @@ class Trials:
     def __init__(self, node: NodeContext, offers: Offers) -> None:
         self._node = node
         self._offers = offers
-        self._begun: dict[bytes, Capability] = {}
+        self._started: dict[bytes, Capability] = {}
         self._verdicts: dict[bytes, tuple[Capability, str]] = {}
         """By capability id: the config entry that was tried, and how its result differed; "" if no
         result did.
@@ -101,20 +101,22 @@ class Trials:
         """Try each capability once it can run, until cancelled."""
         # If `run` is restarted, the trials that had no verdict yet were cancelled: begin them
         # again.
-        self._begun = {id_: item for id_, (item, _) in self._verdicts.items()}
-        with trio.move_on_after(HEARING_SECONDS_MAX):
+        self._started = {id_: item for id_, (item, _) in self._verdicts.items()}
+        with trio.move_on_after(STATUS_WAIT_SECONDS_MAX):
             while not self._node.main.seat.catch_up.has_heard():
                 await trio.sleep(_POLL_SECONDS)
         async with trio.open_nursery() as nursery:
             while True:
                 self._news = trio.Event()
                 exact = self._offers.exact
-                for table in (self._begun, self._verdicts):
+                for table in (self._started, self._verdicts):
                     for id_ in table.keys() - exact.keys():
                         del table[id_]
                 for id_, item in exact.items():
-                    if self._begun.get(id_) is not item and self._node.executor.health.can_run(id_):
-                        self._begun[id_] = item
+                    if self._started.get(id_) is not item and self._node.executor.health.can_run(
+                        id_
+                    ):
+                        self._started[id_] = item
                         nursery.start_soon(self._decide, id_, item)
                 await self._news.wait()
 
@@ -145,12 +147,12 @@ class Trials:
                     break
                 if trio.current_time() + case.run_s > timer.deadline:
                     continue
-                own = await self._repeat(case)
+                own = await self._rerun(case)
                 if isinstance(own, bytes) and hashlib.sha256(own).digest() == case.row.output:
                     compared += 1
                 elif own is not None:
                     timer.deadline = float("inf")
-                    return await self._explain(case, own)
+                    return await self._describe_difference(case, own)
         return ""
 
     async def _list_cases(self, capability: bytes) -> tuple[list[_Case], bool]:
@@ -164,17 +166,17 @@ class Trials:
         ]
         strikes = (strike for place in places for strike in place.chain.state.list_strikes(me))
         has_strike = any(strike.capability == capability for strike in strikes)
-        is_proven = any(me in _split(case.row.holders) for case in cases)
+        is_proven = any(me in _split_keys(case.row.holders) for case in cases)
         return cases, is_proven and not has_strike
 
-    async def _repeat(self, case: _Case) -> bytes | str | None:
+    async def _rerun(self, case: _Case) -> bytes | str | None:
         """Rerun a task, and return this node's result, or a message if it rejected the input.
 
         Returns None if there is nothing to compare.
         """
         node = self._node
         row = case.row
-        holders = [*_split(row.holders), *case.place.committee.members]
+        holders = [*_split_keys(row.holders), *case.place.committee.members]
         others = [key for key in dict.fromkeys(holders) if key != node.key.public]
         try:
             data = await node.blobs.fetch(row.input, row.input_bytes, others)
@@ -183,14 +185,14 @@ class Trials:
         if is_sealed(data):
             return None
         if row.items > 1:
-            return await self._repeat_pack(case, data, others)
+            return await self._rerun_pack(case, data, others)
         run_args = (row.task, case.lease_ms, RunContext(row.requester))
         outcome = await node.executor.execute(row.capability, data, *run_args)
         if isinstance(outcome, Completed):
             return outcome.output
         return f"no result ({outcome.detail})" if outcome.rejection else None
 
-    async def _repeat_pack(self, case: _Case, data: bytes, holders: list[bytes]) -> bytes | None:
+    async def _rerun_pack(self, case: _Case, data: bytes, holders: list[bytes]) -> bytes | None:
         """Rerun a pack (a task with many inputs), and return the result to compare.
 
         If this machine or the original seller left out an input, the accepted result is copied for
@@ -215,14 +217,14 @@ class Trials:
             merged.append(accepted_result if LEFT_OUT in statuses else own_result)
         return encode_results(merged)
 
-    async def _explain(self, case: _Case, own: bytes | str) -> str:
+    async def _describe_difference(self, case: _Case, own: bytes | str) -> str:
         row = case.row
         me = self._node.key.public
         assert row.output is not None
         ours = own if isinstance(own, str) else show_digest(hashlib.sha256(own).digest())
         theirs = show_digest(row.output)
         with trio.move_on_after(FETCH_SECONDS_MAX), suppress(BlobUnavailable, StoreFull):
-            holders = [key for key in _split(row.holders) if key != me]
+            holders = [key for key in _split_keys(row.holders) if key != me]
             accepted = await self._node.blobs.fetch(row.output, row.output_bytes, holders)
             if isinstance(own, bytes):
                 ours, theirs = show_both(own, accepted)
@@ -234,5 +236,5 @@ class Trials:
         )
 
 
-def _split(keys: bytes) -> list[bytes]:
+def _split_keys(keys: bytes) -> list[bytes]:
     return [keys[i : i + 32] for i in range(0, len(keys), 32)]

@@ -17,8 +17,8 @@ from node.problem import Problem
 from node.routes.route import RUN
 from node.schemas.answer import KEY_HEADER
 
-_KEPT = frozenset({b"host", b"authorization"})
-_KEY = KEY_HEADER.lower().encode()
+_FORWARDED_HEADERS = frozenset({b"host", b"authorization"})
+_IDEMPOTENCY_HEADER = KEY_HEADER.lower().encode()
 
 
 class CallSockets:
@@ -38,8 +38,8 @@ class CallSockets:
             return
         await receive()
         await send({"type": "websocket.accept", "subprotocol": SUBPROTOCOL})
-        while data := await self._wait(receive):
-            if (response := await self._carry(request, data, receive)) is None:
+        while data := await self._receive_message(receive):
+            if (response := await self._run_as_request(request, data, receive)) is None:
                 break
             await send({"type": "websocket.send", "bytes": response})
         await send({"type": "websocket.close"})
@@ -48,7 +48,7 @@ class CallSockets:
         """The HTTP scope that each call on this socket gets; None if it is not a call socket."""
         if SUBPROTOCOL not in scope.get("subprotocols", ()) or not scope["path"].startswith(RUN):
             return None
-        headers = [(name, value) for name, value in scope["headers"] if name in _KEPT]
+        headers = [(name, value) for name, value in scope["headers"] if name in _FORWARDED_HEADERS]
         request = {**scope, "type": "http", "method": "POST", "scheme": "http", "headers": headers}
         try:
             self._admit(request)
@@ -58,18 +58,22 @@ class CallSockets:
             return request
         return None
 
-    async def _wait(self, receive: Receive) -> bytes | None:
+    async def _receive_message(self, receive: Receive) -> bytes | None:
         with trio.move_on_after(self._idle_s_max):
             return (await receive()).get("bytes")
         return None
 
-    async def _carry(self, request: Scope, data: bytes, receive: Receive) -> bytes | None:
+    async def _run_as_request(self, request: Scope, data: bytes, receive: Receive) -> bytes | None:
         """Run one message as an HTTP request, and return the encoded response.
 
         Returns None if the client disconnected, or sent another message before the response.
         """
         key, _, body = data.partition(b"\n")
-        headers = [*request["headers"], (_KEY, key), (b"content-length", b"%d" % len(body))]
+        headers = [
+            *request["headers"],
+            (_IDEMPOTENCY_HEADER, key),
+            (b"content-length", b"%d" % len(body)),
+        ]
         unread = [body]
         parts = list[bytes]()
         has_disconnected = False

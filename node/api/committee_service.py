@@ -47,7 +47,7 @@ from node.services.upgrades import UpgradeService
 from node.services.views import ViewsService
 from node.services.votes import VoteService
 from node.version import get_version
-from protocols.briefs.content import TOTAL_BUCKETS, cut_account
+from protocols.briefs.content import TOTAL_BUCKETS, extract_account
 from protocols.committee import compute_quorum
 from protocols.economy.operations.operation import (
     AnyBody,
@@ -198,7 +198,7 @@ class CommitteeService(TaskService):
         """
         await trio.lowlevel.checkpoint()
         if self._place.light is not None:
-            return await self._ask_stake(self._place.light, account)
+            return await self._fetch_stake_from_members(self._place.light, account)
         view = self._place.chain.state.stake
         totals = self._place.chain.state.stake.totals()
         accounts = list(view.accounts()) if account is None else [parse_peer_id(account)]
@@ -227,11 +227,13 @@ class CommitteeService(TaskService):
             next=next_cursor,
         )
 
-    async def _ask_stake(self, light: Following, account: str | None) -> service.Stake:
+    async def _fetch_stake_from_members(
+        self, light: Following, account: str | None
+    ) -> service.Stake:
         me = self._node.key.public
         key = me if account is None else parse_peer_id(account)
         books = self._place.chain.state.books
-        row = cut_account(books, me) if key == me else await light.read_account(key)
+        row = extract_account(books, me) if key == me else await light.read_account(key)
         free, bonded, locked, escrow = row.balances if row else (0, 0, 0, 0)
         unbondings = row.unbondings if row else ()
         balances = service.Account(
@@ -258,7 +260,7 @@ class CommitteeService(TaskService):
 
     async def transfer(self, to: str, amount: int) -> service.Executed:
         body = Transfer(to=parse_peer_id(to), amount=amount)
-        return _tell_paid(await order_transfer(self._place, body), body)
+        return _describe_payment(await order_transfer(self._place, body), body)
 
     async def pay_all(self, payments: Sequence[service.Transfer]) -> service.Executed:
         """Pay several accounts from this node's account atomically: all payments are made, or none.
@@ -481,7 +483,7 @@ class CommitteeService(TaskService):
             )
 
 
-def _tell_paid(ordered: Ordered, transfer: Transfer) -> service.Executed:
+def _describe_payment(ordered: Ordered, transfer: Transfer) -> service.Executed:
     request = ordered.request
     # An earlier release combined transfers into one `pay_all` operation. A request that is repeated
     # under its idempotency key may still find such an operation.

@@ -46,7 +46,7 @@ PROBLEMS = {
     504: "An actor's hosts did not respond in time; the request may still be carried out.",
     507: "The disk or a quota is full, or the file of notes cannot be used.",
 }
-_EVERYWHERE = (400, 413, 414, 421, 429, 500, 503)
+_COMMON_STATUSES = (400, 413, 414, 421, 429, 500, 503)
 
 
 class AddRoute(Protocol):
@@ -81,7 +81,7 @@ class _Route:
 
     def list_problems(self, extra: Sequence[int]) -> list[int]:
         """The error statuses that this route can return as problem+json, including `extra`."""
-        statuses = {*_EVERYWHERE, *extra}
+        statuses = {*_COMMON_STATUSES, *extra}
         if {"proof", "cursor"} & inspect.signature(self.handler).parameters.keys():
             statuses.add(409)
         if self.right != "anyone":
@@ -101,7 +101,7 @@ class Contract:
     def __init__(self, app: FastAPI) -> None:
         self._app = app
         self._get_right = get_right
-        app.openapi = self._describe  # type: ignore[method-assign]
+        app.openapi = self._build_document  # type: ignore[method-assign]
 
     def add(
         self,
@@ -124,7 +124,7 @@ class Contract:
             }
             for status in route.list_problems(problems)
         }
-        responses[200] = _describe_answer(kind, media)
+        responses[200] = _describe_response(kind, media)
         if "proof" in inspect.signature(handler).parameters:
             _add_proof(responses[200]["content"])
         for status in others:
@@ -135,7 +135,7 @@ class Contract:
             if body is dict:
                 content = {JSON: {"schema": _OBJECT}}
             elif body is not bytes:
-                content = {JSON: {"schema": _refer(body)}}
+                content = {JSON: {"schema": _schema_ref(body)}}
             extra["requestBody"] = {"required": True, "content": content}
         if method in CHANGES:
             extra["parameters"] = [_KEY_PARAMETER]
@@ -153,7 +153,7 @@ class Contract:
         )
         self._app.router.routes.append(lazy_route)
 
-    def _describe(self) -> dict[str, Any]:
+    def _build_document(self) -> dict[str, Any]:
         if self._app.openapi_schema is None:
             routes = self._app.router.routes
             routes[:] = [route.built if isinstance(route, LateRoute) else route for route in routes]
@@ -166,7 +166,7 @@ class Contract:
             document["security"] = [{"token": []}]
             for route in document["paths"].values():
                 for operation in route.values():
-                    _drop_framework_answer(operation)
+                    _drop_default_422(operation)
             self._app.openapi_schema = document
         return self._app.openapi_schema
 
@@ -193,13 +193,13 @@ _KEY_PARAMETER = {
 def _describe_failure(path: str) -> dict[str, Any]:
     if path.startswith(MODEL_APIS):
         return {JSON: {"schema": _OBJECT | {"required": ["error"]}}}
-    return {PROBLEM: {"schema": _refer(ProblemDocument)}}
+    return {PROBLEM: {"schema": _schema_ref(ProblemDocument)}}
 
 
-def _describe_answer(kind: type, media: str) -> dict[str, Any]:
+def _describe_response(kind: type, media: str) -> dict[str, Any]:
     if kind is not bytes and media != EVENTS:
         text = " ".join((kind.__doc__ or "").split())
-        return {"description": text, "content": {JSON: {"schema": _refer(kind)}}}
+        return {"description": text, "content": {JSON: {"schema": _schema_ref(kind)}}}
     schema = {"type": "string"} if media.startswith("text/") else _BINARY
     if media == JSON:
         schema = _OBJECT
@@ -209,14 +209,14 @@ def _describe_answer(kind: type, media: str) -> dict[str, Any]:
 def _add_proof(content: dict[str, Any]) -> None:
     json_content = content.setdefault(JSON, {"schema": {"anyOf": []}})
     alternatives = json_content["schema"].get("anyOf", [json_content["schema"]])
-    json_content["schema"] = {"anyOf": [*alternatives, _refer(Proven)]}
+    json_content["schema"] = {"anyOf": [*alternatives, _schema_ref(Proven)]}
 
 
-def _refer(kind: type) -> dict[str, str]:
+def _schema_ref(kind: type) -> dict[str, str]:
     return {"$ref": TEMPLATE.format(name=kind.__name__)}
 
 
-def _drop_framework_answer(operation: dict[str, Any]) -> None:
+def _drop_default_422(operation: dict[str, Any]) -> None:
     """Remove FastAPI's default 422 response for a bad query: this API returns 400 instead."""
     response = operation["responses"].get("422")
     if response is not None and PROBLEM not in response["content"]:

@@ -51,7 +51,7 @@ class EventStream(Response):
                     head = {"status": 200, "headers": self.raw_headers}
                     await send({"type": "http.response.start", **head})
                     while True:
-                        body = await _read(read)
+                        body = await _read_or_keep_alive(read)
                         await send(_make_body(body, more=True))
             with trio.move_on_after(END_S_MAX):
                 await send(_make_body(b"", more=False))
@@ -68,7 +68,7 @@ OpenStream = Callable[[AbstractContextManager[ReadEvents]], EventStream]
 """Makes a stream from a feed. Raises Problem if too many streams are open."""
 
 
-async def _read(read: ReadEvents) -> bytes:
+async def _read_or_keep_alive(read: ReadEvents) -> bytes:
     """The next events, or a comment after HEARTBEAT_S without any."""
     with trio.move_on_after(HEARTBEAT_S):
         return await read()

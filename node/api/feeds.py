@@ -112,19 +112,21 @@ class PeersSource:
 
     def __init__(self, service: NodeService) -> None:
         self._service = service
-        self._told: dict[str, tuple[object, ...]] | None = None
+        self._sent_states: dict[str, tuple[object, ...]] | None = None
 
     async def read(self) -> bytes:
         """The next events; waits for one."""
-        while self._told is not None:
+        while self._sent_states is not None:
             await trio.sleep(PEERS_EVERY_S)
             peers = (await self._service.peers()).peers
-            changed = [peer for peer in peers if self._told.get(peer.peer_id) != _get_state(peer)]
+            changed = [
+                peer for peer in peers if self._sent_states.get(peer.peer_id) != _get_state(peer)
+            ]
             if changed:
-                self._told.update({peer.peer_id: _get_state(peer) for peer in changed})
+                self._sent_states.update({peer.peer_id: _get_state(peer) for peer in changed})
                 return b"".join(_make_event("peer", peer) for peer in changed)
         snapshot = await self._service.peers()
-        self._told = {peer.peer_id: _get_state(peer) for peer in snapshot.peers}
+        self._sent_states = {peer.peer_id: _get_state(peer) for peer in snapshot.peers}
         return _make_event("peers", snapshot)
 
 

@@ -61,12 +61,12 @@ class Bucket:
         self._rate = rate
         self._size = size
         self._level = float(size)
-        self._at = 0.0
+        self._refilled_at = 0.0
 
     def take(self, now_s: float) -> bool:
         """Take one token, and return whether there was one. `now_s` is a monotonic time."""
-        self._level = min(self._size, self._level + (now_s - self._at) * self._rate)
-        self._at = now_s
+        self._level = min(self._size, self._level + (now_s - self._refilled_at) * self._rate)
+        self._refilled_at = now_s
         if self._level < 1:
             return False
         self._level -= 1
@@ -179,7 +179,7 @@ class Tokens:
         if (
             origin
             and origin not in (grant.origins if grant else ())
-            and self.book.names_origin(origin)
+            and self.book.allows_origin(origin)
         ):
             raise explain_origin()
 
@@ -225,7 +225,7 @@ class Guard:
         context_token = ASKER.set(None if grant is None else Asker(self._tokens.book, grant))
         lane.in_flight += 1
         try:
-            await self._pass(scope, receive, send, lane)
+            await self._forward(scope, receive, send, lane)
         except Problem as raised:  # the inner middleware raises it before any response is sent
             await send_problem(send, raised)
         finally:
@@ -265,7 +265,7 @@ class Guard:
         name: str | int
         if grant:
             name = grant.id
-        elif _is_free(scope):
+        elif _needs_no_token(scope):
             name = "nobody"
         else:
             name = "owner"
@@ -283,7 +283,7 @@ class Guard:
             self._lanes[name] = Lane(limits)
         return self._lanes[name]
 
-    async def _pass(self, scope: Scope, receive: Receive, send: Send, lane: Lane) -> None:
+    async def _forward(self, scope: Scope, receive: Receive, send: Send, lane: Lane) -> None:
         limit = self._body_bytes_max(scope["method"], scope["path"])
         received_bytes = 0
 
@@ -320,7 +320,7 @@ class Guard:
                 remedy=self._hosts.describe(),
                 status=421,
             )
-        grant = None if _is_free(scope) else self._tokens.find(scope, headers)
+        grant = None if _needs_no_token(scope) else self._tokens.find(scope, headers)
         if len(scope["raw_path"]) + len(scope["query_string"]) > TARGET_BYTES_MAX:
             detail = (
                 "the request's URL is too long: path and query may have at most"
@@ -375,7 +375,7 @@ def is_open(path: str) -> bool:
     return path in OPEN_PATHS or is_file(path)
 
 
-def _is_free(scope: Scope) -> bool:
+def _needs_no_token(scope: Scope) -> bool:
     return is_open(scope["path"]) and scope["method"] in ("GET", "HEAD")
 
 

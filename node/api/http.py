@@ -69,7 +69,7 @@ class HttpRules:
 
         async def send_with_headers(message: Message) -> None:
             if message["type"] == "http.response.start":
-                headers = _complete(message)
+                headers = _add_default_headers(message)
                 if not await body.finish():
                     headers.append((b"connection", b"close"))
                 message = {**message, "headers": headers}
@@ -80,7 +80,7 @@ class HttpRules:
         await self._app(scope, body.receive, send_with_headers)
 
 
-def _complete(message: Message) -> list[tuple[bytes, bytes]]:
+def _add_default_headers(message: Message) -> list[tuple[bytes, bytes]]:
     headers = MutableHeaders(raw=list(message["headers"]))
     headers.setdefault("cache-control", "no-store")
     headers.setdefault("x-content-type-options", "nosniff")

@@ -82,7 +82,7 @@ class OwnKeys:
             del self._under_way[key]
 
 
-async def _note(
+async def _record_progress(
     store: AnswerStore, key: str, make_record: Callable[..., KeptAnswer], begun: Begun
 ) -> None:
     await store.write(key, make_record(media=BEGUN, body=msgspec.msgpack.encode(begun)))
@@ -129,12 +129,12 @@ class Idempotent:
         `earlier` is the record left by an interrupted attempt, if there was one.
         """
         key, request = keyed
-        replay = _find_replay(scope)
+        replay = _find_replay_policy(scope)
         make_record = partial(KeptAnswer, request, is_routine=replay == "routine")
-        begun = None if earlier is None else _read_begun(earlier)
+        begun = None if earlier is None else _read_progress(earlier)
         if earlier is None:  # if a crash loses this record, the repeat starts afresh anyway
             await self._store.queue(key, make_record(media=NOTHING_BEGUN))
-        attempt = Asked(begun, partial(_note, self._store, key, make_record), key)
+        attempt = Asked(begun, partial(_record_progress, self._store, key, make_record), key)
         token = ASKED.set(None if replay == "resumed" else attempt)
         try:
             await self._app(scope, exchange.receive, exchange.send)
@@ -145,13 +145,15 @@ class Idempotent:
                 if response.status not in TEMPORARY and response.status != UNFINISHED:
                     if not attempt.is_known and response.status >= 400:
                         raise explain_unknown("the node stopped while processing it")
-                    record = self._hide(key, response) if replay == "secret" else response
-                    await self._keep(key, record)
+                    record = (
+                        self._withhold_secret(key, response) if replay == "secret" else response
+                    )
+                    await self._write_record(key, record)
                 elif attempt.begun is None:
-                    await self._keep(key, None)
+                    await self._write_record(key, None)
                 await _send(send, response)
 
-    def _hide(self, key: str, response: KeptAnswer) -> KeptAnswer:
+    def _withhold_secret(self, key: str, response: KeptAnswer) -> KeptAnswer:
         """Keep a response that may hold a secret in memory; return a stand-in for the disk."""
         if response.status >= 400:
             return response
@@ -159,12 +161,12 @@ class Idempotent:
         remedy = "remove the token or hook, and make another one"
         return make_done(response.request, "its secret is not kept", remedy)
 
-    async def _keep(self, key: str, record: KeptAnswer | None) -> None:
+    async def _write_record(self, key: str, record: KeptAnswer | None) -> None:
         with trio.CancelScope(shield=True):  # the request is done, so its record must be written
             await self._store.write(key, record)
 
 
-def _read_begun(record: KeptAnswer) -> Begun | None:
+def _read_progress(record: KeptAnswer) -> Begun | None:
     """The progress of an interrupted attempt, or None. Raises Problem if it was not recorded."""
     if record.media == NOTHING_BEGUN:
         return None
@@ -203,7 +205,7 @@ class _Answer:
         return self._head["status"], headers.get(b"content-type", ""), bytes(self._body)
 
 
-def _find_replay(scope: Scope) -> Replay:
+def _find_replay_policy(scope: Scope) -> Replay:
     route = find_route(scope["method"], scope["path"])
     return "stored" if route is None else route.replay
 
@@ -211,7 +213,7 @@ def _find_replay(scope: Scope) -> Replay:
 def _read_kept_key(scope: Scope) -> str | None:
     if scope["type"] != "http" or scope["method"] not in CHANGES:
         return None
-    return None if _find_replay(scope) == "never" else read_key(scope)
+    return None if _find_replay_policy(scope) == "never" else read_key(scope)
 
 
 def read_key(scope: Scope) -> str | None:

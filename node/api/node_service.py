@@ -94,7 +94,7 @@ class NodeService:
 
         Raises the Problem `not-found` if this node does not take part in that committee.
         """
-        place = self._find(committee)
+        place = self._find_place(committee)
         if place.id not in self._committees:
             self._committees[place.id] = CommitteeService(
                 place,
@@ -121,7 +121,7 @@ class NodeService:
     async def _settle(self, committee: bytes) -> None:
         await self.at(committee.hex()).news.settle()
 
-    def _find(self, committee: str) -> Place:
+    def _find_place(self, committee: str) -> Place:
         for place in self._node.places.values():
             if committee in (place.name, place.id.hex()):
                 return place
@@ -235,7 +235,7 @@ class NodeService:
 
         Problems: `not-found`, and the reasons in docs/spec/protocol-operations.md with `-` for `_`.
         """
-        place = self._find(parent)
+        place = self._find_place(parent)
         members = tuple(parse_peer_id(peer) for peer in terms.members)
         body = FormCommittee(terms.name, members, terms.bond, terms.free, terms.duration_ms)
         ordered = await order(place, body)
@@ -257,7 +257,7 @@ class NodeService:
                 status=409,
             )
         id_ = bytes.fromhex(committee)
-        ordered = await order(self._find(parent), ConsentCommittee(id_))
+        ordered = await order(self._find_place(parent), ConsentCommittee(id_))
         return _describe(ordered.request.digest, ordered.position, ordered.facts, id_)
 
     def _describe_main(self, main: Place) -> service.Committee:

@@ -34,7 +34,7 @@ class Origins:
         if (origin := headers.get(b"origin")) is None:
             await self._app(scope, receive, send)
             return
-        is_allowed = self._book.names_origin(origin.decode("latin-1"))
+        is_allowed = self._book.allows_origin(origin.decode("latin-1"))
 
         async def send_allowed(message: Message) -> None:
             if message["type"] == "http.response.start":

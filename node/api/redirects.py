@@ -7,7 +7,7 @@ proxy nor the Host header is trusted to give the node's own address.
 from fastapi import Request
 from starlette.routing import Match
 
-_PAGE = {"/dashboard": "./", "/dashboard/": "../"}
+_DASHBOARD_REDIRECTS = {"/dashboard": "./", "/dashboard/": "../"}
 
 
 def find_methods(request: Request, path: str) -> set[str]:
@@ -23,8 +23,8 @@ def find_methods(request: Request, path: str) -> set[str]:
 def find_nearby(request: Request) -> str | None:
     """A relative URL of the route that the request probably meant; None if there is none."""
     path = request.scope["path"]
-    if path in _PAGE:
-        return _PAGE[path]
+    if path in _DASHBOARD_REDIRECTS:
+        return _DASHBOARD_REDIRECTS[path]
     stripped = path.rstrip("/")
     if stripped == path or not find_methods(request, stripped):
         return None

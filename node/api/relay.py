@@ -51,16 +51,16 @@ class Relay(Response):
         headers: Mapping[str, str] | None = None,
     ) -> None:
         super().__init__()
-        self._make = produce
-        self._told = {"content-type": media, **(headers or {})}
+        self._produce = produce
+        self._response_headers = {"content-type": media, **(headers or {})}
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        outlet = Outlet(send, self._told)
+        outlet = Outlet(send, self._response_headers)
         problem = None
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_watch, receive, nursery.cancel_scope)
             try:
-                await self._make(outlet)
+                await self._produce(outlet)
             except Problem as raised:  # the nursery would wrap it in an exception group
                 problem = raised
             nursery.cancel_scope.cancel()

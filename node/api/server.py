@@ -160,7 +160,7 @@ class Api:
         # Routes are matched in order. Those for calls to sellers go first, as their latency matters
         # most.
         self.app.routes.sort(key=lambda route: not getattr(route, "path", "").startswith(CALLS))
-        self._watching = HttpRules(Watching(self.app))
+        self._monitoring_app = HttpRules(Watching(self.app))
         idempotent = Idempotent(self.app, node.kept_answers)
         tokens = Tokens(token, node.grants, Gate(self.app.routes))
         guard = Guard(idempotent, tokens, compute_body_bytes_max, hosts, limits)
@@ -172,15 +172,15 @@ class Api:
             for endpoint in feature.sockets
         }
         guarded = Origins(ModelErrors(guard), node.grants)
-        self._models = HttpRules(ModelPort(guarded))
+        self._models_app = HttpRules(ModelPort(guarded))
         requests = HttpRules(ModelPaths(guarded))
-        self._requests = CallSockets(requests, guard.admit, IDLE_S_MAX)
+        self._requests_app = CallSockets(requests, guard.admit, IDLE_S_MAX)
 
-    async def _guarded(self, scope: Scope, receive: Receive, send: Send) -> None:
+    async def _dispatch(self, scope: Scope, receive: Receive, send: Send) -> None:
         """The top-level ASGI application: serves features' WebSockets, and passes on all else."""
         endpoint = self._sockets.get(scope["path"]) if scope["type"] == "websocket" else None
         if endpoint is None or endpoint.subprotocol not in scope["subprotocols"]:
-            await self._requests(scope, receive, send)
+            await self._requests_app(scope, receive, send)
         else:
             serve_socket = partial(endpoint.serve, self._node.services)
             await self._guard.pass_socket(endpoint.route.method, serve_socket, scope, receive, send)
@@ -195,7 +195,7 @@ class Api:
         address, port = listener.getsockname()[:2]
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._mcp.run, make_url(address, port), self._stopping)
-            await nursery.start(self._run, self._guarded, listener)
+            await nursery.start(self._run, self._dispatch, listener)
             task_status.started(port)
 
     async def serve_watchers(
@@ -205,7 +205,7 @@ class Api:
         task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
     ) -> None:
         """Serve the monitoring routes on `listener`, the socket of `[api] watch_port`."""
-        await self._run(self._watching, listener, task_status=task_status)
+        await self._run(self._monitoring_app, listener, task_status=task_status)
 
     async def serve_models(
         self,
@@ -214,7 +214,7 @@ class Api:
         task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
     ) -> None:
         """Serve the model routes on `listener`, the socket of `[api] models_port`."""
-        await self._run(self._models, listener, task_status=task_status)
+        await self._run(self._models_app, listener, task_status=task_status)
 
     async def _run(
         self, app: ASGIApp, listener: socket.socket, *, task_status: trio.TaskStatus[None]
@@ -230,7 +230,7 @@ class Api:
         config.errorlog = logger
         config.loglevel = "WARNING"
         async with trio.open_nursery() as nursery:
-            await nursery.start(_with_trigger(self._stopping.wait), app, config)
+            await nursery.start(_with_shutdown_trigger(self._stopping.wait), app, config)
             # Hypercorn makes the socket inheritable for its own worker processes, which are not
             # used here. The processes that run tasks must not inherit it.
             os.set_inheritable(descriptor, False)
@@ -267,7 +267,7 @@ class Api:
         return EventStream(feed, self._streams, token, left_s)
 
 
-def _with_trigger(trigger: Callable[[], Any]) -> Callable[..., Any]:
+def _with_shutdown_trigger(trigger: Callable[[], Any]) -> Callable[..., Any]:
     async def run(
         app: Any, config: ServerConfig, *, task_status: trio.TaskStatus[list[str]]
     ) -> None:

@@ -14,7 +14,7 @@ from crdt import log
 from identity import schema
 from identity.errors import EconodeError
 from node.ledger.epoch_ends import list_ends
-from node.ledger.file import check_whole, damaged, open_readonly, walk_formed
+from node.ledger.file import check_not_light, damaged, open_readonly, walk_formed
 from node.ledger.reader import LOG_ENTRY_BYTES_MAX
 from node.ledger.rows import decode_list
 from node.problem import Problem, not_found
@@ -78,7 +78,7 @@ def export_logs(
     counts = Exported()
     with open_readonly(ledger) as connection:
         connection.execute("BEGIN")  # one snapshot for all queries
-        check_whole(connection, ledger)
+        check_not_light(connection, ledger)
         try:
             source = _Source(connection, ledger, network)
             header = source.make_header(committee, author)
@@ -126,7 +126,7 @@ class _Source:
 
     def list_records(self, header: LogsHeader) -> Iterator[AnyRecord]:
         for committee in header.committees:
-            yield from self._list_committee(committee)
+            yield from self._list_committee_records(committee)
         if header.peers == "none":
             return
         where = "" if header.author is None else "WHERE author = ?"
@@ -163,7 +163,7 @@ class _Source:
             lineage.insert(0, parent)
         return tuple(lineage)
 
-    def _list_committee(self, committee: bytes) -> Iterator[AnyRecord]:
+    def _list_committee_records(self, committee: bytes) -> Iterator[AnyRecord]:
         for end in list_ends(self._connection, committee):
             yield EpochEndRecord(committee, end)
         snapshots = self._read(
@@ -182,7 +182,7 @@ class _Source:
                 snapshot_position, *_ = snapshots[0]
                 if snapshot_position >= position:
                     break
-                yield from self._list_state(committee, snapshots.pop(0))
+                yield from self._list_snapshot_records(committee, snapshots.pop(0))
             header = log.Header(committee, position, *header_fields)
             items = tuple(
                 row[0]
@@ -201,9 +201,9 @@ class _Source:
             )
             yield from self._list_certificates(committee, position)
         for snapshot in snapshots:
-            yield from self._list_state(committee, snapshot)
+            yield from self._list_snapshot_records(committee, snapshot)
 
-    def _list_state(self, committee: bytes, row: Any) -> Iterator[AnyRecord]:
+    def _list_snapshot_records(self, committee: bytes, row: Any) -> Iterator[AnyRecord]:
         yield StateRecord(committee, *row)
         for (data,) in self._connection.execute(
             "SELECT data FROM chunks WHERE committee = ? AND position = ? ORDER BY item",

@@ -54,7 +54,7 @@ def prove_formed(
     that its member list is newer.
     """
     if about not in _SUBJECTS:
-        raise _refuse("only tasks and their results can be proven outside `main`")
+        raise _not_provable("only tasks and their results can be proven outside `main`")
     # This node verified the logs itself, so its anchor need not be checked for age.
     root = trust.anchor
     anchor_ms = trust.anchor.time_ms
@@ -62,7 +62,7 @@ def prove_formed(
     best: Proven | None = None
     members_ms = 0
     failures = []
-    for prove_members in (_show_formation, _show_state):
+    for prove_members in (_prove_by_formation, _prove_by_snapshot):
         try:
             members = prove_members(path, root, committee)
             _, anchor = read_members(members, committee, trust, anchor_ms)
@@ -74,14 +74,14 @@ def prove_formed(
             continue
         if best is None or anchor.time_ms > members_ms:
             combined = encode_formed_proof(FormedProof(members, facts))
-            best = replace(document, proof=_spell(combined))
+            best = replace(document, proof=_to_base64(combined))
             members_ms = anchor.time_ms
         if now_ms - members_ms < root.unbonding_ms // 2:
             break
     if best is None:
-        raise _refuse(f"`main` does not show the committee's members: {'; '.join(failures)}")
+        raise _not_provable(f"`main` does not show the committee's members: {'; '.join(failures)}")
     if now_ms - members_ms > root.unbonding_ms:
-        raise _refuse(_tell_age(now_ms - members_ms))
+        raise _not_provable(_describe_age(now_ms - members_ms))
     return best
 
 
@@ -97,9 +97,9 @@ def check_document(data: bytes, trust: Trust, now_ms: int, trusted: Collection[s
     members, facts = decode_formed_proof(combined)
     name, anchor = read_members(members, decode_bundle(facts).committee, trust, now_ms)
     if now_ms - anchor.time_ms > anchor.unbonding_ms:
-        raise InvalidSchema(_tell_age(now_ms - anchor.time_ms))
+        raise InvalidSchema(_describe_age(now_ms - anchor.time_ms))
     try:
-        inner = json.dumps({**parse_json(data.decode()), "proof": _spell(facts)})
+        inner = json.dumps({**parse_json(data.decode()), "proof": _to_base64(facts)})
     except ValueError as error:
         raise InvalidSchema(f"the file is not a saved API response with a proof: {error}") from None
     document = proven.check_document(inner.encode(), Trust(trust.genesis, anchor), now_ms)
@@ -112,7 +112,7 @@ def check_document(data: bytes, trust: Trust, now_ms: int, trusted: Collection[s
             f" accounts can form a committee; its members are {', '.join(document.members)}",
             remedy=f"if you trust them, add --trust {name}",
         )
-    return replace(document, proof=_spell(combined))
+    return replace(document, proof=_to_base64(combined))
 
 
 def _find_formed_proof(document: bytes) -> bytes | None:
@@ -122,7 +122,7 @@ def _find_formed_proof(document: bytes) -> bytes | None:
         proof = base64.b64decode(encoded, validate=True)
     except (msgspec.DecodeError, ValueError, RecursionError):
         return None
-    if is_formed_proof(proof) and _spell(proof) == encoded:
+    if is_formed_proof(proof) and _to_base64(proof) == encoded:
         return proof
     return None
 
@@ -159,7 +159,7 @@ def read_members(proof: bytes, committee: bytes, trust: Trust, now_ms: int) -> t
     )
 
 
-def _show_formation(path: Path, root: Anchor, committee: bytes) -> bytes:
+def _prove_by_formation(path: Path, root: Anchor, committee: bytes) -> bytes:
     with open_readonly(path) as connection:
         connection.execute("BEGIN")
         reader = ProofReader(connection, path, root.committee)
@@ -171,24 +171,24 @@ def _show_formation(path: Path, root: Anchor, committee: bytes) -> bytes:
         for position, item, data in rows.fetchall():
             if getattr(decode_fact(data), "committee", None) == committee:
                 return encode_bundle(reader.prove_item(root.network, position, item))
-    raise _refuse("this node's copy of its log lacks the formation")
+    raise _not_provable("this node's copy of its log lacks the formation")
 
 
-def _show_state(path: Path, root: Anchor, _: bytes) -> bytes:
+def _prove_by_snapshot(path: Path, root: Anchor, _: bytes) -> bytes:
     return prove_about(path, root.network, root.committee, "account", "")
 
 
-def _spell(proof: bytes) -> str:
+def _to_base64(proof: bytes) -> str:
     return base64.b64encode(proof).decode()
 
 
-def _tell_age(age_ms: int) -> str:
+def _describe_age(age_ms: int) -> str:
     return (
         f"what `main` has certified of the committee's members is {age_ms // _DAY_MS} days old:"
         " former members may sign anything"
     )
 
 
-def _refuse(detail: str) -> Problem:
+def _not_provable(detail: str) -> Problem:
     remedy = "check that committee's decisions with `econode ledger verify`"
     return Problem("not-provable", detail, remedy=remedy, status=409)

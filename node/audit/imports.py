@@ -75,9 +75,9 @@ def import_archive(
     The caller must hold the lock of the node's home. `now_ms` is the wall clock. Raises Problem if
     the file fails verification or contradicts the ledger; data merged before that stays.
     """
-    for leftover in target.parent.glob(f"{_FOLDER}*"):
+    for leftover in target.parent.glob(f"{_TEMP_FOLDER_PREFIX}*"):
         shutil.rmtree(leftover)  # left by an import that was killed
-    with tempfile.TemporaryDirectory(dir=target.parent, prefix=_FOLDER) as folder:
+    with tempfile.TemporaryDirectory(dir=target.parent, prefix=_TEMP_FOLDER_PREFIX) as folder:
         tell("checking the file")
         header, report = load_and_check(source, Path(folder), genesis)
         if header is None or not report.is_valid:
@@ -92,19 +92,19 @@ def import_archive(
             )
         tell("adding what is new")
         merger = _Merger(genesis, header, now_ms)
-        run_with_loop(merger.run, Path(folder) / _NAME, target)
-    return merger.done
+        run_with_loop(merger.run, Path(folder) / _TEMP_LEDGER_NAME, target)
+    return merger.counts
 
 
-_NAME = "archive.sqlite3"
-_FOLDER = ".import-"
+_TEMP_LEDGER_NAME = "archive.sqlite3"
+_TEMP_FOLDER_PREFIX = ".import-"
 
 
 def load_and_check(
     source: Path, folder: Path, genesis: Genesis
 ) -> tuple[LogsHeader | None, Report]:
     """Load an exported file into a new ledger in `folder`, and verify that ledger."""
-    ledger_path = folder / _NAME
+    ledger_path = folder / _TEMP_LEDGER_NAME
     try:
         header = load_archive(source, ledger_path, genesis)
     except InvalidArchive as error:
@@ -137,7 +137,7 @@ class _Merger:
     """Adds one checked ledger to another."""
 
     def __init__(self, genesis: Genesis, header: LogsHeader, now_ms: int) -> None:
-        self.done = Imported(committees=list(header.committees))
+        self.counts = Imported(committees=list(header.committees))
         self._genesis = genesis
         self._header = header
         self._now_ms = now_ms
@@ -175,7 +175,7 @@ class _Merger:
         ]
         if imported_hash == local_hash:
             return
-        conflict = await self._find_two_heads(committee, imported, local)
+        conflict = await self._find_conflicting_certificates(committee, imported, local)
         if conflict is None:
             raise Problem(
                 "conflicting-logs",
@@ -198,7 +198,7 @@ class _Merger:
             status=409,
         )
 
-    async def _find_two_heads(
+    async def _find_conflicting_certificates(
         self, committee: bytes, imported: Ledger, local: Ledger
     ) -> Evidence | None:
         start = 0
@@ -228,7 +228,7 @@ class _Merger:
                 if not snapshots:
                     return
                 state = snapshots.pop(0)
-                await self._begin(state, imported, local)
+                await self._import_snapshot(state, imported, local)
                 position = state.position
                 continue
             for batch in batches:
@@ -236,17 +236,17 @@ class _Merger:
                     break
                 await local.append_wait(batch)
                 position = batch.position
-                self.done.batches += 1
+                self.counts.batches += 1
             snapshots = [state for state in snapshots if state.position > position]
 
-    async def _begin(self, state: StoredState, imported: Ledger, local: Ledger) -> None:
+    async def _import_snapshot(self, state: StoredState, imported: Ledger, local: Ledger) -> None:
         slot = (state.committee, state.position)
         chunks = await imported.read_chunks(*slot)
         await local.keep_state(TransferBegun(*slot, state.certificate, state.size, state.root))
         for index, data in sorted(chunks.items()):
             await local.keep_state(ChunkFetched(*slot, index, data))
         await local.begin(make_transferred(self._genesis, state, chunks))
-        self.done.states += 1
+        self.counts.states += 1
 
     async def _merge_certificates(self, committee: bytes, imported: Ledger, local: Ledger) -> None:
         start = 0
@@ -258,7 +258,7 @@ class _Merger:
                 if not is_known and await _get_head(local, committee, position) is not None:
                     await local.wait_room(len(data))
                     local.put_certificate(committee, position, data)
-                    self.done.certificates += 1
+                    self.counts.certificates += 1
             start = certificates[-1][0] + 1
 
     # --- peers --------------------------------------------------------------------------------
@@ -271,26 +271,28 @@ class _Merger:
         } | imported_forks.keys()
         for author in sorted(authors):
             if not await local.has_account(author):
-                self.done.skipped_authors += 1
+                self.counts.skipped_authors += 1
                 continue
             replica = Replica(Prover(self._network, {}))
-            async for _ in _fold(author, local, local_forks.get(author, []), replica):
+            async for _ in _replay_into(author, local, local_forks.get(author, []), replica):
                 pass
-            async for change in _fold(author, imported, imported_forks.get(author, []), replica):
-                await self._keep(author, change, local)
+            async for change in _replay_into(
+                author, imported, imported_forks.get(author, []), replica
+            ):
+                await self._store_change(author, change, local)
 
-    async def _keep(self, author: bytes, change: Change, local: Ledger) -> None:
+    async def _store_change(self, author: bytes, change: Change, local: Ledger) -> None:
         if change.begun is not None:
             local.append_log_entry(change.begun.entry, change.begun.proof)
         for proven in change.entries:
             await local.wait_room(proven.count_bytes())
             local.append_log_entry(proven.entry, proven.proof)
-            self.done.entries += 1
+            self.counts.entries += 1
         if change.fork is not None:
             data = change.fork.encode()
             await local.wait_room(len(data))
             local.put_fork(author, change.fork.position, data)
-            self.done.forks += 1
+            self.counts.forks += 1
 
 
 async def _read_forks(ledger: Ledger) -> dict[bytes, list[bytes]]:
@@ -300,7 +302,7 @@ async def _read_forks(ledger: Ledger) -> dict[bytes, list[bytes]]:
     return forks
 
 
-async def _fold(
+async def _replay_into(
     author: bytes, ledger: Ledger, forks: list[bytes], replica: Replica
 ) -> AsyncIterator[Change]:
     """Merge an author's log and fork proofs from a ledger into `replica`, yielding changes."""

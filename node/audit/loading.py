@@ -85,7 +85,7 @@ class _Loader:
         self.header: LogsHeader | None = None
         self._genesis = genesis
         self._network = genesis.compute_network_id()
-        self._state: tuple[StateRecord, dict[int, bytes]] | None = None
+        self._partial_snapshot: tuple[StateRecord, dict[int, bytes]] | None = None
 
     async def run(self, file: BinaryIO, target: Path) -> None:
         async with Ledger.open(target, self._network) as ledger:
@@ -94,14 +94,14 @@ class _Loader:
 
     async def _load(self, records: Iterator[AnyRecord], ledger: Ledger) -> None:
         for record in records:
-            if self._state is not None and not isinstance(record, ChunkRecord):
+            if self._partial_snapshot is not None and not isinstance(record, ChunkRecord):
                 raise InvalidSchema("a snapshot of the ledger's state lacks some of its chunks")
-            await self._take(record, ledger)
+            await self._load_record(record, ledger)
             self.count += 1
-        if self._state is not None:
+        if self._partial_snapshot is not None:
             raise InvalidSchema("a snapshot of the ledger's state lacks some of its chunks")
 
-    async def _take(self, record: AnyRecord, ledger: Ledger) -> None:
+    async def _load_record(self, record: AnyRecord, ledger: Ledger) -> None:
         match record:
             case LogsHeader():
                 if record.network != self._network:
@@ -117,7 +117,7 @@ class _Loader:
                 ledger.put_certificate(record.committee, record.position, record.certificate)
             case StateRecord():
                 self._check_committee(record.committee)
-                self._state = (record, {})
+                self._partial_snapshot = (record, {})
                 await ledger.keep_state(
                     TransferBegun(
                         record.committee,
@@ -128,7 +128,7 @@ class _Loader:
                     )
                 )
             case ChunkRecord():
-                await self._take_chunk(record, ledger)
+                await self._load_chunk(record, ledger)
             case EntryRecord():
                 self._check_author(record.entry.header.author)
                 await ledger.wait_room(sum(map(len, record.entry.items)))
@@ -168,17 +168,17 @@ class _Loader:
         if self.header.peers == "none" or self.header.author not in (None, author):
             raise InvalidSchema("the record belongs to a peer that the file's header does not name")
 
-    async def _take_chunk(self, record: ChunkRecord, ledger: Ledger) -> None:
-        if self._state is None:
+    async def _load_chunk(self, record: ChunkRecord, ledger: Ledger) -> None:
+        if self._partial_snapshot is None:
             raise InvalidSchema(
                 "the record is a chunk of a snapshot, but no snapshot begins before it"
             )
-        state, chunks = self._state
+        state, chunks = self._partial_snapshot
         slot = (state.committee, state.position)
         await ledger.keep_state(ChunkFetched(*slot, len(chunks), record.data))
         chunks[len(chunks)] = record.data
         if len(chunks) == count_chunks(state.size):
-            self._state = None
+            self._partial_snapshot = None
             await ledger.begin(make_transferred(self._genesis, to_stored(state), chunks))
 
 

@@ -32,7 +32,7 @@ def check_result(path: Path, proven: Proven) -> None:
     outputs = {fact.get("output") for fact in proven.facts}
     proven_digests = {proven.item.output} if proven.item else outputs
     if hashlib.sha256(data).hexdigest() not in proven_digests:
-        originals = _undo_saving(data)
+        originals = _guess_originals(data)
         raise Problem(
             "another-result",
             "the file differs from the proven result only in its byte order mark or line endings;"
@@ -46,7 +46,7 @@ def check_result(path: Path, proven: Proven) -> None:
         )
 
 
-def _undo_saving(data: bytes) -> list[bytes]:
+def _guess_originals(data: bytes) -> list[bytes]:
     """Guess the file's original bytes, in case an editor changed its byte order mark or line
     endings. Returns all candidates.
     """

@@ -17,7 +17,7 @@ from identity.certificate import Certificate
 from identity.errors import EconodeError
 from node.audit.proven import is_about_cell, split_cell
 from node.ledger.epoch_ends import list_ends
-from node.ledger.file import check_whole, damaged, find_begin, not_held, open_readonly
+from node.ledger.file import check_not_light, damaged, find_begin, not_held, open_readonly
 from node.ledger.rows import compute_id_range
 from node.problem import Problem
 from protocols.light import (
@@ -101,11 +101,13 @@ class ProofReader:
     """
 
     def __init__(self, connection: sqlite3.Connection, path: Path, committee: bytes) -> None:
-        check_whole(connection, path)
+        check_not_light(connection, path)
         self._connection = connection
         self._path = path
         self._committee = committee
-        self._ends = {end.entry.header.position: end for end in list_ends(connection, committee)}
+        self._epoch_ends = {
+            end.entry.header.position: end for end in list_ends(connection, committee)
+        }
 
     def prove(self, network: bytes, task: str, position: int) -> Bundle:
         id_ = None
@@ -193,7 +195,7 @@ class ProofReader:
             (self._committee,),
         ).fetchone()
         if row is None:
-            raise _no_state()
+            raise _no_snapshot()
         position, certificate, size = row
         if size > STATE_BYTES_MAX:
             raise Problem(
@@ -261,7 +263,7 @@ class ProofReader:
         """
         ends = self._list_epoch_ends(certified)[:epoch]
         if len(ends) != epoch:
-            raise _not_whole(certified)
+            raise _epoch_missing(certified)
         return tuple(map(self.prove_epoch, ends))
 
     def _find_task(self, prefix: str) -> tuple[bytes, int]:
@@ -296,8 +298,8 @@ class ProofReader:
 
     def prove_epoch(self, end: int) -> EpochEnd:
         """The proof of the entry at position `end`, which ended an epoch."""
-        if end in self._ends:
-            return self._ends[end]
+        if end in self._epoch_ends:
+            return self._epoch_ends[end]
         items = self._read_items(end)
         certified, certificate = self.find_certificate(end)
         if certified != end or find_epoch_began(items) is None:
@@ -327,7 +329,7 @@ class ProofReader:
             "ORDER BY position LIMIT ?",
             (self._committee, after, before, count),
         )
-        stored_ends = {position for position in self._ends if after < position < before}
+        stored_ends = {position for position in self._epoch_ends if after < position < before}
         return sorted(stored_ends | {row[0] for row in rows})[:count]
 
     def find_certificate(self, position: int) -> tuple[int, bytes]:
@@ -363,7 +365,7 @@ class ProofReader:
         return [row[0] for row in rows]
 
 
-def _no_state() -> Problem:
+def _no_snapshot() -> Problem:
     return Problem(
         "not-certified",
         "no quorum has certified a snapshot of this committee's state yet",
@@ -373,7 +375,7 @@ def _no_state() -> Problem:
     )
 
 
-def _not_whole(position: int) -> Problem:
+def _epoch_missing(position: int) -> Problem:
     return Problem(
         "epoch-not-held",
         f"this node skipped a change of membership before position {position} of the log (it"

@@ -135,12 +135,12 @@ def check_document(data: bytes, trust: Trust, now_ms: int) -> Proven:
             f"the file is not a saved API response with a proof: {reason}"
         ) from None
     rebuilt = make_document(claimed.about, claimed.id, proof, trust, now_ms, claimed.item or None)
-    if _sort(data) != _sort(msgspec.json.encode(rebuilt)):
+    if _canonical_json(data) != _canonical_json(msgspec.json.encode(rebuilt)):
         raise InvalidSchema("the document's content does not match its proof")
     return rebuilt
 
 
-def _sort(data: bytes) -> str:
+def _canonical_json(data: bytes) -> str:
     """Canonicalise a JSON text. Raises InvalidSchema if an object has a duplicate key."""
     try:
         return json.dumps(parse_json(data.decode()), sort_keys=True)

@@ -45,7 +45,7 @@ _AUCTION_ENDING = ("auction_cancelled", "auction_ended", "delivery_ended")
 its last (`crdt.auctions.fold_auction`).
 """
 _LOG_TABLES = ("records", "entries", "batches")
-_GUARD_BY_GAPS = (
+_LIGHT_DELETE_TRIGGER = (
     "DROP TRIGGER {0}_delete",
     (
         "CREATE TRIGGER {0}_delete BEFORE DELETE ON {0} WHEN NOT EXISTS "
@@ -195,7 +195,7 @@ async def prune_excerpts(ledger: Ledger, committee: bytes, until_ms: int) -> Non
         return
     await ledger.change(
         [
-            *((sql.format(table), [()]) for table in _LOG_TABLES for sql in _GUARD_BY_GAPS),
+            *((sql.format(table), [()]) for table in _LOG_TABLES for sql in _LIGHT_DELETE_TRIGGER),
             ("DELETE FROM excerpt_gaps WHERE last <= ?", [(position,)]),
             ("INSERT INTO excerpt_gaps VALUES (1, ?)", [(position,)]),
             *_build_slice(committee, 0, position, position),

@@ -36,19 +36,19 @@ class Pruner:
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self._ledger_ms = node.config.ledger.retention_hours * HOUR_MS
-        self._blob_ms = node.config.storage.blob_retention_hours * HOUR_MS
+        self._ledger_retention_ms = node.config.ledger.retention_hours * HOUR_MS
+        self._blob_retention_ms = node.config.storage.blob_retention_hours * HOUR_MS
 
     async def run(self) -> None:
         """Prune until cancelled. Raises LedgerError."""
         while True:
             await trio.to_thread.run_sync(tidy, self._node.home)
-            if self._ledger_ms:
+            if self._ledger_retention_ms:
                 for committee in list(self._node.places):
                     await self._prune(committee)
-            if self._blob_ms:
+            if self._blob_retention_ms:
                 store = self._node.blobs.store
-                count = await store.expire(read_clock_ms() / 1_000, self._blob_ms / 1_000)
+                count = await store.expire(read_clock_ms() / 1_000, self._blob_retention_ms / 1_000)
                 if count:
                     logger.info(
                         "%d blobs were older than the retention",
@@ -60,15 +60,17 @@ class Pruner:
     async def _prune(self, committee: bytes) -> None:
         node = self._node
         if node.ledger.is_light:
-            await prune_excerpts(node.ledger, committee, read_clock_ms() - self._ledger_ms)
+            await prune_excerpts(
+                node.ledger, committee, read_clock_ms() - self._ledger_retention_ms
+            )
             return
-        target = await self._find(committee, 1)
+        target = await self._find_snapshot(committee, 1)
         if target is None:
             return
         states = {id_: place.chain.state for id_, place in node.places.items()}
         obstacle = await find_hindrance(node.ledger, states, committee, target.position)
         if obstacle:
-            target = await self._find(committee, HELD_RETENTIONS)
+            target = await self._find_snapshot(committee, HELD_RETENTIONS)
             logger.log(
                 logging.INFO if target is None else logging.WARNING,
                 "committee %s is not pruned up to its retention: %s%s",
@@ -88,8 +90,8 @@ class Pruner:
             extra=about("ledger_pruned", position=pruned.position),
         )
 
-    async def _find(self, committee: bytes, retentions: int) -> StoredState | None:
-        until_ms = read_clock_ms() - retentions * self._ledger_ms
+    async def _find_snapshot(self, committee: bytes, retentions: int) -> StoredState | None:
+        until_ms = read_clock_ms() - retentions * self._ledger_retention_ms
         return await find_target(self._node.ledger, committee, before=None, until_ms=until_ms)
 
 

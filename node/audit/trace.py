@@ -107,7 +107,7 @@ def trace(
 ID_DIGITS = 64
 
 
-def _fill(prefix: str, digit: str) -> bytes:
+def _pad_id(prefix: str, digit: str) -> bytes:
     """The id that continues `prefix` with `digit`: "0" gives the lowest, "f" the highest."""
     return bytes.fromhex(prefix.ljust(ID_DIGITS, digit))
 
@@ -121,7 +121,7 @@ def _read(path: Path, committee: bytes, prefix: str) -> tuple[bytes, list[_Row]]
             "ON e.committee = r.committee AND e.position = r.position "
             "WHERE r.committee = ? AND r.task BETWEEN ? AND ? "
             "ORDER BY r.position, r.item LIMIT ?",
-            (committee, _fill(prefix, "0"), _fill(prefix, "f"), FACTS_MAX),
+            (committee, _pad_id(prefix, "0"), _pad_id(prefix, "f"), FACTS_MAX),
         ).fetchall()
     tasks = {row[0] for row in rows}
     if len(tasks) > 1:

@@ -27,7 +27,7 @@ from identity.errors import EconodeError
 from node.audit.verify_committee import CommitteeCheck
 from node.audit.verify_logs import check_evidence, check_logs
 from node.ledger.epoch_ends import has_ends
-from node.ledger.file import check_whole
+from node.ledger.file import check_not_light
 from node.ledger.ledger import check_network, check_version
 from node.ledger.migrations import connect_readonly
 from node.ledger.rows import LedgerError
@@ -40,7 +40,7 @@ from protocols.genesis import MAIN_COMMITTEE, Founding, Genesis
 from protocols.pbft.application import Application
 
 FINDINGS_MAX = 100
-_DAMAGED = (sqlite3.Error, UnicodeDecodeError)  # sqlite3 raises the latter for damaged names
+_DAMAGE_ERRORS = (sqlite3.Error, UnicodeDecodeError)  # sqlite3 raises the latter for damaged names
 
 
 class ReplayApplication(Application, Protocol):
@@ -228,15 +228,15 @@ def verify_ledger(
     with closing(_open(path)) as connection:
         try:
             _check_file(connection, str(path), network)
-            check_whole(connection, Path(path))
+            check_not_light(connection, Path(path))
             if not _check_pages(connection, report):
                 return report  # a damaged file's rows mean nothing
-            walk = _Walk(connection, report, make_application)
+            walk = _CommitteeWalk(connection, report, make_application)
             walk.check(MAIN_COMMITTEE, genesis, committee)
-            _report_strangers(connection, set(walk.voters), report)
+            _report_unknown_committees(connection, set(walk.voters), report)
             check_logs(connection, Prover(network, walk.voters), report)
             check_evidence(connection, network, walk.find_committee, report)
-        except _DAMAGED as error:
+        except _DAMAGE_ERRORS as error:
             report.add("file", str(path), f"cannot be read: {error}")
     return report
 
@@ -274,7 +274,7 @@ def _check_pages(connection: sqlite3.Connection, report: Report) -> bool:
     return report.problems == 0
 
 
-class _Walk:
+class _CommitteeWalk:
     """Checks a committee, then those that it formed and this ledger holds, and so on."""
 
     def __init__(
@@ -296,7 +296,7 @@ class _Walk:
             check.run(self._make_application(founding, committee))
             self.voters[committee.id] = make_epochs(check.committees)
             self._committees[committee.id] = check.committees
-            _finish(part, check)
+            _record_totals(part, check)
             prefix = "" if name == MAIN_COMMITTEE else f"{name}/"
             for position, fact in check.formed:
                 if fact.committee not in self.voters and self._holds(fact.committee):
@@ -319,7 +319,7 @@ class _Walk:
         return rows.fetchone() is not None
 
 
-def _report_strangers(
+def _report_unknown_committees(
     connection: sqlite3.Connection, known: Collection[bytes], report: Report
 ) -> None:
     placeholders = ", ".join("?" * len(known))
@@ -330,7 +330,9 @@ def _report_strangers(
             tuple(known),
         )
         for committee, value in rows:
-            report.add(table, f"{_show(committee)}/{_show(value)}", "of an unknown committee")
+            report.add(
+                table, f"{_format_key(committee)}/{_format_key(value)}", "of an unknown committee"
+            )
 
 
 def _list_tables(connection: sqlite3.Connection) -> Iterator[tuple[str, str]]:
@@ -344,11 +346,11 @@ def _list_tables(connection: sqlite3.Connection) -> Iterator[tuple[str, str]]:
     yield "balances", "account"
 
 
-def _show(value: Any) -> str:
+def _format_key(value: Any) -> str:
     return value.hex()[:16] if isinstance(value, bytes) else str(value)
 
 
-def _finish(part: Part, check: CommitteeCheck) -> None:
+def _record_totals(part: Part, check: CommitteeCheck) -> None:
     part.epoch = check.committees[-1].epoch
     part.totals = check.stake.totals()
     part.is_conserved = check.stake.is_conserved() and all(

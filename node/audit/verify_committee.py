@@ -80,16 +80,16 @@ class CommitteeCheck:
         self._tasks: dict[bytes, TaskRow] = {}
         self._auctions: dict[bytes, AuctionRow] = {}
         """The open tasks and auctions. Ended ones are compared at once, to bound memory."""
-        self._older: dict[bytes, str] = {}
+        self._auctions_from_gap: dict[bytes, str] = {}
         """The auctions that were open in the snapshot after a gap, each with its state there. Their
         earlier records are missing.
         """
-        self._movable: set[bytes] = set()
+        self._maybe_postponed: set[bytes] = set()
         """The tasks and auctions of that snapshot, if an outage may have postponed their times."""
-        self._ended = {"tasks": 0, "auctions": 0}
-        self._accounts = 0
-        self._states = StateCheck(connection, self.committees, self._add)
-        self._ends: dict[int, EpochEnd] = {}
+        self._ended_counts = {"tasks": 0, "auctions": 0}
+        self._account_row_count = 0
+        self._states = StateCheck(connection, self.committees, self._add_finding)
+        self._epoch_ends: dict[int, EpochEnd] = {}
         """The proofs of membership changes in the table `epoch_ends`, by position."""
 
     def run(self, application: Replay) -> None:
@@ -110,7 +110,11 @@ class CommitteeCheck:
                 application, _join(batches, entries, _group(records))
             )
         last_snapshot = self._states.find_begin(expected)
-        snapshot_head = None if last_snapshot is None else self._begin(last_snapshot, application)
+        snapshot_head = (
+            None
+            if last_snapshot is None
+            else self._resume_from_snapshot(last_snapshot, application)
+        )
         if last_snapshot is not None and snapshot_head is not None:
             expected = last_snapshot + 1
             previous = snapshot_head
@@ -130,9 +134,11 @@ class CommitteeCheck:
         previous = log.GENESIS_PREVIOUS
         for position, position_rows in positions:
             if position != expected:
-                snapshot_head = self._begin(position - 1, application)
+                snapshot_head = self._resume_from_snapshot(position - 1, application)
                 if snapshot_head is None:
-                    self._add("entries", f"{expected}", f"missing; the next position is {position}")
+                    self._add_finding(
+                        "entries", f"{expected}", f"missing; the next position is {position}"
+                    )
                     replay = None
                 else:
                     replay = application
@@ -148,12 +154,12 @@ class CommitteeCheck:
                 self._compare(position, outcome, entry, items)
             time_ms = entry[2] if entry else 0
             for item, data in enumerate(items):
-                self._fold(position, item, data, time_ms)
+                self._apply_fact(position, item, data, time_ms)
             self._states.compare(position, replay)
             self._report.note_held(position)
         return expected, previous
 
-    def _begin(self, position: int, application: Replay) -> bytes | None:
+    def _resume_from_snapshot(self, position: int, application: Replay) -> bytes | None:
         """Continue from the snapshot at `position`; returns its head, or None if it is unproven."""
         self._follow_ends(position)
         checkpoint = self._states.begin(position, application)
@@ -166,22 +172,22 @@ class CommitteeCheck:
         self.stake.restore(application.list_balances(), ())
         self._tasks = {row.task: row for row in application.list_tasks()}
         self._auctions = {row.auction: row for row in application.list_auctions()}
-        self._older = {row.auction: row.state for row in self._auctions.values()}
+        self._auctions_from_gap = {row.auction: row.state for row in self._auctions.values()}
         if application.get_committee().rules.paused_deadlines:
-            self._movable = {*self._tasks, *self._auctions}
+            self._maybe_postponed = {*self._tasks, *self._auctions}
         return checkpoint.head
 
     def _read_ends(self) -> None:
         try:
             ends = list_ends(self._connection, self._committee.id)
         except LedgerError as error:
-            self._add("epoch_ends", "all", str(error))
+            self._add_finding("epoch_ends", "all", str(error))
         else:
-            self._ends = {end.entry.header.position: end for end in ends}
+            self._epoch_ends = {end.entry.header.position: end for end in ends}
 
     def _follow_ends(self, position: int) -> None:
         """Follow the membership changes in a gap of the log, up to the snapshot at `position`."""
-        for end_position, end in sorted(self._ends.items()):
+        for end_position, end in sorted(self._epoch_ends.items()):
             try:
                 if end_position < position and light.read_ended(end) == self._committee.epoch:
                     self._committee = light.follow_end(self._committee, end)
@@ -191,7 +197,7 @@ class CommitteeCheck:
 
     def _check_ends(self) -> None:
         by_epoch = {committee.epoch: committee for committee in self.committees}
-        for position, end in self._ends.items():
+        for position, end in self._epoch_ends.items():
             try:
                 epoch = light.read_ended(end)
                 if epoch not in by_epoch:
@@ -205,7 +211,7 @@ class CommitteeCheck:
                         " log"
                     )
             except InvalidBytes as error:
-                self._add("epoch_ends", f"{position}", str(error))
+                self._add_finding("epoch_ends", f"{position}", str(error))
 
     def _read(
         self, table: str, columns: str, order: str = "position"
@@ -215,7 +221,7 @@ class CommitteeCheck:
             (self._committee.id,),
         )
 
-    def _add(self, table: str, row: str, problem: str) -> None:
+    def _add_finding(self, table: str, row: str, problem: str) -> None:
         self._report.add(table, f"{self._committee.id.hex()[:16]}/{row}", problem)
 
     def _check_records(self, position: int, rows: list[Row]) -> list[bytes]:
@@ -225,19 +231,19 @@ class CommitteeCheck:
             self._report.records += 1
             row = f"{position}/{item}"
             if item != len(items):
-                self._add("records", row, f"item {len(items)} is missing before it")
+                self._add_finding("records", row, f"item {len(items)} is missing before it")
             chained = chain_record(self._hash, self._committee.id, position, item, data)
             if chained != digest:
-                self._add("records", row, "its hash does not chain it to the row before")
+                self._add_finding("records", row, "its hash does not chain it to the row before")
             self._hash = digest
             items.append(data)
             try:
                 fact = decode_fact(data)
             except InvalidBytes as error:
-                self._add("records", row, f"not a fact: {error}")
+                self._add_finding("records", row, f"not a fact: {error}")
                 continue
             if (kind, task) != (get_kind(fact).encode(), get_subject(fact)):
-                self._add("records", row, "its kind or task is not that of the fact")
+                self._add_finding("records", row, "its kind or task is not that of the fact")
         return items
 
     def _check_entry(
@@ -245,22 +251,22 @@ class CommitteeCheck:
     ) -> bytes:
         """Check an entry's link, hash and root; returns the hash that the next entry links to."""
         if entry is None:
-            self._add("entries", f"{position}", "missing")
+            self._add_finding("entries", f"{position}", "missing")
             return previous
         _, linked, time_ms, root, digest = entry
         header = log.Header(self._committee.id, position, linked, time_ms, root)
         if linked != previous:
-            self._add("entries", f"{position}", "does not link to the entry before")
+            self._add_finding("entries", f"{position}", "does not link to the entry before")
         if header.hash() != digest:
-            self._add("entries", f"{position}", "its hash is not that of its header")
+            self._add_finding("entries", f"{position}", "its hash is not that of its header")
         if log.compute_root(items) != root:
-            self._add("entries", f"{position}", "its root is not that of its records")
+            self._add_finding("entries", f"{position}", "its root is not that of its records")
         return bytes(digest)
 
     def _check_batch(self, position: int, batch: Row | None) -> list[Request] | None:
         """Check a batch's signatures; returns its operations, or None if it cannot be executed."""
         if batch is None:
-            self._add("batches", f"{position}", "missing")
+            self._add_finding("batches", f"{position}", "missing")
             return None
         self._report.batches += 1
         _, digest, time_ms, operations, proof = batch
@@ -276,19 +282,19 @@ class CommitteeCheck:
                     "the stored hash of a batch of operations does not match the batch's"
                     " operations and time"
                 )
-            check_commit_proof(self._committee, position, digest, statements, self._check)
+            check_commit_proof(self._committee, position, digest, statements, self._check_signature)
         except EconodeError as error:
-            self._add("batches", f"{position}", str(error))
+            self._add_finding("batches", f"{position}", str(error))
             return None
         self._report.operations += len(loaded)
         return loaded
 
     def _load(self, data: bytes) -> Request:
         request, statement = parse_request(data, self._committee)
-        self._check(statement)
+        self._check_signature(statement)
         return request
 
-    def _check(self, statement: Statement) -> None:
+    def _check_signature(self, statement: Statement) -> None:
         statement.check(self._committee.network)
 
     def _replay(
@@ -302,12 +308,12 @@ class CommitteeCheck:
         if application is None:
             return None
         if requests is None or batch is None:
-            self._add("batches", f"{position}", "the replay stops here")
+            self._add_finding("batches", f"{position}", "the replay stops here")
             return None
         _, digest, time_ms, _, _ = batch
         if position == 0:
             if time_ms != application.genesis_entry.header.time_ms:
-                self._add("batches", "0", "its time is not that of the genesis")
+                self._add_finding("batches", "0", "its time is not that of the genesis")
             return application.genesis_entry
         entry = application.execute(position, time_ms, digest, requests).entry
         self._note_epoch(application)
@@ -323,10 +329,10 @@ class CommitteeCheck:
     ) -> None:
         if len(outcome.items) != len(items):
             problem = f"the replay gives {len(outcome.items)} records, not {len(items)}"
-            self._add("records", f"{position}", problem)
+            self._add_finding("records", f"{position}", problem)
         for item, (stored, replayed) in enumerate(zip(items, outcome.items, strict=False)):
             if stored != replayed:
-                self._add("records", f"{position}/{item}", "the replay gives another fact")
+                self._add_finding("records", f"{position}/{item}", "the replay gives another fact")
         header = outcome.header
         if entry is not None and entry[1:] != (
             header.previous,
@@ -334,16 +340,18 @@ class CommitteeCheck:
             header.root,
             header.hash(),
         ):
-            self._add("entries", f"{position}", "the replay gives another entry")
+            self._add_finding("entries", f"{position}", "the replay gives another entry")
 
-    def _fold(self, position: int, item: int, data: bytes, time_ms: int) -> None:
+    def _apply_fact(self, position: int, item: int, data: bytes, time_ms: int) -> None:
         try:
             fact = decode_fact(data)
             self.stake.apply(fact)
         except InvalidBytes:
             return  # reported above
         except Unbalanced as error:
-            self._add("records", f"{position}/{item}", f"moves credits that are not there: {error}")
+            self._add_finding(
+                "records", f"{position}/{item}", f"moves credits that are not there: {error}"
+            )
         if isinstance(fact, CommitteeFormed):
             self.formed.append((position, fact))
         task = get_task(fact)
@@ -364,7 +372,7 @@ class CommitteeCheck:
 
     def _check_accounts(self, position: int, item: int, fact: Fact) -> None:
         for account in list_accounts(fact):
-            self._accounts += 1
+            self._account_row_count += 1
             key = (self._committee.id, account, position, item)
             stored = self._connection.execute(
                 "SELECT 1 FROM record_accounts WHERE committee = ? AND account = ? "
@@ -372,7 +380,9 @@ class CommitteeCheck:
                 key,
             ).fetchone()
             if stored is None:
-                self._add("record_accounts", f"{account.hex()[:16]}/{position}/{item}", "missing")
+                self._add_finding(
+                    "record_accounts", f"{account.hex()[:16]}/{position}/{item}", "missing"
+                )
 
     def _check_certificates(self) -> None:
         committee = self._committee
@@ -385,8 +395,8 @@ class CommitteeCheck:
             ).fetchone()
             if hash_row is None and position in self._states.heads:
                 hash_row = (self._states.heads[position],)
-            if hash_row is None and position in self._ends:
-                hash_row = (self._ends[position].entry.header.hash(),)
+            if hash_row is None and position in self._epoch_ends:
+                hash_row = (self._epoch_ends[position].entry.header.hash(),)
             try:
                 if hash_row is None or len(data) > PROOF_BYTES_MAX:
                     raise InvalidSchema(
@@ -395,7 +405,7 @@ class CommitteeCheck:
                     )
                 prover.check(log.Head(committee.id, position, hash_row[0]), data)
             except EconodeError as error:
-                self._add("certificates", f"{position}", str(error))
+                self._add_finding("certificates", f"{position}", str(error))
 
     def _check_projections(self) -> None:
         committee = self._committee.id
@@ -408,27 +418,31 @@ class CommitteeCheck:
             )
         }
         for (account, bucket), amount in stored.items() ^ self.stake.balances().items():
-            self._add("balances", f"{account.hex()[:16]}/{bucket}", f"{amount} on one side only")
+            self._add_finding(
+                "balances", f"{account.hex()[:16]}/{bucket}", f"{amount} on one side only"
+            )
         self._check_rows("tasks", tasks.ENDED_STATES, self._tasks.values())
         self._check_rows("auctions", auctions.ENDED_STATES, self._auctions.values())
         (count,) = self._connection.execute(
             "SELECT count(*) FROM record_accounts WHERE committee = ?", (committee,)
         ).fetchone()
-        if count != self._accounts:
-            self._add("record_accounts", "all", f"{count} rows instead of {self._accounts}")
+        if count != self._account_row_count:
+            self._add_finding(
+                "record_accounts", "all", f"{count} rows instead of {self._account_row_count}"
+            )
 
     def _check_ended(self, table: str, row: TaskRow | AuctionRow) -> None:
         """Compare the row of an ended task or auction, which never changes, with the stored one."""
-        self._ended[table] += 1
+        self._ended_counts[table] += 1
         expected = _make_row(self._committee.id, row)
         key = row.__struct_fields__[0]
         stored = self._connection.execute(
             f"SELECT * FROM {table} WHERE committee = ? AND {key} = ?", expected[:2]
         ).fetchone()
-        if not self._is_told(stored, expected):
-            self._add(table, expected[1].hex()[:16], "not what the records say")
+        if not self._rows_match(stored, expected):
+            self._add_finding(table, expected[1].hex()[:16], "not what the records say")
 
-    def _is_told(self, stored: Row | None, computed: Row | None) -> bool:
+    def _rows_match(self, stored: Row | None, computed: Row | None) -> bool:
         """Whether a `stored` row of a task or auction matches the one `computed` from records.
 
         The records of an auction that began in a gap of the log are incomplete. So its stored row
@@ -441,13 +455,13 @@ class CommitteeCheck:
             return False
         # Each row begins with its committee, and then the id of its task or auction.
         is_task = len(computed) == 1 + len(TaskRow.__struct_fields__)
-        is_auction_from_gap = stored[1] in self._older
+        is_auction_from_gap = stored[1] in self._auctions_from_gap
         if is_task and not is_auction_from_gap:
             if len(stored) < len(computed):  # schema 5 lacks `items` and `spot_checks`
                 stored = (*stored, 1, b"")
             task = tasks.drop_repeated_scores(TaskRow(*stored[1:]))
             expected = TaskRow(*computed[1:])
-            if task.task in self._movable:
+            if task.task in self._maybe_postponed:
                 task = replace(task, deadline_ms=max(task.deadline_ms, expected.deadline_ms))
             return task == expected
         if not is_auction_from_gap:
@@ -457,12 +471,12 @@ class CommitteeCheck:
         if row.bids < lower_bound.bids:
             return False
         lower_bound = replace(lower_bound, bids=row.bids)
-        if row.auction in self._movable:
+        if row.auction in self._maybe_postponed:
             lower_bound = replace(lower_bound, opened_ms=min(row.opened_ms, lower_bound.opened_ms))
             lower_bound = replace(
                 lower_bound, deadline_ms=min(row.deadline_ms, lower_bound.deadline_ms)
             )
-        if self._older[row.auction] == "delivering":
+        if self._auctions_from_gap[row.auction] == "delivering":
             if not _list_keys(lower_bound.winners) <= _list_keys(row.winners):
                 return False
             if (row.price or 0) < (lower_bound.price or 0):
@@ -485,15 +499,15 @@ class CommitteeCheck:
             row[1]: row for row in (_make_row(committee, open_row) for open_row in under_way)
         }
         for id_ in stored.keys() | computed.keys():
-            if not self._is_told(stored.get(id_), computed.get(id_)):
-                self._add(table, id_.hex()[:16], "not what the records say")
+            if not self._rows_match(stored.get(id_), computed.get(id_)):
+                self._add_finding(table, id_.hex()[:16], "not what the records say")
         (count,) = self._connection.execute(
             f"SELECT count(*) FROM {table} WHERE committee = ? AND state IN ({placeholders})",
             (committee, *ended),
         ).fetchone()
-        if count != self._ended[table]:
-            problem = f"{count} that ended instead of {self._ended[table]}"
-            self._add(table, "all", problem)
+        if count != self._ended_counts[table]:
+            problem = f"{count} that ended instead of {self._ended_counts[table]}"
+            self._add_finding(table, "all", problem)
 
 
 def _make_row(committee: bytes, row: TaskRow | AuctionRow) -> Row:

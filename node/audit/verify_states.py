@@ -25,11 +25,11 @@ class StateCheck:
         self._connection = connection
         self._committees = committees
         self._id = committees[0].id
-        self._add = add
+        self._add_finding = add
         self._chain_starts = self._read_chain_starts()
         self.heads: dict[int, bytes] = {}
         """The log's hash at each snapshot from which the replay continued, by position."""
-        self._states = {
+        self._unchecked = {
             state.position: state
             for state in (
                 StoredState(committee, position, bytes(kind).decode(errors="replace"), *rest)
@@ -58,57 +58,59 @@ class StateCheck:
 
     def find_begin(self, position: int) -> int | None:
         """The first position from `position` on with a snapshot that follows a gap."""
-        begins = (start for start, state in self._states.items() if state.kind == "begin")
+        begins = (start for start, state in self._unchecked.items() if state.kind == "begin")
         return min((start for start in begins if start >= position), default=None)
 
     def begin(self, position: int, application: Application) -> Checkpoint | None:
         """Load the snapshot at `position` into the replay; None if it is missing or unproven."""
-        state = self._states.pop(position, None)
+        state = self._unchecked.pop(position, None)
         if state is None:
             return None
         try:
             checkpoint, data = self._check(state)
         except EconodeError as error:
-            self._add("snapshots", f"{position}", str(error))
+            self._add_finding("snapshots", f"{position}", str(error))
             return None
         try:
             application.load_state(data, position, checkpoint.head)
         except UnsupportedSemantics:
             raise
         except EconodeError as error:
-            self._add("snapshots", f"{position}", f"the replay cannot read this state: {error}")
+            self._add_finding(
+                "snapshots", f"{position}", f"the replay cannot read this state: {error}"
+            )
             return None
         self.heads[position] = checkpoint.head
         return checkpoint
 
     def compare(self, position: int, application: Application | None) -> None:
         """Compare the snapshot at `position`, if any, with the state of the replay."""
-        state = self._states.pop(position, None)
+        state = self._unchecked.pop(position, None)
         if state is None:
             return
         try:
             checkpoint, _ = self._check(state)
         except EconodeError as error:
-            self._add("snapshots", f"{position}", str(error))
+            self._add_finding("snapshots", f"{position}", str(error))
             return
         if application is None:
             return  # the replay stopped before; that has been reported
         replayed = (application.get_head(), digest_state(application.dump_state()))
         if replayed != (checkpoint.head, checkpoint.state):
-            self._add("snapshots", f"{position}", "the replay gives another state")
+            self._add_finding("snapshots", f"{position}", "the replay gives another state")
 
     def finish(self) -> None:
         """Report the snapshots, chain starts and chunks that the check did not account for."""
-        for position in self._states:
-            self._add("snapshots", f"{position}", "of a position that is not held")
+        for position in self._unchecked:
+            self._add_finding("snapshots", f"{position}", "of a position that is not held")
         for position in self._chain_starts:
-            self._add("chain_starts", f"{position}", "of no state that rows begin behind")
+            self._add_finding("chain_starts", f"{position}", "of no state that rows begin behind")
         for position, count in self._connection.execute(
             "SELECT position, count(*) FROM chunks WHERE committee = ?1 AND position NOT IN "
             "(SELECT position FROM snapshots WHERE committee = ?1) GROUP BY position",
             (self._id,),
         ):
-            self._add("chunks", f"{position}", f"{count} chunks of no state")
+            self._add_finding("chunks", f"{position}", f"{count} chunks of no state")
 
     def _check(self, state: StoredState) -> tuple[Checkpoint, bytes]:
         epoch = state.read_epoch()

@@ -154,7 +154,7 @@ class NodeClient(HttpClient):
             tasks_routes.SUBMIT, batch, **({"anywhere": True} if anywhere else {})
         )
         for note in submitted.notes:
-            self._tell(note)
+            self._notify_user(note)
         return submitted
 
     def tasks(

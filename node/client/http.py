@@ -20,7 +20,7 @@ import msgspec
 from econode.client.address import Address
 from econode.client.blobs import put_all
 from econode.client.caller import Caller
-from econode.client.files import Tell, download, upload
+from econode.client.files import ProgressCallback, download, upload
 from econode.client.transport import Answer, Blocking, finish, iterate
 from econode.errors import Error, NoAnswer, NotRunning, Refused
 from econode.formats.file_list import InvalidFileList, NamedFile
@@ -62,7 +62,7 @@ class HttpClient:
     ) -> None:
         self.info = info
         self._unanswered = unanswered
-        self._tell = tell
+        self._notify_user = tell
         self.committee = committee
         address = Address(info.api_url, token, info.peer_id)
         transport = Blocking(verify=False)  # `api_url` is http, without certificates
@@ -162,7 +162,9 @@ class HttpClient:
         with explain():
             return finish(put_all(self._caller, inputs, sealed))
 
-    def put_file(self, path: Path, sealed: bool = False, tell: Tell | None = None) -> NamedFile:
+    def put_file(
+        self, path: Path, sealed: bool = False, tell: ProgressCallback | None = None
+    ) -> NamedFile:
         """Copy a file to the node, so that tasks can name it."""
         try:
             with explain():
@@ -176,7 +178,7 @@ class HttpClient:
         file: NamedFile,
         task: str | None,
         write: Callable[[bytes], object],
-        tell: Tell | None = None,
+        tell: ProgressCallback | None = None,
     ) -> None:
         """Download a file, and pass its content to `write` in pieces.
 
@@ -195,14 +197,16 @@ class HttpClient:
         self, method: str, path: str, params: Mapping[str, Any], content: bytes = b""
     ) -> Answer:
         query = {"committee": self.committee, **params}
-        if method != "GET" and _is_adding(method, path):
-            return self._add(method, path, query, content)
+        if method != "GET" and _is_unsafe_to_repeat(method, path):
+            return self._send_once(method, path, query, content)
         with explain():
             return finish(self._caller.send(method, path, query, content=content))
 
-    def _add(self, method: str, path: str, params: Mapping[str, Any], content: bytes) -> Answer:
+    def _send_once(
+        self, method: str, path: str, params: Mapping[str, Any], content: bytes
+    ) -> Answer:
         """Send a request that must not be carried out twice, and record it until it is answered."""
-        with self._note(method, path, params, content) as note, explain(note):
+        with self._record_request(method, path, params, content) as note, explain(note):
             try:
                 sending = self._caller.send(method, path, params, content=content, key=note.key)
                 answer = finish(sending)
@@ -216,13 +220,13 @@ class HttpClient:
             note.is_answered = True
             if note.asked_at is not None:
                 when = time.strftime("%H:%M:%S", time.localtime(note.asked_at))
-                self._tell(
+                self._notify_user(
                     f"this request was already made at {when}, and is carried out only once; to do"
                     " it again, run the command again"
                 )
             return answer
 
-    def _note(
+    def _record_request(
         self, method: str, path: str, params: Mapping[str, Any], content: bytes
     ) -> contextlib.AbstractContextManager[Note]:
         if self._unanswered is None:
@@ -238,7 +242,7 @@ class HttpClient:
         return self._unanswered.together()
 
 
-def _is_adding(method: str, path: str) -> bool:
+def _is_unsafe_to_repeat(method: str, path: str) -> bool:
     from node.routes.table import find_route  # slow to import, and reads do not need it
 
     route = find_route(method, path)
@@ -263,12 +267,12 @@ def explain(note: Note | None = None) -> Iterator[None]:
             kind, status = ("timeout", 504) if error.is_late else ("not-running", 503)
             remedy = "try again; `econode status` shows whether its committee makes progress"
             if note is not None:
-                remedy = _explain_silence(note)
+                remedy = _no_response_remedy(note)
         where = error.where
         raise Problem(kind, error.detail, where=where, remedy=remedy, status=status) from error
 
 
-def _explain_silence(note: Note) -> str:
+def _no_response_remedy(note: Note) -> str:
     """The remedy for a payment or similar request that was sent and got no response."""
     if note.is_kept:
         return (

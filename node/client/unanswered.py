@@ -71,7 +71,7 @@ class Unanswered:
 
     def __init__(self, home: Path, folder: str = FOLDER, kept_s: float = NOTED_S_MAX) -> None:
         self._folder = home / folder
-        self._kept_s = kept_s
+        self._lifetime_s = kept_s
         self._group: _Group | None = None
 
     @contextlib.contextmanager
@@ -80,7 +80,7 @@ class Unanswered:
 
         The note is removed after the block if it was marked as answered.
         """
-        locked = self._find(request)
+        locked = self._lock_note(request)
         if locked is None:
             yield make_note()
             return
@@ -126,7 +126,7 @@ class Unanswered:
             (self._folder / name).touch(PRIVATE_MODE)
             os.utime(self._folder / name, (asked_at, asked_at))
 
-    def _find(self, request: str) -> tuple[int, Path, Note] | None:
+    def _lock_note(self, request: str) -> tuple[int, Path, Note] | None:
         """Lock an abandoned note of this request, or a new one; None if none can be written."""
         try:
             self._folder.mkdir(mode=0o700, exist_ok=True)
@@ -134,7 +134,7 @@ class Unanswered:
                 asked_at = _read_time(path)
                 if asked_at is None:
                     continue
-                if time.time() - asked_at > self._kept_s:
+                if time.time() - asked_at > self._lifetime_s:
                     path.unlink(missing_ok=True)
                 elif path.name.startswith(f"{request}."):
                     descriptor = _lock(path, os.O_RDWR)

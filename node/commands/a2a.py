@@ -70,7 +70,7 @@ def serve_a2a(
         get_version(),
         url,
         default_order,
-        _open_book(node_home.path),
+        _open_task_store(node_home.path),
     )
     host = f"[{address}]" if ":" in address else address
     typer.echo(f"answers A2A at http://{host}:{listener.getsockname()[1]}")
@@ -78,7 +78,7 @@ def serve_a2a(
     asyncio.run(serve(app, listener))
 
 
-def _open_book(home: Path) -> "TaskBook":
+def _open_task_store(home: Path) -> "TaskBook":
     import sqlite3
 
     from econode.gateways.a2a_tasks import FILE, TaskBook

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 AgentName = Literal["codex", "claude-code", "opencode", "open-webui"]
-_USUAL_OUTPUT_TOKENS = 32_000
+_DEFAULT_OUTPUT_TOKENS = 32_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,16 +29,18 @@ class Agent:
     needs_model: bool = True
 
 
-def _allow_output(context: int) -> int:
+def _reserve_output_tokens(context: int) -> int:
     """Agents keep this many tokens free for an answer. Their default would fill a small context."""
-    return min(_USUAL_OUTPUT_TOKENS, context // 4)
+    return min(_DEFAULT_OUTPUT_TOKENS, context // 4)
 
 
 def _render_codex(access: Access) -> str:
     lines = [f"model = {json.dumps(access.model)}", 'model_provider = "econode"']
     if context := access.context:
         lines.append(f"model_context_window = {context}")
-        lines.append(f"model_auto_compact_token_limit = {context - _allow_output(context)}")
+        lines.append(
+            f"model_auto_compact_token_limit = {context - _reserve_output_tokens(context)}"
+        )
     lines += [
         "",
         "[model_providers.econode]",
@@ -60,14 +62,17 @@ def _render_claude_code(access: Access) -> str:
         values[f"ANTHROPIC_DEFAULT_{size}_MODEL"] = access.model
     if access.context:
         values["CLAUDE_CODE_MAX_CONTEXT_TOKENS"] = str(access.context)
-        values["CLAUDE_CODE_MAX_OUTPUT_TOKENS"] = str(_allow_output(access.context))
+        values["CLAUDE_CODE_MAX_OUTPUT_TOKENS"] = str(_reserve_output_tokens(access.context))
     return "\n".join(f"export {name}={shlex.quote(value)}" for name, value in values.items())
 
 
 def _render_opencode(access: Access) -> str:
     model: dict[str, object] = {"name": access.model}
     if access.context:
-        model["limit"] = {"context": access.context, "output": _allow_output(access.context)}
+        model["limit"] = {
+            "context": access.context,
+            "output": _reserve_output_tokens(access.context),
+        }
     provider = {
         "npm": "@ai-sdk/openai-compatible",
         "name": "Econode",

@@ -35,7 +35,7 @@ def ask_yes(question: str) -> bool | None:
             return answer.startswith(b"y")
 
 
-def ask_in_passing(question: str, seconds_max: float) -> bool | None:
+def ask_with_timeout(question: str, seconds_max: float) -> bool | None:
     """Ask a yes/no question without holding up the node; None if no answer comes in time.
 
     The terminal is read only once a whole line has been typed. A blocking read would stop a job
@@ -57,7 +57,7 @@ def ask_before_start(question: str, *, has_run: bool) -> bool | None:
     the question times out and returns None.
     """
     if has_run:
-        return ask_in_passing(question, _RESTART_SECONDS_MAX)
+        return ask_with_timeout(question, _RESTART_SECONDS_MAX)
     return ask_yes(question)
 
 

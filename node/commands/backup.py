@@ -114,7 +114,7 @@ def backup(
             f"the backup omits the key: keep {node_home.key_path} elsewhere, or use --with-key",
             json,
         )
-    elif not _is_sealed(node_home.key_path):
+    elif not _is_key_encrypted(node_home.key_path):
         hint(
             "the key in the backup is not encrypted: anyone who reads the file can act as this"
             " node",
@@ -313,7 +313,7 @@ def prune(
     show(pruned, json, lambda: render_pairs(list(pruned.items())))
 
 
-def _is_sealed(path: Path) -> bool:
+def _is_key_encrypted(path: Path) -> bool:
     from identity.keys import is_sealed
     from node.home.folder import SMALL_FILE_BYTES_MAX
     from node.text.files import read_text

@@ -56,7 +56,7 @@ def check(settings: SetOption = None, home: HomeOption = None, json: JsonOption 
         raise missing[0]
     for problem in list_unfit_extras():
         hint(f"note: {problem.detail}; {problem.remedy}", json)
-    has_secrets = effective != _hide(effective)
+    has_secrets = effective != _redact(effective)
     if has_secrets and node_home.config_path.stat().st_mode & 0o077:
         hint(f"others can read the passwords in it: chmod 600 {quote(node_home.config_path)}", json)
     changed = [item for item in effective if item.value != item.default]
@@ -139,10 +139,10 @@ def show_config(
       econode config show --changed
       econode config show ledger agent.workers
     """
-    effective = _hide(_load(open_home(home), settings))
+    effective = _redact(_load(open_home(home), settings))
     chosen = [item for item in effective if not names or _is_named(item.name, names)]
     if names and not chosen:
-        raise _unknown(names, effective)
+        raise _unknown_key_problem(names, effective)
     chosen = [item for item in chosen if not changed or item.value != item.default]
     document = {"settings": [_describe(item) for item in chosen]}
     show(document, json, lambda: _render_reasons(chosen) if names else _render(chosen))
@@ -161,7 +161,7 @@ def _is_named(name: str, wanted: list[str]) -> bool:
     return any(name == item or name.startswith((f"{item}.", f"{item}[")) for item in wanted)
 
 
-def _unknown(names: list[str], effective: "list[Setting]") -> Exception:
+def _unknown_key_problem(names: list[str], effective: "list[Setting]") -> Exception:
     import difflib
 
     from node.problem import Problem
@@ -177,7 +177,7 @@ def _unknown(names: list[str], effective: "list[Setting]") -> Exception:
     )
 
 
-def _hide(effective: "list[Setting]") -> "list[Setting]":
+def _redact(effective: "list[Setting]") -> "list[Setting]":
     """Remove secrets, such as passwords in URLs, from the settings: users share this output."""
     import msgspec
 

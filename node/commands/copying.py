@@ -15,9 +15,9 @@ import typer
 from node.text.shell import find_option, quote
 
 _COMMAND = re.compile(r"\beconode((?: [a-z][a-z-]*)+)")
-_PAGE = re.compile(r"(?<![\w/])docs(?=/[\w/-]+\.md)")
-_SHARED = ("--home", "--committee")
-_ELSEWHERE = (" join", " relay")
+_DOCS_PATH = re.compile(r"(?<![\w/])docs(?=/[\w/-]+\.md)")
+_INHERITED_OPTIONS = ("--home", "--committee")
+_REMOTE_VERBS = (" join", " relay")
 """These are run on another machine, so this machine's options are not added to them."""
 _FOR_OTHERS = re.compile(
     r"((they then run|(ask|have) (the|its) keeper [a-z ]+): |(owners?|inviter) (must )?runs? `)$"
@@ -42,8 +42,8 @@ def complete_commands(text: str) -> str:
     """Add the typed --home and --committee to each command in `text` that takes them, and replace
     `docs` in paths with the documentation's real location.
     """
-    text = _PAGE.sub(lambda _: _find_pages(), text)
-    typed = {name: value for name in _SHARED if (value := find_option(name)) is not None}
+    text = _DOCS_PATH.sub(lambda _: _find_docs_folder(), text)
+    typed = {name: value for name in _INHERITED_OPTIONS if (value := find_option(name)) is not None}
     if "--home" in typed:
         typed["--home"] = str(Path(typed["--home"]).expanduser().absolute())
     choose_branch = _choose_branch
@@ -53,7 +53,7 @@ def complete_commands(text: str) -> str:
     def complete(matched: re.Match[str]) -> str:
         words = matched[1].split()
         verb, command = _find_verb(typer.main.get_command(choose_branch(words)), words)
-        if command is None or verb in _ELSEWHERE or _FOR_OTHERS.search(text, 0, matched.start()):
+        if command is None or verb in _REMOTE_VERBS or _FOR_OTHERS.search(text, 0, matched.start()):
             return matched[0]
         rest = re.split(r"`|\beconode ", text[matched.end() :])[0]
         accepted_options = {name for parameter in command.params for name in parameter.opts}
@@ -82,7 +82,7 @@ def _find_verb(root: Any, words: list[str]) -> tuple[str, Any]:
     return verb, None if hasattr(command, "commands") else command
 
 
-def _find_pages() -> str:
+def _find_docs_folder() -> str:
     from node.machine.installation import find_shared  # slow to import, and seldom needed
 
     return str(find_shared("docs"))

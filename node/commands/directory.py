@@ -61,7 +61,7 @@ def find(
     Example:
       econode directory find --capability word-count --min-score 500000
     """
-    from node.schemas.needs import tell_amounts
+    from node.schemas.needs import format_resources
 
     with open_client(home, committee) as client:
         page = client.find_cards(
@@ -79,7 +79,7 @@ def find(
             card.bonded,
             card.price_hint,
             ", ".join(offer.name for offer in card.capabilities),
-            tell_amounts(card.resources),
+            format_resources(card.resources),
         )
         for card in page.cards
     ]
@@ -111,7 +111,7 @@ def show_card(
 
 
 def _render(card: Card) -> list[str]:
-    from node.schemas.needs import tell_amounts
+    from node.schemas.needs import format_resources
 
     return render_pairs(
         [
@@ -120,7 +120,7 @@ def _render(card: Card) -> list[str]:
             ("score ppm", card.score_ppm),
             ("bonded", card.bonded),
             ("price hint", card.price_hint),
-            *([("resources", tell_amounts(card.resources))] if card.resources else []),
+            *([("resources", format_resources(card.resources))] if card.resources else []),
             ("expires", _render_time(card.expires_ms)),
             *(("address", address) for address in card.addresses),
             *(

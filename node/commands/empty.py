@@ -11,9 +11,9 @@ import typer
 from node.commands.group import Group, Verb
 from node.text.quantities import tidy
 
-_CONTENT = frozenset({"value", "words", "arguments", "text", "specification"})
+_MAY_BE_EMPTY = frozenset({"value", "words", "arguments", "text", "specification"})
 """Names of parameters that may be empty: they hold content, and do not select or limit anything."""
-_CONTENT_OF_VERBS = {
+_MAY_BE_EMPTY_IN_VERBS = {
     "key": ("doc put", "doc delete"),
     "command": ("lock", "elect", "once"),
     "data": ("run",),
@@ -22,11 +22,11 @@ _CONTENT_OF_VERBS = {
 
 def may_be_empty(path: str, parameter: Any) -> bool:
     """Whether an empty text is a meaningful value of this parameter of the command `path`."""
-    verbs = tuple(f" {verb}" for verb in _CONTENT_OF_VERBS.get(parameter.name, ()))
-    return parameter.name in _CONTENT or parameter.default == "" or f" {path}".endswith(verbs)
+    verbs = tuple(f" {verb}" for verb in _MAY_BE_EMPTY_IN_VERBS.get(parameter.name, ()))
+    return parameter.name in _MAY_BE_EMPTY or parameter.default == "" or f" {path}".endswith(verbs)
 
 
-def _guard(parser: Any, ctx: Any) -> Any:
+def _refuse_empty_values(parser: Any, ctx: Any) -> Any:
     """Make the parser refuse empty values before it converts them, because an empty path would be
     converted to `.`.
     """
@@ -55,11 +55,11 @@ class CheckedVerb(Verb):
     """A command that refuses empty values."""
 
     def make_parser(self, ctx: Any) -> Any:
-        return _guard(super().make_parser(ctx), ctx)
+        return _refuse_empty_values(super().make_parser(ctx), ctx)
 
 
 class CheckedGroup(Group):
     """A group of commands that refuses empty values of its own options."""
 
     def make_parser(self, ctx: Any) -> Any:
-        return _guard(super().make_parser(ctx), ctx)
+        return _refuse_empty_values(super().make_parser(ctx), ctx)

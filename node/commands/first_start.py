@@ -111,7 +111,7 @@ def _enter_network(home: "Home") -> None:
     if not home.is_initialised():
         make_files(home, [], seal=False)
     if founders:
-        _found(home, founders)
+        _found_network(home, founders)
     elif text := read_given("GENESIS"):
         where = "ECONODE_GENESIS or ECONODE_GENESIS_FILE"
         genesis = read_genesis_text(text, where)
@@ -119,7 +119,7 @@ def _enter_network(home: "Home") -> None:
         put_genesis(home, genesis)
 
 
-def _found(home: "Home", text: str) -> None:
+def _found_network(home: "Home", text: str) -> None:
     """Found the network with the other founders in `text`.
 
     Raises Problem if this node's address is not among the founders'.

@@ -90,7 +90,7 @@ def found_network(
     from protocols.genesis import Genesis, Member
 
     if home.genesis_path.exists():
-        raise _exists(home.genesis_path)
+        raise _genesis_exists_problem(home.genesis_path)
     genesis = Genesis(
         name=name,
         created_ms=read_clock_ms(),
@@ -98,7 +98,7 @@ def found_network(
         accounts=tuple(map(_parse_account, accounts)),
         semantics=SUPPORTED,
     )
-    home.write_genesis(_check(genesis, home.genesis_path))
+    home.write_genesis(_validate(genesis, home.genesis_path))
     return genesis
 
 
@@ -136,7 +136,7 @@ def add(
         genesis = node_home.load_genesis()
         node_home.check_no_history()
         genesis = msgspec.structs.replace(genesis, members=(*genesis.members, member))
-        node_home.write_genesis(_check(genesis, node_home.genesis_path))
+        node_home.write_genesis(_validate(genesis, node_home.genesis_path))
     _show(genesis, node_home.genesis_path, json)
 
 
@@ -170,7 +170,7 @@ def show_genesis(
     _show(node_home.load_genesis(), node_home.genesis_path, json)
 
 
-def _exists(path: Path) -> Exception:
+def _genesis_exists_problem(path: Path) -> Exception:
     from node.problem import Problem
 
     return Problem(
@@ -211,7 +211,7 @@ def _parse_account(text: str) -> Any:
         raise typer.BadParameter(str(error), param_hint="--add-account") from None
 
 
-def _check(genesis: "Genesis", path: Path) -> "Genesis":
+def _validate(genesis: "Genesis", path: Path) -> "Genesis":
     """Validate a genesis before it is written, by parsing it as every reader will.
 
     Raises Problem.

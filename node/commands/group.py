@@ -8,9 +8,9 @@ from typer.core import TyperArgument, TyperCommand, TyperGroup
 
 from node.commands.naming import note_home
 
-_BEHIND = ("--home", "--committee", "--json")
+_SUBCOMMAND_OPTIONS = ("--home", "--committee", "--json")
 """Options that must follow the subcommand, though many programs take them before it."""
-_FREE = ("value", "words")
+_FREE_TEXT_ARGUMENTS = ("value", "words")
 """The names of arguments that may be any text, and so may look like a negative number."""
 _NEGATIVE = re.compile(r"-\.?[0-9]")
 
@@ -40,7 +40,7 @@ class Verb(TyperCommand):
                 process_option(arg, state)
 
         if any(
-            isinstance(parameter, TyperArgument) and parameter.name in _FREE
+            isinstance(parameter, TyperArgument) and parameter.name in _FREE_TEXT_ARGUMENTS
             for parameter in self.params
         ):
             parser._process_opts = process_argument  # type: ignore[method-assign]
@@ -55,7 +55,7 @@ class Group(TyperGroup):
             return super().parse_args(ctx, args)
         except typer.TyperException as error:
             name = getattr(error, "option_name", None)
-            if name in _BEHIND:
+            if name in _SUBCOMMAND_OPTIONS:
                 error.possibilities = None  # type: ignore[attr-defined]
                 error.message += f". Put it after the subcommand: {ctx.command_path} VERB {name}"
             raise
@@ -64,7 +64,7 @@ class Group(TyperGroup):
         try:
             return super().resolve_command(ctx, args)
         except typer.TyperException as error:
-            if suggestions := self._find_inside(args[0]):
+            if suggestions := self._find_in_subgroups(args[0]):
                 error.message = (
                     f"No such command {args[0]!r}. Did you mean {', '.join(suggestions)}?"
                 )
@@ -72,7 +72,7 @@ class Group(TyperGroup):
                 error.message += f" There are: {', '.join(self.commands)}"
             raise
 
-    def _find_inside(self, word: str) -> list[str]:
+    def _find_in_subgroups(self, word: str) -> list[str]:
         """The commands called `word` in this group's subgroups."""
         groups = {name: getattr(command, "commands", {}) for name, command in self.commands.items()}
         return [repr(f"{name} {word}") for name, verbs in groups.items() if word in verbs]

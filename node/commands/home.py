@@ -69,7 +69,7 @@ def init(
         node_home.check_key_kept()
         is_new = not node_home.is_initialised()
         if not is_new and (listen or seal or genesis is None):
-            raise _already(node_home)
+            raise _already_initialised_problem(node_home)
         if is_new:
             listen = choose_listening(node_home, listen or [])
         if genesis is not None:
@@ -89,7 +89,7 @@ def init(
         hint("next: found a network (econode genesis new NAME) or join one (--genesis FILE)", json)
 
 
-def _already(home: "Home") -> Exception:
+def _already_initialised_problem(home: "Home") -> Exception:
     from node.problem import Problem
 
     return Problem(

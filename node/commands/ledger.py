@@ -315,7 +315,7 @@ def _show_report(report: "Report", damage_remedy: str, json: bool) -> None:
     raise typer.Exit(1)
 
 
-def _describe_part(part: dict[str, Any]) -> str:
+def _describe_committee(part: dict[str, Any]) -> str:
     conserved = "conserved" if part["conserved"] else "NOT CONSERVED"
     return f"position {part['position']}, {part['batches']} batches, {conserved}"
 
@@ -329,7 +329,8 @@ def _render_report(document: dict[str, Any]) -> list[str]:
     ranges = ", ".join(f"{first} to {last}" for first, last in document["held"])
     pairs += [("held", ranges), *document["totals"].items()]
     pairs += [
-        (f"committee {part['name']}", _describe_part(part)) for part in document["committees"][1:]
+        (f"committee {part['name']}", _describe_committee(part))
+        for part in document["committees"][1:]
     ]
     findings = [(item["table"], item["row"], item["problem"]) for item in document["findings"]]
     lines = render_pairs([*pairs, ("problems", document["problems"])])

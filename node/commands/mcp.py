@@ -36,7 +36,7 @@ def serve_mcp(
     folder = open_home(home).path
     check_extra("mcp", "mcp")
     if print_config:
-        server = _describe(folder)
+        server = _make_server_config(folder)
         if memory_only:
             server["args"].append("--memory-only")
         typer.echo(json.dumps({"mcpServers": {"econode": server}}, indent=2))
@@ -51,7 +51,7 @@ def serve_mcp(
     )
 
 
-def _describe(folder: Path) -> dict[str, Any]:
+def _make_server_config(folder: Path) -> dict[str, Any]:
     """The command line with which an MCP client starts this program for the home `folder`."""
     program = shutil.which(sys.argv[0])
     command = make_command("node.cli") if program is None else [program]

@@ -31,8 +31,8 @@ if TYPE_CHECKING:
     from node.schemas.service import Applicant, CommitteeMember, Executed, Members
 
 BOND_MAX = (1 << 63) - 1
-_APPLICANTS = {"waiting": "asks for a seat", "admitted": "admitted", "refused": "refused"}
-_RISKS = {
+_APPLICANT_LABELS = {"waiting": "asks for a seat", "admitted": "admitted", "refused": "refused"}
+_RISKS_BY_SIZE = {
     2: "a committee of two stops whenever either member is off, and for good if one never returns:"
     " neither can remove the other.",
     3: "in a committee of three, any two members can order without the third, and vote it out."
@@ -96,7 +96,9 @@ def list_members(
 def _describe_applicant(applicant: "Applicant", membership: "Members") -> tuple[str, str]:
     is_candidate = membership.seats_by_consent and applicant.state == "admitted"
     wait = f" waits for {applicant.waits_for}" if applicant.waits_for else ""
-    return "candidate" if is_candidate else _APPLICANTS[applicant.state], applicant.peer_id + wait
+    return "candidate" if is_candidate else _APPLICANT_LABELS[
+        applicant.state
+    ], applicant.peer_id + wait
 
 
 def describe_seat(client: "NodeClient", result: "Executed") -> str:
@@ -130,9 +132,9 @@ def confirm_growth(membership: "Members", applicant: str | None, is_confirmed: b
     if applicant in members or membership.seats_by_consent:
         return
     final_size = membership.n + len(admitted - {applicant}) + 1
-    risky_sizes = [size for size in _RISKS if membership.n < size <= final_size]
+    risky_sizes = [size for size in _RISKS_BY_SIZE if membership.n < size <= final_size]
     if risky_sizes:
-        risk = " Then, ".join(_RISKS[size] for size in risky_sizes)
+        risk = " Then, ".join(_RISKS_BY_SIZE[size] for size in risky_sizes)
         advice = "Buying and selling need no seat. The first safe size is four members."
         confirm(f"{risk} {advice}", "Go on?", is_confirmed=is_confirmed)
 
@@ -290,9 +292,9 @@ def _confirm_shrinking(membership: "Members", me: str, is_confirmed: bool) -> No
     if membership.n == 1 and has_candidate:
         risk = "the first candidate that is ready would keep the ledger alone, your credits too."
         confirm(risk, "Leave?", is_confirmed=is_confirmed)
-    elif membership.n - 1 in _RISKS and membership.seats_by_consent and not has_candidate:
+    elif membership.n - 1 in _RISKS_BY_SIZE and membership.seats_by_consent and not has_candidate:
         confirm(
-            f"no candidate waits, and {_RISKS[membership.n - 1]}",
+            f"no candidate waits, and {_RISKS_BY_SIZE[membership.n - 1]}",
             "Leave?",
             is_confirmed=is_confirmed,
         )

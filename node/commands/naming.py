@@ -34,12 +34,12 @@ def find_peer(text: str) -> str:
     if not text or text.startswith("12D3"):
         return text
     from node.home.folder import find_home
-    from node.home.names import HEARD_FILE, find_named, read_names
+    from node.home.names import CLAIMED_NAMES_FILE, find_peer_by_name, read_names
 
     home = find_home(_home).path
-    if peer := find_named(read_names(home), text):
+    if peer := find_peer_by_name(read_names(home), text):
         return peer
-    if find_named(read_names(home, HEARD_FILE), name := text.removeprefix("~")):
+    if find_peer_by_name(read_names(home, CLAIMED_NAMES_FILE), name := text.removeprefix("~")):
         raise Unclear(
             f"{name!r} is only what a peer calls itself, and anybody can. Find the PeerId with"
             f" `econode name list`, confirm it with its owner, and run `econode name set {name}"
@@ -86,14 +86,14 @@ def _read_shown() -> tuple[dict[str, str], dict[str, str]]:
     input.
     """
     from node.home.folder import find_home
-    from node.home.names import HEARD_FILE, read_names
+    from node.home.names import CLAIMED_NAMES_FILE, read_names
     from node.problem import Problem
 
     home = find_home(_home)
     with suppress(Problem):  # on a bad file, show PeerIds; the node logs a warning
         chosen = read_names(home.path)
         if sys.stdout.isatty():
-            return chosen, read_names(home.path, HEARD_FILE)
+            return chosen, read_names(home.path, CLAIMED_NAMES_FILE)
         if chosen:
             chosen.pop(home.load_peer_id(), None)
         return chosen, {}

@@ -48,7 +48,7 @@ def status(
         ("roles", ", ".join(state.roles)),
         ("committee", f"{state.committee_name} ({state.committee})"),
         ("members", f"epoch {state.epoch}: n = {state.n}, f = {state.f}, q = {state.q} ({faults})"),
-        ("depends on", _tell_reliance(state.depends_on, state.peer_id)),
+        ("depends on", _describe_reliance(state.depends_on, state.peer_id)),
         ("view", f"{state.view}, led by {state.primary}"),
         ("position", f"{state.position} (certified to {state.certified_position})"),
         ("checkpoint", state.stable_checkpoint),
@@ -56,7 +56,7 @@ def status(
         ("state root", state.state_root),
         ("logs root", state.logs_root),
         ("peers", f"{state.connected_peers} connected"),
-        ("reached", _tell_reach(state.dialable, state.relays)),
+        ("reached", _describe_reachability(state.dialable, state.relays)),
         *([("router", state.router.detail)] if state.router else []),
         ("pending", f"{state.pending_operations} operations"),
         ("refused", f"{state.faults} messages from faulty peers"),
@@ -115,7 +115,7 @@ def _list_trading(trading: "Trading | None") -> list[tuple[str, str]]:
     return [("trading", f"STOPPED: {trading.reason}"), ("to do", trading.remedy)]
 
 
-def _tell_reliance(reliance: "Reliance | None", me: str) -> str:
+def _describe_reliance(reliance: "Reliance | None", me: str) -> str:
     """Name the nodes without which the network stops.
 
     `reliance` is None if the node runs an earlier release.
@@ -138,11 +138,14 @@ def _list_own(
     import shutil
 
     from node.machine.folder_size import measure_folder
-    from node.schemas.needs import tell_size
+    from node.schemas.needs import format_memory_size
 
     used, is_whole = measure_folder(home, _MEASURE_SECONDS)
-    free = tell_size(shutil.disk_usage(home).free)
-    disk = ("disk", f"{'' if is_whole else 'at least '}{tell_size(used)} in {home}, {free} free")
+    free = format_memory_size(shutil.disk_usage(home).free)
+    disk = (
+        "disk",
+        f"{'' if is_whole else 'at least '}{format_memory_size(used)} in {home}, {free} free",
+    )
     if own is None:
         return [disk]
     return [
@@ -153,7 +156,7 @@ def _list_own(
     ]
 
 
-def _tell_reach(dialable: bool | None, relays: tuple[str, ...]) -> str:
+def _describe_reachability(dialable: bool | None, relays: tuple[str, ...]) -> str:
     if relays:
         return f"through {', '.join(relays)}"
     if dialable is None:
@@ -285,9 +288,9 @@ def _change_rights(
     from node.commands import rights
 
     if grant_to:
-        rights.give(grant_to, keys, folders, home, json)
+        rights.grant_rights(grant_to, keys, folders, home, json)
     elif revoke_from:
-        rights.take_back(revoke_from, "trusted" in keys, home, json)
+        rights.revoke_rights(revoke_from, "trusted" in keys, home, json)
     else:
         rights.show_rights(home, json)
 

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from node.commands.common import open_client, open_home, render_table, show
-from node.commands.sharing_words import tell_name
+from node.commands.sharing_words import format_peer_name
 from node.home.folder import Home
 from node.problem import Problem
 from node.text.quantities import render_duration
@@ -20,7 +20,7 @@ def show_usage(home: Path | None, as_json: bool) -> None:
     rows = [
         (
             x.day,
-            tell_name(x.peer_id, x.name),
+            format_peer_name(x.peer_id, x.name),
             _ROLES[x.role],
             x.requests,
             _tell_time(x.seconds),

@@ -5,9 +5,9 @@ Prepaid credits are in tabs: payment channels that pay for direct calls to one s
 
 from collections.abc import Mapping
 
-from node.commands.sharing_words import tell_name
+from node.commands.sharing_words import format_peer_name
 from node.machine.local_time import tell_clock
-from node.schemas.needs import tell_count
+from node.schemas.needs import format_count
 from node.schemas.service import Prepaid, RunsAt, SellerOutlook
 
 
@@ -19,25 +19,27 @@ def list_call_rows(
         return []
     rows = [("prepaid", _describe_tabs(prepaid))] if prepaid.credits else []
     for seller in prepaid.outlook or ():
-        name = tell_name(seller.peer, names.get(seller.peer))
+        name = format_peer_name(seller.peer, names.get(seller.peer))
         rows.append(("calls", _describe_outlook(seller, name)))
     if prepaid.outlook == ():
         rows.append(("calls", "no other node is known to sell"))
     for runs in prepaid.runs:
-        rows.append(("runs", _describe_runs(runs, tell_name(runs.peer, names.get(runs.peer)))))
+        rows.append(
+            ("runs", _describe_runs(runs, format_peer_name(runs.peer, names.get(runs.peer))))
+        )
     if prepaid.selling:
-        calls = tell_count(prepaid.selling, "direct call")
+        calls = format_count(prepaid.selling, "direct call")
         rows.append(("runs here", f"{calls}, whose work is lost if this node stops"))
     if prepaid.owes:
-        owed = tell_count(prepaid.owes, "credit")
+        owed = format_count(prepaid.owes, "credit")
         rows.append(("owes", f"{owed} for work on account; it pays as soon as the committee can"))
     if prepaid.is_owed:
-        rows.append(("is owed", f"{tell_count(prepaid.is_owed, 'credit')} for work on account"))
+        rows.append(("is owed", f"{format_count(prepaid.is_owed, 'credit')} for work on account"))
     return rows
 
 
 def _describe_tabs(prepaid: Prepaid) -> str:
-    amount = f"{prepaid.credits} credits at {tell_count(prepaid.sellers, 'seller')}"
+    amount = f"{prepaid.credits} credits at {format_count(prepaid.sellers, 'seller')}"
     until = "" if prepaid.until_ms is None else f" until {tell_clock(prepaid.until_ms)}"
     if not prepaid.committee_unreachable:
         return f"{amount}; they pay for direct calls{until}, even without the committee"
@@ -48,7 +50,7 @@ def _describe_tabs(prepaid: Prepaid) -> str:
     ]
     if not working:
         return f"{amount}, where no call works now"
-    amount = f"{sum(working)} credits at {tell_count(len(working), 'seller')}"
+    amount = f"{sum(working)} credits at {format_count(len(working), 'seller')}"
     return f"direct calls still work{until}, for {amount}"
 
 
@@ -61,8 +63,8 @@ def _describe_outlook(seller: SellerOutlook, name: str) -> str:
     if seller.seconds is None:
         return text
     minutes = seller.seconds // 60
-    duration = f"{minutes // 60} hours" if minutes >= 120 else tell_count(minutes, "minute")
-    return f"{text}: {duration} on {tell_count(seller.slots, 'core')}"
+    duration = f"{minutes // 60} hours" if minutes >= 120 else format_count(minutes, "minute")
+    return f"{text}: {duration} on {format_count(seller.slots, 'core')}"
 
 
 def _describe_runs(runs: RunsAt, name: str) -> str:

@@ -14,8 +14,8 @@ SHOWN_BYTES_MIN = 8 << 20
 """No progress is shown for fewer bytes: the work would end before anybody could read it."""
 LINE_S = 15.0
 """The least time between two lines of progress where there is no terminal."""
-_STEP_S = 0.25
-_STEPS = 40
+_SAMPLE_INTERVAL_S = 0.25
+_SAMPLES_MAX = 40
 NOTE: ContextVar[Callable[[str], None] | None] = ContextVar("note", default=None)
 """The function that shows a text next to the current progress bar; None without a bar."""
 
@@ -58,21 +58,21 @@ class Meter:
     ) -> None:
         self._show = show
         self._now = read_seconds
-        self._what = ""
-        self._steps = deque[tuple[float, int]](maxlen=_STEPS)
+        self._label = ""
+        self._samples = deque[tuple[float, int]](maxlen=_SAMPLES_MAX)
 
     def tell(self, label: str, done: int, total: int) -> None:
         """Report `done` of `total` bytes under the label `label`. `total` is 0 if it is unknown."""
         now_s = self._now()
-        samples = self._steps
-        if label != self._what:
-            self._what = label
+        samples = self._samples
+        if label != self._label:
+            self._label = label
             samples.clear()
         if samples:
             last_s, last_done = samples[-1]
             if done < last_done:  # the transfer began again
                 samples.clear()
-            elif now_s - last_s < _STEP_S:
+            elif now_s - last_s < _SAMPLE_INTERVAL_S:
                 return
         samples.append((now_s, done))
         if len(samples) == 1 or max(done, total) < SHOWN_BYTES_MIN:

@@ -200,7 +200,7 @@ def _describe_cell(proven: "Proven") -> list[tuple[str, object]]:
     return [("value", value), ("revision", fact["revision"]), ("written by", fact["account"])]
 
 
-def _name_checks(facts: dict[str, Any]) -> str:
+def _describe_checks(facts: dict[str, Any]) -> str:
     """Describe how a task's result was checked. `facts` are the proof's log events, by kind."""
     if spot := facts.get("spot_checked"):
         fined = "" if spot["checks"] == "spot" else "; they find wrong results, but fine nobody"
@@ -232,7 +232,7 @@ def _render(proven: "Proven", main: bytes) -> list[str]:
         account = proven.account
         pairs += [(name, getattr(account, name)) for name in account.__struct_fields__]
     if any(fact["kind"] == "task_ended" and fact["output"] for fact in proven.facts):
-        pairs.append(("checks", _name_checks({fact["kind"]: fact for fact in proven.facts})))
+        pairs.append(("checks", _describe_checks({fact["kind"]: fact for fact in proven.facts})))
     for fact in proven.facts:
         if fact["kind"] == "answers_counted":
             pairs.append(("voters", "invited by the requester" if "invited" in fact else "drawn"))

@@ -31,7 +31,7 @@ _PART_CHARS_MIN = 8
 Reader = Callable[..., Any]
 
 
-def _name_cause(read: Reader) -> Reader:
+def _as_typer_parser(read: Reader) -> Reader:
     """Wrap the parser `read` so that Typer shows its `Unclear` error after the parameter's name."""
 
     @wraps(read)
@@ -50,28 +50,28 @@ class App(typer.Typer):
     """A Typer group that gives its commands' parameters this module's parsers."""
 
     def command(self, *args: Any, **options: Any) -> Callable[[Any], Any]:
-        return _reading(super().command(*args, **({"cls": CheckedVerb} | options)))
+        return _with_parsers(super().command(*args, **({"cls": CheckedVerb} | options)))
 
     def callback(self, *args: Any, **options: Any) -> Callable[[Any], Any]:
-        return _reading(super().callback(*args, **options))
+        return _with_parsers(super().callback(*args, **options))
 
 
-def _reading(register: Callable[[Any], Any]) -> Callable[[Any], Any]:
+def _with_parsers(register: Callable[[Any], Any]) -> Callable[[Any], Any]:
     """Wrap the decorator `register` so that it first attaches parsers to a command's parameters."""
 
     def decorate(verb: Any) -> Any:
         # Unwrap the function: from Python 3.14 on, a wrapper evaluates its own copy of the
         # annotations, which Typer never reads.
         for annotation in inspect.unwrap(verb).__annotations__.values():
-            _set_reader(annotation)
+            _set_parser(annotation)
         return register(verb)
 
     return decorate
 
 
-def _set_reader(annotation: Any) -> None:
+def _set_parser(annotation: Any) -> None:
     """Give a parameter the default parser for its type, unless it has its own."""
-    kinds = _list_kinds(getattr(annotation, "__origin__", None))
+    kinds = _list_types(getattr(annotation, "__origin__", None))
     for info in getattr(annotation, "__metadata__", ()):
         if isinstance(info, OptionInfo) and info.metavar is None and {int, float} & set(kinds):
             info.metavar = "N"
@@ -88,14 +88,14 @@ def _set_reader(annotation: Any) -> None:
             info.parser = read_text
 
 
-def _list_kinds(kind: Any) -> tuple[Any, ...]:
+def _list_types(kind: Any) -> tuple[Any, ...]:
     """Unwrap unions and lists: this yields `int` for int, int | None and list[int] | None."""
     if isinstance(kind, UnionType) or getattr(kind, "__origin__", None) is list:
-        return tuple(leaf for part in get_args(kind) for leaf in _list_kinds(part))
+        return tuple(leaf for part in get_args(kind) for leaf in _list_types(part))
     return (kind,)
 
 
-@_name_cause
+@_as_typer_parser
 def _read_whole(value: str | int, least: int, most: int) -> int:
     """Parse a whole number within bounds. A default is an int already, and passes unchanged."""
     if isinstance(value, int):
@@ -103,7 +103,7 @@ def _read_whole(value: str | int, least: int, most: int) -> int:
     return read_whole(value, least, most)
 
 
-@_name_cause
+@_as_typer_parser
 def read_text(value: str) -> str:
     """Return the text unchanged. Raises Unclear if it was not valid UTF-8.
 
@@ -115,67 +115,67 @@ def read_text(value: str) -> str:
     return value
 
 
-@_name_cause
+@_as_typer_parser
 def read_id(value: str) -> str:
     """Clean up a pasted id or name: strip blanks and a trailing "…", and make hex lower case."""
-    text = _check_left(tidy(read_text(value)).removesuffix("…").removesuffix("..."), value)
+    text = _check_not_blank(tidy(read_text(value)).removesuffix("…").removesuffix("..."), value)
     if set(text.lower()) <= set("0123456789abcdef"):
         return text.lower()
     return text
 
 
-@_name_cause
+@_as_typer_parser
 def read_peer_part(value: str) -> str:
     """Parse a nickname, a PeerId, or the part of a PeerId that tables show.
 
     `resolve_peer` can expand such a part.
     """
-    return find_peer(_cut_peer(value))
+    return find_peer(_extract_peer(value))
 
 
-def _cut_peer(value: str) -> str:
+def _extract_peer(value: str) -> str:
     """The peer's part of PEER@ADDRESS or ADDRESS/p2p/PEER, without an ellipsis."""
     before_address, _, _ = tidy(read_text(value)).partition("@")
     _, _, peer = before_address.rpartition("/p2p/")
-    return _check_left(peer.strip("…."), value)
+    return _check_not_blank(peer.strip("…."), value)
 
 
-def _check_left(text: str, typed: str) -> str:
+def _check_not_blank(text: str, typed: str) -> str:
     """Refuse an id that was only blanks and dots, since it would count as not given."""
     if typed and not text:
         raise Unclear(f"expected an id or a name, got {typed!r}, which holds none: give one")
     return text
 
 
-@_name_cause
+@_as_typer_parser
 def read_peer(value: str) -> str:
     """Parse a nickname or a whole PeerId, and return the PeerId.
 
     The PeerId may also be given in the line that `econode id` prints, or at the end of a multiaddr.
     """
-    return _check_whole(read_peer_part(value))
+    return _check_full_peer_id(read_peer_part(value))
 
 
-@_name_cause
+@_as_typer_parser
 def read_peer_or_name(value: str) -> str:
     """Like `read_peer`, but leave nicknames for the node to resolve."""
-    return _check_whole(_cut_peer(value))
+    return _check_full_peer_id(_extract_peer(value))
 
 
-@_name_cause
+@_as_typer_parser
 def read_peers(value: str) -> str:
     """Replace the nicknames with PeerIds in a list that is separated by commas or blanks."""
     return re.sub(r"[^,\s]+", lambda matched: find_peer(matched[0]), read_text(value))
 
 
-@_name_cause
+@_as_typer_parser
 def read_owned(value: str) -> str:
     """Parse OWNER/NAME, and replace the owner's nickname with its PeerId."""
     owner, slash, name = read_text(value).partition("/")
     return f"{find_peer(owner)}/{name}" if slash else owner
 
 
-def _check_whole(text: str) -> str:
+def _check_full_peer_id(text: str) -> str:
     """Refuse a partial PeerId: an attacker could make a key with that prefix, and get paid."""
     if text.startswith(_PEER_START) and len(text) < _PEER_CHARS:
         raise Unclear(
@@ -213,7 +213,7 @@ def parse_duration(text: str, **bounds: int) -> int:
         raise typer.BadParameter(str(error), param_hint=find_name(text)) from None
 
 
-@_name_cause
+@_as_typer_parser
 def parse_percent(text: str) -> int:
     """Parse "70%" or "2/3" to millionths.
 

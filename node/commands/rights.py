@@ -26,7 +26,7 @@ _EFFECTS = {
 }
 
 
-def _read(home: Path | None) -> Sharing:
+def _load_sharing(home: Path | None) -> Sharing:
     node_home = open_home(home)
     node_home.check_initialised()
     return load_config(node_home.config_path, environment={}).sharing
@@ -43,7 +43,7 @@ def _list_rights(sharing: Sharing) -> Iterator[tuple[str, str, str]]:
 
 def show_rights(home: Path | None, as_json: bool, peer: str | None = None) -> None:
     node_home = open_home(home)
-    configured = _read(home)
+    configured = _load_sharing(home)
     _, roster = read_machines(node_home)
     sharing = apply_roster(configured, roster, node_home.load_public_key())
     rows = [row for row in _list_rights(sharing) if peer in (None, row[0])]
@@ -53,11 +53,11 @@ def show_rights(home: Path | None, as_json: bool, peer: str | None = None) -> No
     show(document, as_json, lambda: render_table(head, rows) if rows else [nothing])
 
 
-def give(
+def grant_rights(
     peer: str, keys: Collection[str], folders: Sequence[str], home: Path | None, as_json: bool
 ) -> None:
     """Add an account to the lists `keys`, and let it read `folders`, each given as NAME=FOLDER."""
-    sharing = _read(home)
+    sharing = _load_sharing(home)
     check_other(peer, open_home(home))
     _, roster = read_machines(open_home(home))
     if roster is not None and parse_peer_id(peer) in roster.removed:
@@ -69,25 +69,27 @@ def give(
     )
     peer_entries = [f"{peer}:{name}={folder}" for name, folder in folders_by_name.items()]
     store_sharing(
-        open_home(home), changed | {"folders": _without(sharing.folders, peer) + peer_entries}
+        open_home(home), changed | {"folders": _without_peer(sharing.folders, peer) + peer_entries}
     )
     show_rights(home, as_json, peer)
     option = "--untrust" if "trusted" in keys else "--revoke"
     hint(f"to take that back: econode peers {option} {peer}", as_json)
 
 
-def take_back(peer: str, is_trust: bool, home: Path | None, as_json: bool) -> None:
-    sharing = _read(home)
+def revoke_rights(peer: str, is_trust: bool, home: Path | None, as_json: bool) -> None:
+    sharing = _load_sharing(home)
     check_other(peer, open_home(home))
     keys = ("trusted",) if is_trust else (*GRANT_KEYS, "folders")
-    store_sharing(open_home(home), {key: _without(getattr(sharing, key), peer) for key in keys})
+    store_sharing(
+        open_home(home), {key: _without_peer(getattr(sharing, key), peer) for key in keys}
+    )
     show_rights(home, as_json, peer)
     node_home = open_home(home)
     if parse_peer_id(peer) in list_others(read_machines(node_home)[1], node_home.load_public_key()):
         hint(f"your machine keeps trust and free work until: econode peers --remove {peer}", False)
 
 
-def _without(entries: Sequence[str], peer: str) -> list[str]:
+def _without_peer(entries: Sequence[str], peer: str) -> list[str]:
     return [entry for entry in entries if entry.partition(":")[0] != peer]
 
 

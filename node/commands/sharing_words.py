@@ -2,7 +2,7 @@
 status` and `econode share`.
 """
 
-from node.schemas.needs import tell_count, tell_size
+from node.schemas.needs import format_count, format_memory_size
 from node.schemas.service import PartnerList, SharingState
 
 _NAMED_MAX = 8
@@ -24,7 +24,7 @@ def describe_state(state: SharingState) -> tuple[str, str]:
     return "sharing", "off; to run others' Python functions: econode share on"
 
 
-def tell_limits(state: SharingState) -> list[tuple[str, str]]:
+def describe_limits(state: SharingState) -> list[tuple[str, str]]:
     priority = "normal; to put your own programs first: econode share --priority idle"
     return [
         (
@@ -33,14 +33,17 @@ def tell_limits(state: SharingState) -> list[tuple[str, str]]:
         ),
         (
             "at most",
-            f"{tell_count(state.cores, 'core')}, {tell_size(state.memory_bytes)} of memory",
+            (
+                f"{format_count(state.cores, 'core')},"
+                f" {format_memory_size(state.memory_bytes)} of memory"
+            ),
         ),
         ("hours", state.hours or "always"),
         ("on battery", "yes" if state.on_battery else "no"),
     ]
 
 
-def tell_name(peer_id: str, name: str | None) -> str:
+def format_peer_name(peer_id: str, name: str | None) -> str:
     """A peer's name for display. A name that the peer only claims for itself (`~name`) is followed
     by the end of its PeerId.
     """
@@ -54,7 +57,7 @@ def _describe_links(listing: PartnerList) -> str:
     parts = []
     for kind, label in (("direct", "direct to"), ("relayed", "through a relay to")):
         names = [
-            tell_name(partner.peer_id, partner.name)
+            format_peer_name(partner.peer_id, partner.name)
             for partner in listing.partners
             if partner.link == kind
         ]
@@ -72,7 +75,10 @@ def list_partners(listing: PartnerList) -> list[tuple[str, str]]:
             state += ", blocked"
         offers = ", ".join(partner.offers) or "nothing"
         lines.append(
-            ("partner", f"{tell_name(partner.peer_id, partner.name)}: {state}; offers {offers}")
+            (
+                "partner",
+                f"{format_peer_name(partner.peer_id, partner.name)}: {state}; offers {offers}",
+            )
         )
     if (more := listing.count - len(lines)) > 0:
         lines.append(("partners", f"{more} more: see `econode directory find`"))

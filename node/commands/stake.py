@@ -209,7 +209,7 @@ def transfer(
     wait_ms = parse_duration(timeout)
     with open_client(home, committee) as client:
         if to_committee is not None and to_committee != committee:
-            _cross(client, to, amount, to_committee, wait_ms, json)
+            _transfer_between_committees(client, to, amount, to_committee, wait_ms, json)
             return
         executed = client.transfer(to, amount)
     pairs = [("paid", amount), ("to", to), ("position", executed.position)]
@@ -263,7 +263,7 @@ def _read_amount(text: str) -> int:
         raise typer.BadParameter(str(error)) from None
 
 
-def _cross(
+def _transfer_between_committees(
     client: "NodeClient", to: str, amount: int, to_committee: str, wait_ms: int, json: bool
 ) -> None:
     """Send credits to another committee, and print their progress until they have arrived."""

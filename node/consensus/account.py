@@ -37,7 +37,7 @@ SPREAD_SECONDS = 0.15
 Usually the other members receive these operations within that time, as part of the primary's
 proposal. If not, they are sent a copy, so that they can notice that the primary omits them.
 """
-_ANSWERS = frozenset({CommitBids, RevealBids, CommitWork, RevealWork, OpenSamples})
+_BIDS_AND_RESULTS = frozenset({CommitBids, RevealBids, CommitWork, RevealWork, OpenSamples})
 
 
 class Ordered:
@@ -53,7 +53,7 @@ class Ordered:
         self.position = 0
         self.facts: tuple[Fact, ...] = ()
         self._done = trio.Event() if has_ended is None else has_ended
-        self._loss = ""
+        self._error = ""
         self.rejected: Rejected | None = None
 
     async def wait(self) -> None:
@@ -64,8 +64,8 @@ class Ordered:
         """
         if not self._done.is_set():
             await self._done.wait()
-        if self._loss:
-            raise EconodeError(self._loss)
+        if self._error:
+            raise EconodeError(self._error)
         if self.rejected is not None:
             raise Rejection(self.rejected)
 
@@ -78,7 +78,7 @@ class Ordered:
 
     def lose(self, reason: str) -> None:
         """End the wait with the error `reason`: this node will not learn the outcome."""
-        self._loss = reason
+        self._error = reason
         self._done.set()
 
 
@@ -102,17 +102,17 @@ class Account:
         self._driver = driver
         self._seat = seat
         self._submitter = submitter
-        self._ordered: dict[bytes, Ordered] = {}
+        self._pending: dict[bytes, Ordered] = {}
         self._unsent: list[Request] = []
-        self._unspread: list[Request] = []
+        self._sent_to_primary: list[Request] = []
         """The requests that only the primary has been sent so far. They are sent to all members
-        when the deadline of `_spreading` passes.
+        when the deadline of `_broadcast_timer` passes.
         """
-        self._spreading = trio.CancelScope()
-        self._is_quick = False
+        self._broadcast_timer = trio.CancelScope()
+        self._was_last_quick = False
         """Whether the last operation was executed within SPREAD_SECONDS."""
-        self._room = trio.Event()
-        self._turn = trio.Lock()
+        self._capacity_freed = trio.Event()
+        self._submit_lock = trio.Lock()
         self._was_unfunded = False
         """Whether the last check found no credits for the fee. Operations are abandoned only after
         two such checks, since a payment may be on its way.
@@ -130,11 +130,11 @@ class Account:
 
     def get_pending(self) -> list[Operation]:
         """Operations that are signed and not executed yet."""
-        return [ordered.request.operation for ordered in self._ordered.values()]
+        return [ordered.request.operation for ordered in self._pending.values()]
 
     def count_waiting_s(self) -> float:
         """How long the oldest operation has waited to be executed; 0 without one."""
-        oldest = next(iter(self._ordered.values()), None)
+        oldest = next(iter(self._pending.values()), None)
         if oldest is None:
             return 0.0
         return trio.current_time() - oldest.submitted_at
@@ -145,18 +145,18 @@ class Account:
         If too many operations are pending, callers wait, and are served in order of arrival.
         """
         await trio.lowlevel.checkpoint()
-        if not self._turn.locked() and (ordered := self.try_submit(body)):
+        if not self._submit_lock.locked() and (ordered := self.try_submit(body)):
             return ordered  # Skipping the lock lets concurrent callers share one message.
-        async with self._turn:
+        async with self._submit_lock:
             while (ordered := self.try_submit(body)) is None:
                 await self.wait_room()
             return ordered
 
     async def wait_room(self) -> None:
         """Wait until the number of pending operations may have dropped."""
-        if self._room.is_set():
-            self._room = trio.Event()
-        await self._room.wait()
+        if self._capacity_freed.is_set():
+            self._capacity_freed = trio.Event()
+        await self._capacity_freed.wait()
 
     def try_submit(self, body: AnyBody) -> Ordered | None:
         """Like `submit`, or None when too many operations are under way."""
@@ -177,7 +177,7 @@ class Account:
         if request is None:
             return None
         self._submitter.hold(request)
-        ordered = self._ordered[request.digest] = Ordered(request, has_ended)
+        ordered = self._pending[request.digest] = Ordered(request, has_ended)
         return ordered
 
     def release(self, ordered: Ordered) -> None:
@@ -195,9 +195,9 @@ class Account:
         request, _ = parse_request(statement, self._seat.core.committee)
         sent = self._submitter.adopt(request)
         for adopted in sent:
-            self._ordered[adopted.digest] = Ordered(adopted)
+            self._pending[adopted.digest] = Ordered(adopted)
         self._post(sent)
-        return self._ordered.get(request.digest)
+        return self._pending.get(request.digest)
 
     def _post(self, requests: list[Request]) -> None:
         if not self._unsent and requests:
@@ -207,18 +207,18 @@ class Account:
     async def run(self) -> None:
         """Resend pending operations, until cancelled."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._spread_in_time)
+            nursery.start_soon(self._broadcast_when_due)
             while True:
                 await await_beat(RESEND_MS / 1000)
                 self._give_up_unfunded()
                 self._driver.post(self._resend)
 
-    async def _spread_in_time(self) -> None:
+    async def _broadcast_when_due(self) -> None:
         while True:
-            with trio.CancelScope(deadline=self._spreading.deadline) as self._spreading:
+            with trio.CancelScope(deadline=self._broadcast_timer.deadline) as self._broadcast_timer:
                 await trio.sleep_forever()
-            self._spreading = trio.CancelScope()
-            self._is_quick = False
+            self._broadcast_timer = trio.CancelScope()
+            self._was_last_quick = False
             self._driver.post(self._send_unsent)
 
     def _give_up_unfunded(self) -> None:
@@ -227,12 +227,12 @@ class Account:
         Members do not order operations whose fee cannot be paid. The operations would hang until
         somebody pays the account, and be executed long after their callers gave up.
         """
-        if not self._ordered:
+        if not self._pending:
             return
         application = self._seat.core.application
         account = self._submitter.account
         next_operation = min(
-            (pending.request.operation for pending in self._ordered.values()), key=_get_nonce
+            (pending.request.operation for pending in self._pending.values()), key=_get_nonce
         )
         is_unfunded = (
             not self._seat.catch_up.is_behind()
@@ -242,40 +242,42 @@ class Account:
             self._was_unfunded = is_unfunded
             return
         if self._submitter.withdraw(application.get_next_nonce(account)):
-            for ordered in self._ordered.values():
+            for ordered in self._pending.values():
                 ordered.lose("the account has no credits for the fee: see `econode stake show`")
-            self._ordered.clear()
+            self._pending.clear()
             self._unsent.clear()
-            self._room.set()
+            self._capacity_freed.set()
 
     def on_executed(self, executed: Executed) -> None:
-        own_digests = [digest for digest in executed.operation_digests if digest in self._ordered]
+        own_digests = [digest for digest in executed.operation_digests if digest in self._pending]
         rejected = find_rejected(executed.facts) if own_digests else {}
         for digest in own_digests:
-            ordered = self._ordered[digest]
-            if self._is_done(ordered.request):
-                del self._ordered[digest]
+            ordered = self._pending[digest]
+            if self._is_nonce_used(ordered.request):
+                del self._pending[digest]
                 ordered.settle(executed.position, executed.facts, rejected.get(digest))
                 self.observe(ordered.submitted_at)
-                self._is_quick = trio.current_time() - ordered.submitted_at < SPREAD_SECONDS
-        if own_digests and not any(request.digest in self._ordered for request in self._unspread):
-            self._unspread.clear()
-            self._spreading.deadline = math.inf
+                self._was_last_quick = trio.current_time() - ordered.submitted_at < SPREAD_SECONDS
+        if own_digests and not any(
+            request.digest in self._pending for request in self._sent_to_primary
+        ):
+            self._sent_to_primary.clear()
+            self._broadcast_timer.deadline = math.inf
         if executed.position == self._seat.core.executed:
-            self._forget_done(
+            self._abandon_superseded(
                 "it was not carried out, so try again: another operation of this account took the "
                 "same nonce, as can happen just after a restart"
             )
-        self._room.set()
+        self._capacity_freed.set()
 
     def on_transferred(self, transferred: Transferred) -> None:
-        self._forget_done(
+        self._abandon_superseded(
             "it may have been executed while this node was behind: `econode ledger log` of another "
             "node shows it"
         )
-        self._room.set()
+        self._capacity_freed.set()
 
-    def _forget_done(self, reason: str) -> None:
+    def _abandon_superseded(self, reason: str) -> None:
         """Give up each pending operation whose nonce another operation has used.
 
         Call this only after `on_executed` has seen the newest executed batch. Several batches may
@@ -284,15 +286,15 @@ class Account:
         next_nonce = self._seat.core.application.get_next_nonce(self._submitter.account)
         self._submitter.on_executed(next_nonce)
         for ordered in [
-            pending for pending in self._ordered.values() if self._is_done(pending.request)
+            pending for pending in self._pending.values() if self._is_nonce_used(pending.request)
         ]:
-            del self._ordered[ordered.request.digest]
+            del self._pending[ordered.request.digest]
             ordered.lose(reason)
 
     def on_certified(self, certified: Certified) -> None:
         """Nothing to do: an account needs no certificates."""
 
-    def _is_done(self, request: Request) -> bool:
+    def _is_nonce_used(self, request: Request) -> bool:
         application = self._seat.core.application
         return application.get_next_nonce(request.signer) > request.operation.nonce
 
@@ -302,23 +304,25 @@ class Account:
         self._unsent = []
         core = self._seat.core
         if not self._is_for_primary(requests, now_ms):
-            earlier = [request for request in self._unspread if request.digest in self._ordered]
-            self._unspread = []
-            self._spreading.deadline = math.inf
+            earlier = [
+                request for request in self._sent_to_primary if request.digest in self._pending
+            ]
+            self._sent_to_primary = []
+            self._broadcast_timer.deadline = math.inf
             return self._send([*earlier, *requests], now_ms)
-        if not self._unspread:
-            self._spreading.deadline = trio.current_time() + SPREAD_SECONDS
-        self._unspread += requests
+        if not self._sent_to_primary:
+            self._broadcast_timer.deadline = trio.current_time() + SPREAD_SECONDS
+        self._sent_to_primary += requests
         return self._send(requests, now_ms, to=core.committee.get_primary(core.view))
 
     def _is_for_primary(self, requests: list[Request], now_ms: int) -> bool:
         """Whether these requests go to the primary alone at first."""
         core = self._seat.core
         is_primary_healthy = (
-            self._is_quick and core.views.is_active and not core.suspicion.has_reason(now_ms)
+            self._was_last_quick and core.views.is_active and not core.suspicion.has_reason(now_ms)
         )
         kinds = {type(request.operation.body) for request in requests}
-        return is_primary_healthy and core.is_member and bool(kinds) and kinds <= _ANSWERS
+        return is_primary_healthy and core.is_member and bool(kinds) and kinds <= _BIDS_AND_RESULTS
 
     def _send(
         self,

@@ -18,15 +18,15 @@ class Accuser:
         self._seat = seat
         self._account = account
         self._me = me
-        self._accused: dict[bytes, Ordered] = {}
+        self._accusations: dict[bytes, Ordered] = {}
 
     def accuse(self, offender: bytes, body: Accuse | AccuseCommittee) -> None:
         """Submit `body`, unless this node cannot pay the fee or has accused the offender before."""
-        if offender in self._accused or self._seat.is_halted or not self.can_pay():
+        if offender in self._accusations or self._seat.is_halted or not self.can_pay():
             return
         accusation = self._account.try_submit(body)
         if accusation is not None:
-            self._accused[offender] = accusation
+            self._accusations[offender] = accusation
 
     def can_pay(self) -> bool:
         """Whether this node's account can pay an operation's fee; members ignore it otherwise."""
@@ -35,6 +35,6 @@ class Accuser:
 
     def is_ordered(self, offender: bytes) -> bool:
         """Whether this node has submitted an accusation of `offender` that is still pending."""
-        accusation = self._accused.get(offender)
+        accusation = self._accusations.get(offender)
         pending = self._account.get_pending()
         return accusation is not None and accusation.request.operation in pending

@@ -58,7 +58,7 @@ class Confirmer:
 
     def __init__(self, ledger: Ledger, tell: Callable[[bytes, int], None]) -> None:
         self._ledger = ledger
-        self._tell = tell
+        self._on_synced = tell
         self._due: dict[bytes, int] = {}
         self._waiting: dict[bytes, tuple[int, float]] = {}
         """By committee: its newest unsynced position, and the time at which to sync it."""
@@ -91,7 +91,7 @@ class Confirmer:
             self._set_alarm()
             await self._ledger.flush()
             for committee, position in to_sync.items():
-                self._tell(committee, position)
+                self._on_synced(committee, position)
 
     def _set_alarm(self) -> None:
         if self._due:

@@ -116,7 +116,7 @@ class OtherMessages(Protocol):
 class Driver:
     """Runs the node's seats (consensus state machines), one for each committee.
 
-    Other code must not change a seat directly, but queues an input with `post` or `insist`.
+    Other code must not change a seat directly, but queues an input with `post` or `force_post`.
     """
 
     def __init__(
@@ -129,18 +129,18 @@ class Driver:
         self._listeners: dict[bytes, list[Listener]] = {}
         self._accusers: dict[bytes, list[Callable[[Equivocation], None]]] = {}
         self._view_watchers: dict[bytes, list[ViewWatcher]] = {}
-        self._other: OtherMessages | None = None
+        self._other_handler: OtherMessages | None = None
         self.idle_polls = IdlePolls(transport)
         self._taps: dict[type, list[Tap]] = {Status: [self.idle_polls.on_status]}
         transport.on_link = self._on_link
-        transport.on_refused = lambda peer: self.insist(partial(self.router.on_refused, peer))
-        self._local: deque[Input] = deque()
+        transport.on_refused = lambda peer: self.force_post(partial(self.router.on_refused, peer))
+        self._local_inputs: deque[Input] = deque()
         self._alarm = trio.CancelScope()
         self._alarm_ms: int | None = None
         self._wake_ms: int | None = 0
-        self._is_resting = False
-        self._left: Step | Exception | None = None
-        """The step that `_hurry` could not finish, or the error that it met."""
+        self._is_idle = False
+        self._unfinished: Step | Exception | None = None
+        """The step that `_handle_frames_inline` could not finish, or the error that it met."""
         self._confirmer = Confirmer(ledger, self._on_durable)
         self._serving = Serving(ledger)
         self._to_serve: set[Serve] = set()
@@ -186,7 +186,7 @@ class Driver:
             seat.set_clock_offset(read_clock_ms() - now_ms)
             return seat.restore(rows, now_ms)
 
-        self.insist(restore)
+        self.force_post(restore)
 
     def add_view_watcher(self, committee: bytes, watcher: ViewWatcher) -> None:
         """Call `watcher` whenever this member leaves a view of the committee, or a new view begins.
@@ -200,13 +200,13 @@ class Driver:
         self._taps.setdefault(kind, []).append(tap)
 
     def set_other(self, other: OtherMessages) -> None:
-        self._other = other
+        self._other_handler = other
 
     def post(self, item: Input) -> bool:
         """Queue `item` to run between two other inputs. Returns False if the queue is full."""
-        if len(self._local) >= LOCAL_INPUTS_MAX:
+        if len(self._local_inputs) >= LOCAL_INPUTS_MAX:
             return False
-        self.insist(item)
+        self.force_post(item)
         return True
 
     async def run(self) -> None:
@@ -219,17 +219,17 @@ class Driver:
             nursery.start_soon(self._serve, self._catching_up)
             nursery.start_soon(self._serve, self._following)
             nursery.start_soon(self._confirmer.run)
-            nursery.start_soon(self._keep_time)
-            self._transport.on_frames = self._hurry
+            nursery.start_soon(self._run_timer)
+            self._transport.on_frames = self._handle_frames_inline
             while True:
                 await self._wait()
-                unfinished = self._left
-                self._left = None
+                unfinished = self._unfinished
+                self._unfinished = None
                 if isinstance(unfinished, Exception):
                     raise unfinished
                 step = self._handle_chunk() if unfinished is None else unfinished
-                if not self._drive_now(step):
-                    await self._drive(step)
+                if not self._try_perform_now(step):
+                    await self._perform(step)
 
     async def resign(self) -> None:
         """Before the node stops: hand over the role of primary, waiting at most RESIGN_S_MAX.
@@ -242,7 +242,7 @@ class Driver:
             has_resigned.set()
             return self.router.resign(now_ms)
 
-        self.insist(resign)
+        self.force_post(resign)
         seats = self.router.seats.values()
         with trio.move_on_after(RESIGN_S_MAX):
             await has_resigned.wait()
@@ -253,28 +253,28 @@ class Driver:
 
     async def _wait(self) -> None:
         """Wait until there may be an input to handle."""
-        if self._local:
+        if self._local_inputs:
             await trio.lowlevel.checkpoint()
             return
         self._set_alarm()
-        self._is_resting = True
+        self._is_idle = True
         try:
             await self._transport.inbound.wait()
         finally:
-            self._is_resting = False
+            self._is_idle = False
 
-    def _hurry(self) -> None:
+    def _handle_frames_inline(self) -> None:
         """Handle new frames in the task that read them, which is cheaper than waking the driver."""
         inbound = self._transport.inbound
-        if not self._is_resting:
+        if not self._is_idle:
             return
         try:
             step = self._handle_chunk()
-            self._left = None if self._drive_now(step) else step
+            self._unfinished = None if self._try_perform_now(step) else step
         except Exception as error:  # it must end the driver, not the connection that was read
-            self._left = error
-        self._is_resting = self._left is None
-        if self._left is not None or len(inbound):
+            self._unfinished = error
+        self._is_idle = self._unfinished is None
+        if self._unfinished is not None or len(inbound):
             inbound.wake()
         self._set_alarm()
 
@@ -283,7 +283,7 @@ class Driver:
             self._alarm_ms = self._wake_ms
             self._alarm.deadline = trio.current_time() + (self._wake_ms - read_timer_ms()) / 1000
 
-    async def _keep_time(self) -> None:
+    async def _run_timer(self) -> None:
         """Wake the driver whenever a seat's timer is due.
 
         A separate task does this, because setting a timeout on each of the driver's waits would
@@ -308,8 +308,8 @@ class Driver:
                 self._handle_frame(inbound.receive_nowait(), now_ms, step)
             except trio.WouldBlock:
                 break
-        for _ in range(min(len(self._local), CHUNK_INPUTS_MAX)):
-            step.extend(self._local.popleft()(now_ms))
+        for _ in range(min(len(self._local_inputs), CHUNK_INPUTS_MAX)):
+            step.extend(self._local_inputs.popleft()(now_ms))
         if self._wake_ms is not None and now_ms >= self._wake_ms:
             self._wake_ms = None
             step.extend(self.router.on_timer(now_ms))
@@ -329,8 +329,8 @@ class Driver:
                     for tap in self._taps.get(type(consensus_message), ())
                 ):
                     step.extend(self.router.handle(peer, consensus_message, now_ms))
-            elif message is not None and self._other is not None:
-                self._other.handle(peer, message)
+            elif message is not None and self._other_handler is not None:
+                self._other_handler.handle(peer, message)
         except InvalidBytes as error:
             self._transport.faults.note(peer, str(error))
         self._transport.inbound.charge(peer, time.perf_counter() - began)
@@ -346,7 +346,7 @@ class Driver:
 
     # --- effects ------------------------------------------------------------------------------
 
-    def _drive_now(self, step: Step) -> bool:
+    def _try_perform_now(self, step: Step) -> bool:
         """Perform the step's effects and return True, if none of them has to wait.
 
         Otherwise do nothing and return False.
@@ -365,16 +365,16 @@ class Driver:
         self._send_all(step)
         if batch is not None:
             self._ledger.append(batch)
-            self._on_kept(step.executed[0])
+            self._on_stored(step.executed[0])
         self._finish(step)
         return True
 
-    async def _drive(self, step: Step) -> None:
+    async def _perform(self, step: Step) -> None:
         if step.persist:
             await self._persist(step.persist)
         self._send_all(step)
         for event in step.get_history():
-            await self._keep(event)
+            await self._store_event(event)
         self._finish(step)
 
     def _send_all(self, step: Step) -> None:
@@ -387,7 +387,7 @@ class Driver:
         for certified in step.certified:
             data = certified.certificate.encode()
             self._ledger.put_certificate(certified.committee, certified.position, data)
-            self.tell(certified)
+            self.notify_listeners(certified)
         for serve in step.serve:
             if serve in self._to_serve or self._choose_queue(serve).put(serve.to, serve):
                 self._to_serve.add(serve)
@@ -406,12 +406,12 @@ class Driver:
         if step.wake_ms is not None and (self._wake_ms is None or step.wake_ms < self._wake_ms):
             self._wake_ms = step.wake_ms
 
-    async def _keep(self, event: History) -> None:
+    async def _store_event(self, event: History) -> None:
         """Write an event to the ledger, and notify the listeners."""
         match event:
             case Executed():
                 await self._ledger.append_wait(to_batch(event))
-                self._on_kept(event)
+                self._on_stored(event)
             case Transferred():
                 logger.warning(
                     "this node had fallen behind: it skips ahead to a snapshot that the members"
@@ -420,20 +420,20 @@ class Driver:
                     extra=about("state_transferred", position=event.position),
                 )
                 await self._ledger.begin(event)
-                self._on_kept(event)
+                self._on_stored(event)
             case EndsProven():
                 await self._ledger.change([build_ends(event.committee, event.ends)])
             case _:
                 await self._ledger.keep_state(event)
 
-    def _on_kept(self, event: Executed | Transferred) -> None:
+    def _on_stored(self, event: Executed | Transferred) -> None:
         core = self.router.seats[event.committee].core
         due = isinstance(event, Transferred) or is_due(event, core)
         quiet_s = choose_quiet_s(event)
         self._confirmer.note(event.committee, event.position, is_due=due, quiet_s=quiet_s)
-        self.tell(event)
+        self.notify_listeners(event)
 
-    def tell(self, event: Executed | Certified | Transferred) -> None:
+    def notify_listeners(self, event: Executed | Certified | Transferred) -> None:
         """Notify the committee's listeners.
 
         Votes and ledger are already written, so a failing listener affects only its own work.
@@ -487,25 +487,25 @@ class Driver:
                     transmit(member, frame)
 
     def _on_durable(self, committee: bytes, position: int) -> None:
-        self.insist(partial(self.router.seats[committee].on_durable, position))
+        self.force_post(partial(self.router.seats[committee].on_durable, position))
 
     def _on_link(self, peer: bytes, is_up: bool) -> None:
         """Tell the seats and other services that a connection came up or went down.
 
         The delay between reconnections (`compute_retry`) bounds how often this happens.
         """
-        self.insist(lambda now_ms: self.router.on_link(peer, is_up, now_ms))
+        self.force_post(lambda now_ms: self.router.on_link(peer, is_up, now_ms))
         self.idle_polls.note_link(peer)
-        if self._other is not None:
-            self._other.note_link(peer, is_up)
+        if self._other_handler is not None:
+            self._other_handler.note_link(peer, is_up)
 
-    def insist(self, item: Input) -> None:
+    def force_post(self, item: Input) -> None:
         """Like `post`, but ignores the queue's limit.
 
         For inputs that must not be dropped and are few by nature: one for each sync and seat, and
         one for each change of a connection.
         """
-        self._local.append(item)
+        self._local_inputs.append(item)
         self._transport.inbound.wake()
 
     def _choose_queue(self, serve: Serve) -> Turns[Serve]:

@@ -19,7 +19,7 @@ from protocols.pbft.followers import list_notifiers
 FEATURE = "idle-followers"
 IDLE_AFTER_SECONDS = 30.0
 POLL_SECONDS = 20.0
-_LOOK_SECONDS = 2.0
+_CHECK_SECONDS = 2.0
 _ASK_AGAIN_SECONDS = 600.0
 """A busy member may decline a feature that it has."""
 
@@ -40,7 +40,7 @@ class IdlePolls:
     def __init__(self, transport: Transport) -> None:
         self._transport = transport
         self._polls: dict[bytes, _Polls] = {}
-        self._remembering: set[bytes] = set()
+        self._members_with_feature: set[bytes] = set()
         """The connected members that have `FEATURE`."""
         self._ask_at: dict[bytes, float] = {}
 
@@ -52,7 +52,7 @@ class IdlePolls:
         if polls is None or polls.status != status or status.waiting or status.paused:
             self._polls[committee.id] = _Polls(committee, status, since=now, sent_at=now)
             return False
-        is_notified = self._remembering.issuperset(self._list_notifiers(polls))
+        is_notified = self._members_with_feature.issuperset(self._list_notifiers(polls))
         if is_notified and polls.since + IDLE_AFTER_SECONDS <= now < polls.sent_at + POLL_SECONDS:
             return True
         polls.sent_at = now
@@ -67,7 +67,7 @@ class IdlePolls:
 
     def note_link(self, peer: bytes) -> None:
         """Resume polls when a member's link changes: it may have restarted, on any release."""
-        self._remembering.discard(peer)
+        self._members_with_feature.discard(peer)
         self._ask_at.pop(peer, None)
         self._polls = {
             key: polls for key, polls in self._polls.items() if not polls.committee.is_member(peer)
@@ -77,22 +77,22 @@ class IdlePolls:
         """Announce the feature, and ask the members that notify this node for it."""
         self._transport.features.announce(FEATURE)
         while True:
-            await await_beat(_LOOK_SECONDS)
+            await await_beat(_CHECK_SECONDS)
             since = trio.current_time() - IDLE_AFTER_SECONDS
             for polls in [
                 candidate for candidate in self._polls.values() if candidate.since <= since
             ]:
                 for member in self._list_notifiers(polls):
-                    await self._ask(member)
+                    await self._ask_for_feature(member)
 
     def _list_notifiers(self, polls: _Polls) -> list[bytes]:
         return list_notifiers(polls.committee, self._transport.public_key)
 
-    async def _ask(self, member: bytes) -> None:
+    async def _ask_for_feature(self, member: bytes) -> None:
         now = trio.current_time()
-        if member in self._remembering or now < self._ask_at.get(member, now):
+        if member in self._members_with_feature or now < self._ask_at.get(member, now):
             return
         self._ask_at[member] = now + _ASK_AGAIN_SECONDS
         has_feature = await self._transport.features.ask(member, FEATURE)
         if has_feature and member in self._ask_at:  # else the link has changed meanwhile
-            self._remembering.add(member)
+            self._members_with_feature.add(member)

@@ -22,7 +22,7 @@ transfer in it. It is called before the operation is sent.
 
 
 @dataclass(slots=True, eq=False)
-class _Waiting:
+class _QueuedTransfer:
     transfer: Transfer
     keep: KeepShared | None
     index: int = 0
@@ -30,7 +30,7 @@ class _Waiting:
 
 @dataclass(slots=True)
 class _Group:
-    waiting: list[_Waiting] = field(default_factory=list)
+    waiting: list[_QueuedTransfer] = field(default_factory=list)
     ordered: Ordered | None = None
     is_sent: trio.Event = field(default_factory=trio.Event)
     has_ended: trio.Event = field(default_factory=trio.Event)
@@ -46,7 +46,7 @@ class Payer:
         self._account = account
         self._groups: list[_Group] = []
         """The groups of transfers that are not signed yet, oldest first."""
-        self._news = trio.Event()
+        self._group_added = trio.Event()
 
     async def pay(self, transfer: Transfer, keep: KeepShared | None = None) -> Ordered:
         """Send a transfer, and return its operation once that has ended.
@@ -55,15 +55,15 @@ class Payer:
         if it is not signed yet.
         """
         while True:
-            waiting = _Waiting(transfer, keep)
-            outcome = find_own(await self._share(waiting), waiting.index)
+            waiting = _QueuedTransfer(transfer, keep)
+            outcome = find_own(await self._send_in_group(waiting), waiting.index)
             if outcome is not None:
                 return outcome
 
-    async def _share(self, waiting: _Waiting) -> Ordered:
+    async def _send_in_group(self, waiting: _QueuedTransfer) -> Ordered:
         if not self._groups or len(self._groups[-1].waiting) >= PAYMENTS_MAX:
             self._groups.append(_Group())
-            self._news.set()
+            self._group_added.set()
         group = self._groups[-1]
         group.waiting.append(waiting)
         try:
@@ -83,10 +83,10 @@ class Payer:
     async def run(self) -> None:
         """Send the groups one at a time, until cancelled. Raises any error of a `keep` callback."""
         while True:
-            await self._news.wait()
+            await self._group_added.wait()
             while self._groups:
                 await self._send(self._groups[0])
-            self._news = trio.Event()
+            self._group_added = trio.Event()
 
     async def _send(self, group: _Group) -> None:
         while group.waiting and group.ordered is None:
@@ -99,7 +99,7 @@ class Payer:
         for index, waiting in enumerate(group.waiting):
             waiting.index = index
         try:
-            await _keep_all(group.ordered, group.waiting)
+            await _persist_all(group.ordered, group.waiting)
             self._account.release(group.ordered)
         finally:
             group.is_sent.set()
@@ -107,14 +107,14 @@ class Payer:
         await trio.lowlevel.checkpoint()  # let the callers add their next transfers
 
 
-async def _keep_all(ordered: Ordered, waiting: list[_Waiting]) -> None:
+async def _persist_all(ordered: Ordered, waiting: list[_QueuedTransfer]) -> None:
     if callbacks := [(queued.keep, queued.index) for queued in waiting if queued.keep is not None]:
         async with trio.open_nursery() as nursery:
             for keep, index in callbacks:
                 nursery.start_soon(keep, ordered, index)
 
 
-def _join(waiting: list[_Waiting]) -> Transfer | Transfers:
+def _join(waiting: list[_QueuedTransfer]) -> Transfer | Transfers:
     if len(waiting) == 1:
         return waiting[0].transfer
     return Transfers(

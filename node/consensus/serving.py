@@ -39,7 +39,7 @@ class Serving:
             case ServeBatches():
                 return [await self._find_batches(serve)]
             case ServeOffer():
-                return await self._offer(serve)
+                return await self._offer_snapshot(serve)
             case ServeChunks():
                 return await self._find_chunks(serve)
 
@@ -53,7 +53,7 @@ class Serving:
         )
         return Batches(committee=serve.committee, batches=tuple(batches), previous=previous)
 
-    async def _offer(self, serve: ServeOffer) -> list[Hop]:
+    async def _offer_snapshot(self, serve: ServeOffer) -> list[Hop]:
         states = await self._ledger.read_snapshots(serve.committee)
         ends: list[EpochEnd] = []
         if states and serve.epoch is not None:

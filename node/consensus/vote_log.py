@@ -95,13 +95,13 @@ class VoteLog:
                 "member could vote twice, so it does not start. Make room, or restore a backup "
                 "into a new home."
             ) from error
-        self._thread = threading.Thread(target=self._work, name="vote-log", daemon=True)
+        self._thread = threading.Thread(target=self._run_jobs, name="vote-log", daemon=True)
         self._thread.start()
 
     async def read_rows(self, committee: bytes) -> list[Persist]:
         """Read a committee's rows. Raises VoteLogError. Cancelling waits for the read to finish."""
         rows: list[Persist] = []
-        await self._do(lambda: rows.extend(self._read(committee)))
+        await self._run_in_thread(lambda: rows.extend(self._read(committee)))
         return rows
 
     async def append(self, rows: Sequence[Persist]) -> None:
@@ -113,7 +113,7 @@ class VoteLog:
         if self.is_quick():
             self.append_now(rows)
         else:
-            await self._do(lambda: self._write(rows))
+            await self._run_in_thread(lambda: self._write(rows))
 
     def is_quick(self) -> bool:
         """Whether syncs are fast enough to run in the caller's thread, and none is queued."""
@@ -124,9 +124,9 @@ class VoteLog:
         try:
             self._write(rows)
         except sqlite3.Error as error:
-            raise self._explain(error) from error
+            raise self._wrap_error(error) from error
 
-    async def _do(self, work: Callable[[], None]) -> None:
+    async def _run_in_thread(self, work: Callable[[], None]) -> None:
         """Run `work` in the log's thread, after all earlier jobs."""
         token = trio.lowlevel.current_trio_token()
         task = trio.lowlevel.current_task()
@@ -144,9 +144,9 @@ class VoteLog:
         await trio.lowlevel.wait_task_rescheduled(lambda _: trio.lowlevel.Abort.FAILED)
         self._jobs_open -= 1
         if failure:
-            raise self._explain(failure[0]) from failure[0]
+            raise self._wrap_error(failure[0]) from failure[0]
 
-    def _explain(self, error: sqlite3.Error) -> VoteLogError:
+    def _wrap_error(self, error: sqlite3.Error) -> VoteLogError:
         return VoteLogError(f"{self._path}: nothing was sent: {describe(error, self._path)}")
 
     def close(self) -> None:
@@ -183,7 +183,7 @@ class VoteLog:
                 f"{self._path} belongs to another network or key: use the home it came from"
             )
 
-    def _work(self) -> None:
+    def _run_jobs(self) -> None:
         while (job := self._jobs.get()) is not None:
             job()
 

@@ -39,7 +39,7 @@ def find_bubblewrap() -> str | None:
     return shutil.which("bwrap", path=SYSTEM_PATH) or shutil.which("bwrap")
 
 
-def _hold_bytes(data: bytes, cleanup: ExitStack) -> int:
+def _make_memory_file(data: bytes, cleanup: ExitStack) -> int:
     file = cleanup.enter_context(os.fdopen(os.memfd_create("container"), "wb"))
     file.write(data)
     file.seek(0)
@@ -51,7 +51,7 @@ async def _read(descriptor: int) -> bytes:
     return os.read(descriptor, _READ_BYTES)
 
 
-def _hand_over_streams(streams: Sequence[int]) -> None:
+def _chown_streams(streams: Sequence[int]) -> None:
     """Give pipes and terminals to the container's user: only their owner can open /dev/stdout."""
     if owner := find_owner():
         for descriptor in streams:
@@ -68,14 +68,14 @@ class Bubblewrap:
     def __init__(self, spec: Spec, layout: Layout, streams: Sequence[int], cleanup: ExitStack):
         if (program := find_bubblewrap()) is None:
             raise RunFailed("crashed", NOT_INSTALLED)
-        _hand_over_streams(streams)
-        self._info = _hold_bytes(b"", cleanup)
+        _chown_streams(streams)
+        self._info_fd = _make_memory_file(b"", cleanup)
         options = [*_OPTIONS, *layout.options, "--chdir", spec.path]
         options += ["--info-fd", "6", "--seccomp", "7"]
         with ExitStack() as inherited:
-            seccomp_fd = _hold_bytes(build_filter(platform.machine()), inherited)
-            arguments_fd = _hold_bytes(os.fsencode("\0".join(options) + "\0"), inherited)
-            descriptors = [*streams, self._info, seccomp_fd, arguments_fd]  # these become 3 to 8
+            seccomp_fd = _make_memory_file(build_filter(platform.machine()), inherited)
+            arguments_fd = _make_memory_file(os.fsencode("\0".join(options) + "\0"), inherited)
+            descriptors = [*streams, self._info_fd, seccomp_fd, arguments_fd]  # these become 3 to 8
             plan = {
                 "command": [program, "--args", "8", "/bin/sh", START_SCRIPT],
                 "descriptors": descriptors,
@@ -85,7 +85,7 @@ class Bubblewrap:
                 "files_max": spec.limits.files_max,
                 "file_bytes_max": spec.limits.file_bytes_max,
             }
-            plan_fd = _hold_bytes(marshal.dumps(plan), inherited)
+            plan_fd = _make_memory_file(marshal.dumps(plan), inherited)
             self.process = subprocess.Popen(
                 [sys.executable, "-IS", launcher.__file__, str(plan_fd)],
                 bufsize=0,
@@ -103,7 +103,7 @@ class Bubblewrap:
         assert self.process.stdout is not None
         assert self.process.stderr is not None
         if await _read(self.process.stdout.fileno()):
-            return int(json.loads(os.pread(self._info, _READ_BYTES, 0))["child-pid"])
+            return int(json.loads(os.pread(self._info_fd, _READ_BYTES, 0))["child-pid"])
         message = await _read(self.process.stderr.fileno())
         cause = " ".join(message.decode(errors="replace").split())
         raise RunFailed("crashed", f"the container did not start: {cause}")

@@ -9,7 +9,7 @@ from functools import partial
 
 import trio
 
-from econode.selling.calling import RunFailed, fail_in_time
+from econode.selling.calling import RunFailed, make_timeout_failure
 from node.containers import proxy
 from node.containers.bubblewrap import Bubblewrap
 from node.containers.cores import take_cpus
@@ -24,13 +24,13 @@ from node.native import folders
 START_SECONDS_MAX = 60.0
 _POLL_S = 0.1
 _DISK_POLL_S = 1.0
-_BRIEF_S = 0.001
+_FIRST_PAUSE_S = 0.001
 _POLL_SHARE, _SLOWEST_POLL_S = 0.003, 0.5
 """Polls take this share of a core, but are never further apart than this."""
 _FROZEN_CPU_S = 1.0
 """The CPU time for each core after which a container that runs during a pause is ended."""
 _STOP_ROUNDS = 8
-_COMMAND = 2
+_COMMAND_PID = 2
 """The command's process id inside the container."""
 
 
@@ -41,7 +41,7 @@ class Container:
         self, spec: Spec, bubblewrap: Bubblewrap, processes: Processes, disk: Disk
     ) -> None:
         self._spec = spec
-        self._outer = bubblewrap
+        self._bubblewrap = bubblewrap
         self._processes = processes
         self._disk = disk
         self.pid = bubblewrap.process.pid
@@ -92,7 +92,7 @@ class Container:
         if self._has_ended or (self._is_frozen and number == signal.SIGCONT):
             return
         with suppress(*GONE):
-            group = self._processes.read(_COMMAND).group
+            group = self._processes.read(_COMMAND_PID).group
             for process in list(self._processes.list_all()):
                 if process.group == group and process.pid != 1:
                     self._processes.send(process.pid, number)
@@ -107,7 +107,7 @@ class Container:
             nursery.start_soon(self._kill_on_failure, watch)
             for service in self.services:
                 nursery.start_soon(self._kill_on_failure, service)
-            code = await self._outer.wait()
+            code = await self._bubblewrap.wait()
             nursery.cancel_scope.cancel()
         await self.end()
         if self._failure is None:
@@ -149,7 +149,7 @@ class Container:
             if self.memory_bytes > self._spec.memory_bytes:  # the excess awaits confirmation
                 pause_s = _POLL_S
             if read_clock_s() - began_s > self._spec.limits.wall_s:
-                raise fail_in_time(self._spec.limits.wall_s)
+                raise make_timeout_failure(self._spec.limits.wall_s)
             if self._is_frozen:
                 self._keep_frozen()
 
@@ -171,7 +171,7 @@ class Container:
 
 
 async def _poll_until(is_done: Callable[[], bool]) -> None:
-    pause_s = _BRIEF_S
+    pause_s = _FIRST_PAUSE_S
     while not is_done():
         await trio.sleep(pause_s)
         pause_s = min(1.5 * pause_s, _POLL_S)

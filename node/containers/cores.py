@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-_USERS = Counter[int]()
+_CONTAINERS_BY_CPU = Counter[int]()
 """The number of this node's containers on each CPU."""
 
 
@@ -25,13 +25,13 @@ def take_cpus(count: int, permitted: Sequence[int]) -> Iterator[tuple[int, ...]]
     cpus = sorted(permitted or os.sched_getaffinity(0))
     first = os.getpid() % len(cpus)  # several nodes on one machine should not all begin with 0
     cpus = cpus[first:] + cpus[:first]
-    cpus.sort(key=lambda cpu: (_USERS[cpu], _rank_in_core(cpu)))
+    cpus.sort(key=lambda cpu: (_CONTAINERS_BY_CPU[cpu], _rank_in_core(cpu)))
     taken = tuple(cpus[:count])
-    _USERS.update(taken)
+    _CONTAINERS_BY_CPU.update(taken)
     try:
         yield taken
     finally:
-        _USERS.subtract(taken)
+        _CONTAINERS_BY_CPU.subtract(taken)
 
 
 def describe_cpus(count: int, cpus: Sequence[int]) -> dict[str, str]:

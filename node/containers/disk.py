@@ -35,12 +35,12 @@ class Disk:
         self._began_ns = spec.scratch.stat().st_ctime_ns
         self._growth = self._lowest_loss = self._changed_bytes = 0
         self._walk_at_s = 0.0
-        self._first_bytes: int | None
+        self._initial_bytes: int | None
         try:
-            self._first_bytes = self._walk(_FEW_ENTRIES)
+            self._initial_bytes = self._walk(_FEW_ENTRIES)
         except folders.Unmeasurable:  # the first check measures it, while the command runs
-            self._first_bytes = None
-        self._is_small = self._first_bytes is not None
+            self._initial_bytes = None
+        self._is_small = self._initial_bytes is not None
 
     def _measure_loss(self) -> int:
         """The free disk space that was lost since the container's start, in bytes."""
@@ -70,10 +70,10 @@ class Disk:
             size = self._walk(ENTRIES_MAX)
         except folders.Unmeasurable as error:
             raise RunFailed("crashed", f"{self._spec.subject} made {error}") from None
-        if self._first_bytes is None:
+        if self._initial_bytes is None:
             written = min(self._changed_bytes, max(0, self._measure_loss()))
-            self._first_bytes = size - written
-        return size - self._first_bytes
+            self._initial_bytes = size - written
+        return size - self._initial_bytes
 
     def check_reserve(self) -> None:
         if any(reserve.is_touched() for reserve in self._reserves):

@@ -116,7 +116,7 @@ async def _try_command(
         async with open_container(spec, reading, writing, writing) as container:
             code = await container.wait(trio.current_time)
         if code:
-            return f"a trial in a container ended with {code}: {_read_rest(reading)}"
+            return f"a trial in a container ended with {code}: {_read_last_line(reading)}"
         return ""
     except RunFailed as failure:
         return failure.detail
@@ -128,7 +128,7 @@ async def _try_command(
         folders.remove(trial_folder)
 
 
-def _read_rest(pipe: int) -> str:
+def _read_last_line(pipe: int) -> str:
     os.set_blocking(pipe, False)
     try:
         return os.read(pipe, 4_096).decode(errors="replace").strip().rpartition("\n")[2]

@@ -53,7 +53,7 @@ def _renumber(descriptors: list[int]) -> None:
         os.dup2(descriptor, number)
 
 
-def _limit(files_max: int, file_bytes_max: int) -> None:
+def _set_limits(files_max: int, file_bytes_max: int) -> None:
     limits = {
         resource.RLIMIT_CORE: 1,  # unlike 0, this also keeps dumps from crash reporters
         resource.RLIMIT_NICE: 0,
@@ -80,7 +80,7 @@ def _launch() -> None:
         os.setresgid(group, group, group)
         os.setresuid(user, user, user)
     _renumber(plan["descriptors"])
-    _limit(plan["files_max"], plan["file_bytes_max"])
+    _set_limits(plan["files_max"], plan["file_bytes_max"])
     # Signals that Python or the node's parent ignore would stay ignored in the command.
     for number in _signal.valid_signals() - {_signal.SIGKILL, _signal.SIGSTOP}:
         _signal.signal(number, _signal.SIG_DFL)

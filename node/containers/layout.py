@@ -11,7 +11,7 @@ from econode.selling.calling import RunFailed
 from node.containers import gpus
 from node.containers.cores import describe_cpus
 from node.containers.launcher import STAGE
-from node.containers.mount_points import hand_over, prepare_point
+from node.containers.mount_points import chown_to_container, prepare_point
 from node.containers.script import USER, write_script
 from node.containers.spec import (
     HIDDEN_FOLDERS,
@@ -110,7 +110,7 @@ class Layout:
         """Build /etc. Single files are copied, which is faster than mounting them."""
         folder = self._spec.scratch / "etc"
         folder.mkdir()
-        hand_over(folder)
+        chown_to_container(folder)
         for name, text in _OWN_SETTINGS.items():
             _write(folder / name, text)
         (folder / "mtab").symlink_to("/proc/self/mounts")
@@ -132,7 +132,7 @@ class Layout:
         writable = [Mount(folder, _TEMPORARY[folder.name]) for folder in self.temporary]
         writable += [Mount(spec.folder, spec.path), *spec.caches]
         for mount in writable:
-            hand_over(mount.source)
+            chown_to_container(mount.source)
         mounts_by_target = {mount.target: mount for mount in (*writable, *_list_mounts(spec))}
         for target, mount in sorted(mounts_by_target.items()):
             if is_within(target, *_PUBLIC_STATE, *set(HIDDEN_FOLDERS).difference(hidden)):

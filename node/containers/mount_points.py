@@ -14,7 +14,7 @@ from econode.selling.calling import RunFailed
 from node.containers.spec import Mount, find_owner
 
 
-def hand_over(path: Path) -> None:
+def chown_to_container(path: Path) -> None:
     """Make the container's user the owner of `path`."""
     if owner := find_owner():
         os.chown(path, *owner, follow_symlinks=False)
@@ -35,9 +35,9 @@ def prepare_point(mount: Mount, outer: Mount, cleanup: ExitStack | None) -> None
             else:
                 path.touch(exist_ok=False)
             cleanup.callback(_remove_if_empty, outer.source, names[:depth])
-            hand_over(path)
+            chown_to_container(path)
         expected = "a folder" if is_folder else "a file"
-        actual = _name_kind(path)
+        actual = _describe_file_type(path)
         if actual != expected:
             location = "/".join((outer.target, *names[:depth]))
             detail = (
@@ -46,7 +46,7 @@ def prepare_point(mount: Mount, outer: Mount, cleanup: ExitStack | None) -> None
             raise RunFailed("crashed", f"{detail}; move one of the two")
 
 
-def _name_kind(path: Path) -> str:
+def _describe_file_type(path: Path) -> str:
     if not os.path.lexists(path):
         return "nothing"
     kinds = {stat.S_IFDIR: "a folder", stat.S_IFREG: "a file", stat.S_IFLNK: "a link"}

@@ -74,9 +74,9 @@ class Processes:
             cleanup.callback(os.close, descriptor)
             return descriptor
 
-        self._init = open_folder("")
+        self._init_fd = open_folder("")
         self._proc = f"/proc/self/fd/{open_folder('root/proc')}"
-        self._shared = open_folder("root/dev/shm")
+        self._shm_fd = open_folder("root/dev/shm")
 
     def list_ids(self) -> set[int]:
         return {int(name) for name in os.listdir(self._proc) if name.isdigit()}
@@ -116,12 +116,12 @@ class Processes:
 
     def kill(self) -> None:
         """Kill process 1, upon which the kernel kills all others."""
-        _send(self._init, signal.SIGKILL)
+        _send(self._init_fd, signal.SIGKILL)
 
     def have_ended(self) -> bool:
         """Whether process 1 has ended, which it does last."""
         try:
-            return _read_stat(f"/proc/self/fd/{self._init}")[0] in b"ZX"
+            return _read_stat(f"/proc/self/fd/{self._init_fd}")[0] in b"ZX"
         except GONE:
             return True
 
@@ -136,13 +136,13 @@ class Processes:
 
     def measure_shared_folder(self) -> int:
         """The bytes in /dev/shm, with a kilobyte for each inode."""
-        status = os.statvfs(self._shared)
+        status = os.statvfs(self._shm_fd)
         inodes = status.f_files - status.f_ffree
         return (status.f_blocks - status.f_bfree) * status.f_frsize + (inodes << 10)
 
     def add_unnamed(self, process: Process, unnamed: Unnamed) -> None:
         """Add the deleted files and the anonymous shared memory of a process. Raises OSError."""
-        shared_device = os.fstat(self._shared).st_dev
+        shared_device = os.fstat(self._shm_fd).st_dev
         for line in read_file(f"{process.folder}/maps").split(b"\n"):
             if not (line.endswith(b" (deleted)") or b"[anon_shmem:" in line):
                 continue

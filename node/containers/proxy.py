@@ -32,7 +32,7 @@ _PLAIN = re.compile(
     rb"(?P<method>[A-Z]+) http://%b(?::(?P<port>\d{1,5}))?(?P<rest>(?:[/?]\S*)? HTTP/1\.[01])"
     % _HOST
 )
-_FOR_PROXY = (b"connection:", b"keep-alive:", b"proxy-")
+_HOP_BY_HOP_HEADERS = (b"connection:", b"keep-alive:", b"proxy-")
 _BLANK_LINE = b"\r\n\r\n"
 
 
@@ -58,7 +58,7 @@ def parse_request(head: bytes) -> Request:
     if matched.re is _TUNNEL:
         return Request(host, port, b"")
     line = matched["method"] + b" /" + matched["rest"].removeprefix(b"/")
-    forwarded = [header for header in headers if not header.lower().startswith(_FOR_PROXY)]
+    forwarded = [header for header in headers if not header.lower().startswith(_HOP_BY_HOP_HEADERS)]
     return Request(host, port, b"\r\n".join([line, *forwarded, b"Connection: close"]) + _BLANK_LINE)
 
 

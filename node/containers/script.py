@@ -8,7 +8,7 @@ import shlex
 
 from econode.selling.calling import RunFailed
 from node.containers.spec import HOME, SYSTEM_PATH, Spec
-from node.machine.gpus import VISIBLE
+from node.machine.gpus import VISIBLE_DEVICES_VARIABLE
 
 USER = "econode"
 PROXY_PORT = 3128
@@ -28,7 +28,7 @@ def _list_variables(spec: Spec) -> dict[str, str]:
         variables |= dict.fromkeys(_PROXIES, f"http://127.0.0.1:{PROXY_PORT}")
         variables |= dict.fromkeys(("no_proxy", "NO_PROXY"), f"localhost,127.0.0.1,::1,{USER}")
     if spec.gpus:  # CUDA numbers only the devices that it can open
-        variables[VISIBLE] = ",".join(map(str, range(len(spec.gpus))))
+        variables[VISIBLE_DEVICES_VARIABLE] = ",".join(map(str, range(len(spec.gpus))))
     return variables | dict(spec.variables)
 
 

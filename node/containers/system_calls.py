@@ -6,7 +6,7 @@ The tables write a call as NAME:NUMBER ON X86_64:NUMBER ON AARCH64.
 import errno
 from functools import cache
 
-from node.native.system_calls import MACHINES, answer, choose, number_calls, pack_steps
+from node.native.system_calls import MACHINES, answer, branch_on, number_calls, pack_steps
 
 _REFUSED = """
     unshare:272:97 setns:308:268 mount:165:40 umount2:166:39 pivot_root:155:41 chroot:161:51
@@ -33,12 +33,12 @@ _IF_EQUAL = 0x15
 _IF_ABOVE = 0x25
 _ALLOW = 0x7FFF0000
 _ERROR = 0x00050000
-_END = 0x80000000
-_ALL = 0xFFFFFFFF
+_KILL_PROCESS = 0x80000000
+_ALL_BITS = 0xFFFFFFFF
 _NEW_NAMESPACES = 0x7E020000
 _FAMILIES = (1, 2, 10, 16)  # Unix, IPv4, IPv6 and netlink; vsock would reach the hypervisor
-_TYPING = (0x5412, 0x541C, 0x5423)  # TIOCSTI, TIOCLINUX, TIOCSETD
-_RESERVING = (0x40305828, 0x4030582A, 0x40305839)  # the ioctls that act as fallocate
+_TERMINAL_IOCTLS = (0x5412, 0x541C, 0x5423)  # TIOCSTI, TIOCLINUX, TIOCSETD
+_ALLOCATING_IOCTLS = (0x40305828, 0x4030582A, 0x40305839)  # the ioctls that act as fallocate
 _SET_DUMPABLE = 4
 
 
@@ -47,23 +47,25 @@ def build_filter(machine: str) -> bytes:
     """Build the BPF program for the architecture `machine`."""
     refusal = _ERROR | errno.EPERM
     absence = _ERROR | errno.ENOSYS
-    sockets = choose([(0, _ALL, _FAMILIES)], _ALLOW, _ERROR | errno.EAFNOSUPPORT)
+    sockets = branch_on([(0, _ALL_BITS, _FAMILIES)], _ALLOW, _ERROR | errno.EAFNOSUPPORT)
     bodies = {
         _REFUSED: [answer(refusal)],
         _ABSENT: [answer(absence)],
         _IGNORED: [answer(_ERROR)],
         # One call could fill the disk between two polls. The C library writes zeros instead.
         "fallocate:285:47": [answer(_ERROR | errno.EOPNOTSUPP)],
-        "clone:56:220": choose([(0, _NEW_NAMESPACES, (0,))], _ALLOW, refusal),
+        "clone:56:220": branch_on([(0, _NEW_NAMESPACES, (0,))], _ALLOW, refusal),
         "socket:41:198 socketpair:53:199": sockets,
-        "ioctl:16:29": choose([(2, _ALL, _TYPING + _RESERVING)], refusal, _ALLOW),
+        "ioctl:16:29": branch_on(
+            [(2, _ALL_BITS, _TERMINAL_IOCTLS + _ALLOCATING_IOCTLS)], refusal, _ALLOW
+        ),
         # A process that is not dumpable hides its open files from the node.
-        "prctl:157:167": choose([(0, _ALL, (_SET_DUMPABLE,))], _ERROR, _ALLOW),
+        "prctl:157:167": branch_on([(0, _ALL_BITS, (_SET_DUMPABLE,))], _ERROR, _ALLOW),
         # Process 1 ties the container's life to the node's, so nothing may control it.
-        "ptrace:101:117": choose([(2, _ALL, (1,))], refusal, _ALLOW),
-        "process_vm_writev:311:271": choose([(0, _ALL, (1,))], refusal, _ALLOW),
+        "ptrace:101:117": branch_on([(2, _ALL_BITS, (1,))], refusal, _ALLOW),
+        "process_vm_writev:311:271": branch_on([(0, _ALL_BITS, (1,))], refusal, _ALLOW),
     }
-    steps = [(_LOAD, 0, 0, 4), (_IF_EQUAL, 1, 0, MACHINES[machine][1]), answer(_END)]
+    steps = [(_LOAD, 0, 0, 4), (_IF_EQUAL, 1, 0, MACHINES[machine][1]), answer(_KILL_PROCESS)]
     steps += [(_LOAD, 0, 0, 0), (_IF_ABOVE, 0, 1, _NEWEST_CALL), answer(absence)]
     for calls, body in bodies.items():
         for number in number_calls(calls.split(), machine):

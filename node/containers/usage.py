@@ -5,7 +5,7 @@ import time
 from collections import Counter
 from contextlib import suppress
 
-from econode.selling.calling import RunFailed, fail_at_limit
+from econode.selling.calling import RunFailed, make_limit_failure
 from node.containers.processes import GONE, Process, Processes, Unnamed, read_sizes
 from node.containers.spec import Spec
 
@@ -14,7 +14,7 @@ _SURVEY_SHARE, _SURVEY_PAUSE_S = 0.005, 10.0
 _FORKED_SHARE = 0.03
 """The share while forks could exceed the limit by writing to their pages, which no poll shows."""
 _DENIED_SURVEYS = 10
-_BORROWING_POLLS = 5
+_POLLS_OVER_LIMIT_MAX = 5
 
 
 class Usage:
@@ -26,9 +26,9 @@ class Usage:
         self.memory_bytes = 0
         self.cpu_s = 0.0
         self.unnamed = Unnamed({}, {}, {})
-        self._members: dict[tuple[int, int], Process] = {}
+        self._last_processes: dict[tuple[int, int], Process] = {}
         self._denials = Counter[int]()
-        self._ended_ticks = self._overlap_bytes = self._unnamed_bytes = self._excesses = 0
+        self._ended_ticks = self._overlap_bytes = self._unnamed_bytes = self._polls_over_limit = 0
         self._survey_at_s = 0.0
 
     def poll(self) -> None:
@@ -38,9 +38,9 @@ class Usage:
         self._count_time(processes)
         if sum(process.threads for process in processes if process.pid != 1) > limits.processes_max:
             message = f"{self._spec.subject} started too many processes and threads"
-            raise fail_at_limit("crashed", message, "processes_max", limits)
+            raise make_limit_failure("crashed", message, "processes_max", limits)
         if self.cpu_s > limits.cpu_s:
-            raise fail_at_limit(
+            raise make_limit_failure(
                 "timeout", f"{self._spec.subject} used too much CPU time", "cpu_s", limits
             )
         self._check_memory(processes)
@@ -54,9 +54,11 @@ class Usage:
     def _count_time(self, processes: list[Process]) -> None:
         """A parent inherits its children's time, unless it ignores SIGCHLD. Then each child counts
         with its time at the last poll."""
-        earlier = self._members
-        self._members = {(process.pid, process.began): process for process in processes}
-        self._ended_ticks += sum(earlier[key].own_ticks for key in earlier.keys() - self._members)
+        earlier = self._last_processes
+        self._last_processes = {(process.pid, process.began): process for process in processes}
+        self._ended_ticks += sum(
+            earlier[key].own_ticks for key in earlier.keys() - self._last_processes
+        )
         reaped = sum(process.reaped_ticks for process in processes)
         ticks = sum(process.own_ticks for process in processes) + max(reaped, self._ended_ticks)
         self.cpu_s = max(self.cpu_s, ticks / os.sysconf("SC_CLK_TCK"))
@@ -78,12 +80,14 @@ class Usage:
         if total_bytes() > self._spec.memory_bytes or time.monotonic() >= self._survey_at_s:
             self._survey(private_bytes)
         self.memory_bytes = total_bytes()
-        self._excesses = self._excesses + 1 if self.memory_bytes > self._spec.memory_bytes else 0
+        self._polls_over_limit = (
+            self._polls_over_limit + 1 if self.memory_bytes > self._spec.memory_bytes else 0
+        )
         # A child of vfork shows its parent's memory as its own, and shares shift while forks end.
         is_certain = max(private_bytes.values(), default=0) + other_bytes > self._spec.memory_bytes
-        if is_certain or self._excesses >= _BORROWING_POLLS:
+        if is_certain or self._polls_over_limit >= _POLLS_OVER_LIMIT_MAX:
             message = f"{self._spec.subject} used too much memory: {self.memory_bytes} bytes"
-            raise fail_at_limit("memory", message, "memory_bytes", self._spec)
+            raise make_limit_failure("memory", message, "memory_bytes", self._spec)
 
     def _survey(self, private_bytes: dict[Process, int]) -> None:
         began_s = time.thread_time()

@@ -88,7 +88,7 @@ def _provides(environment: Description, program: str) -> bool:
     return name in environment.programs
 
 
-def _is_free(target: str, taken: list[str]) -> bool:
+def _can_mount(target: str, taken: list[str]) -> bool:
     """Whether a mount at `target` is permitted, and would cover none of the paths `taken`."""
     return not check_path(target) and not any(is_within(path, target) for path in taken)
 
@@ -96,7 +96,7 @@ def _is_free(target: str, taken: list[str]) -> bool:
 def _add_aliases(mounts: list[Mount], scripts: Path, environment: Description, path: str) -> None:
     for alias in environment.aliases:
         taken = [path, *(mount.target for mount in mounts)]
-        if _is_free(alias, taken) and not is_within(alias, *taken):
+        if _can_mount(alias, taken) and not is_within(alias, *taken):
             mounts.append(Mount(scripts, alias))
 
 
@@ -158,7 +158,7 @@ class Builder:
             prepared = Prepared([], {})
             if description:
                 environment, lock = _decode(description)
-                if not _is_free(environment.prefix, [path]):
+                if not _can_mount(environment.prefix, [path]):
                     environment = replace(environment, prefix=NEUTRAL_PREFIX)
                 request = _Request(environment, lock, buyer, report, stack)
                 try:
@@ -193,7 +193,7 @@ class Builder:
         names = {wheels.name_wheel(package, lock.python): package.name for package in lock.packages}
         return {name for wheel, name in names.items() if self._missing.get(wheel, now_s) > now_s}
 
-    async def _note_missing(self, name: str, unpack: Fill, target: Path) -> None:
+    async def _unpack_or_record_missing(self, name: str, unpack: Fill, target: Path) -> None:
         try:
             await unpack(target)
         except RunFailed as failure:
@@ -203,7 +203,7 @@ class Builder:
                 del self._missing[next(iter(self._missing))]
             raise
 
-    async def _hold(self, request: _Request, python: Interpreter, fill: Fill) -> Path:
+    async def _hold_cached_folder(self, request: _Request, python: Interpreter, fill: Fill) -> Path:
         environment = request.wanted
         lock = request.lock
 
@@ -211,7 +211,7 @@ class Builder:
             parts = conda.plan_downloads(self._cache, environment)
             if lock:
                 for name, unpack in self._cache.plan_wheels(lock, python.executable).items():
-                    parts[name] = partial(self._note_missing, name, unpack)
+                    parts[name] = partial(self._unpack_or_record_missing, name, unpack)
             if missing := sum(not self._cache.locate_part(name).exists() for name in parts):
                 noun = "packages" if missing > 1 else "package"
                 request.report(f"installing {missing} {noun}")
@@ -239,7 +239,9 @@ class Builder:
             prefixes.write_virtual(root / "prefix", environment, python)
             prefixes.make_readable(root)
 
-        root = await self._hold(request, python, lambda root: trio.to_thread.run_sync(write, root))
+        root = await self._hold_cached_folder(
+            request, python, lambda root: trio.to_thread.run_sync(write, root)
+        )
         await self._compiler.request(root, root / site, lock, python.executable)
         mounts = [
             Mount(root / "prefix", environment.prefix),
@@ -272,7 +274,7 @@ class Builder:
             await trio.to_thread.run_sync(write, root)
             await conda.install(self._cache, root, environment.prefix, python)
 
-        root = await self._hold(request, python, fill)
+        root = await self._hold_cached_folder(request, python, fill)
         mounts = [Mount(root / "prefix", environment.prefix)]
         _add_aliases(mounts, root / "inputs/bin", environment, path)
         return Prepared(mounts, conda.read_variables(root) | environment.variables)

@@ -30,8 +30,8 @@ class Choice(NamedTuple):
 
 def choose(folder: str, variables: Mapping[str, str], program: str) -> Choice | None:
     """Choose the environment for `program`, or None if it needs none."""
-    path = _find(program, folder, variables)
-    interpreter = _find(_read_interpreter(path), folder, variables)
+    path = _find_program(program, folder, variables)
+    interpreter = _find_program(_read_interpreter(path), folder, variables)
     for candidate in (path, interpreter):
         prefix = os.path.dirname(os.path.dirname(candidate))
         if candidate and (choice := _choose_prefix(prefix)):
@@ -41,7 +41,7 @@ def choose(folder: str, variables: Mapping[str, str], program: str) -> Choice | 
     name = os.path.basename(program)
     if _SELF_CONTAINED.fullmatch(name) and not path.startswith(f"{folder}/"):
         return None
-    for prefix in _list_active(folder, variables):
+    for prefix in _list_active_prefixes(folder, variables):
         # Shells activate conda's base by themselves, so it counts as a Python on the PATH.
         if not os.path.isdir(f"{prefix}/condabin") and (choice := _choose_prefix(prefix)):
             return choice
@@ -49,14 +49,16 @@ def choose(folder: str, variables: Mapping[str, str], program: str) -> Choice | 
         return None
     if choice := _choose_prefix(f"{folder}/.venv"):  # a Makefile may name it
         return choice._replace(is_optional=True)
-    python = _find("python", folder, variables) or _find("python3", folder, variables)
+    python = _find_program("python", folder, variables) or _find_program(
+        "python3", folder, variables
+    )
     if not python:
         return None
     choice = _choose_prefix(os.path.dirname(os.path.dirname(python))) or Choice(python, "")
     return choice._replace(is_optional=not path.endswith(f"/shims/{name}"))
 
 
-def _list_active(folder: str, variables: Mapping[str, str]) -> list[str]:
+def _list_active_prefixes(folder: str, variables: Mapping[str, str]) -> list[str]:
     prefixes = filter(None, map(variables.get, ("VIRTUAL_ENV", "CONDA_PREFIX")))
     return [os.path.normpath(os.path.join(folder, prefix)) for prefix in prefixes]
 
@@ -70,7 +72,7 @@ def _choose_prefix(prefix: str) -> Choice | None:
     return None
 
 
-def _find(program: str, folder: str, variables: Mapping[str, str]) -> str:
+def _find_program(program: str, folder: str, variables: Mapping[str, str]) -> str:
     """The absolute path of a program, with links unresolved; empty if there is none."""
     if "/" in program:
         path = os.path.normpath(os.path.join(folder, program))
@@ -78,7 +80,7 @@ def _find(program: str, folder: str, variables: Mapping[str, str]) -> str:
     search_path = [
         os.path.join(folder, entry) for entry in variables.get("PATH", os.defpath).split(":")
     ]
-    active = [f"{prefix}/bin" for prefix in _list_active(folder, variables)]
+    active = [f"{prefix}/bin" for prefix in _list_active_prefixes(folder, variables)]
     search_path[:0] = [bin_folder for bin_folder in active if bin_folder not in search_path]
     located = shutil.which(program, path=":".join(search_path))
     return os.path.normpath(located) if located else ""

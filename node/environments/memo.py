@@ -43,11 +43,11 @@ def remember(key: object, compute: Callable[[Watch], list[str]]) -> list[str]:
     stamps: list[tuple[str, list[int]]] = []
     computed = compute(lambda dependency: stamps.append((dependency, _stamp(dependency))))
     with suppress(OSError):  # without a cache the next command computes it again
-        _keep(path, json.dumps([stamps, computed]))
+        _store_and_evict(path, json.dumps([stamps, computed]))
     return computed
 
 
-def _keep(path: Path, text: str) -> None:
+def _store_and_evict(path: Path, text: str) -> None:
     find_cache().mkdir(mode=0o700, parents=True, exist_ok=True)
     path.parent.mkdir(mode=0o700, exist_ok=True)
     unfinished = path.with_name(os.urandom(8).hex())

@@ -23,16 +23,16 @@ class Pythons:
     def __init__(self, folder: Path, quota: int) -> None:
         self._folder = folder
         self._quota = quota
-        self._found: dict[str, list[Interpreter]] = {}
+        self._by_version: dict[str, list[Interpreter]] = {}
         self._retry_s: dict[str, float] = {}
         self._searching = trio.Lock()
 
     async def find(self, python: str, patch: int) -> Interpreter:
         """An interpreter of this minor version, with that patch if possible. Raises RunFailed."""
-        if not self._list(python):
+        if not self._list_known(python):
             async with self._searching:
                 await self._search(python)
-        if candidates := self._list(python):
+        if candidates := self._list_known(python):
             return max(
                 candidates, key=lambda interpreter: (interpreter.patch == patch, interpreter.patch)
             )
@@ -42,20 +42,20 @@ class Pythons:
             f" or ask its owner to run `uv python install {python}`",
         )
 
-    def _list(self, python: str) -> list[Interpreter]:
+    def _list_known(self, python: str) -> list[Interpreter]:
         return [
             interpreter
-            for interpreter in self._found.get(python, ())
+            for interpreter in self._by_version.get(python, ())
             if os.path.exists(interpreter.executable)
         ]
 
     async def _search(self, python: str) -> None:
-        if self._list(python) or trio.current_time() < self._retry_s.get(python, -inf):
+        if self._list_known(python) or trio.current_time() < self._retry_s.get(python, -inf):
             return
         candidates = await trio.to_thread.run_sync(_find_installed, python)
         if not candidates and python in PYTHONS:
             candidates = await self._download(python)
-        self._found[python] = candidates
+        self._by_version[python] = candidates
         self._retry_s[python] = trio.current_time() + _RETRY_SECONDS
 
     async def _download(self, python: str) -> list[Interpreter]:

@@ -126,7 +126,7 @@ class Checkout:
         At most `bytes_max` are read. Unless the command `is_over`, the folder is left untouched.
         """
         walk = _Walk(self._store, self._entries, self._stamps, mounted, bytes_max, is_over)
-        with self._store.adding():
+        with self._store.suspend_eviction():
             walk.visit_folder(None, self._prefix[:-1], b"")
             mount_parents = {parent for path in mounted for parent in manifest.list_parents(path)}
             changed = (entry for path, entry in walk.entries.items() if base.get(path) != entry)
@@ -142,7 +142,7 @@ class Checkout:
         if is_over:
             self._entries = walk.entries
             self._stamps = walk.stamps
-            for path in walk.debris:
+            for path in walk.to_remove:
                 self._remove(path)
                 walk.entries.pop(path, None)
             self.size = sum(size for _, size, _, _ in walk.stamps.values())
@@ -150,7 +150,7 @@ class Checkout:
 
 
 class _Walk:
-    """One pass over a checkout. `debris` is what must go before the next command."""
+    """One pass over a checkout. `to_remove` is what must go before the next command."""
 
     def __init__(
         self,
@@ -165,11 +165,11 @@ class _Walk:
         self._known = known
         self._known_stamps = stamps
         self._mounted = set(mounted)
-        self._room = bytes_max
+        self._bytes_left = bytes_max
         self._is_over = is_over
         self.entries: dict[bytes, Entry] = {}
         self.stamps: dict[bytes, Stamp] = {}
-        self.debris: list[bytes] = []
+        self.to_remove: list[bytes] = []
         self.skipped = 0
         self.unstored: dict[bytes, bytes] = {}
         self._unstored_bytes = 0
@@ -191,9 +191,9 @@ class _Walk:
             self.entries[path] = self._known[path]
             self.stamps[path] = stamp
         elif path in self._mounted or (name in chunking.CACHES and path not in self._known):
-            self.debris.append(path)
+            self.to_remove.append(path)
         elif len(self.entries) >= manifest.ENTRIES_MAX or not manifest.is_valid_path(path):
-            self.debris.append(path)
+            self.to_remove.append(path)
             self.skipped += 1
         elif stat.S_ISDIR(status.st_mode):
             self.entries[path] = Entry(path, Kind.FOLDER)
@@ -203,17 +203,17 @@ class _Walk:
         elif stat.S_ISREG(status.st_mode):
             self._visit_file(folder, name, path, status)
         else:
-            self.debris.append(path)
+            self.to_remove.append(path)
 
     def _visit_file(self, folder: int, name: bytes, path: bytes, status: os.stat_result) -> None:
-        self._room -= status.st_size
-        if self._room < 0:
+        self._bytes_left -= status.st_size
+        if self._bytes_left < 0:
             raise OSError(0, "it has no room to store the command's files")
         is_unreadable = not status.st_mode & stat.S_IRUSR
         if is_unreadable and self._is_over:
             os.chmod(name, 0o600, dir_fd=folder)
         if is_unreadable or status.st_nlink > 1:
-            self.debris.append(path)
+            self.to_remove.append(path)
         descriptor = os.open(name, READ_FLAGS, dir_fd=folder)
         try:
             recipe = b"".join(map(self._add_chunk, chunking.cut_file(descriptor, status.st_size)))

@@ -95,7 +95,7 @@ class ChunkStore:
             db.execute("REPLACE INTO manifests VALUES (?, ?)", (recipe, time.time()))
 
     @contextmanager
-    def adding(self) -> Iterator[None]:
+    def suspend_eviction(self) -> Iterator[None]:
         """Keep all chunks during the block, which stores some that no manifest names yet."""
         with self._lock:
             self._writers += 1

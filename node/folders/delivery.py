@@ -36,7 +36,7 @@ YOURS = "it would replace or delete a file of yours"
 INERT_SUFFIX = b".untrusted"
 _VERSION_CONTROL = {".git", ".hg", ".svn", ".jj"}
 _EXECUTE_BITS = 0o111
-_PLACING = threading.Lock()
+_PLACING_LOCK = threading.Lock()
 
 Download = Callable[[list[bytes]], Iterator[bytes]]
 """Yields the verified chunks of these keys, in order."""
@@ -56,7 +56,7 @@ class Report:
         self.refused |= other.refused
 
 
-def _identify(entry: Entry | None) -> bytes:
+def _fingerprint(entry: Entry | None) -> bytes:
     if entry is None or entry.kind is Kind.DELETED:
         return b""
     return hashlib.sha256(bytes([entry.kind]) + entry.content).digest()
@@ -81,7 +81,7 @@ class Delivery:
         self._part = part
         self._outputs = tuple(outputs)
         self._is_trusted = is_trusted
-        self._aside = os.fsencode(os.path.join(RESULTS, job, part, ""))
+        self._aside_prefix = os.fsencode(os.path.join(RESULTS, job, part, ""))
         self._aside_topic = f"job {job} aside"
         self._placed_topic = f"job {job} {part} placed"
         self._staging = project.prefix + f".econode-partial-{job}{part}".encode()
@@ -109,7 +109,7 @@ class Delivery:
             staged = self._stage(
                 [entry for entry in pending if entry.kind is Kind.FILE], known, download
             )
-            with _PLACING:
+            with _PLACING_LOCK:
                 self._place_all(pending, staged, base, placed)
         finally:
             shutil.rmtree(self._staging, ignore_errors=True)
@@ -129,7 +129,7 @@ class Delivery:
         stored = self._history.read(self._aside_topic)
         sources = {path: msgspec.msgpack.decode(data, type=Entry) for path, data in stored.items()}
         written = set[bytes]()
-        for source, entry in sorted(sources.items(), key=lambda pair: _order(pair[1])):
+        for source, entry in sorted(sources.items(), key=lambda pair: _apply_order(pair[1])):
             if entry.path in written and entry.kind is Kind.FILE:
                 self._report.refused[source] = "several inputs have written this file"
             elif entry.kind is Kind.FILE and not os.path.lexists(self._project.prefix + source):
@@ -139,7 +139,7 @@ class Delivery:
             else:
                 written.add(entry.path)
                 self._apply(entry, self._project.prefix + source, may_execute=True)
-                self._history.put("delivered", {entry.path: _identify(entry)})
+                self._history.put("delivered", {entry.path: _fingerprint(entry)})
                 self._history.forget(self._aside_topic, source)
                 for folder in manifest.list_parents(source):
                     with suppress(OSError):  # it is not empty
@@ -165,7 +165,7 @@ class Delivery:
         is_plain = not target.startswith(b"/") and b".." not in parts[levels_up:]
         return is_plain and levels_up <= depth and not _is_version_control(target)
 
-    def _read_present(self, path: bytes) -> Entry | None:
+    def _read_local(self, path: bytes) -> Entry | None:
         """What is at a path now; None if it cannot be read, or lies behind a link."""
         if self._is_behind_link(path):
             return None
@@ -180,8 +180,8 @@ class Delivery:
 
     def _differs(self, entry: Entry) -> bool:
         """Whether the local content differs. If not, update the time and mode where allowed."""
-        present = self._read_present(entry.path)
-        if present is None or _identify(present) != _identify(entry):
+        present = self._read_local(entry.path)
+        if present is None or _fingerprint(present) != _fingerprint(entry):
             return True
         if entry.kind is Kind.FILE and (self._is_trusted or self._may_replace(present)):
             path = self._project.prefix + entry.path
@@ -193,7 +193,7 @@ class Delivery:
         return False
 
     def _may_replace(self, present: Entry) -> bool:
-        is_delivered = self._history.get("delivered", present.path) == _identify(present)
+        is_delivered = self._history.get("delivered", present.path) == _fingerprint(present)
         return is_delivered or (present.path + b"/").startswith(self._outputs)
 
     def _find_obstacle(self, entry: Entry) -> str:
@@ -207,12 +207,12 @@ class Delivery:
             return "it is a folder here"
         return ""
 
-    def _judge(self, entry: Entry, staged: bytes, expected: set[bytes | None]) -> str:
+    def _find_objection(self, entry: Entry, staged: bytes, expected: set[bytes | None]) -> str:
         """Why a change must be set aside; empty if it is applied."""
         if obstacle := self._find_obstacle(entry):
             return obstacle
-        present = self._read_present(entry.path)
-        if present is None or _identify(present) not in expected:
+        present = self._read_local(entry.path)
+        if present is None or _fingerprint(present) not in expected:
             return CHANGED_HERE
         if self._is_trusted:
             return ""
@@ -248,14 +248,14 @@ class Delivery:
             raise Problem("no-room", detail, where=self._project.folder)
         os.mkdir(self._staging, 0o700)
         present = filter(
-            None, (self._read_present(file.path) for file in files if file.path in known)
+            None, (self._read_local(file.path) for file in files if file.path in known)
         )
         local = LocalChunks(self._project, present)
         keys = manifest.split_keys(recipe)
-        remote = download([key for key in keys if key not in local.places])
+        remote = download([key for key in keys if key not in local.locations])
 
         def read(key: bytes) -> bytes:
-            if key not in local.places:
+            if key not in local.locations:
                 return next(remote)
             with suppress(Problem):  # the file has changed meanwhile
                 return local.read([key])[0]
@@ -279,18 +279,18 @@ class Delivery:
         delivered: dict[bytes, bytes] = {}
         aside: dict[bytes, bytes] = {}
         try:
-            for entry in sorted(pending, key=_order):
+            for entry in sorted(pending, key=_apply_order):
                 if not self._differs(entry):
                     continue
                 source = staged.get(entry.path, b"")
-                expected = {_identify(base.get(entry.path)), placed.get(entry.path)}
-                if reason := self._judge(entry, source, expected):
+                expected = {_fingerprint(base.get(entry.path)), placed.get(entry.path)}
+                if reason := self._find_objection(entry, source, expected):
                     path = self._set_aside(entry, source, reason)
                     if not (self._part and reason == CHANGED_HERE):  # it would undo other runs
                         aside[path] = msgspec.msgpack.encode(entry)
                 else:
                     self._apply(entry, source, may_execute=self._is_trusted)
-                    delivered[entry.path] = _identify(entry)
+                    delivered[entry.path] = _fingerprint(entry)
         finally:
             self._history.put("delivered", delivered)
             self._history.put(self._placed_topic, delivered)
@@ -311,7 +311,7 @@ class Delivery:
             os.unlink(target)
         elif os.path.exists(target):
             mode = (os.stat(target).st_mode & 0o666) | (mode & _EXECUTE_BITS)
-            self._backups.keep(Path(os.fsdecode(target)))
+            self._backups.back_up(Path(os.fsdecode(target)))
             if entry.kind is Kind.FILE:
                 sync_path(Path(os.fsdecode(source)))
             else:
@@ -330,7 +330,7 @@ class Delivery:
 
     def _set_aside(self, entry: Entry, source: bytes, reason: str) -> bytes:
         """Return the relative path at which a file waits. Other changes are only recorded."""
-        path = self._aside + entry.path
+        path = self._aside_prefix + entry.path
         self._report.set_aside[entry.path] = reason
         if entry.kind is not Kind.FILE:
             return path
@@ -346,7 +346,7 @@ class Delivery:
         return path
 
 
-def _order(entry: Entry) -> tuple[int, int]:
+def _apply_order(entry: Entry) -> tuple[int, int]:
     """Deletions come first, the deepest first; then the others, the shallowest first."""
     depth = entry.path.count(b"/")
     return (0, -depth) if entry.kind is Kind.DELETED else (1, depth)

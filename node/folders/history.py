@@ -28,7 +28,7 @@ class History:
         name = hashlib.sha256(os.fsencode(folder)).hexdigest()[:32]
         self._path = find_cache() / "folders" / f"{name}.sqlite3"
         self._lock = threading.Lock()
-        with self._explain():
+        with self._lock_database():
             if not self._path.is_absolute():
                 raise OSError("this user has no cache folder")
             self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -39,22 +39,22 @@ class History:
                 self._db.execute(query, (time.time() - _JOB_KEPT_SECONDS,))
 
     def get(self, topic: str, key: bytes = b"") -> bytes | None:
-        with self._explain():
+        with self._lock_database():
             query = "SELECT value FROM notes WHERE topic = ? AND key = ?"
             rows = self._db.execute(query, (topic, key)).fetchall()
         return rows[0][0] if rows else None
 
     def read(self, topic: str) -> dict[bytes, bytes]:
-        with self._explain():
+        with self._lock_database():
             return dict(self._db.execute("SELECT key, value FROM notes WHERE topic = ?", (topic,)))
 
     def put(self, topic: str, values: Mapping[bytes, bytes]) -> None:
         rows = [(topic, key, value, time.time()) for key, value in values.items()]
-        with self._explain(), self._db:
+        with self._lock_database(), self._db:
             self._db.executemany("REPLACE INTO notes VALUES (?, ?, ?, ?)", rows)
 
     def forget(self, topic: str, key: bytes | None = None) -> None:
-        with self._explain(), self._db:
+        with self._lock_database(), self._db:
             if key is None:
                 self._db.execute("DELETE FROM notes WHERE topic = ?", (topic,))
             else:
@@ -65,7 +65,7 @@ class History:
             self._db.close()
 
     @contextmanager
-    def _explain(self) -> Iterator[None]:
+    def _lock_database(self) -> Iterator[None]:
         try:
             with self._lock:
                 yield

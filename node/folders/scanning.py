@@ -31,7 +31,7 @@ _SETTLED_NS = 50_000_000
 """A file that has changed within this time could change again and keep its stamp."""
 _SECOND_NS = 1_000_000_000
 
-_Known = tuple[Stamp, bytes, bool, bytes]
+_IndexEntry = tuple[Stamp, bytes, bool, bytes]
 """A file's stamp, its recipe, whether it may hold a secret, and a digest of the secrets sought."""
 
 
@@ -60,13 +60,13 @@ class Project:
         self.prefix = os.path.join(os.fsencode(folder), b"")
         self.history = History(folder)
         self._secrets = Secrets(os.environ, sent_names)
-        self._known: dict[bytes, _Known] = {}
-        self._has_news = False
+        self._index: dict[bytes, _IndexEntry] = {}
+        self._is_index_changed = False
         self._secrets_digest = self._secrets.compute_digest()
         self._version = get_version().encode()
         with suppress(msgspec.DecodeError):  # all files are then read again
             stored = self.history.get("index", self._version) or b""
-            self._known = msgspec.msgpack.decode(stored, type=dict[bytes, _Known])
+            self._index = msgspec.msgpack.decode(stored, type=dict[bytes, _IndexEntry])
 
     def scan(self, on_read: Callable[[int], None] = lambda _: None) -> Scan:
         """`on_read` gets the size of each part that is read. Raises Problem."""
@@ -95,13 +95,13 @@ class Project:
             if len(scan.entries) > manifest.ENTRIES_MAX:
                 detail = f"the folder has more than {manifest.ENTRIES_MAX:,} files"
                 raise Problem("too-large", detail, remedy=f"name some in {IGNORE_FILE}")
-        self._save(scan)
+        self._save_index(scan)
         return scan
 
-    def _save(self, scan: Scan) -> None:
-        if self._has_news:
-            self._has_news = False
-            indexed = self._known.copy().items()
+    def _save_index(self, scan: Scan) -> None:
+        if self._is_index_changed:
+            self._is_index_changed = False
+            indexed = self._index.copy().items()
             present = {
                 path: entry for path, entry in indexed if path in scan.entries or path in scan.left
             }
@@ -116,14 +116,14 @@ class Project:
         is_folder = stat.S_ISDIR(status.st_mode)
         is_ignored = self._match_ignored(path + b"/" if is_folder else path)
         reason = f"{IGNORE_FILE} names it" if is_ignored else ""
-        if is_ignored is None and path not in self._known:
-            reason = _judge_name(name)
+        if is_ignored is None and path not in self._index:
+            reason = _find_exclusion_by_name(name)
         children = None
         if is_folder and not reason:
             children = _list_folder(self.prefix + path)
             if not children.isdisjoint(map(str.encode, ENVIRONMENT_MARKS)):
                 reason = "it is an environment"
-        reason = reason or self._judge_kind(path, status)
+        reason = reason or self._find_exclusion_by_kind(path, status)
         if not reason:
             entry, has_secret = self._read(path, status, on_read)
             if not (has_secret and is_ignored is None):
@@ -165,8 +165,8 @@ class Project:
     def _own_outputs(self) -> set[tuple[int, int]]:
         return {(status.st_dev, status.st_ino) for status in map(os.fstat, (1, 2))}
 
-    def _judge_kind(self, path: bytes, status: os.stat_result) -> str:
-        if path not in self._known and not manifest.is_valid_path(path):
+    def _find_exclusion_by_kind(self, path: bytes, status: os.stat_result) -> str:
+        if path not in self._index and not manifest.is_valid_path(path):
             return "its path is too long"
         if stat.S_ISLNK(status.st_mode):
             is_inside = (os.path.realpath(self.prefix + path) + b"/").startswith(self.prefix)
@@ -187,27 +187,31 @@ class Project:
         self, path: bytes, status: os.stat_result, on_read: Callable[[int], None]
     ) -> tuple[Entry, bool]:
         if stat.S_ISDIR(status.st_mode):
-            return Entry(path, Kind.FOLDER), bool(_judge_name(os.path.basename(path)))
+            return Entry(path, Kind.FOLDER), bool(_find_exclusion_by_name(os.path.basename(path)))
         if stat.S_ISLNK(status.st_mode):
             return Entry(path, Kind.LINK, os.readlink(self.prefix + path)), False
         if not stat.S_ISREG(status.st_mode):
             raise OSError(0, "it is no regular file")
-        indexed = self._known.get(path)
+        indexed = self._index.get(path)
         if indexed is None or indexed[0] != make_stamp(status):
             indexed = self._hash(path, status, on_read)
         stamp, recipe, has_secret, secrets_digest = indexed
         if secrets_digest != self._secrets_digest:
             with open(self.prefix + path, "rb") as file:
                 has_secret = self._holds_secret(path, file.read(_SEARCHED_BYTES))
-            self._known[path] = stamp, recipe, has_secret, self._secrets_digest
-            self._has_news = True
+            self._index[path] = stamp, recipe, has_secret, self._secrets_digest
+            self._is_index_changed = True
         mode = status.st_mode & 0o777
         return Entry(path, Kind.FILE, recipe, mode, max(0, status.st_mtime_ns)), has_secret
 
     def _holds_secret(self, path: bytes, head: bytes) -> bool:
-        return bool(_judge_name(os.path.basename(path))) or holds_key(head, self._secrets)
+        return bool(_find_exclusion_by_name(os.path.basename(path))) or holds_key(
+            head, self._secrets
+        )
 
-    def _hash(self, path: bytes, status: os.stat_result, on_read: Callable[[int], None]) -> _Known:
+    def _hash(
+        self, path: bytes, status: os.stat_result, on_read: Callable[[int], None]
+    ) -> _IndexEntry:
         has_fine_times = status.st_ctime_ns % _SECOND_NS
         settled_ns = status.st_ctime_ns + (_SETTLED_NS if has_fine_times else 2 * _SECOND_NS)
         is_settled = time.time_ns() > settled_ns
@@ -229,8 +233,8 @@ class Project:
             self._secrets_digest,
         )
         if is_settled:
-            self._known[path] = indexed
-            self._has_news = True
+            self._index[path] = indexed
+            self._is_index_changed = True
         return indexed
 
 
@@ -239,16 +243,16 @@ class LocalChunks:
 
     def __init__(self, project: Project, entries: Iterable[Entry]) -> None:
         self._prefix = project.prefix
-        self.places: dict[bytes, tuple[bytes, int]] = {}
+        self.locations: dict[bytes, tuple[bytes, int]] = {}
         for entry in entries:
             offset = 0
             for key in manifest.split_keys(entry.recipe):
-                self.places[key] = entry.path, offset
+                self.locations[key] = entry.path, offset
                 offset += manifest.count_bytes(key)
 
     def read(self, keys: Sequence[bytes]) -> list[bytes]:
         """Raises FileChanged."""
-        return [self._read(key, *self.places[key]) for key in keys]
+        return [self._read(key, *self.locations[key]) for key in keys]
 
     def _read(self, key: bytes, path: bytes, offset: int) -> bytes:
         with suppress(OSError):
@@ -266,7 +270,7 @@ def _list_folder(path: bytes) -> set[bytes]:
     return set(os.listdir(path))
 
 
-def _judge_name(name: bytes) -> str:
+def _find_exclusion_by_name(name: bytes) -> str:
     if name in (b".venv", b"node_modules"):
         return "it is an environment"
     if name.startswith(b"."):

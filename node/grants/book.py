@@ -61,11 +61,11 @@ class GrantBook:
         """The holds that were changed or removed since the last write. `_changed` has the ids of
         the tokens that were.
         """
-        self._turn = trio.Lock()
+        self._write_lock = trio.Lock()
         self._writes = 0
         """The number of writes begun so far."""
         self._is_failing = False
-        self._told: set[tuple[int, str, int | None]] = set()
+        self._logged_warnings: set[tuple[int, str, int | None]] = set()
         """The warnings already logged. A token's expiry is logged once, and its reaching the limit
         once in each spending period.
         """
@@ -92,7 +92,7 @@ class GrantBook:
         grant.used_ms = now_ms
         return grant
 
-    def names_origin(self, origin: str) -> bool:
+    def allows_origin(self, origin: str) -> bool:
         """Whether any token allows requests from web pages of this origin.
 
         Expired and revoked tokens count, too, so that the browser lets such a page read the error.
@@ -110,7 +110,7 @@ class GrantBook:
         if grant.revoked_ms is not None:
             raise explain_end(grant)
         if grant.has_expired(now_ms):
-            if self._is_news(grant, "expired"):
+            if self._is_first_warning(grant, "expired"):
                 logger.warning(
                     "API token %s has expired, but a client still sends requests with it",
                     grant.name,
@@ -219,7 +219,7 @@ class GrantBook:
         self.check(grant, now_ms)  # the token may have ended while the request waited
         grant.begin_period(now_ms)
         if grant.limit is not None and grant.spent + grant.reserved + amount > grant.limit:
-            if self._is_news(grant, "limit", grant.began_ms):
+            if self._is_first_warning(grant, "limit", grant.began_ms):
                 logger.warning(
                     "API token %s has reached its limit on spending credits",
                     grant.name,
@@ -250,13 +250,13 @@ class GrantBook:
         """
         for hold in holds:
             self.holds.setdefault(hold.operation, []).append(hold)
-            self._note(hold)
+            self._mark_changed(hold)
 
     def note_executed(self, holds: Iterable[Hold]) -> None:
         """Mark the holds' operation as executed. Its cost is settled later."""
         for hold in holds:
             hold.executed = True
-            self._note(hold)
+            self._mark_changed(hold)
 
     async def rewind(self, cut: Cut) -> None:
         """Make the holds of lost operations wait for the other history. Spent credits stay so."""
@@ -267,7 +267,7 @@ class GrantBook:
                 if hold.committee == place.id and hold.nonce >= next_nonce:
                     hold.executed = False
                     hold.position = min(hold.position, cut.position - 1)
-                    self._note(hold)
+                    self._mark_changed(hold)
         await self.flush()
 
     def settle(self, hold: Hold, cost: int) -> None:
@@ -278,7 +278,7 @@ class GrantBook:
         holds.remove(hold)
         if not holds:
             del self.holds[hold.operation]
-        self._note(hold)
+        self._mark_changed(hold)
         grant = self._grants.get(hold.grant)
         if grant is None:
             return  # it was revoked long ago
@@ -287,14 +287,16 @@ class GrantBook:
         grant.spent += min(max(cost, 0), hold.most)
         self._changed.add(grant.id)
 
-    def _note(self, hold: Hold) -> None:
+    def _mark_changed(self, hold: Hold) -> None:
         self._changed_holds.add((hold.operation, hold.item))
 
-    def _is_news(self, grant: Grant, topic: str, since_ms: int | None = None) -> bool:
+    def _is_first_warning(self, grant: Grant, topic: str, since_ms: int | None = None) -> bool:
         warning = (grant.id, topic, since_ms)
-        if warning in self._told:
+        if warning in self._logged_warnings:
             return False
-        self._told = {logged for logged in self._told if logged[:2] != warning[:2]} | {warning}
+        self._logged_warnings = {
+            logged for logged in self._logged_warnings if logged[:2] != warning[:2]
+        } | {warning}
         return True
 
     # --- the file -----------------------------------------------------------------------------
@@ -308,18 +310,18 @@ class GrantBook:
         """Write all changes to disk. Raises Problem on failure; the next flush tries them again."""
         writes_before = self._writes
         with trio.CancelScope(shield=True):
-            async with self._turn:
+            async with self._write_lock:
                 if self._writes > writes_before and not self._is_failing:
                     return  # another caller's write included these changes
                 self._writes += 1
                 changes = self._take_changes()
-                with self._explained(changes):
+                with self._handle_write_error(changes):
                     await trio.to_thread.run_sync(self._store.write, changes)
 
     def close(self) -> None:
         """Write what is left, and close the file."""
         changes = self._take_changes()
-        with contextlib.suppress(Problem), self._explained(changes):  # the error is logged
+        with contextlib.suppress(Problem), self._handle_write_error(changes):  # the error is logged
             self._store.write(changes)
         self._store.close()
 
@@ -339,7 +341,7 @@ class GrantBook:
         )
 
     @contextmanager
-    def _explained(self, changes: Changes) -> Iterator[None]:
+    def _handle_write_error(self, changes: Changes) -> Iterator[None]:
         """If writing `changes` fails in the block, keep them for next time and raise Problem."""
         try:
             yield

@@ -93,10 +93,14 @@ def list_parts(place: Place, body: AnyBody) -> list[Part]:
     state = place.chain.state
     is_answer = place.committee.rules.free_answers and isinstance(body, ANSWERS)
     fee = Part("answer" if is_answer else "fee", state.parameters.operation_fee)
-    return [part for part in (fee, *_list_more(place, body)) if part.most or part.kind == "auction"]
+    return [
+        part
+        for part in (fee, *_list_parts_beyond_fee(place, body))
+        if part.most or part.kind == "auction"
+    ]
 
 
-def _list_more(place: Place, body: AnyBody) -> list[Part]:  # noqa: C901 (one branch for each type)
+def _list_parts_beyond_fee(place: Place, body: AnyBody) -> list[Part]:  # noqa: C901 (one branch for each type)
     state = place.chain.state
     match body:
         case Transfer() | Export() | Bond():
@@ -111,10 +115,10 @@ def _list_more(place: Place, body: AnyBody) -> list[Part]:  # noqa: C901 (one br
             )
             return [Part("sum", share) for share in shares]
         case OpenTasks():
-            tasks = (Part("task", compute_task_most(place, spec)) for spec in body.tasks)
+            tasks = (Part("task", compute_task_cost_max(place, spec)) for spec in body.tasks)
             return [*tasks, Part("pool", body.pool)]
         case OpenAuction():
-            return [Part("auction", _compute_opening(place, body.terms))]
+            return [Part("auction", _compute_opening_cost(place, body.terms))]
         case PayAll():
             return [Part("sum", sum(payment.amount for payment in body.payments))]
         case Transfers():
@@ -143,11 +147,11 @@ def _list_more(place: Place, body: AnyBody) -> list[Part]:  # noqa: C901 (one br
             return [Part("variable", body.terms.pool)]
         case CommitAuctionBid(commitment=bytes()) | PlaceBid() | AcceptPrice():
             view = state.get_auction(body.auction)
-            return [] if view is None else _list_bid(place, view, body)
+            return [] if view is None else _list_bid_parts(place, view, body)
     return []
 
 
-def compute_task_most(place: Place, spec: TaskSpec) -> int:
+def compute_task_cost_max(place: Place, spec: TaskSpec) -> int:
     """The most that a task can cost: its escrow, and the fees for its keys."""
     escrow = compute_escrow(
         place.chain.state.parameters, place.committee.n, spec.budget, spec.terms
@@ -155,13 +159,13 @@ def compute_task_most(place: Place, spec: TaskSpec) -> int:
     return escrow + compute_key_fees(place.chain.state, spec.terms)
 
 
-def _compute_opening(place: Place, terms: AuctionTerms) -> int:
+def _compute_opening_cost(place: Place, terms: AuctionTerms) -> int:
     """The credits that opening an auction locks: a buyer's budget, or a seller's deposits."""
     deposit = compute_seller_deposit(place.chain.state.parameters, terms)
     return compute_budget(terms) + deposit * count_awards_max(terms)
 
 
-def _list_bid(
+def _list_bid_parts(
     place: Place, view: AuctionView, body: CommitAuctionBid | PlaceBid | AcceptPrice
 ) -> list[Part]:
     """The parts of a bid's cost.

@@ -55,7 +55,7 @@ class Settler(Woken):
         rejected = find_rejected(executed.facts) if own else {}
         place = self._node.places.get(executed.committee)
         for digest in own:
-            if place is not None and self._is_past(place, self._book.holds[digest][0]):
+            if place is not None and self._is_nonce_used(place, self._book.holds[digest][0]):
                 self._close(digest, is_refused=digest in rejected)
         if place is not None and executed.find(CellEnded, CellWritten):
             self._free_cells(place, executed.find(CellEnded, CellWritten))
@@ -76,11 +76,11 @@ class Settler(Woken):
             share = CellShare.decode(hold.subject)
             is_changed = (share.owner, share.name) in changed
             if hold.executed and hold.committee == place.id and is_changed:
-                if (hold.subject, hold.grant) in seen or self._is_free(place, hold):
+                if (hold.subject, hold.grant) in seen or self._is_deposit_returned(place, hold):
                     self._book.settle(hold, 0)
                 seen.add((hold.subject, hold.grant))
 
-    def _is_free(self, place: Place, hold: Hold) -> bool:
+    def _is_deposit_returned(self, place: Place, hold: Hold) -> bool:
         """Whether the cell deposit that a hold covers has been returned to this account.
 
         False while one of this node's writes to that cell is pending, since that write may lock the
@@ -119,8 +119,8 @@ class Settler(Woken):
                 continue
             if not holds[0].executed:
                 if operation in previously_unseen:
-                    await self._recall(place, holds[0])
-                elif self._is_past(place, holds[0]):
+                    await self._search_log(place, holds[0])
+                elif self._is_nonce_used(place, holds[0]):
                     self._unseen.add(operation)
                 continue
             for hold in list(holds):
@@ -131,7 +131,7 @@ class Settler(Woken):
 
     # --- operations ---------------------------------------------------------------------------
 
-    def _is_past(self, place: Place, hold: Hold) -> bool:
+    def _is_nonce_used(self, place: Place, hold: Hold) -> bool:
         """Whether the hold's operation, or another one with its nonce, was executed."""
         return place.chain.get_next_nonce(self._node.key.public) > hold.nonce
 
@@ -147,7 +147,7 @@ class Settler(Woken):
             elif hold.kind == "sum":
                 self._book.settle(hold, hold.most)
 
-    async def _recall(self, place: Place, hold: Hold) -> None:
+    async def _search_log(self, place: Place, hold: Hold) -> None:
         """Search the stored log for an operation whose nonce was used without the settler seeing
         it.
 
@@ -187,12 +187,12 @@ class Settler(Woken):
             case "task":
                 return state.get_task(hold.subject) is None
             case "cell":
-                return self._is_free(place, hold)
+                return self._is_deposit_returned(place, hold)
             case "pool":
                 return all(sibling.kind != "task" for sibling in holds)
             case "auction":
                 view = state.get_auction(hold.subject)
-                return view is None or (view.opener != me and not _is_bound(view, me))
+                return view is None or (view.opener != me and not _locks_credits(view, me))
             case "variable":
                 return all(variable.id != hold.subject for variable in state.variables())
             case "deposit":
@@ -206,7 +206,7 @@ class Settler(Woken):
             return 0
         if hold.kind == "funding":
             return await self._read_funding(hold)
-        if hold.kind in ("auction", "deposit") and self._has_later(hold):
+        if hold.kind in ("auction", "deposit") and self._has_later_bid(hold):
             return 0  # a later bid replaced this one
         await place.flush()
         if await has_gap(self._node.ledger, place.id, hold.position):
@@ -216,7 +216,7 @@ class Settler(Woken):
             return sum(_sum_paid(fact, self._node.key.public) for fact in facts)
         return hold.most
 
-    def _has_later(self, hold: Hold) -> bool:
+    def _has_later_bid(self, hold: Hold) -> bool:
         """Whether a later bid in the same auction has replaced this hold's bid."""
         return any(
             other.subject == hold.subject and other.kind == hold.kind and other.nonce > hold.nonce
@@ -262,7 +262,7 @@ class Settler(Woken):
         return funding.amount - returned if funding.exported_position else 0
 
 
-def _is_bound(view: AuctionView, me: bytes) -> bool:
+def _locks_credits(view: AuctionView, me: bytes) -> bool:
     """Whether the auction still locks credits of the bidder `me`. It does until that bidder is
     outbid, or others have won.
     """

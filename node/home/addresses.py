@@ -19,13 +19,13 @@ _URL = re.compile(r"(wss?)://([^/\s]+?)(:[^:/\s\]]+)?/?", re.IGNORECASE)
 _HOST_PORT = re.compile(r"(?:\[([^\]/\s]+)\]|([^:/\s\[\]]{1,253})):([^:/\s]+)")
 _HOST = re.compile(r"(?!-)[\w-]{1,63}(?:\.(?!-)[\w-]{1,63})*\.?")
 _WILDCARD = re.compile(r"/ip4/0\.0\.0\.0/|/ip6/[0:]+/")
-_ALONE = re.compile(r"/ip4/127\.|/ip6/::1/")
+_LOOPBACK = re.compile(r"/ip4/127\.|/ip6/::1/")
 _FAMILIES = {"ip4": (ipaddress.IPv4Address, "IPv4"), "ip6": (ipaddress.IPv6Address, "IPv6")}
 _LOCAL_NAMES = (".local", ".localhost", ".lan", ".internal", ".home.arpa")
 _EXAMPLE = "give a multiaddr such as /ip4/192.0.2.7/tcp/4710 or /dns4/node.example/tcp/1"
 # Addresses reserved for documentation (RFC 5737, RFC 3849). Nothing is sent to them: connecting a
 # datagram socket only consults the routing table.
-_SOMEWHERE = {socket.AF_INET: "192.0.2.1", socket.AF_INET6: "2001:db8::1"}
+_PROBE_TARGETS = {socket.AF_INET: "192.0.2.1", socket.AF_INET6: "2001:db8::1"}
 
 
 class WebAddress(NamedTuple):
@@ -98,9 +98,9 @@ def read_address(text: str) -> str:
     elif url := _URL.fullmatch(plain):
         suffix = f"/{url[1].lower()}"
         default_port = ":80" if suffix == "/ws" else ":443"
-        kind, host, port = _split(url[2] + (url[3] or default_port), text)
+        kind, host, port = _split_host_port(url[2] + (url[3] or default_port), text)
     else:
-        kind, host, port = _split(plain, text)
+        kind, host, port = _split_host_port(plain, text)
     if kind in _FAMILIES:
         parse, name = _FAMILIES[kind]
         try:
@@ -120,7 +120,7 @@ def read_address(text: str) -> str:
     return f"/{kind}/{host}/tcp/{number}{suffix}"
 
 
-def _split(plain: str, text: str) -> tuple[str, str, str]:
+def _split_host_port(plain: str, text: str) -> tuple[str, str, str]:
     """Split `host:port` into its multiaddr protocol (ip4, ip6 or dns4), host and port."""
     match = _HOST_PORT.fullmatch(plain)
     if match is None:
@@ -173,7 +173,7 @@ def list_dialable(listen: Iterable[str]) -> tuple[str, ...]:
     """
     pairs = [(address, find_dialable(address)) for address in listen]
     usable = [
-        dialable for bound, dialable in pairs if bound == dialable or not _ALONE.match(dialable)
+        dialable for bound, dialable in pairs if bound == dialable or not _LOOPBACK.match(dialable)
     ]
     return tuple(dict.fromkeys(usable or [dialable for _, dialable in pairs]))
 
@@ -181,7 +181,7 @@ def list_dialable(listen: Iterable[str]) -> tuple[str, ...]:
 def find_outward_port(listen: Iterable[str]) -> int:
     """The port of the first plain TCP listener that other machines reach; 0 if there is none."""
     outward = (
-        address for address in listen if not _ALONE.match(address) and not is_websocket(address)
+        address for address in listen if not _LOOPBACK.match(address) and not is_websocket(address)
     )
     return next((int(address.split("/")[4]) for address in outward), 0)
 
@@ -199,7 +199,7 @@ def _find_own_address(family: socket.AddressFamily, loopback: str) -> str:
     """This machine's IP address on its default route, or else of any interface, or `loopback`."""
     try:
         with socket.socket(family, socket.SOCK_DGRAM) as probe:
-            probe.connect((_SOMEWHERE[family], 9))
+            probe.connect((_PROBE_TARGETS[family], 9))
             return str(probe.getsockname()[0])
     except OSError:
         return next(_list_interfaces(family), loopback)
@@ -229,7 +229,7 @@ def is_public(address: str) -> bool:
 def describe_reach(address: str) -> str:
     """Say who can reach a multiaddr, in a clause such as "which no other machine reaches"."""
     kind, host = address.split("/")[1:3]
-    if _ALONE.match(address) or host == "localhost":
+    if _LOOPBACK.match(address) or host == "localhost":
         return "which no other machine reaches"
     if kind in _FAMILIES and not ipaddress.ip_address(host).is_global:
         return "which only machines in your local network or VPN reach"

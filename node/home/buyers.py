@@ -7,7 +7,7 @@ from identity.errors import InvalidKey
 from identity.keys import parse_peer_id
 from node.problem import Problem
 
-_NAMED_MAX = 64
+_BUYERS_MAX = 64
 _ALL = "all"
 _REMEDY = f'give whole PeerIds, as `econode id` prints them, or "{_ALL}" alone'
 
@@ -41,8 +41,8 @@ def read_buyers(
 def split_buyers(options: Sequence[str]) -> tuple[str, ...]:
     """The names in the values of the option --buyers. Raises Problem."""
     names = tuple(dict.fromkeys(" ".join(options).replace(",", " ").split()))
-    if not 1 <= len(names) <= _NAMED_MAX:
-        detail = f"expected 1 to {_NAMED_MAX} buyers, got {len(names)}"
+    if not 1 <= len(names) <= _BUYERS_MAX:
+        detail = f"expected 1 to {_BUYERS_MAX} buyers, got {len(names)}"
         raise Problem("invalid-buyers", detail, where="--buyers", remedy=_REMEDY)
     read_buyers(names, "--buyers")
     return names

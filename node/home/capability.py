@@ -126,7 +126,7 @@ class CapabilitySpec:
                     f"{key} {value!r}: use 1 to 64 of a-z 0-9 . _ - and no . _ - at the ends"
                 )
         if self.verification not in VERIFICATIONS:
-            raise self._wrong(
+            raise self._make_error(
                 f"verification must be one of {VERIFICATIONS}, got {self.verification!r}"
             )
         check_answers(self.name, self.verification, self.answers)
@@ -136,34 +136,38 @@ class CapabilitySpec:
         is_unchecked_native = (self.name, self.verification) == (ACCEPTED_CAPABILITY, "accepted")
         fines_nobody = is_unchecked_native or self.tolerance is not None
         if self.target == native.TARGET and (self.kind != "python" or not fines_nobody):
-            raise self._wrong("native code needs kind python and a tolerance")
+            raise self._make_error("native code needs kind python and a tolerance")
         if self.kind == "python":
             if not isinstance(self.target, str) or not _PYTHON_TARGET.fullmatch(self.target):
-                raise self._wrong(f"expected module:function, got {self.target!r}")
+                raise self._make_error(f"expected module:function, got {self.target!r}")
         elif self.kind == "command":
             self._check_command()
         elif self.kind == "http":
             self._check_url()
         else:
-            raise self._wrong(f"kind must be python, command or http, got {self.kind!r}")
+            raise self._make_error(f"kind must be python, command or http, got {self.kind!r}")
         description = (self.name, self.version, self.specification, self.verification, self.form)
         object.__setattr__(self, "_id", compute_id(*description, encode_tolerance(self.tolerance)))
 
-    def _wrong(self, reason: str) -> InvalidCapability:
+    def _make_error(self, reason: str) -> InvalidCapability:
         return InvalidCapability(f"capability {self.name}: {reason}")
 
     def _check_command(self) -> None:
         target = self.target
         if isinstance(target, str) or not 1 <= len(target) <= _ARGUMENTS_MAX:
-            raise self._wrong(f"a command must be a list of 1 to {_ARGUMENTS_MAX} strings")
+            raise self._make_error(f"a command must be a list of 1 to {_ARGUMENTS_MAX} strings")
         if not target[0] or any("\0" in argument for argument in target):
-            raise self._wrong("a command needs a program, and no argument may contain a zero byte")
+            raise self._make_error(
+                "a command needs a program, and no argument may contain a zero byte"
+            )
 
     def _check_url(self) -> None:
         if not isinstance(self.target, str):
-            raise self._wrong("the target of an http capability is one URL")
+            raise self._make_error("the target of an http capability is one URL")
         if not is_http_url(self.target):
-            raise self._wrong(f"{hide_secrets(self.target)!r} is not an http:// or https:// URL")
+            raise self._make_error(
+                f"{hide_secrets(self.target)!r} is not an http:// or https:// URL"
+            )
 
     @property
     def form(self) -> AnswerForm | None:

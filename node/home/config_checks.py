@@ -22,7 +22,7 @@ from node.problem import Problem
 from node.text.quantities import Unclear, read_duration
 from node.text.redact import hide_secrets
 
-_FORMS = {
+_TARGET_FORMS = {
     "command": 'a list of texts such as ["wc", "-w"]',
     "python": '"module:function"',
     "http": 'a URL such as "http://127.0.0.1:8000/run", with a port up to 65535',
@@ -284,9 +284,9 @@ def _check_capability(item: Capability, number: int, locate: Place) -> None:
         key = "tolerance"
         form = "a number from 0 to 1, and leave out verification"
         check_tolerance(item.name, item.verification, item.tolerance)
-        key, form = "target", _FORMS[item.kind]
+        key, form = "target", _TARGET_FORMS[item.kind]
         spec = make_spec(item)
-        key, form = "judge", " or ".join(_FORMS.values())
+        key, form = "judge", " or ".join(_TARGET_FORMS.values())
         judge = make_judge(item, spec)
         if judge is None and item.verification == "judged" and item.tolerance is None:
             raise InvalidCapability(
@@ -352,7 +352,7 @@ def find_missing(
 
 def check_machine(config: Config, place: Place) -> None:
     """Raise Problem for an address that no program can listen on here."""
-    _check_apart(config, place)
+    _check_no_overlap(config, place)
     listeners = [("network", "listen", address) for address in config.network.listen]
     listeners.append(("api", "address", f"/ip4/{config.api.address}/tcp/{config.api.port}"))
     for section, key, address in listeners:
@@ -367,7 +367,7 @@ def check_machine(config: Config, place: Place) -> None:
             )
 
 
-def _check_apart(config: Config, locate: Place) -> None:
+def _check_no_overlap(config: Config, locate: Place) -> None:
     """Raise Problem if two listening addresses overlap on one port."""
     hosts_by_port: dict[str, set[str]] = {}
     for address in config.network.listen:

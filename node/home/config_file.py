@@ -134,7 +134,7 @@ def list_missing(path: Path, config: Config) -> list[Problem]:
     """One Problem for each capability that needs something that this machine lacks."""
     text = _read(path)
     missing = [
-        find_missing(item, path.parent, partial(_place_capability, path, text, number))
+        find_missing(item, path.parent, partial(_locate_capability, path, text, number))
         for number, item in enumerate(config.capability)
     ]
     return [problem for problem in missing if problem]
@@ -178,7 +178,7 @@ def _load(
     values = parse_toml(path, text)
 
     def locate(trail: Trail) -> str:
-        return _place(path, text, trail)
+        return _locate(path, text, trail)
 
     _check_keys(values, Config, (), locate)
     drop_untouched(values, text)
@@ -315,7 +315,7 @@ def _read_table(
                 table[key] = read_value(name, hints[key], value)
         except Unclear as error:
             raise Problem(
-                _INVALID, f"{name}: {error}", where=locate(key_path), remedy=_explain(key_path)
+                _INVALID, f"{name}: {error}", where=locate(key_path), remedy=_describe_key(key_path)
             ) from None
 
 
@@ -355,11 +355,11 @@ def _convert(values: dict[str, Any], locate: Place) -> Config:
             _INVALID,
             f"{_format_trail(trail)}: {message}",
             where=locate(trail),
-            remedy=_explain(trail),
+            remedy=_describe_key(trail),
         ) from None
 
 
-def _explain(trail: Trail) -> str:
+def _describe_key(trail: Trail) -> str:
     """The description and the default of the key at `trail`, for an error message."""
     names = [part for part in trail if isinstance(part, str)]
     if len(names) < 2:
@@ -391,11 +391,11 @@ def _format_trail(trail: Trail) -> str:
     return text or "the file"
 
 
-def _place_capability(path: Path, text: str, number: int, key: str) -> str:
-    return _place(path, text, ("capability", number, key))
+def _locate_capability(path: Path, text: str, number: int, key: str) -> str:
+    return _locate(path, text, ("capability", number, key))
 
 
-def _place(path: Path, text: str, trail: Trail) -> str:
+def _locate(path: Path, text: str, trail: Trail) -> str:
     line = find_line(text, trail)
     return f"{path}, line {line}" if line else str(path)
 
@@ -406,22 +406,26 @@ def _read_environment(environment: Mapping[str, str]) -> Iterable[tuple[str, str
     for name in sorted(environment):
         rest = name.removeprefix(ENVIRONMENT_PREFIX)
         section, _, key = rest.lower().partition("_")
-        if rest == name or rest in OTHER_VARIABLES or _is_service(rest, environment[name]):
+        if (
+            rest == name
+            or rest in OTHER_VARIABLES
+            or _is_kubernetes_variable(rest, environment[name])
+        ):
             continue
         where = f"environment variable {name}"
         if section in sections and key:
             _check_known(section, key, where)
             yield section, key, environment[name], where
         else:
-            _check_not_meant(rest, known | OTHER_VARIABLES, where)
+            _refuse_typo(rest, known | OTHER_VARIABLES, where)
 
 
-def _is_service(name: str, value: str) -> bool:
+def _is_kubernetes_variable(name: str, value: str) -> bool:
     is_url = name.endswith("PORT") and _SERVICE_URL.match(value) is not None
     return is_url or _SERVICE.fullmatch(name) is not None
 
 
-def _check_not_meant(name: str, known: Iterable[str], where: str) -> None:
+def _refuse_typo(name: str, known: Iterable[str], where: str) -> None:
     """Refuse an unknown variable whose name looks like a typo of a known one.
 
     Other unknown variables are ignored, because they may belong to other programs.

@@ -16,7 +16,7 @@ def find_lines(text: str) -> dict[Trail, int]:
     lines: dict[Trail, int] = {}
     array_lengths: dict[Trail, int] = {}
     table: Trail = ()
-    for line, statement, values in _split(text):
+    for line, statement, values in _split_statements(text):
         if not statement.lstrip().startswith("["):
             for trail in _walk(values):
                 lines.setdefault((*table, *trail), line)
@@ -43,7 +43,7 @@ def find_line(text: str, trail: Trail) -> int | None:
     return None
 
 
-def _split(text: str) -> Iterator[tuple[int, str, dict[str, Any]]]:
+def _split_statements(text: str) -> Iterator[tuple[int, str, dict[str, Any]]]:
     """Yield each TOML statement as (first line, text, parsed value).
 
     A statement that spans lines can end only on a line with a closing bracket or quotes.

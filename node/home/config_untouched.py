@@ -9,7 +9,7 @@ from typing import Any
 
 from node.home.config_lines import find_lines
 
-_WRITTEN: dict[tuple[str, str], tuple[str, str]] = {
+_OLD_DEFAULTS: dict[tuple[str, str], tuple[str, str]] = {
     ("agent", "workers"): ("1", "it towards the number of cores."),
     ("limits", "wall_s"): ("15.0", "chose none."),
     ("limits", "cpu_s"): ("15", "CPU seconds: ends an endless loop."),
@@ -26,11 +26,11 @@ above it.
 
 def drop_untouched(values: dict[str, Any], text: str) -> None:
     """Remove the unchanged old defaults from `values`, the content of the valid TOML `text`."""
-    if not any(comment in text for _, comment in _WRITTEN.values()):
+    if not any(comment in text for _, comment in _OLD_DEFAULTS.values()):
         return
     lines = ["", "", *(line.strip() for line in text.split("\n"))]
     numbers = find_lines(text)
-    for (section, key), (value, comment) in _WRITTEN.items():
+    for (section, key), (value, comment) in _OLD_DEFAULTS.items():
         number = numbers.get((section, key))
         if number is None or not isinstance(values[section], dict):
             continue

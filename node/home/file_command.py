@@ -59,7 +59,7 @@ class FileCommand:
                 known = ", ".join(self.params) or "none"
                 raise InvalidParameter(f"unknown parameter {name[:32]!r}; the command has {known}")
             _, rule = self.params[name]
-            _check(name, value, rule)
+            _check_value(name, value, rule)
         values = {name: overrides.get(name, default) for name, (default, _) in self.params.items()}
         words = [self.words[0]]
         names = dict[str, str]()
@@ -94,7 +94,7 @@ def parse_command(words: Sequence[str], declared: Sequence[str]) -> FileCommand 
         name, default, rule = match.groups()
         if not any(f"{{{name}}}" in word for word in words[1:]):
             raise InvalidParameter(f"no argument of the command contains {{{name}}}")
-        _check(name, default, rule)
+        _check_value(name, default, rule)
         params[name] = default, rule
     is_redirected = words[-2] == ">" and words[-1].startswith("{output}")
     if is_redirected:
@@ -102,7 +102,7 @@ def parse_command(words: Sequence[str], declared: Sequence[str]) -> FileCommand 
     return FileCommand(tuple(words), params, is_redirected)
 
 
-def _check(name: str, value: str, rule: str) -> None:
+def _check_value(name: str, value: str, rule: str) -> None:
     if bounds := re.fullmatch(rf"({_NUMBER})\.\.({_NUMBER})", rule):
         low, high = map(Decimal, bounds.groups())
         is_whole = "." not in bounds[1] + bounds[2]

@@ -40,7 +40,7 @@ HOME_MODE = 0o700
 TOKEN_BYTES = 32
 SMALL_FILE_BYTES_MAX = 64 * 1024
 _PORT_MAX = 65535
-_OTHERS = stat.S_IRWXG | stat.S_IRWXO
+_OTHER_USERS_BITS = stat.S_IRWXG | stat.S_IRWXO
 
 
 class NodeInfo(msgspec.Struct, frozen=True, kw_only=True):
@@ -209,19 +209,19 @@ class Home:
                 return keys.load_private_key(text, passphrase)
             except InvalidKey as failure:
                 error = failure
-        raise self._bad_key(error)
+        raise self._make_key_problem(error)
 
     def load_public_key(self) -> bytes:
         """Load the public key, which needs no pass phrase even if the file is encrypted."""
         try:
             return keys.load_public_key(self._read_private(self.key_path))
         except InvalidKey as error:
-            raise self._bad_key(error) from None
+            raise self._make_key_problem(error) from None
 
     def load_peer_id(self) -> str:
         return keys.compute_peer_id(self.load_public_key())
 
-    def _bad_key(self, error: InvalidKey) -> Problem:
+    def _make_key_problem(self, error: InvalidKey) -> Problem:
         return Problem(
             "invalid-key",
             str(error),
@@ -264,7 +264,7 @@ class Home:
             raise Problem(
                 "unreadable", f"cannot read {path.name}: {error.strerror}", where=str(path)
             ) from None
-        if mode & _OTHERS:
+        if mode & _OTHER_USERS_BITS:
             raise Problem(
                 "readable-secret",
                 f"{path.name} can be read by other users (mode {mode:04o})",

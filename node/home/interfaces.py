@@ -15,8 +15,8 @@ _DEVICES = Path("/sys/class/net")
 _TEMPORARY = 0x01
 _DEPRECATED = 0x20
 _TENTATIVE = 0x40
-_USEFUL_FIRST = (Distance.IPV4, Distance.IPV6, Distance.VPN, Distance.LAN)
-_adapters: list[ifaddr.Adapter] = []
+_FARTHEST_FIRST = (Distance.IPV4, Distance.IPV6, Distance.VPN, Distance.LAN)
+_last_adapters: list[ifaddr.Adapter] = []
 
 
 def list_hosts() -> list[str]:
@@ -24,8 +24,8 @@ def list_hosts() -> list[str]:
     unstable = _list_unstable()
     hosts = []
     with suppress(OSError):  # out of file descriptors, say: the last answer holds until the next
-        _adapters[:] = ifaddr.get_adapters()
-    for adapter in _adapters:
+        _last_adapters[:] = ifaddr.get_adapters()
+    for adapter in _last_adapters:
         addresses = [
             entry.ip if isinstance(entry.ip, str) else entry.ip[0] for entry in adapter.ips
         ]
@@ -67,7 +67,7 @@ def expand_wildcards(listening: Iterable[str]) -> tuple[str, ...]:
 
 
 def _rank(host: str) -> tuple[int, bool, str]:
-    return _USEFUL_FIRST.index(find_host_distance(host)), ":" in host, host
+    return _FARTHEST_FIRST.index(find_host_distance(host)), ":" in host, host
 
 
 def _is_useful(host: str, device: str) -> bool:

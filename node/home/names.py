@@ -17,17 +17,17 @@ from node.problem import Problem
 from node.text.json_text import can_be_seen
 
 FILE = "names.json"
-HEARD_FILE = "heard-names.json"
+CLAIMED_NAMES_FILE = "heard-names.json"
 NAMES_MAX = 10_000
 NAME_CHARS_MAX = 32
 FILE_BYTES_MAX = 4 << 20
-_PEER = re.compile("12D3KooW[1-9A-HJ-NP-Za-km-z]{44}")
+_PEER_ID_PATTERN = re.compile("12D3KooW[1-9A-HJ-NP-Za-km-z]{44}")
 _RESERVED = ("all", "self", "anyone", "nobody")
 
 
 def is_peer_id(text: str) -> bool:
     """Whether the text has the form of a whole PeerId."""
-    return _PEER.fullmatch(text) is not None
+    return _PEER_ID_PATTERN.fullmatch(text) is not None
 
 
 def fold_name(name: str) -> str:
@@ -75,7 +75,7 @@ def read_names(home: Path, file: str = FILE) -> dict[str, str]:
     return names
 
 
-def find_named(names: dict[str, str], name: str) -> str | None:
+def find_peer_by_name(names: dict[str, str], name: str) -> str | None:
     """The PeerId that has this name, ignoring case; None if there is none."""
     return next(
         (peer for peer, candidate in names.items() if fold_name(candidate) == fold_name(name)), None
@@ -112,7 +112,7 @@ def set_name(home: Path, peer: str, name: str | None) -> None:
 
 
 def _check_free(names: dict[str, str], name: str) -> None:
-    if other := find_named(names, name):
+    if other := find_peer_by_name(names, name):
         remedy = f"choose another, or free it: `econode name remove {name}`"
         raise Problem("name-taken", f"{name} is the name of {other}", remedy=remedy, status=409)
     if len(names) >= NAMES_MAX:

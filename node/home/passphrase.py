@@ -10,7 +10,7 @@ PASSPHRASE_VARIABLE = "ECONODE_PASSPHRASE"
 """The variable with the pass phrase. ECONODE_PASSPHRASE_FILE may name a file instead."""
 
 
-_SAVED = "\ufeff\r\n\0"
+_STRAY_CHARACTERS = "\ufeff\r\n\0"
 """Stray characters that `$(cat FILE)` may include: a byte order mark, line ends, zero bytes."""
 
 
@@ -18,7 +18,7 @@ def ask_passphrase() -> str | None:
     """The pass phrase that decrypts the key; None if there is neither a variable nor a terminal."""
     passphrase = read_given("PASSPHRASE")
     if passphrase or not sys.stdin.isatty():
-        return _check_text(passphrase) if passphrase else None
+        return _check_utf8(passphrase) if passphrase else None
     return getpass.getpass("Pass phrase of node.key: ")
 
 
@@ -27,7 +27,7 @@ def choose_passphrase() -> str:
 
     Raises Problem if there is none.
     """
-    passphrase = _check_text(read_given("PASSPHRASE") or "").strip(_SAVED)
+    passphrase = _check_utf8(read_given("PASSPHRASE") or "").strip(_STRAY_CHARACTERS)
     if not passphrase and sys.stdin.isatty():
         passphrase = getpass.getpass("Pass phrase to encrypt node.key with: ")
         if passphrase != getpass.getpass("The same again: "):
@@ -42,11 +42,12 @@ def choose_passphrase() -> str:
 
 
 def list_spellings(given: str) -> list[str]:
-    """The pass phrases to try: as given, and stripped of the stray characters in `_SAVED`."""
-    return list(dict.fromkeys((given, given.strip(_SAVED))))
+    """The pass phrases to try: as given, and stripped of the stray characters in
+    `_STRAY_CHARACTERS`."""
+    return list(dict.fromkeys((given, given.strip(_STRAY_CHARACTERS))))
 
 
-def _check_text(passphrase: str) -> str:
+def _check_utf8(passphrase: str) -> str:
     """Return `passphrase`. Raises Problem if it is not valid UTF-8."""
     try:
         passphrase.encode()

@@ -31,7 +31,7 @@ from node.ledger.rows import (
 from node.ledger.states import SELECT_GAPS
 from protocols.briefs.content import Brief, BriefedEntry, HistoryPage
 from protocols.briefs.follower import Update
-from protocols.briefs.messages import TOLD_BYTES_MAX
+from protocols.briefs.messages import PAYLOAD_BYTES_MAX
 from protocols.requests import STATEMENT_BYTES_MAX
 
 PAGE_ENTRIES_MAX = 256
@@ -42,7 +42,7 @@ _TABLES = (
     "CREATE TABLE excerpt (key BLOB NOT NULL PRIMARY KEY, data BLOB NOT NULL) STRICT",
     "CREATE TABLE excerpt_gaps (first INTEGER NOT NULL PRIMARY KEY, last INTEGER NOT NULL) STRICT",
 )
-_PUT = "INSERT OR REPLACE INTO excerpt VALUES (?, ?)"
+_UPSERT_EXCERPT = "INSERT OR REPLACE INTO excerpt VALUES (?, ?)"
 
 
 class ExcerptStore:
@@ -75,7 +75,7 @@ class ExcerptStore:
         stored = await ledger.read_excerpt()
         if b"" not in stored:
             return None
-        brief = schema.decode(stored.pop(b""), Brief, size_max=TOLD_BYTES_MAX)
+        brief = schema.decode(stored.pop(b""), Brief, size_max=PAYLOAD_BYTES_MAX)
         return replace(brief, tasks=tuple(stored.items()))
 
     def put(self, update: Update, open_tasks: Sequence[TaskRow]) -> None:
@@ -90,20 +90,20 @@ class ExcerptStore:
                     rows.add_batch(to_batch(entry), self._tip)
             rows.deltas.clear()  # the brief has the balances
             if update.gap is not None:
-                self._skip(rows, update.gap, open_tasks)
+                self._record_gap(rows, update.gap, open_tasks)
             if update.is_whole:
                 rows.statements.append(("DELETE FROM excerpt", [()]))
             encoded_brief = schema.encode(replace(brief, tasks=(), gone=(), entry=None))
             rows.statements += [
                 ("DELETE FROM excerpt WHERE key = ?", [(id_,) for id_ in brief.gone]),
-                (_PUT, [(b"", encoded_brief), *brief.tasks]),
+                (_UPSERT_EXCERPT, [(b"", encoded_brief), *brief.tasks]),
             ]
 
         fact_bytes = sum(len(fact) for entry in update.entries for fact in entry.facts)
         size = fact_bytes + sum(len(data) for _, data in brief.tasks)
         self._ledger.append_rows(size, build, is_alone=update.gap is not None)
 
-    def _skip(self, rows: Rows, gap: tuple[int, int], open_tasks: Sequence[TaskRow]) -> None:
+    def _record_gap(self, rows: Rows, gap: tuple[int, int], open_tasks: Sequence[TaskRow]) -> None:
         """Record a gap in the log, and replace the rows of all open tasks by `open_tasks`.
         Tasks that ended within the gap are deleted, since their outcome is unknown.
         """

@@ -21,7 +21,7 @@ from node.machine.disk_words import explain
 from node.problem import Problem, not_found
 from protocols.genesis import MAIN_COMMITTEE, compute_committee_id
 
-_ID = re.compile(r"[0-9a-f]{32}")
+_COMMITTEE_ID_PATTERN = re.compile(r"[0-9a-f]{32}")
 
 
 def read_network(path: Path) -> bytes:
@@ -44,7 +44,7 @@ def find_committee(path: Path, network: bytes, name: str) -> bytes:
     if name in (MAIN_COMMITTEE, main.hex()):
         return main
     with open_readonly(path) as connection:
-        if _ID.fullmatch(name):
+        if _COMMITTEE_ID_PATTERN.fullmatch(name):
             id_ = bytes.fromhex(name)
             query = "SELECT 1 FROM entries WHERE committee = ? LIMIT 1"
             if connection.execute(query, (id_,)).fetchone() is not None:
@@ -146,7 +146,7 @@ def explain_absence(begin: int | None, kind: str, name: str, known: str = "") ->
     return not_found(kind, name, "; ".join(filter(None, (known, elsewhere))))
 
 
-def check_whole(connection: sqlite3.Connection, path: Path) -> None:
+def check_not_light(connection: sqlite3.Connection, path: Path) -> None:
     """Raise Problem for the ledger of a light node, which proves nothing to others."""
     if connection.execute(SELECT_LIGHT).fetchone() is not None:
         raise Problem(

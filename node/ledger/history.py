@@ -21,7 +21,7 @@ F = TypeVar("F", bound=Fact)
 TASK_FACTS_MAX = 64
 ID_DIGITS = 64
 ENDINGS_MAX = 5_000
-_PLACES: dict[type[TaskRow] | type[AuctionRow], tuple[str, str, str, str]] = {
+_TABLE_LAYOUTS: dict[type[TaskRow] | type[AuctionRow], tuple[str, str, str, str]] = {
     TaskRow: ("tasks", "task", "requester", "task_opened"),
     AuctionRow: ("auctions", "auction", "opener", "auction_began"),
 }
@@ -57,7 +57,7 @@ def read_newest(
 
     `states` and `opener` filter them, if given. Raises Problem.
     """
-    table, key_column, opener_column, opening_kind = _PLACES[kind]
+    table, key_column, opener_column, opening_kind = _TABLE_LAYOUTS[kind]
     state_filter = f"AND t.state IN ({', '.join('?' * len(states))}) " if states else ""
     opener_values: tuple[bytes, ...] = () if opener is None else (opener,)
     opener_filter = f"AND {opener_column} = ? " if opener_values else ""
@@ -207,7 +207,7 @@ def read_paid(
 
 def find_ids(path: Path, committee: bytes, kind: type[Row], prefix: str, limit: int) -> list[bytes]:
     """At most `limit` ids of rows of `kind` that begin with these hex digits."""
-    table, key, _, _ = _PLACES[kind]
+    table, key, _, _ = _TABLE_LAYOUTS[kind]
     bounds: list[bytes] = [bytes.fromhex(prefix.ljust(ID_DIGITS, digit)) for digit in "0f"]
     with open_readonly(path) as connection:
         rows = connection.execute(

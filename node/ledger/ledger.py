@@ -75,23 +75,23 @@ PROJECTIONS = "the ledger's lists of tasks, auctions, balances and accounts"
 """The name of the projections in alarms and log messages."""
 FUNDINGS_KEPT_MAX = 1_000
 """The number of ended fundings (cross-committee payments for tasks) that are kept."""
-_FORGET_FUNDINGS = (
+_DELETE_OLD_FUNDINGS = (
     "DELETE FROM fundings WHERE NOT is_open AND rowid NOT IN "
     "(SELECT rowid FROM fundings WHERE NOT is_open ORDER BY rowid DESC LIMIT ?)"
 )
 GRAPHS_KEPT_MAX = 200
 """The number of ended task graphs that are kept."""
-_FORGET_GRAPHS = _FORGET_FUNDINGS.replace("fundings", "graphs")
+_DELETE_OLD_GRAPHS = _DELETE_OLD_FUNDINGS.replace("fundings", "graphs")
 BIDS_KEPT_MAX = 1_000
 """The number of closed bids without a win that are kept."""
-_FORGET_BIDS = (
+_DELETE_OLD_BIDS = (
     "DELETE FROM bids WHERE NOT is_open AND won = 0 AND rowid NOT IN "
     "(SELECT rowid FROM bids WHERE NOT is_open AND won = 0 ORDER BY rowid DESC LIMIT ?)"
 )
 
 
 @dataclass(frozen=True, slots=True)
-class _Job:
+class _WriteJob:
     """One queued write. `is_alone`: it needs its own transaction, after all earlier writes."""
 
     size: int
@@ -100,10 +100,10 @@ class _Job:
 
 
 @dataclass(slots=True)
-class _Queue:
+class _WriteQueue:
     """Jobs in order. `accepted` and `durable` count jobs since the ledger was opened."""
 
-    jobs: deque[_Job] = field(default_factory=deque)
+    jobs: deque[_WriteJob] = field(default_factory=deque)
     size: int = 0
     accepted: int = 0
     durable: int = 0
@@ -113,13 +113,13 @@ class _Queue:
             return True
         return len(self.jobs) < QUEUE_COUNT_MAX and self.size + size <= QUEUE_BYTES_MAX
 
-    def put(self, write: _Job) -> None:
+    def put(self, write: _WriteJob) -> None:
         self.jobs.append(write)
         self.size += write.size
         self.accepted += 1
 
-    def take_group(self) -> list[_Job]:
-        group: list[_Job] = []
+    def pop_group(self) -> list[_WriteJob]:
+        group: list[_WriteJob] = []
         size = 0
         while self.jobs and len(group) < GROUP_COUNT_MAX and size < GROUP_BYTES_MAX:
             if group and (group[-1].is_alone or self.jobs[0].is_alone):
@@ -133,7 +133,7 @@ class _Queue:
 def _add_graph(rows: Rows, id_: bytes, job: bytes, is_open: bool, data: bytes) -> None:
     rows.add("graphs", (id_, int(is_open), job, data))
     if not is_open:
-        rows.statements.append((_FORGET_GRAPHS, [(GRAPHS_KEPT_MAX,)]))
+        rows.statements.append((_DELETE_OLD_GRAPHS, [(GRAPHS_KEPT_MAX,)]))
 
 
 class Ledger(LedgerReader):
@@ -158,18 +158,18 @@ class Ledger(LedgerReader):
         """The node's registry of failed components, including the ledger's own projections."""
         self._retention_ms = retention_ms
         self._writer = writer
-        self._queue = _Queue()
-        self._graphs_due: set[bytes] = set()
+        self._queue = _WriteQueue()
+        self._queued_graphs: set[bytes] = set()
         self._tips: dict[bytes, CommitteeTip] = {}
         self._queued_tips: dict[bytes, tuple[int, bytes]] = {}
-        self._last_batch = 0
+        self._read_barrier = 0
         """The value of `_queue.accepted` when the newest batch was queued. Reads wait until that
         many jobs are durable.
         """
-        self._wake = trio.Event()
-        self._hurry = trio.Event()
-        self._gathering = trio.CancelScope()
-        self._gathering_until = 0.0
+        self._has_work = trio.Event()
+        self._write_now = trio.Event()
+        self._group_wait = trio.CancelScope()
+        self._group_deadline_max = 0.0
         self._progress = trio.Event()
         self._closing = False
         self._failure: LedgerError | None = None
@@ -210,8 +210,8 @@ class Ledger(LedgerReader):
                         yield ledger
                     finally:
                         ledger._closing = True
-                        ledger._wake.set()
-                        ledger._hurry.set()
+                        ledger._has_work.set()
+                        ledger._write_now.set()
             except BaseExceptionGroup as group:  # unwrap a single cause
                 if len(set(map(id, group.exceptions))) == 1:
                     raise group.exceptions[0]  # noqa: B904
@@ -233,9 +233,9 @@ class Ledger(LedgerReader):
             )
         self._put(batch.count_bytes(), lambda rows: self._build_batch(rows, batch))
         self._queued_tips[batch.committee] = (header.position, header.hash())
-        self._last_batch = self._queue.accepted
+        self._read_barrier = self._queue.accepted
         deadline = trio.current_time() + GROUP_WAIT_SECONDS
-        self._gathering.deadline = min(deadline, self._gathering_until)
+        self._group_wait.deadline = min(deadline, self._group_deadline_max)
 
     async def append_wait(self, batch: ExecutedBatch) -> None:
         """`append`, after waiting for room in the queue."""
@@ -249,7 +249,7 @@ class Ledger(LedgerReader):
         transaction.
         """
         self._put(size, build, is_alone=is_alone, bypass_limit=True)
-        self._last_batch = self._queue.accepted
+        self._read_barrier = self._queue.accepted
 
     def has_room(self, size: int) -> bool:
         return self._queue.has_room(size)
@@ -267,11 +267,13 @@ class Ledger(LedgerReader):
         """Queue a snapshot, or a step of a snapshot's download, once the queue has room."""
         match event:
             case Snapshot():
-                await self._put_alone(
+                await self._enqueue_transaction(
                     len(event.state), partial(build_snapshot, event, self._retention_ms)
                 )
             case TransferBegun():
-                await self._put_alone(len(event.certificate), partial(build_coming, event))
+                await self._enqueue_transaction(
+                    len(event.certificate), partial(build_coming, event)
+                )
             case ChunkFetched():
                 row = (event.committee, event.position, event.chunk, event.data)
                 await self._wait_until(lambda: self._queue.has_room(len(event.data)))
@@ -300,7 +302,7 @@ class Ledger(LedgerReader):
             self._tips[state.committee] = tip
             return build_begin(state)
 
-        await self._put_alone(len(state.leaves), build)
+        await self._enqueue_transaction(len(state.leaves), build)
         self._queued_tips[state.committee] = (state.position, state.head)
 
     def append_log_entry(self, entry: log.Entry, proof: bytes) -> None:
@@ -325,7 +327,7 @@ class Ledger(LedgerReader):
 
         def build(rows: Rows) -> None:
             rows.add("fundings", row)
-            rows.statements.append((_FORGET_FUNDINGS, [(FUNDINGS_KEPT_MAX,)]))
+            rows.statements.append((_DELETE_OLD_FUNDINGS, [(FUNDINGS_KEPT_MAX,)]))
 
         self._put(len(data), build, bypass_limit=True)
 
@@ -342,15 +344,15 @@ class Ledger(LedgerReader):
         The writer calls `read` for whether the graph is open, and for its state. So any number of
         changes share one write, and one slot in the queue.
         """
-        if id_ in self._graphs_due and self._failure is None:
+        if id_ in self._queued_graphs and self._failure is None:
             return
 
         def build(rows: Rows) -> None:
-            self._graphs_due.remove(id_)
+            self._queued_graphs.remove(id_)
             _add_graph(rows, id_, b"", *read())
 
         self._put(0, build, bypass_limit=True)
-        self._graphs_due.add(id_)
+        self._queued_graphs.add(id_)
 
     async def read_graphs(self, chosen: str, *parameters: Any) -> list[tuple[int, bytes, bytes]]:
         """The rowid, job and state of the task graphs that the SQL clauses `chosen` select."""
@@ -369,7 +371,7 @@ class Ledger(LedgerReader):
         def build(rows: Rows) -> None:
             rows.add("bids", (id_, int(is_open), want, won, data))
             if not is_open:
-                rows.statements.append((_FORGET_BIDS, [(BIDS_KEPT_MAX,)]))
+                rows.statements.append((_DELETE_OLD_BIDS, [(BIDS_KEPT_MAX,)]))
 
         self._put(len(data), build)
 
@@ -382,7 +384,7 @@ class Ledger(LedgerReader):
 
     async def change(self, statements: Statements) -> None:
         """Queue statements as a transaction of their own. They must not touch appended rows."""
-        await self._put_alone(0, lambda: statements)
+        await self._enqueue_transaction(0, lambda: statements)
 
     async def flush(self) -> None:
         """Return once all that was queued before the call is durable. Raises LedgerError."""
@@ -391,12 +393,12 @@ class Ledger(LedgerReader):
 
     async def _fetch(self, sql: str, *parameters: Any) -> list[Any]:
         """Run a query once the queued batches are written, so that reads match the live state."""
-        target = self._last_batch
+        target = self._read_barrier
         if self._queue.durable < target and self._failure is None:
             await self._wait_until(lambda: self._queue.durable >= target)
         return await super()._fetch(sql, *parameters)
 
-    async def _put_alone(self, size: int, build: Callable[[], Statements]) -> None:
+    async def _enqueue_transaction(self, size: int, build: Callable[[], Statements]) -> None:
         await self._wait_until(lambda: self._queue.has_room(size))
         self._put(size, lambda rows: rows.statements.extend(build()), is_alone=True)
 
@@ -420,8 +422,8 @@ class Ledger(LedgerReader):
                 f"the ledger's write queue is full: {len(self._queue.jobs)} writes wait for the"
                 " disk"
             )
-        self._queue.put(_Job(size, build, is_alone))
-        self._wake.set()
+        self._queue.put(_WriteJob(size, build, is_alone))
+        self._has_work.set()
 
     async def _wait_until(self, is_done: Callable[[], bool]) -> None:
         if is_done():
@@ -429,7 +431,7 @@ class Ledger(LedgerReader):
         while not is_done():
             if self._failure is not None:
                 raise self._failure
-            self._hurry.set()
+            self._write_now.set()
             await self._progress.wait()
 
     def _build_batch(self, rows: Rows, batch: ExecutedBatch) -> None:
@@ -444,31 +446,31 @@ class Ledger(LedgerReader):
         with trio.CancelScope(shield=True):
             while self._queue.jobs or not self._closing:
                 if not self._queue.jobs:
-                    await self._wake.wait()
-                    self._wake = trio.Event()
+                    await self._has_work.wait()
+                    self._has_work = trio.Event()
                     continue
                 now = trio.current_time()
-                self._gathering_until = now + GROUP_SECONDS_MAX
-                with trio.CancelScope(deadline=now + GROUP_WAIT_SECONDS) as self._gathering:
-                    await self._hurry.wait()
-                self._hurry = trio.Event()
+                self._group_deadline_max = now + GROUP_SECONDS_MAX
+                with trio.CancelScope(deadline=now + GROUP_WAIT_SECONDS) as self._group_wait:
+                    await self._write_now.wait()
+                self._write_now = trio.Event()
                 await self._write_group()
 
     async def _write_group(self) -> None:
-        group = self._queue.take_group()
+        group = self._queue.pop_group()
         rows = Rows()
         try:
             for write in group:
                 write.build(rows)
             await run_in_thread(self._writer, write_rows, rows)
-            self._note_stale(rows.stale)
+            self._mark_stale(rows.stale)
         except sqlite3.Error as error:
             reason = describe(error, self.path)
             raise self._fail(f"the ledger cannot be written: {reason}") from None
         except BaseException as error:  # every failure must reach the waiting callers
             raise self._fail(f"the ledger's writer failed: {error!r}") from error
         self._queue.durable += len(group)
-        self._announce()
+        self._wake_waiters()
 
     async def mend_projections(self, make_chain: Callable[[], Chain]) -> None:
         """Rebuild a committee's projections from its log, if they are marked as stale.
@@ -494,7 +496,7 @@ class Ledger(LedgerReader):
             extra=about("projections_built", position=tip.position),
         )
 
-    def _note_stale(self, stale: Mapping[bytes, tuple[int, str]]) -> None:
+    def _mark_stale(self, stale: Mapping[bytes, tuple[int, str]]) -> None:
         """Report projections that failed, and stop writing them."""
         for committee, (position, reason) in stale.items():
             if reason != CUT_BACK:
@@ -505,10 +507,10 @@ class Ledger(LedgerReader):
     def _fail(self, reason: str) -> LedgerError:
         self._failure = LedgerError(reason)
         self._queue.jobs.clear()
-        self._announce()
+        self._wake_waiters()
         return self._failure
 
-    def _announce(self) -> None:
+    def _wake_waiters(self) -> None:
         self._progress.set()
         self._progress = trio.Event()
 
@@ -524,7 +526,7 @@ class Ledger(LedgerReader):
             self._tips[committee] = CommitteeTip(position, head, record_hash, tasks, auctions)
             self._queued_tips[committee] = (position, head)
         stale = await run_in_thread(self._writer, read_stale)
-        self._note_stale(stale)
+        self._mark_stale(stale)
 
 
 async def _close(connection: aiosqlite.Connection, run_asyncio: RunAsyncio) -> None:

@@ -9,18 +9,18 @@ from node.ledger.ledger import Ledger
 
 READ_ENTRIES = 256
 
-_BEGIN = (
+_ADVANCE_LOG_START = (
     "INSERT INTO log_starts VALUES (?, ?) "
     "ON CONFLICT (author) DO UPDATE SET position = max(position, excluded.position)"
 )
-_DELETE = "DELETE FROM log_entries WHERE author = ? AND position < ?"
+_DELETE_ENTRIES = "DELETE FROM log_entries WHERE author = ? AND position < ?"
 
 
 async def replay_log(ledger: Ledger, author: bytes, replica: Replica) -> AsyncGenerator[Change]:
     """Merge the stored log of `author` into `replica`, yielding changes. Raises ReplicaFull."""
     expected = 0
     begin = None
-    async with aclosing(_read(ledger, author)) as entries:
+    async with aclosing(_read_entries(ledger, author)) as entries:
         async for proven in entries:
             if proven.entry.header.position == expected:
                 yield replica.merge(proven)
@@ -30,12 +30,12 @@ async def replay_log(ledger: Ledger, author: bytes, replica: Replica) -> AsyncGe
     if begin is None or begin.entry.header.position < expected:
         return
     yield replica.merge_begin(begin)  # continue where the author's compacted log begins
-    async with aclosing(_read(ledger, author)) as entries:
+    async with aclosing(_read_entries(ledger, author)) as entries:
         async for proven in entries:
             yield replica.merge(proven)
 
 
-async def _read(ledger: Ledger, author: bytes) -> AsyncGenerator[ProvenEntry]:
+async def _read_entries(ledger: Ledger, author: bytes) -> AsyncGenerator[ProvenEntry]:
     start = 0
     while rows := await ledger.read_log(author, start, count_max=READ_ENTRIES):
         for entry, proof in rows:
@@ -51,5 +51,7 @@ async def drop_rows(ledger: Ledger, author: bytes, start: int) -> None:
         if entries[0].header.position >= start:
             return
         end = min(start, entries[-1].header.position + 1)
-        await ledger.change([(_BEGIN, [(author, start)]), (_DELETE, [(author, end)])])
+        await ledger.change(
+            [(_ADVANCE_LOG_START, [(author, start)]), (_DELETE_ENTRIES, [(author, end)])]
+        )
         await ledger.flush()

@@ -32,7 +32,7 @@ class Schema:
     steps: Mapping[int, Sequence[str]]
 
 
-def _let_prune(table: str) -> str:
+def _make_prune_trigger(table: str) -> str:
     """A trigger that lets rows be deleted only up to a certified snapshot, never the genesis."""
     return (
         f"CREATE TRIGGER {table}_delete BEFORE DELETE ON {table}\n"
@@ -109,7 +109,7 @@ LEDGER = Schema(
         1: [
             _CHAIN_STARTS,
             *(f"DROP TRIGGER {table}_delete" for table in _PRUNABLE),
-            *map(_let_prune, _PRUNABLE),
+            *map(_make_prune_trigger, _PRUNABLE),
         ],
         2: [_ANSWERS],
         3: [_EPOCH_ENDS, _FORMATIONS, *_LOG_STARTS],
@@ -190,14 +190,16 @@ def connect_readonly(path: Path) -> sqlite3.Connection:
     Raises sqlite3.Error.
     """
     uri = f"{path.absolute().as_uri()}?mode=ro"
-    is_open_elsewhere = _get_size(path, "shm") >= SHARED_BYTES
+    is_open_elsewhere = _get_sidecar_size(path, "shm") >= SHARED_BYTES
     connection = sqlite3.connect(uri, uri=True, timeout=BUSY_S_MAX, isolation_level=None)
     try:
         connection.execute("SELECT 1 FROM sqlite_schema LIMIT 1").fetchone()
     except sqlite3.OperationalError:
         connection.close()
         # Opening it as immutable would miss the changes in the write-ahead log, or a live writer.
-        if _get_size(path, "wal") or (is_open_elsewhere and os.access(path.parent, os.W_OK)):
+        if _get_sidecar_size(path, "wal") or (
+            is_open_elsewhere and os.access(path.parent, os.W_OK)
+        ):
             raise
         # SQLite cannot create its `-shm` file here. No writer is active without it.
         uri += "&immutable=1"
@@ -207,7 +209,7 @@ def connect_readonly(path: Path) -> sqlite3.Connection:
     return connection
 
 
-def _get_size(path: Path, suffix: str) -> int:
+def _get_sidecar_size(path: Path, suffix: str) -> int:
     file = path.with_name(f"{path.name}-{suffix}")
     return file.stat().st_size if file.exists() else 0
 

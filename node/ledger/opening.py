@@ -52,7 +52,7 @@ def _make_multi_row_insert(sql: str, count: int) -> str:
     return sql + f", {placeholders}" * (count - 1)
 
 
-_MANY_ROWS = {
+_MULTI_ROW_INSERTS = {
     (INSERTS[table], count): _make_multi_row_insert(INSERTS[table], count)
     for table in ("records", "record_accounts", "batches", "entries")
     for count in ROWS_AT_ONCE
@@ -111,14 +111,14 @@ async def prepare(connection: aiosqlite.Connection, path: str, network: bytes) -
         await connection.execute(FLUSH_DRIVE)
         await connection.execute(LIMIT_LOG)
         if not tables:
-            await _create(connection, network)
+            await _create_schema(connection, network)
         network_rows = list(await connection.execute_fetchall("SELECT id FROM network"))
     except sqlite3.Error as error:
         raise LedgerError(f"{path} cannot be opened: {error}") from None
     check_network(path, [row[0] for row in network_rows], network)
 
 
-async def _create(connection: aiosqlite.Connection, network: bytes) -> None:
+async def _create_schema(connection: aiosqlite.Connection, network: bytes) -> None:
     pragmas = f"PRAGMA application_id = {APPLICATION_ID}; PRAGMA user_version = {SCHEMA_VERSION};"
     insert_network = f"INSERT INTO network VALUES (x'{network.hex()}');"
     script = f"BEGIN EXCLUSIVE; {pragmas} {SCHEMA.read_text()} {insert_network} COMMIT;"
@@ -193,7 +193,9 @@ def _execute_all(connection: sqlite3.Connection, sql: str, rows: Sequence[tuple[
     """
     start = 0
     for count in ROWS_AT_ONCE:
-        while (sql, count) in _MANY_ROWS and len(rows) - start >= count:
-            connection.execute(_MANY_ROWS[sql, count], [*chain(*rows[start : start + count])])
+        while (sql, count) in _MULTI_ROW_INSERTS and len(rows) - start >= count:
+            connection.execute(
+                _MULTI_ROW_INSERTS[sql, count], [*chain(*rows[start : start + count])]
+            )
             start += count
     connection.executemany(sql, rows[start:])

@@ -112,23 +112,23 @@ class LedgerReader:
 
     async def get_begin(self, committee: bytes) -> StoredState | None:
         """The snapshot after which the newest stretch of batches begins; None for the genesis."""
-        snapshots = await self._read_states(committee, "kind = 'begin'", 1)
+        snapshots = await self._query_snapshots(committee, "kind = 'begin'", 1)
         return snapshots[0] if snapshots else None
 
     async def get_coming(self, committee: bytes) -> StoredState | None:
         """The snapshot whose download is unfinished, if any."""
-        snapshots = await self._read_states(committee, "kind = 'coming'", 1)
+        snapshots = await self._query_snapshots(committee, "kind = 'coming'", 1)
         return snapshots[0] if snapshots else None
 
     async def read_snapshots(self, committee: bytes) -> list[StoredState]:
         """The complete snapshots in the newest stretch of the log, newest first."""
-        snapshots = await self._read_states(committee, "kind <> 'coming'", READ_COUNT_MAX)
+        snapshots = await self._query_snapshots(committee, "kind <> 'coming'", READ_COUNT_MAX)
         begins = [i for i, state in enumerate(snapshots) if state.kind == "begin"]
         return snapshots[: begins[0] + 1] if begins else snapshots
 
     async def read_begins(self, committee: bytes) -> list[StoredState]:
         """The snapshots after which stretches of the log begin, ascending."""
-        snapshots = await self._read_states(committee, "kind = 'begin'", READ_COUNT_MAX)
+        snapshots = await self._query_snapshots(committee, "kind = 'begin'", READ_COUNT_MAX)
         return snapshots[::-1]
 
     async def read_gaps(self, committee: bytes) -> list[tuple[int, int]]:
@@ -146,10 +146,10 @@ class LedgerReader:
     async def get_snapshot(self, committee: bytes, position: int) -> StoredState | None:
         """The complete snapshot at `position`, if it is stored."""
         where = f"kind <> 'coming' AND position = {position:d}"
-        snapshots = await self._read_states(committee, where, 1)
+        snapshots = await self._query_snapshots(committee, where, 1)
         return snapshots[0] if snapshots else None
 
-    async def _read_states(self, committee: bytes, where: str, count: int) -> list[StoredState]:
+    async def _query_snapshots(self, committee: bytes, where: str, count: int) -> list[StoredState]:
         rows = await self._fetch(
             f"SELECT * FROM snapshots WHERE committee = ? AND {where} "
             "ORDER BY position DESC LIMIT ?",

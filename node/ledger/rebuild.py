@@ -47,16 +47,16 @@ def rebuild(connection: sqlite3.Connection, make_chain: Callable[[], Chain]) -> 
     try:
         for table in PROJECTIONS:
             connection.execute(f"DELETE FROM {table} WHERE committee = ?", (committee,))
-        snapshot_positions = _list_begins(connection, committee)
+        snapshot_positions = _list_start_snapshots(connection, committee)
         for position, time_ms, items in _read_entries(connection, committee):
             while snapshot_positions and snapshot_positions[0] < position:
-                _begin(connection, make_chain(), snapshot_positions.pop(0), tip)
+                _reset_to_snapshot(connection, make_chain(), snapshot_positions.pop(0), tip)
             rows = Rows()
             rows.project(committee, position, time_ms, tuple(map(decode_fact, items)), tip)
             for sql, parameters in rows.list_projections():
                 connection.executemany(sql, parameters)
         for position in snapshot_positions:
-            _begin(connection, make_chain(), position, tip)
+            _reset_to_snapshot(connection, make_chain(), position, tip)
         connection.execute("DELETE FROM stale WHERE committee = ?", (committee,))
         connection.execute("COMMIT")
     except BaseException:  # release the write lock on any error
@@ -65,7 +65,7 @@ def rebuild(connection: sqlite3.Connection, make_chain: Callable[[], Chain]) -> 
     return tip.tasks, tip.auctions
 
 
-def _list_begins(connection: sqlite3.Connection, committee: bytes) -> list[int]:
+def _list_start_snapshots(connection: sqlite3.Connection, committee: bytes) -> list[int]:
     rows = connection.execute(
         "SELECT position FROM snapshots WHERE committee = ? AND kind = 'begin' ORDER BY position",
         (committee,),
@@ -86,7 +86,9 @@ def _read_entries(
         yield position, time_ms, [item for _, _, item in items]
 
 
-def _begin(connection: sqlite3.Connection, chain: Chain, position: int, tip: CommitteeTip) -> None:
+def _reset_to_snapshot(
+    connection: sqlite3.Connection, chain: Chain, position: int, tip: CommitteeTip
+) -> None:
     """Replace the balances, open tasks and open auctions by the snapshot's at `position`."""
     committee = chain.get_committee().id
     chunks = connection.execute(

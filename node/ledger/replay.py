@@ -58,7 +58,7 @@ async def replay(ledger: Ledger, path: Path, chain: Chain) -> Replayed:
         await ledger.flush()
         return Replayed(None)
     last_position, last_hash = last
-    start = await _load_newest(ledger, path, chain)
+    start = await _load_newest_snapshot(ledger, path, chain)
     trail = Trail(chain.state.parameters.checkpoint_batches, last_position)
     position = chain.get_position() + 1
     while position <= last_position:
@@ -82,7 +82,7 @@ async def replay(ledger: Ledger, path: Path, chain: Chain) -> Replayed:
     return Replayed(start, tuple(trail.passed))
 
 
-async def _load_newest(ledger: Ledger, path: Path, chain: Chain) -> StoredState | None:
+async def _load_newest_snapshot(ledger: Ledger, path: Path, chain: Chain) -> StoredState | None:
     """Load the newest valid snapshot into `chain`.
 
     A damaged snapshot is skipped, unless it follows a gap in the log: then the start fails.

@@ -8,25 +8,28 @@ from node.ledger.reader import LedgerReader
 from node.ledger.rows import decode_list
 from protocols.messages import CommittedBatch
 
-_BEGINNINGS = "records r INDEXED BY records_by_kind WHERE r.committee = ?1 AND kind = 'epoch_began'"
-_BATCHES = f"""
+_EPOCH_BEGAN_RECORDS = (
+    "records r INDEXED BY records_by_kind WHERE r.committee = ?1 AND kind = 'epoch_began'"
+)
+_SELECT_BATCHES = f"""
     SELECT position, time_ms, operations, proof, c.data
     FROM (
         SELECT committee, position, sum(size) OVER (ORDER BY position) AS total
         FROM (
             SELECT committee, position, length(operations) + length(proof) AS size FROM batches
             WHERE committee = ?1 AND position BETWEEN ?2 AND
-                (SELECT min(?3, coalesce(min(position), ?3)) FROM {_BEGINNINGS} AND position >= ?2)
+                (SELECT min(?3, coalesce(min(position), ?3)) FROM {_EPOCH_BEGAN_RECORDS}
+                 AND position >= ?2)
         )
     )
     CROSS JOIN batches USING (committee, position)
     LEFT JOIN certificates c USING (committee, position)
     WHERE total <= ?4 OR position = ?2 ORDER BY position
 """
-_ENDS = f"""
+_COUNT_EPOCH_ENDS = f"""
     SELECT count(*) FROM (
         SELECT position FROM epoch_ends WHERE committee = ?1 UNION SELECT position
-        FROM {_BEGINNINGS} AND EXISTS
+        FROM {_EPOCH_BEGAN_RECORDS} AND EXISTS
             (SELECT 1 FROM certificates c WHERE c.committee = ?1 AND c.position = r.position)
     )
 """
@@ -40,7 +43,9 @@ async def read_committed(
     The first batch is returned even if it exceeds `bytes_max`. Only the last certified batch
     carries its certificate. Raises LedgerError.
     """
-    stored = await ledger._fetch(_BATCHES, committee, start, start + count_max - 1, bytes_max)
+    stored = await ledger._fetch(
+        _SELECT_BATCHES, committee, start, start + count_max - 1, bytes_max
+    )
     consecutive = [row for index, row in enumerate(stored) if row[0] == start + index]
     last_certified = max(
         (position for position, *_, certificate in consecutive if certificate), default=None
@@ -80,14 +85,17 @@ async def read_digests(
 
 async def count_ends(ledger: LedgerReader, committee: bytes) -> int:
     """The number of epoch ends (membership changes) held with certificates. Raises LedgerError."""
-    return int((await ledger._fetch(_ENDS, committee))[0][0])
+    return int((await ledger._fetch(_COUNT_EPOCH_ENDS, committee))[0][0])
 
 
 async def find_beginning(ledger: LedgerReader, committee: bytes, epoch: int) -> int:
     """The log position at which `epoch`, or an earlier epoch, began; -1 if no such entry is stored.
     Raises LedgerError.
     """
-    query = f"SELECT position, data FROM {_BEGINNINGS} ORDER BY position DESC LIMIT 1 OFFSET ?2"
+    query = (
+        "SELECT position,"
+        f" data FROM {_EPOCH_BEGAN_RECORDS} ORDER BY position DESC LIMIT 1 OFFSET ?2"
+    )
     for _, data in await ledger._fetch(query, committee, 0):
         newest = decode_fact(data)
         if isinstance(newest, EpochBegan):

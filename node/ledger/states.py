@@ -49,24 +49,24 @@ Statement = tuple[str, list[tuple[Any, ...]]]
 Statements = list[Statement]
 
 _INSERT_SNAPSHOT = "INSERT OR REPLACE INTO snapshots VALUES (?, ?, ?, ?, ?, ?, ?)"
-_FORGET_COMING = (
+_DELETE_UNFINISHED_DOWNLOAD = (
     (
         "DELETE FROM chunks WHERE committee = ?1 AND position IN "
         "(SELECT position FROM snapshots WHERE committee = ?1 AND kind = 'coming')"
     ),
     "DELETE FROM snapshots WHERE committee = ?1 AND kind = 'coming'",
 )
-_FORGET_OLD = (
+_DELETE_OLD_SNAPSHOTS = (
     "DELETE FROM snapshots WHERE committee = ?1 AND kind = 'own' AND position NOT IN "
     "(SELECT position FROM snapshots WHERE committee = ?1 AND kind = 'own' "
     f"ORDER BY position DESC LIMIT {SNAPSHOTS_OWN_MAX})"
 )
-_NOT_SPACED = (
+_EXCEPT_PRUNING_POINTS = (
     " AND position NOT IN (SELECT min(s.position) FROM snapshots s JOIN entries e USING "
     "(committee, position) WHERE s.committee = ?1 AND s.kind = 'own' GROUP BY e.time_ms / ?2 "
     f"ORDER BY 1 DESC LIMIT {SNAPSHOTS_SPACED_MAX})"
 )
-_FORGET_CHUNKS = (
+_DELETE_ORPHAN_CHUNKS = (
     "DELETE FROM chunks WHERE committee = ?1 AND position NOT IN "
     "(SELECT position FROM snapshots WHERE committee = ?1)"
 )
@@ -94,7 +94,7 @@ class StoredState:
 
     def read_epoch(self) -> int:
         """The epoch whose members certified it. Raises LedgerError."""
-        return _decode(self.certificate).context.epoch
+        return _decode_certificate(self.certificate).context.epoch
 
     def check(self, committee: Committee | None) -> Checkpoint:
         """Verify the certificate against `committee`, the members of the snapshot's epoch.
@@ -142,7 +142,7 @@ class StoredState:
 def read_checkpoint(certificate: bytes) -> Checkpoint:
     """The checkpoint in a stored certificate, without verifying it. Raises LedgerError."""
     try:
-        payload = _decode(certificate).payload
+        payload = _decode_certificate(certificate).payload
         return schema.decode(payload, Checkpoint, size_max=VOTE_BYTES_MAX)
     except InvalidBytes as error:
         raise LedgerError(
@@ -150,7 +150,7 @@ def read_checkpoint(certificate: bytes) -> Checkpoint:
         ) from None
 
 
-def _decode(certificate: bytes) -> Certificate:
+def _decode_certificate(certificate: bytes) -> Certificate:
     try:
         return Certificate.decode(certificate, bytes(32), size_max=CERTIFICATE_BYTES_MAX)
     except InvalidBytes as error:
@@ -179,15 +179,17 @@ def build_snapshot(snapshot: Snapshot, retention_ms: int = 0) -> Statements:
     return [
         (_INSERT_SNAPSHOT, [row]),
         (INSERTS["chunks"], [(committee, position, i, data) for i, data in enumerate(chunks)]),
-        _forget_old(committee, retention_ms),
-        (_FORGET_CHUNKS, [(committee,)]),
+        _build_delete_old(committee, retention_ms),
+        (_DELETE_ORPHAN_CHUNKS, [(committee,)]),
     ]
 
 
-def _forget_old(committee: bytes, retention_ms: int) -> tuple[str, list[tuple[Any, ...]]]:
+def _build_delete_old(committee: bytes, retention_ms: int) -> tuple[str, list[tuple[Any, ...]]]:
     if not retention_ms:
-        return _FORGET_OLD, [(committee,)]
-    return _FORGET_OLD + _NOT_SPACED, [(committee, max(1, retention_ms // RETENTION_PARTS))]
+        return _DELETE_OLD_SNAPSHOTS, [(committee,)]
+    return _DELETE_OLD_SNAPSHOTS + _EXCEPT_PRUNING_POINTS, [
+        (committee, max(1, retention_ms // RETENTION_PARTS))
+    ]
 
 
 def build_coming(begun: TransferBegun) -> Statements:
@@ -202,7 +204,7 @@ def build_coming(begun: TransferBegun) -> Statements:
         b"",
     )
     return [
-        *((sql, [(begun.committee,)]) for sql in _FORGET_COMING),
+        *((sql, [(begun.committee,)]) for sql in _DELETE_UNFINISHED_DOWNLOAD),
         (_INSERT_SNAPSHOT, [row]),
     ]
 
@@ -231,9 +233,9 @@ def build_begin(state: Transferred) -> Statements:
             "INSERT INTO balances VALUES (?, ?, ?, ?)",
             [(committee, *balance) for balance in state.balances],
         ),
-        _forget_open("tasks", committee, tasks.ENDED_STATES),
+        _build_delete_open("tasks", committee, tasks.ENDED_STATES),
         (INSERTS["tasks"], [build_row(committee, row) for row in state.tasks]),
-        _forget_open("auctions", committee, auctions.ENDED_STATES),
+        _build_delete_open("auctions", committee, auctions.ENDED_STATES),
         (INSERTS["auctions"], [build_row(committee, row) for row in state.auctions]),
     ]
 
@@ -247,7 +249,7 @@ def build_ends(committee: bytes, ends: Iterable[EpochEnd]) -> Statement:
     return "INSERT OR IGNORE INTO epoch_ends VALUES (?, ?, ?, ?)", rows
 
 
-def _forget_open(table: str, committee: bytes, ended: tuple[str, ...]) -> Statement:
+def _build_delete_open(table: str, committee: bytes, ended: tuple[str, ...]) -> Statement:
     placeholders = ", ".join("?" * len(ended))
     sql = f"DELETE FROM {table} WHERE committee = ? AND state NOT IN ({placeholders})"
     return sql, [(committee, *ended)]

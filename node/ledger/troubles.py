@@ -18,8 +18,8 @@ from node.text.causes import name_cause
 logger = logging.getLogger("econode.readers")
 
 TOLD_MAX = 64
-AGAIN_S = 1.0
-AGAIN_S_MAX = 600.0
+RESTART_PAUSE_S = 1.0
+RESTART_PAUSE_S_MAX = 600.0
 
 
 def is_fatal(error: Exception) -> bool:
@@ -62,12 +62,12 @@ class Troubles:
         async with trio.open_nursery() as nursery:
             yield Parts(nursery, self)
 
-    async def contain(self, part: Callable[..., Awaitable[object]], *arguments: object) -> None:
+    async def supervise(self, part: Callable[..., Awaitable[object]], *arguments: object) -> None:
         """Run a part of the node that consensus does not need. Where it fails, that is an alarm,
         and it is started again after a pause. A ledger that has failed still ends the node."""
         function = getattr(part, "func", part)  # of a `partial`
         name = getattr(function, "__qualname__", "a part").removesuffix(".run")
-        pause_s = AGAIN_S
+        pause_s = RESTART_PAUSE_S
         while True:
             try:
                 await part(*arguments)
@@ -90,7 +90,7 @@ class Troubles:
                     " report this"
                 )
             await trio.sleep(pause_s)
-            pause_s = min(2 * pause_s, AGAIN_S_MAX)
+            pause_s = min(2 * pause_s, RESTART_PAUSE_S_MAX)
 
     def forget(self, reader: str, committee: bytes) -> None:
         """Clear the alarm of a reader that works again."""
@@ -108,8 +108,8 @@ class Parts:
         self._troubles = troubles
 
     def start_soon(self, part: Callable[..., Awaitable[object]], *arguments: object) -> None:
-        """See `Troubles.contain`."""
-        self._nursery.start_soon(self._troubles.contain, part, *arguments)
+        """See `Troubles.supervise`."""
+        self._nursery.start_soon(self._troubles.supervise, part, *arguments)
 
     def start_vital(self, part: Callable[[], Awaitable[object]]) -> None:
         """Start an essential part, whose failure ends the node."""

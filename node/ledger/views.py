@@ -61,13 +61,13 @@ class Views:
         self._make_chain = make_chain
         self._committee = make_chain().get_committee().id
         self._ledger = ledger
-        self._peers = _PeerPart(logs, self.announce)
+        self._peers = _PeerLogCopier(logs, self.announce)
         self._document = Document(choose_client_id())
-        self._next = self._start = 0
+        self._next_position = self._start = 0
         """The next log position to apply, and the position at which this document began."""
-        self._facts = 0
+        self._fact_count = 0
         self._lock = trio.Lock()
-        self._news = trio.Event()
+        self._changed = trio.Event()
         self._watches: list[ViewWatch] = []
         self._subscription: Subscription | None = None
 
@@ -77,15 +77,15 @@ class Views:
         Cancelling keeps the progress made so far.
         """
         async with self._lock:
-            await self._fold()
-            return self._next - 1, self._document.snapshot()
+            await self._update_document()
+            return self._next_position - 1, self._document.snapshot()
 
     @contextmanager
     def watch(self) -> "Iterator[ViewWatch]":
         """Updates of the document, until the end of the block."""
         watch = ViewWatch(self)
         if not self._watches:
-            self._subscription = self._document.observe(self._hear)
+            self._subscription = self._document.observe(self._broadcast_update)
         self._watches.append(watch)
         try:
             yield watch
@@ -97,32 +97,32 @@ class Views:
 
     def announce(self) -> None:
         """Note that there may be something new to fold."""
-        self._news.set()
+        self._changed.set()
 
     async def wait_updates(self, watch: "ViewWatch") -> int:
         """Update the document until `watch` has updates; returns the position they lead to."""
         while True:
-            if self._news.is_set():
-                self._news = trio.Event()
-            changed = self._news
+            if self._changed.is_set():
+                self._changed = trio.Event()
+            changed = self._changed
             await self._ledger.flush()
             async with self._lock:
-                await self._fold()
+                await self._update_document()
                 if watch.has_updates():
-                    return self._next - 1
+                    return self._next_position - 1
             await changed.wait()
 
-    def _hear(self, update: bytes) -> None:
+    def _broadcast_update(self, update: bytes) -> None:
         for watch in self._watches:
             watch.put(update)
 
-    async def _fold(self) -> None:
-        if self._next == 0 or self._facts > FACTS_MAX:
-            await self._begin_anew()
-        await self._fold_entries()
-        self._peers.fold_into(self._document)
+    async def _update_document(self) -> None:
+        if self._next_position == 0 or self._fact_count > FACTS_MAX:
+            await self._restart_from_snapshot()
+        await self._apply_new_entries()
+        self._peers.copy_into(self._document)
 
-    async def _begin_anew(self) -> None:
+    async def _restart_from_snapshot(self) -> None:
         """Replace the document by one that starts at the newest snapshot, if that is newer."""
         snapshots = await self._ledger.read_snapshots(self._committee)
         if not snapshots or snapshots[0].position < self._start:
@@ -153,32 +153,32 @@ class Views:
         """Switch to a new document without awaiting, so that others never see a mix of both."""
         if self._subscription is not None:
             self._document.unobserve(self._subscription)
-            self._subscription = document.observe(self._hear)
+            self._subscription = document.observe(self._broadcast_update)
         for watch in self._watches:
             watch.lose()
         self._document = document
-        self._next = start
+        self._next_position = start
         self._start = start
-        self._facts = 0
-        self._peers.lose()
+        self._fact_count = 0
+        self._peers.request_rescan()
 
-    async def _fold_entries(self) -> None:
+    async def _apply_new_entries(self) -> None:
         while True:
             batches = await self._ledger.read_batches(
-                self._committee, self._next, count_max=READ_BATCHES, bytes_max=READ_BYTES
+                self._committee, self._next_position, count_max=READ_BATCHES, bytes_max=READ_BYTES
             )
             if not batches:
                 begin = await self._ledger.get_begin(self._committee)
-                if begin is None or begin.position < self._next:
+                if begin is None or begin.position < self._next_position:
                     return
                 await self._skip_to(begin.position)
             for batch in batches:
-                if batch.position != self._next:
+                if batch.position != self._next_position:
                     await self._skip_to(batch.position - 1)
                 facts = [decode_fact(item) for item in batch.entry.items]
                 self._document.apply_facts(facts, batch.entry.header.time_ms)
-                self._facts += len(facts)
-                self._next = batch.position + 1
+                self._fact_count += len(facts)
+                self._next_position = batch.position + 1
 
     async def _skip_to(self, position: int) -> None:
         """Skip a gap in the log: load the snapshot at `position` into the document."""
@@ -186,7 +186,7 @@ class Views:
         self._document.restore(
             chain.list_balances(), chain.state.reputation.scores(), chain.list_tasks()
         )
-        self._next = position + 1
+        self._next_position = position + 1
 
     async def _load(self, position: int) -> Chain:
         """Load the stored snapshot at `position` into a new chain. Raises LedgerError."""
@@ -227,19 +227,19 @@ class ViewWatch:
         self._views = views
         self._updates: deque[bytes] = deque()
         self._size = 0
-        self._is_whole = False
+        self._has_snapshot = False
 
     async def next(self) -> tuple[int, tuple[bytes, ...]]:
         """Wait for updates, and return a log position with the Yjs v1 updates that bring the
         watcher to that position. A cancelled call loses no updates.
         """
-        if not self._is_whole:
+        if not self._has_snapshot:
             position, snapshot = await self._views.read()
             self._clear()
-            self._is_whole = True
+            self._has_snapshot = True
             return position, (snapshot,)
         position = await self._views.wait_updates(self)
-        if not self._is_whole:
+        if not self._has_snapshot:
             return await self.next()
         updates = tuple(self._updates)
         self._clear()
@@ -254,17 +254,17 @@ class ViewWatch:
     def lose(self) -> None:
         """Drop the queued updates, so that the next update is a whole snapshot."""
         self._clear()
-        self._is_whole = False
+        self._has_snapshot = False
 
     def has_updates(self) -> bool:
-        return bool(self._updates) or not self._is_whole
+        return bool(self._updates) or not self._has_snapshot
 
     def _clear(self) -> None:
         self._updates.clear()
         self._size = 0
 
 
-class _PeerPart:
+class _PeerLogCopier:
     """Copies the cards and data of peers' logs into a document.
 
     The first call copies all authors in ascending order; later calls copy only changes.
@@ -273,47 +273,47 @@ class _PeerPart:
     def __init__(self, logs: PeerLogs, announce: Callable[[], None]) -> None:
         self._logs = logs
         self._announce = announce
-        self._cards: dict[bytes, None] = {}
+        self._changed_cards: dict[bytes, None] = {}
         self._data: dict[tuple[bytes, Place], None] = {}
         self._is_listening = False
-        self._is_lost = True
+        self._needs_rescan = True
 
-    def fold_into(self, document: Document) -> None:
+    def copy_into(self, document: Document) -> None:
         if not self._is_listening:
-            self._logs.add_listener(self._hear)
+            self._logs.add_listener(self._on_log_changed)
             self._is_listening = True
         directory = self._logs.directory
-        if self._is_lost:
-            self._is_lost = False
+        if self._needs_rescan:
+            self._needs_rescan = False
             authors = directory.get_authors()
-            self._cards = dict.fromkeys(authors)
+            self._changed_cards = dict.fromkeys(authors)
             in_document = [(author, Place(*place)) for author, *place in document.list_data()]
             in_directory = [
                 (author, place) for author in authors for place in directory.list_data(author)
             ]
             self._data = dict.fromkeys([*in_directory, *in_document])
-        for author in self._cards:
+        for author in self._changed_cards:
             offer = directory.get_offer(author)
             is_shown = offer is not None and not directory.is_frozen(author)
             document.apply_card(author, offer.card if offer and is_shown else None)
         for author, place in self._data:
             register = directory.get_data(author, *place)
             document.apply_data(author, *place, None if register is None else register.value)
-        self._cards = {}
+        self._changed_cards = {}
         self._data = {}
 
-    def lose(self) -> None:
-        """Make the next `fold_into` rescan all authors."""
-        self._cards = {}
+    def request_rescan(self) -> None:
+        """Make the next `copy_into` rescan all authors."""
+        self._changed_cards = {}
         self._data = {}
-        self._is_lost = True
+        self._needs_rescan = True
 
-    def _hear(self, touched: Touched) -> None:
+    def _on_log_changed(self, touched: Touched) -> None:
         if touched.card:
-            self._cards[touched.author] = None
+            self._changed_cards[touched.author] = None
         for place in sorted(touched.data):
             self._data[(touched.author, place)] = None
-        if len(self._cards) + len(self._data) > TOUCHED_MAX:
-            self.lose()
+        if len(self._changed_cards) + len(self._data) > TOUCHED_MAX:
+            self.request_rescan()
         if touched.card or touched.data:
             self._announce()

@@ -34,7 +34,7 @@ from protocols.bounded import put_newest
 from protocols.briefs.content import Brief, BriefedAccount, BriefedEntry
 from protocols.briefs.excerpt import Excerpt
 from protocols.briefs.follower import Follower, Update
-from protocols.briefs.messages import FEATURE, TOLD_BYTES_MAX, Question, Subscribed, ToLight
+from protocols.briefs.messages import FEATURE, PAYLOAD_BYTES_MAX, Question, Subscribed, ToLight
 from protocols.briefs.polls import Items
 from protocols.economy.chain import Chain
 from protocols.economy.tasks.rows import make_task_row
@@ -47,9 +47,9 @@ logger = logging.getLogger("econode.light")
 TICK_SECONDS = 0.25
 MARKET_SECONDS = 1.0
 """How long a fetched list of sellers counts as fresh."""
-SEEKING_SECONDS_MAX = 60.0
+BEHIND_SECONDS_MAX = 60.0
 REQUESTERS_MAX = 16_384
-MEETINGS_MAX = 4
+ACCOUNT_LOOKUPS_MAX = 4
 """The most unknown peers whose accounts are looked up at once."""
 WAIT_SECONDS_MAX = 10.0
 """The longest wait for members that agree on an answer."""
@@ -80,19 +80,19 @@ class Following:
         self._follower = Follower(core.committee, core.me)
         self._excerpt = Excerpt()
         self._updates: deque[Update] = deque()
-        self._unasked: set[bytes] = set()
+        self._unconfirmed_peers: set[bytes] = set()
         """Connected peers that have not yet confirmed that they support light nodes' messages."""
-        self._outdated: set[bytes] = set()
+        self._outdated_peers: set[bytes] = set()
         self._requesters: dict[bytes, bytes] = {}
-        self.met: dict[bytes, None] = {}
+        self.known_accounts: dict[bytes, None] = {}
         """Peers that the members have confirmed to be accounts."""
-        self._meetings = trio.CapacityLimiter(MEETINGS_MAX)
+        self._lookup_limiter = trio.CapacityLimiter(ACCOUNT_LOOKUPS_MAX)
         self._changed = trio.Event()
-        self._news = trio.Event()
-        self._looking = trio.Lock()
-        self._looked_s = float("-inf")
-        self._current_s = trio.current_time()
-        self._lost = 0
+        self._has_updates = trio.Event()
+        self._market_lock = trio.Lock()
+        self._market_fetched_s = float("-inf")
+        self._last_current_s = trio.current_time()
+        self._lost_position = 0
         """A log position that this node has seen, but that the committee's only member has lost
         since; 0 if there is none. Such a loss means that the ledger has split.
         """
@@ -112,19 +112,19 @@ class Following:
             self._excerpt.apply(brief)
             self._follower = Follower(committee, self._me, brief.position, self._excerpt.tasks)
             self._follower.head = brief.head
-            self._show()
+            self._load_excerpt()
 
     async def run(self) -> None:
         """Follow until cancelled. Raises LedgerError, or InvalidBytes for a brief that the members
         agree on and this program cannot read."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._keep_updates)
+            nursery.start_soon(self._apply_updates)
             nursery.start_soon(self._greet_peers)
             while True:
                 self._follower.on_timer(read_timer_ms())
                 if self.is_current():
-                    self._current_s = trio.current_time()
-                self._drive()
+                    self._last_current_s = trio.current_time()
+                self._drain_follower()
                 await trio.sleep(TICK_SECONDS)
 
     def handle(self, peer: bytes, message: AnyHop) -> None:
@@ -136,16 +136,16 @@ class Following:
         if isinstance(message, Subscribed) and self._follower.committee.is_member(peer):
             self.seat.core.clock.compare(peer, message.clock_ms, read_timer_ms())
             if message.lost and self._follower.committee.n == 1:
-                self._note_lost(message.lost)
+                self._report_split(message.lost)
                 return
         try:
             self._follower.handle(peer, message, read_timer_ms())
         finally:
-            self._drive()
+            self._drain_follower()
 
-    def _note_lost(self, position: int) -> None:
-        if not self._lost:
-            self._lost = position
+    def _report_split(self, position: int) -> None:
+        if not self._lost_position:
+            self._lost_position = position
             logger.error(
                 "ALARM: the ledger has split at or before position %d; see `econode status`",
                 position,
@@ -154,11 +154,12 @@ class Following:
 
     def explain_split(self) -> Problem | None:
         """The Problem that stops this node from signing if the ledger has split; else None."""
-        if not self._lost:
+        if not self._lost_position:
             return None
         return Problem(
             "ledger-split",
-            f"the ledger has split at or before position {self._lost}: the only member has lost"
+            f"the ledger has split at or before position {self._lost_position}:"
+            " the only member has lost"
             " what this light node saw there, so this node makes no payments",
             remedy="note this node's last operations (`econode ledger log`), which may be lost."
             " Then stop it, move ledger.sqlite3 out of its home, and start it again",
@@ -167,13 +168,13 @@ class Following:
 
     def note_link(self, peer: bytes, is_up: bool) -> None:
         """Record that the connection to `peer` came up or went down."""
-        self._outdated.discard(peer)
+        self._outdated_peers.discard(peer)
         if is_up:
-            self._unasked.add(peer)
+            self._unconfirmed_peers.add(peer)
         else:
-            self._unasked.discard(peer)
+            self._unconfirmed_peers.discard(peer)
             self._follower.on_link(peer, False, read_timer_ms())
-        self._drive()
+        self._drain_follower()
 
     def list_alarms(self) -> list[str]:
         committee = self._follower.committee
@@ -185,16 +186,16 @@ class Following:
                 " [network] light to false and move ledger.sqlite3 away"
             )
             return [alarm]
-        outdated = len(self._outdated.intersection(committee.members))
+        outdated = len(self._outdated_peers.intersection(committee.members))
         if self.is_current():
             return []
         if committee.n - outdated >= committee.q:
             alarm = (
-                f"this light node has not followed its network for {SEEKING_SECONDS_MAX:.0f} s or"
+                f"this light node has not followed its network for {BEHIND_SECONDS_MAX:.0f} s or"
                 f" more, and does no work: {committee.q} members must tell it the same, and"
                 f" {len(self.list_members())} are linked. See `econode peers`"
             )
-            is_overdue = trio.current_time() > self._current_s + SEEKING_SECONDS_MAX
+            is_overdue = trio.current_time() > self._last_current_s + BEHIND_SECONDS_MAX
             return [alarm] if is_overdue else []
         alarm = (
             f"this light node cannot follow its network: {outdated} of {committee.n} members run a"
@@ -212,12 +213,12 @@ class Following:
         node's newest brief. Raises Problem.
         """
         with trio.move_on_after(WAIT_SECONDS_MAX):
-            await self._wait(self.is_current)
+            await self._wait_until(self.is_current)
             while True:
                 since = self._chain.get_position()
                 poll = self._follower.ask(question, read_timer_ms(), subject, 0, since, peer)
-                self._drive()
-                await self._wait(lambda poll=poll: poll.is_over)  # type: ignore[misc]
+                self._drain_follower()
+                await self._wait_until(lambda poll=poll: poll.is_over)  # type: ignore[misc]
                 if poll.items is not None or peer is not None:
                     return poll.items or ()
                 await trio.sleep(TICK_SECONDS)
@@ -244,39 +245,40 @@ class Following:
         """Any account; None if it never held credits. Raises Problem."""
         return next(map(_decode_account, await self.ask("account", key)), None)
 
-    async def meet(self, peer: bytes) -> None:
-        """Ask the members whether an unknown peer has an account, and if so add it to `met`.
+    async def look_up_peer(self, peer: bytes) -> None:
+        """Ask the members whether an unknown peer has an account, and if so add it to
+        `known_accounts`.
 
         A lookup that finds no account keeps its slot for a while, so that peers without an account
         cannot make this node flood the members.
         """
         with suppress(Problem), trio.move_on_after(WAIT_SECONDS_MAX):
-            async with self._meetings:
+            async with self._lookup_limiter:
                 tab = self._chain.state.books.tabs.get(peer, self._me)
                 if tab or await self.read_account(peer):
-                    put_newest(self.met, peer, None, REQUESTERS_MAX)
+                    put_newest(self.known_accounts, peer, None, REQUESTERS_MAX)
                 else:
                     await trio.sleep(MARKET_SECONDS)
 
-    async def look_at_market(self, age_s_max: float = MARKET_SECONDS) -> None:
+    async def refresh_market(self, age_s_max: float = MARKET_SECONDS) -> None:
         """Fetch the list of sellers and their logs, unless that was done in the last `age_s_max`
         seconds. Raises Problem.
         """
-        async with self._looking:
-            if trio.current_time() < self._looked_s + age_s_max:
+        async with self._market_lock:
+            if trio.current_time() < self._market_fetched_s + age_s_max:
                 return
             market = tuple(map(_decode_account, await self.ask("market")))
             await self.logs.fetch([row.key for row in market if row.key != self._me])
-            self._looked_s = trio.current_time()
+            self._market_fetched_s = trio.current_time()
             if market != self._excerpt.market:
                 self._excerpt.market = market
-                self._show()
+                self._load_excerpt()
 
-    async def _wait(self, condition: Callable[[], bool]) -> None:
+    async def _wait_until(self, condition: Callable[[], bool]) -> None:
         while not condition():
             await self._changed.wait()
 
-    def _drive(self) -> None:
+    def _drain_follower(self) -> None:
         follower = self._follower
         sends = follower.sends
         follower.sends = []
@@ -285,10 +287,10 @@ class Following:
         self._updates += follower.updates
         follower.updates = []
         if self._updates or follower.ends:
-            self._news.set()
-        self._announce()
+            self._has_updates.set()
+        self._wake_waiters()
 
-    def _announce(self) -> None:
+    def _wake_waiters(self) -> None:
         self._changed.set()
         self._changed = trio.Event()
 
@@ -298,47 +300,47 @@ class Following:
         """
 
         async def greet(peer: bytes) -> None:
-            while peer in self._unasked:
+            while peer in self._unconfirmed_peers:
                 is_supported = await self._transport.features.ask(peer, FEATURE)
-                if is_supported and peer in self._unasked:
-                    self._unasked.remove(peer)
-                    self._outdated.discard(peer)
+                if is_supported and peer in self._unconfirmed_peers:
+                    self._unconfirmed_peers.remove(peer)
+                    self._outdated_peers.discard(peer)
                     self._follower.on_link(peer, True, read_timer_ms())
-                    self._drive()
+                    self._drain_follower()
                     break
                 if is_supported is False:
-                    self._outdated.add(peer)
+                    self._outdated_peers.add(peer)
                 await trio.sleep(TICK_SECONDS)
             in_progress.remove(peer)
 
         in_progress: set[bytes] = set()
         async with trio.open_nursery() as nursery:
             while True:
-                for peer in self._unasked - in_progress:
+                for peer in self._unconfirmed_peers - in_progress:
                     in_progress.add(peer)
                     nursery.start_soon(greet, peer)
                 await self._changed.wait()
 
-    async def _keep_updates(self) -> None:
+    async def _apply_updates(self) -> None:
         """Apply updates as they arrive: to the ledger's queue, then the state, then listeners."""
         while True:
-            await self._news.wait()
-            self._news = trio.Event()
+            await self._has_updates.wait()
+            self._has_updates = trio.Event()
             await self._enter_epochs()
             await self._ledger.wait_room(0)
             updates = self._updates
             self._updates = deque()
             for update in updates:
-                self._keep(update)
+                self._store_update(update)
             if updates:
-                self._show()
+                self._load_excerpt()
             for entry in (entry for update in updates for entry in update.entries):
-                self._driver.tell(_to_executed(entry))
+                self._driver.notify_listeners(_to_executed(entry))
             # Announce the replaced state last. Otherwise this node's account would give up on
             # operations that a later brief in this list shows to be executed.
             if any(update.is_whole for update in updates):
-                self._driver.tell(self._to_transferred(updates[-1].brief))
-            self._announce()
+                self._driver.notify_listeners(self._to_transferred(updates[-1].brief))
+            self._wake_waiters()
 
     async def _enter_epochs(self) -> None:
         ends = self._follower.ends
@@ -347,10 +349,10 @@ class Following:
             committee = self._follower.committee
             await self._ledger.change([build_ends(committee.id, ends)])
             self.seat.enter(committee)
-            self._show()
+            self._load_excerpt()
             self.on_members()
 
-    def _keep(self, update: Update) -> None:
+    def _store_update(self, update: Update) -> None:
         brief = update.brief
         had_brief = self._excerpt.brief is not None
         self._excerpt.apply(brief)
@@ -368,7 +370,7 @@ class Following:
                 extra=about("briefs_missed", position=brief.position),
             )
 
-    def _show(self) -> None:
+    def _load_excerpt(self) -> None:
         """Load the briefs' data (the excerpt) into the state that all services read."""
         if self._excerpt.brief is not None:
             books = self._chain.state.make_books(self.seat.core.committee)
@@ -398,7 +400,7 @@ def _to_executed(entry: BriefedEntry) -> Executed:
 
 def _decode_account(data: bytes) -> BriefedAccount:
     try:
-        return schema.decode(data, BriefedAccount, size_max=TOLD_BYTES_MAX)
+        return schema.decode(data, BriefedAccount, size_max=PAYLOAD_BYTES_MAX)
     except InvalidBytes as error:
         raise Problem(
             "program-too-old",

@@ -37,32 +37,36 @@ class LightLogs(Logs):
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
-        self._wanted: dict[bytes, None] = {}
-        self._held: dict[bytes, int] = {}
+        self._requested_authors: dict[bytes, None] = {}
+        self._member_counts: dict[bytes, int] = {}
         """For each member, how many entries of this node's log it has reported holding."""
-        self._answered: dict[bytes, trio.Event] = {}
+        self._reply_events: dict[bytes, trio.Event] = {}
 
     async def run(self) -> None:
         """Until cancelled, send this node's log to the members, and fetch their cards."""
         async with trio.open_nursery() as nursery:
             self._start_writers(nursery)
-            nursery.start_soon(self.keep_cards)
+            nursery.start_soon(self.refresh_cards)
             while True:
                 await self._publish()
                 count = self.replica.get_count(self._key.public)
-                self._ask_held(key for key in self._list_linked() if self._held.get(key) != count)
+                self._request_counts(
+                    key
+                    for key in self._list_connected_members()
+                    if self._member_counts.get(key) != count
+                )
                 await trio.sleep(TICK_SECONDS)
 
     async def fetch(self, authors: Collection[bytes]) -> None:
         """Fetch new entries of these authors' logs from f+1 members, waiting only briefly
         for them.
         """
-        members = self._list_linked()[: self._get_committee().f + 1]
+        members = self._list_connected_members()[: self._get_committee().f + 1]
         for _ in range(FETCH_ROUNDS_MAX):
             before = self.replica.get_root()
-            self._want(members, authors)
-            answered = [self._answered.setdefault(key, trio.Event()) for key in members]
-            self._ask_held(members)  # the reply arrives after the wanted entries
+            self._request_entries(members, authors)
+            answered = [self._reply_events.setdefault(key, trio.Event()) for key in members]
+            self._request_counts(members)  # the reply arrives after the wanted entries
             with trio.move_on_after(FETCH_SECONDS_MAX):
                 for event in answered:
                     await event.wait()
@@ -71,13 +75,13 @@ class LightLogs(Logs):
 
     def handle(self, peer: bytes, message: AntiEntropyMessage) -> None:
         me = self._key.public
-        if isinstance(message, LogEntries) and message.author in self._wanted:
+        if isinstance(message, LogEntries) and message.author in self._requested_authors:
             self._exchange.handle(peer, message)
         elif (
             isinstance(message, LogRanges) and (member_count := read_count(message, me)) is not None
         ):
-            self._answered.pop(peer, trio.Event()).set()
-            self._note_held(peer, member_count)
+            self._reply_events.pop(peer, trio.Event()).set()
+            self._note_peer_count(peer, member_count)
             if not self._get_committee().is_member(peer):
                 return
             lines = (
@@ -87,10 +91,10 @@ class LightLogs(Logs):
                 if line.author == me
             )
             if any(map(self._shows_fork, lines)):
-                self._want_own(peer, member_count)
+                self._request_own_log(peer, member_count)
             else:
-                self._held[peer] = member_count
-                self._level(peer, member_count)
+                self._member_counts[peer] = member_count
+                self._sync_own_log(peer, member_count)
 
     def _shows_fork(self, line: HeadLine) -> bool:
         """Whether a member's summary of this node's log points to a fork that is unknown here."""
@@ -104,16 +108,16 @@ class LightLogs(Logs):
             return True
         return own_hash is not None and line.marks[:1] != (own_hash,)
 
-    def _want_own(self, member: bytes, member_count: int) -> None:
+    def _request_own_log(self, member: bytes, member_count: int) -> None:
         """Fetch this node's log from the last position that both hold, which exposes a fork."""
         me = self._key.public
         start = min(member_count, self.replica.get_count(me)) - 1
         if self.replica.get_hash(me, start) is None:
             start += 1
-        put_newest(self._wanted, me, None, WANTED_MAX)
+        put_newest(self._requested_authors, me, None, WANTED_MAX)
         self._send([(member, LogWant((Want(me, start),)))])
 
-    def _level(self, member: bytes, member_count: int) -> None:
+    def _sync_own_log(self, member: bytes, member_count: int) -> None:
         """Send a member the entries of this node's log that it lacks. If it holds more of them than
         this node does, fetch those instead.
         """
@@ -121,8 +125,8 @@ class LightLogs(Logs):
         replica = self.replica
         if member_count > replica.get_count(me):
             if replica.get_count(me):
-                self._want_own(member, member_count)
-            self._want([member], [me])  # the common entry alone may fill a response
+                self._request_own_log(member, member_count)
+            self._request_entries([member], [me])  # the common entry alone may fill a response
         elif member_count < replica.get_count(me):
             begin = replica.get_begin(me) if member_count < replica.get_start(me) else None
             missing = replica.entries_since(
@@ -133,23 +137,23 @@ class LightLogs(Logs):
             self._send([(member, LogEntries(me, replica.get_count(me), carried, None, start))])
 
     def _announce(self, entries: LogEntries) -> None:
-        self._send([(member, entries) for member in self._list_linked()])
+        self._send([(member, entries) for member in self._list_connected_members()])
 
-    def _want(self, peers: Iterable[bytes], authors: Iterable[bytes]) -> None:
+    def _request_entries(self, peers: Iterable[bytes], authors: Iterable[bytes]) -> None:
         wants = [Want(author, self.replica.get_count(author)) for author in authors]
         for want in wants:
-            put_newest(self._wanted, want.author, None, WANTED_MAX)
+            put_newest(self._requested_authors, want.author, None, WANTED_MAX)
         parts = [LogWant(tuple(wants[i : i + WANTS_MAX])) for i in range(0, len(wants), WANTS_MAX)]
         self._send([(peer, part) for peer in peers for part in parts])
 
-    def _ask_held(self, members: Iterable[bytes]) -> None:
+    def _request_counts(self, members: Iterable[bytes]) -> None:
         self._send([(member, self._exchange.ask_for(self._key.public)) for member in members])
 
-    def _list_linked(self) -> list[bytes]:
+    def _list_connected_members(self) -> list[bytes]:
         linked = {link.peer for link in self._transport.links() if link.connected}
         return [key for key in self._get_committee().members if key in linked]
 
-    async def keep_cards(self) -> None:
+    async def refresh_cards(self) -> None:
         """Fetch the members' cards periodically.
 
         All peers are asked, since any may have the card of a member that cannot be reached.
@@ -161,6 +165,6 @@ class LightLogs(Logs):
             missing = set(members).difference(linked)
             lacks_card = any(self.directory.get_card(key) is None for key in missing)
             if linked and (lacks_card or trio.current_time() >= due_s):
-                self._want(linked, members)
+                self._request_entries(linked, members)
                 due_s = trio.current_time() + CARDS_SECONDS
             await trio.sleep(TICK_SECONDS)

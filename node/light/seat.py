@@ -16,7 +16,7 @@ from protocols.router import Seat
 from protocols.step import Persist, Step
 
 
-class _Briefed(CatchUp):
+class _LightCatchUp(CatchUp):
     def __init__(self, core: Core, is_current: Callable[[], bool]) -> None:
         super().__init__(core)
         self._is_current = is_current
@@ -39,7 +39,7 @@ class LightSeat(Seat):
     def enter(self, committee: Committee) -> None:
         """Switch to the committee of a new epoch (membership period)."""
         self.core = make_core(self.core, committee)
-        self.catch_up = _Briefed(self.core, self._is_current)
+        self.catch_up = _LightCatchUp(self.core, self._is_current)
         self.is_halted = committee.semantics > SUPPORTED
 
     def restore(self, rows: Iterable[Persist], now_ms: int) -> Step:

@@ -10,7 +10,7 @@ import warnings
 from importlib.util import find_spec
 from types import ModuleType
 
-_NEEDS = {
+_OPTIONAL_LIBRARIES = {
     "coincurve": ("libp2p.crypto.secp256k1", ("Secp256k1PublicKey", "Secp256k1PrivateKey")),
     "miniupnpc": ("libp2p.discovery.upnp.upnp", ("UpnpManager",)),
 }
@@ -23,16 +23,18 @@ _AUTOTLS = {
 
 def replace_missing() -> None:
     """Replace the modules whose library is missing. Call it before libp2p is imported."""
-    for library, (name, classes) in _NEEDS.items():
+    for library, (name, classes) in _OPTIONAL_LIBRARIES.items():
         if find_spec(library) is None:
-            _replace(name, classes, f"needs the package {library}, which is not installed")
+            _install_stub_module(
+                name, classes, f"needs the package {library}, which is not installed"
+            )
 
 
 def leave_out_bootstrap() -> None:
     """Replace libp2p's bootstrap discovery, whose import fails unless /etc/resolv.conf names a
     server. Call it before libp2p is imported."""
     module = "libp2p.discovery.bootstrap.bootstrap"
-    _replace(module, ("BootstrapDiscovery",), "is not loaded in a node")
+    _install_stub_module(module, ("BootstrapDiscovery",), "is not loaded in a node")
 
 
 def ignore_websockets_warnings() -> None:
@@ -45,18 +47,18 @@ def leave_out_autotls() -> None:
     """For a process that is only a node: it never orders TLS certificates, and the two HTTP clients
     that libp2p loads for that slow each start. Call it before libp2p is imported."""
     for name, classes in _AUTOTLS.items():
-        _replace(name, classes, "is not loaded in a node")
+        _install_stub_module(name, classes, "is not loaded in a node")
 
 
-def _replace(name: str, classes: tuple[str, ...], reason: str) -> None:
+def _install_stub_module(name: str, classes: tuple[str, ...], reason: str) -> None:
     if name not in sys.modules:
         module = sys.modules[name] = ModuleType(name, f"It {reason}; see {__name__}.")
         vars(module).update(
-            {class_name: _make_refusing(class_name, reason) for class_name in classes}
+            {class_name: _make_stub_class(class_name, reason) for class_name in classes}
         )
 
 
-def _make_refusing(name: str, reason: str) -> type:
+def _make_stub_class(name: str, reason: str) -> type:
     def refuse(*_: object) -> None:
         # coincurve raises ValueError for a malformed key, so libp2p treats a peer's key as one.
         raise ValueError(f"libp2p's {name} {reason}")

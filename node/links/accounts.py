@@ -38,12 +38,12 @@ class Accounts(Generic[C]):
     ) -> None:
         self._is_reserved = is_reserved
         self._is_bonded = is_bonded
-        self._held: dict[bytes, list[C]] = {}
+        self._connections: dict[bytes, list[C]] = {}
         self._keys: dict[C, bytes] = {}
         self._warnings = RateLimit(1 / _WARNING_SECONDS, 1)
 
     def __len__(self) -> int:
-        return len(self._held)
+        return len(self._connections)
 
     def admit(self, key: bytes, connection: C) -> list[C]:
         """Register a new inbound connection of the account `key`, and return the connections that
@@ -51,18 +51,18 @@ class Accounts(Generic[C]):
         """
         capacity = count_room()
         to_close = []
-        if key in self._held:
-            spare_connections = len(self._keys) - len(self._held)
+        if key in self._connections:
+            spare_connections = len(self._keys) - len(self._connections)
             if spare_connections >= capacity * SPARES_SHARE:
-                to_close = self._held[key][:1]
+                to_close = self._connections[key][:1]
         elif self._is_full(capacity):
-            unbonded = (other for other in self._held if not self._is_bonded(other))
+            unbonded = (other for other in self._connections if not self._is_bonded(other))
             displaced = next(unbonded, None) if self._is_bonded(key) else None
             if displaced is None:
                 self._warn(capacity)
                 return [connection]
-            to_close = self._held[displaced][:]
-        self._held.setdefault(key, []).append(connection)
+            to_close = self._connections[displaced][:]
+        self._connections.setdefault(key, []).append(connection)
         self._keys[connection] = key
         for evicted in to_close:
             self.forget(evicted)
@@ -72,17 +72,17 @@ class Accounts(Generic[C]):
         """Free the slot of a connection, if it has one."""
         key = self._keys.pop(connection, None)
         if key is not None:
-            self._held[key].remove(connection)
-            if not self._held[key]:
-                del self._held[key]
+            self._connections[key].remove(connection)
+            if not self._connections[key]:
+                del self._connections[key]
 
     def _is_full(self, capacity: int) -> bool:
         """Whether the limit is reached, not counting accounts that have become members."""
-        if len(self._held) >= capacity:
+        if len(self._connections) >= capacity:
             for connection, key in tuple(self._keys.items()):
                 if self._is_reserved(key):
                     self.forget(connection)
-        return len(self._held) >= capacity
+        return len(self._connections) >= capacity
 
     def _warn(self, capacity: int) -> None:
         if self._warnings.take(trio.current_time()):

@@ -15,7 +15,7 @@ class Activity:
     """The recent traffic of one connection. A new connection counts as being in use."""
 
     def __init__(self) -> None:
-        self._routine = RateLimit(_ROUTINE_PER_SECOND, _ROUTINE_BURST)
+        self._routine_limit = RateLimit(_ROUTINE_PER_SECOND, _ROUTINE_BURST)
         self._frames = 0
         self._used_at = trio.current_time()
         self.written_at = 0.0
@@ -32,7 +32,7 @@ class Activity:
 
     def update(self, now: float) -> None:
         """Judge the frames since the last call. Call it every second or two."""
-        if not all(self._routine.take(now) for _ in range(self._frames)):
+        if not all(self._routine_limit.take(now) for _ in range(self._frames)):
             self.wake(now)
         self._frames = 0
 

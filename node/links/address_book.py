@@ -63,7 +63,7 @@ class AddressBook:
 
     def __init__(self, network: bytes, get_standing: Callable[[bytes], Standing]) -> None:
         self._network = network
-        self._judge = get_standing
+        self._get_standing = get_standing
         self._entries: dict[bytes, Entry] = {}
         self._confirmed: dict[bytes, int] = {}
         """The `version` at which each peer's present record was confirmed, in ascending order."""
@@ -100,7 +100,7 @@ class AddressBook:
                 yield version, peer, self._entries[peer]
 
     def _confirm(self, peer: bytes) -> None:
-        if self._judge(peer) > Standing.UNKNOWN:
+        if self._get_standing(peer) > Standing.UNKNOWN:
             self.version += 1
             self._confirmed[peer] = self.version
 
@@ -115,10 +115,12 @@ class AddressBook:
         now_ms = read_clock_ms()
 
         def weigh(other: bytes) -> tuple[Standing, bool]:
-            return self._judge(other), abs(now_ms - self._entries[other].record.time_ms) < STALE_MS
+            return self._get_standing(other), abs(
+                now_ms - self._entries[other].record.time_ms
+            ) < STALE_MS
 
         least_valuable = min(self._entries, key=weigh)
-        if weigh(least_valuable) >= (self._judge(peer), True):
+        if weigh(least_valuable) >= (self._get_standing(peer), True):
             return False
         del self._entries[least_valuable]
         self._confirmed.pop(least_valuable, None)

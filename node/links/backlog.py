@@ -22,12 +22,12 @@ class Backlog:
 
     def __init__(self, connection: "BoundedYamux") -> None:
         self._connection = connection
-        self._has_frames = False
-        self._asked_at: float | None = None
+        self._has_long_frames = False
+        self._pinged_at: float | None = None
 
     def note(self, size: int) -> None:
         """Record a write of `size` bytes."""
-        self._has_frames |= size >= LONG_BYTES
+        self._has_long_frames |= size >= LONG_BYTES
 
     def is_gone(self) -> bool:
         """Whether long frames may be retransmitted now.
@@ -36,17 +36,17 @@ class Backlog:
         answered and REST_ROUND_TRIPS more round trips have passed. Frames written after the ping
         are not waited for, or a busy connection would never retransmit anything.
         """
-        if not self._has_frames:
+        if not self._has_long_frames:
             return True
         now = trio.current_time()
         connection = self._connection
-        if self._asked_at is None:
-            self._asked_at = now
+        if self._pinged_at is None:
+            self._pinged_at = now
             connection.ping(now)
-        if connection.answered_at <= self._asked_at:
+        if connection.answered_at <= self._pinged_at:
             return False
-        if now < self._asked_at + (1 + REST_ROUND_TRIPS) * connection.rtt():
+        if now < self._pinged_at + (1 + REST_ROUND_TRIPS) * connection.rtt():
             return False
-        self._has_frames = False
-        self._asked_at = None
+        self._has_long_frames = False
+        self._pinged_at = None
         return True

@@ -37,10 +37,10 @@ class Bans:
         score, scored_at = self._scores.pop(who, (0.0, now))
         score = score * 0.5 ** ((now - scored_at) / HALF_LIFE_SECONDS) + points
         if score < SCORE_MAX:
-            _put(self._scores, who, (score, now))
+            _put_newest(self._scores, who, (score, now))
             return False
         end_text = time.strftime("%H:%M:%S UTC", time.gmtime(time.time() + KEPT_OUT_SECONDS))
-        _put(self._ends, who, (now + KEPT_OUT_SECONDS, end_text))
+        _put_newest(self._ends, who, (now + KEPT_OUT_SECONDS, end_text))
         return True
 
     def is_out(self, who: bytes | str) -> bool:
@@ -55,7 +55,7 @@ class Bans:
         return {who: end_text for who, (_, end_text) in self._ends.items() if self.is_out(who)}
 
 
-def _put(entries: dict[Any, Any], key: bytes | str, value: object) -> None:
+def _put_newest(entries: dict[Any, Any], key: bytes | str, value: object) -> None:
     """Insert an entry as the newest, and evict the oldest beyond KNOWN_MAX."""
     entries.pop(key, None)
     entries[key] = value

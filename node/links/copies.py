@@ -35,7 +35,7 @@ _ALARM = (
 )
 
 
-class Copies:
+class CopyDetector:
     """Answers peers' tokens, and carries tokens between the connections of each allowed peer."""
 
     def __init__(
@@ -45,7 +45,7 @@ class Copies:
         self.protocol = protocol
         self._check = check
         self._allow = allow
-        self._turns = trio.CapacityLimiter(_COMPARED_AT_ONCE)
+        self._limiter = trio.CapacityLimiter(_COMPARED_AT_ONCE)
 
     def is_copy_running(self) -> bool:
         seen_ms = self._check.seen_ms
@@ -58,7 +58,7 @@ class Copies:
         """Respond to a token with the next one, and with whether a copy is known."""
         # libp2p has many errors for a stream that ends, and the peer asks again after any.
         with trio.move_on_after(_STREAM_SECONDS), suppress(Exception):
-            token = await _read(stream, TOKEN_BYTES)
+            token = await _read_exactly(stream, TOKEN_BYTES)
             was_known = self.is_copy_running()
             token = self._check.answer(token, secrets.token_bytes(NONCE_BYTES), read_timer_ms())
             if self.is_copy_running() and not was_known:
@@ -72,14 +72,14 @@ class Copies:
         async with trio.open_nursery() as nursery:
             while True:
                 await await_beat(POLL_SECONDS)
-                present = self._list_multiple()
+                present = self._list_duplicate_connections()
                 for connections in scopes.keys() - present:
                     scopes.pop(connections).cancel()
                 for connections in present - scopes.keys():
                     scopes[connections] = trio.CancelScope()
                     nursery.start_soon(self._keep_comparing, connections, scopes[connections])
 
-    def _list_multiple(self) -> set[tuple[Any, ...]]:
+    def _list_duplicate_connections(self) -> set[tuple[Any, ...]]:
         return {
             tuple(connections)
             for peer_id, connections in self._host.swarm.connections.items()
@@ -97,11 +97,11 @@ class Copies:
         """Whether the connections lead to several processes; None if that is still unknown."""
         token = FIRST_TOKEN
         has_copy: bool | None = False
-        async with self._turns:
+        async with self._limiter:
             # A token echoes only the one before it, so each pair must pass them back and forth.
             for other in connections[:-1]:
                 for connection in (other, connections[-1]) * 2:
-                    response = await self._ask(connection, token)
+                    response = await self._exchange_token(connection, token)
                     if response is None:
                         if not has_copy:
                             has_copy = None
@@ -111,19 +111,19 @@ class Copies:
                         has_copy = True
         return has_copy
 
-    async def _ask(self, connection: Any, token: bytes) -> bytes | None:
+    async def _exchange_token(self, connection: Any, token: bytes) -> bytes | None:
         with trio.move_on_after(_STREAM_SECONDS), suppress(Exception):  # declined, or ended
             stream = await self._host.open_stream(connection, self.protocol)
             try:
                 await stream.write(token)
-                return await _read(stream, TOKEN_BYTES + 1)
+                return await _read_exactly(stream, TOKEN_BYTES + 1)
             finally:
                 with shield_for(RESET_SECONDS_MAX):
                     await stream.reset()
         return None
 
 
-async def _read(stream: Any, size: int) -> bytes:
+async def _read_exactly(stream: Any, size: int) -> bytes:
     data = b""
     while len(data) < size:
         if not (part := await stream.read(size - len(data))):

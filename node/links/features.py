@@ -23,9 +23,9 @@ class Features:
     def __init__(self, host: Host, prefix: str) -> None:
         self._host = host
         self._prefix = prefix
-        self._known: WeakKeyDictionary[Any, dict[str, tuple[bool, float]]] = WeakKeyDictionary()
+        self._cache: WeakKeyDictionary[Any, dict[str, tuple[bool, float]]] = WeakKeyDictionary()
         """For each connection and feature: whether the peer has it, and when that expires."""
-        self._asking: WeakKeyDictionary[Any, trio.Lock] = WeakKeyDictionary()
+        self._probe_locks: WeakKeyDictionary[Any, trio.Lock] = WeakKeyDictionary()
 
     def announce(self, feature: str) -> None:
         self._host.serve(f"{self._prefix}/{feature}", _accept)
@@ -35,8 +35,8 @@ class Features:
         connection = self._host.get_connection(peer)
         if connection is None:
             return None
-        cached = self._known.setdefault(connection, {})
-        async with self._asking.setdefault(connection, trio.Lock()):
+        cached = self._cache.setdefault(connection, {})
+        async with self._probe_locks.setdefault(connection, trio.Lock()):
             is_supported, expires_at = cached.get(feature, (False, float("-inf")))
             if expires_at < trio.current_time():
                 is_supported = await self._negotiate(connection, feature)

@@ -178,11 +178,13 @@ class GuardedPubsub(Pubsub):
                 rpc = rpc_pb2.RPC()
                 rpc.ParseFromString(raw)
                 if _count_entries(rpc) > RPC_ENTRIES_MAX:
-                    self._refuse(peer_id, f"gossip stream closed: over {RPC_ENTRIES_MAX} entries")
+                    self._record_violation(
+                        peer_id, f"gossip stream closed: over {RPC_ENTRIES_MAX} entries"
+                    )
                     return
                 await self._accept_rpc(peer_id, rpc)
         except DecodeError as error:
-            self._refuse(peer_id, f"gossip stream closed: {error}", VIOLATION)
+            self._record_violation(peer_id, f"gossip stream closed: {error}", VIOLATION)
         except BaseLibp2pError as error:
             logger.debug(
                 "gossip stream of %s ended: %r", peer_id, error, extra=about("gossip_stream_ended")
@@ -215,25 +217,27 @@ class GuardedPubsub(Pubsub):
         size = len(message.data)
         is_small = size <= GOSSIP_BYTES_MAX and message.ByteSize() - size <= ENVELOPE_BYTES_MAX
         if len(message.topicIDs) != 1 or not is_small:
-            self._refuse(peer_id, "a gossip message without its one topic, or too large")
+            self._record_violation(peer_id, "a gossip message without its one topic, or too large")
             return
-        if self._is_msg_seen(message) or not self._is_wanted(peer_id, message):
+        if self._is_msg_seen(message) or not self._passes_validators(peer_id, message):
             return
         try:
             if not signature_validator(message):
-                self._refuse(peer_id, "a gossip message with a forged signature", VIOLATION)
+                self._record_violation(
+                    peer_id, "a gossip message with a forged signature", VIOLATION
+                )
                 return
             await self.push_msg(peer_id, message)
         # libp2p decodes untrusted keys and ids here. Any error costs only this one message.
         except Exception as error:
-            self._refuse(peer_id, f"gossip message: {error!r}")
+            self._record_violation(peer_id, f"gossip message: {error!r}")
 
-    def _is_wanted(self, peer_id: ID, message: Any) -> bool:
+    def _passes_validators(self, peer_id: ID, message: Any) -> bool:
         """Run the topic's validators. They come before the signature check, which costs more."""
         validators = self.get_msg_validators(message)
         return all(entry.validator(peer_id, message) for entry in validators)
 
-    def _refuse(self, peer_id: ID, reason: str, points: int = 0) -> None:
+    def _record_violation(self, peer_id: ID, reason: str, points: int = 0) -> None:
         """Count a violation against the peer. `points` adds to the peer's ban score, and is 0 for
         messages that an honest peer may merely have forwarded.
         """
@@ -317,7 +321,7 @@ class Gossip:
         """Publish, deliver and clean up until cancelled."""
         async with trio.open_nursery() as nursery:
             self._nursery = nursery
-            nursery.start_soon(self._keep_house)
+            nursery.start_soon(self._run_housekeeping)
             async for topic, data in self._outgoing:
                 try:
                     await self.pubsub.publish(topic, data)
@@ -357,7 +361,7 @@ class Gossip:
             except trio.WouldBlock:
                 self.delivery_drops += 1
 
-    async def _keep_house(self) -> None:
+    async def _run_housekeeping(self) -> None:
         while True:
             await trio.sleep(HOUSEKEEPING_SECONDS)
             # The router records a time for each message that it ever saw. Only its adaptive mode

@@ -40,13 +40,13 @@ def clean(
             if offered[:ids_left]:
                 cleaned.ihave.add(topicID=entry.topicID, messageIDs=offered[:ids_left])
                 ids_left -= len(offered[:ids_left])
-    wanted = _pick(control.iwant, stored)
+    wanted = _select_stored_ids(control.iwant, stored)
     if wanted:
         cleaned.iwant.add(messageIDs=wanted)
     return cleaned
 
 
-def _pick(entries: Any, stored: Mapping[bytes, Any]) -> list[bytes]:
+def _select_stored_ids(entries: Any, stored: Mapping[bytes, Any]) -> list[bytes]:
     """Ids of stored messages, each once, as many as fit into one answer."""
     picked: list[bytes] = []
     bytes_left = ANSWER_BYTES_MAX

@@ -87,7 +87,7 @@ class TurnedAway(DialError):
     """A peer accepted the connection and closed it before it was usable: it may be full."""
 
 
-def _was_cut(error: BaseException | None) -> bool:
+def _is_caused_by_close(error: BaseException | None) -> bool:
     while error is not None and not isinstance(error, ConnectionClosedError):
         error = error.__cause__
     return error is not None
@@ -162,7 +162,7 @@ async def run_service(service: Any) -> AsyncIterator[None]:
 
 
 @dataclass(eq=False, slots=True)
-class _Pending:
+class _PendingHandshake:
     address: str
     stream: Any
     scope: trio.CancelScope = field(default_factory=trio.CancelScope)
@@ -193,7 +193,7 @@ class GuardedSwarm(Swarm):
         shares = (OTHERS_SHARE, STRANGERS_SHARE, OTHERS_SHARE)
         paces = [Turnstile(share, OTHERS_BURST_SECONDS / share, self.sharing) for share in shares]
         self._handshake_pace, self._stranger_pace, self._account_pace = paces
-        self._pending: dict[_Pending, None] = {}  # oldest first, as all dicts here
+        self._pending: dict[_PendingHandshake, None] = {}  # oldest first, as all dicts here
         self._strangers: dict[SwarmConn, str] = {}  # where each is from
         self._accounts = Accounts[SwarmConn](is_reserved, is_bonded)
 
@@ -213,7 +213,7 @@ class GuardedSwarm(Swarm):
     async def accept(self, raw: RawConnection, address: str, maddr: Any) -> None:
         """Serve the connection that a peer made from `address`, until it ends."""
         stream: Any = raw.stream
-        pending = self._enter_pending(address, stream)
+        pending = self._register_handshake(address, stream)
         stream.pace = self._handshake_pace
         connection: Any = None
         try:
@@ -232,17 +232,17 @@ class GuardedSwarm(Swarm):
         if connection is not None:
             await connection.event_closed.wait()
 
-    def _enter_pending(self, address: str, stream: Any) -> _Pending:
+    def _register_handshake(self, address: str, stream: Any) -> _PendingHandshake:
         same_address = [entry for entry in self._pending if entry.address == address]
         if len(same_address) >= PENDING_PER_ADDRESS_MAX:
-            self._drop_pending(same_address)
+            self._evict_handshake(same_address)
         if len(self._pending) >= PENDING_MAX:
-            self._drop_pending(list(self._pending))
-        pending = _Pending(address, stream)
+            self._evict_handshake(list(self._pending))
+        pending = _PendingHandshake(address, stream)
         self._pending[pending] = None
         return pending
 
-    def _drop_pending(self, entries: list[_Pending]) -> None:
+    def _evict_handshake(self, entries: list[_PendingHandshake]) -> None:
         """Cancel one of these handshakes to make room: the oldest whose peer has sent nothing, or
         else the oldest of the younger half.
 
@@ -558,7 +558,7 @@ class Host:
                 # One failed dial is ordinary, whatever libp2p wraps it in; the caller tries again.
                 except Exception as error:
                     reason = f"{address}: {name_cause(error)}"
-                    if _was_cut(error):
+                    if _is_caused_by_close(error):
                         error_type = TurnedAway
         raise error_type(reason)
 

@@ -16,7 +16,7 @@ from node.text.causes import name_cause
 logger = logging.getLogger("econode.links")
 
 
-def list_ipv6_twins(listening: Sequence[str]) -> list[str]:
+def list_ipv6_wildcards(listening: Sequence[str]) -> list[str]:
     """The IPv6 wildcard for the first IPv4 one; none if the owner has chosen an IPv6 address."""
     if not any(address.startswith("/ip6/") for address in listening):
         for address in listening:
@@ -30,7 +30,7 @@ async def serve_ipv6(
     host: Host, *, task_status: trio.TaskStatus[list[str]] = trio.TASK_STATUS_IGNORED
 ) -> None:
     """Accept connections until cancelled. Reports the addresses listened on, if any."""
-    wildcards = list_ipv6_twins(host.list_addresses())
+    wildcards = list_ipv6_wildcards(host.list_addresses())
     listener = _open_listener(wildcards[0]) if wildcards else None
     if listener is None:
         task_status.started([])

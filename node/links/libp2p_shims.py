@@ -62,7 +62,7 @@ GOSSIP_SUBSCRIPTION_MESSAGES_MAX = 1024
 RECORD_CACHE_PEERS_MAX = 0  # no address records are cached; kept for programs that import it
 
 logger = logging.getLogger("econode.links")
-_ALARMING = (
+_NOISY_LOGGERS = (
     *("transport.tcp.tcp", "host.basic_host", "network.swarm"),
     "protocol_muxer.multiselect_client",
 )
@@ -122,7 +122,7 @@ async def _read_negotiation(reader: Any) -> bytes:
     return line[:-1]
 
 
-_PUBLIC_KEYS = {KeyType.Ed25519.value: Ed25519PublicKey.from_bytes}
+_KEY_DECODERS = {KeyType.Ed25519.value: Ed25519PublicKey.from_bytes}
 """The only key type that is decoded. Peers and gossip with other keys are refused anyway."""
 
 
@@ -206,7 +206,7 @@ _make_own_record = env_to_send_in_RPC
 _own_records: "weakref.WeakKeyDictionary[Any, tuple[int, bytes]]" = weakref.WeakKeyDictionary()
 
 
-def _own_record_once(host: Any) -> tuple[bytes, bool]:
+def _get_cached_own_record(host: Any) -> tuple[bytes, bool]:
     listeners = len(host.get_network().listeners)  # our addresses change only with a new listener
     cached = _own_records.get(host)
     if cached is not None:
@@ -226,7 +226,7 @@ def _list_patches() -> list[tuple[Any, str, Any]]:
         (io_trio.TrioTCPStream, "read", _read_tcp_stream),
         (io_trio.TrioTCPStream, "get_remote_address", _get_remote_address),
         (multiselect_communicator, "read_delim", _read_negotiation),
-        (serialization, "key_type_to_public_key_deserializer", _PUBLIC_KEYS),
+        (serialization, "key_type_to_public_key_deserializer", _KEY_DECODERS),
         (tcp, "_set_reuse_flags", _set_reuse_flags),
         (swarm, "DNSResolver", lambda: None),
         (swarm_connection.SwarmConn, "_handle_muxed_stream", _guarded_handle_muxed_stream),
@@ -241,7 +241,7 @@ def _list_patches() -> list[tuple[Any, str, Any]]:
     ]
     for module in (pubsub, gossipsub):
         patches.append((module, "maybe_consume_signed_record", consume_signed_record_once))
-        patches.append((module, "env_to_send_in_RPC", _own_record_once))
+        patches.append((module, "env_to_send_in_RPC", _get_cached_own_record))
     return patches
 
 
@@ -264,6 +264,6 @@ def install() -> None:
     libp2p_logger.propagate = True
     if libp2p_logger.level == logging.NOTSET:
         libp2p_logger.setLevel(logging.WARNING)
-    for name in _ALARMING:
+    for name in _NOISY_LOGGERS:
         libp2p_logger.getChild(name).setLevel(logging.CRITICAL)
     _installed = True

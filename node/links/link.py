@@ -35,10 +35,10 @@ STALE_SECONDS = 10.0  # queued frames are dropped when the peer is absent this l
 RESET_SECONDS_MAX = 1.0
 SEEK_SECONDS = 60.0
 """While a link goes through a relay, the interval between attempts to connect directly."""
-HASTE_SECONDS = 15.0
-HASTE_BURST_MAX = 4
+EARLY_REDIAL_SECONDS = 15.0
+EARLY_REDIAL_BURST_MAX = 4
 """The rate limit on early redials, which a peer can trigger by announcing new addresses: one in
-HASTE_SECONDS, after a burst of HASTE_BURST_MAX.
+EARLY_REDIAL_SECONDS, after a burst of EARLY_REDIAL_BURST_MAX.
 """
 
 
@@ -78,12 +78,12 @@ class Link:
         redialled every few seconds even after a long absence.
         """
         self._is_awaited = is_awaited
-        self._is_patient = is_patient
+        self._backs_off_when_full = is_patient
         self._was_turned_away = False
         self.peer = peer
         self._on_change = on_change
         self._on_refused = on_refused
-        self._streams = 0  # the number of streams opened so far
+        self._streams_opened = 0  # the number of streams opened so far
         self.addresses: tuple[str, ...] = ()
         """The peer's addresses, the preferred ones first."""
         self.queue = OutQueue()
@@ -91,13 +91,17 @@ class Link:
         self.frames_in = self.frames_out = self.bytes_in = self.bytes_out = self.drops = 0
         self.last_error = ""
         self._queued = trio.Event()
-        self._poked = trio.Event()
+        self._dial_now = trio.Event()
         self._scope: trio.CancelScope | None = None
         self._connection: Any = None  # the one our stream runs on
-        self._idle: BoundedStream | None = None  # the stream, while its task has nothing to write
+        self._idle_stream: BoundedStream | None = (
+            None  # the stream, while its task has nothing to write
+        )
         self._backlog: Backlog | None = None
-        self._moves = RateLimit(1 / HASTE_SECONDS, HASTE_BURST_MAX)
-        self._seeking = Pace(1 / HASTE_SECONDS, HASTE_SECONDS * HASTE_BURST_MAX)
+        self._redial_limit = RateLimit(1 / EARLY_REDIAL_SECONDS, EARLY_REDIAL_BURST_MAX)
+        self._direct_dial_pace = Pace(
+            1 / EARLY_REDIAL_SECONDS, EARLY_REDIAL_SECONDS * EARLY_REDIAL_BURST_MAX
+        )
 
     @property
     def connection(self) -> Any:
@@ -118,11 +122,13 @@ class Link:
         """Write the queued frames now if that cannot block; otherwise wake the link's task."""
         if not self.queue:
             return
-        if self._idle is None or not self._idle.can_write_now(self.queue.count_wire_bytes()):
+        if self._idle_stream is None or not self._idle_stream.can_write_now(
+            self.queue.count_wire_bytes()
+        ):
             self._queued.set()
             return
-        data, count = self._take()
-        self._idle.write_now(data)
+        data, count = self._dequeue()
+        self._idle_stream.write_now(data)
         self.frames_out += count
         self.bytes_out += len(data)
 
@@ -130,9 +136,11 @@ class Link:
         """Whether a long frame may be resent now: the stream is idle, and earlier long frames have
         arrived (`node/links/backlog.py`).
         """
-        return self._idle is not None and self._backlog is not None and self._backlog.is_gone()
+        return (
+            self._idle_stream is not None and self._backlog is not None and self._backlog.is_gone()
+        )
 
-    def _take(self) -> tuple[bytes, int]:
+    def _dequeue(self) -> tuple[bytes, int]:
         assert self._backlog is not None
         data, count = self.queue.take()
         self._backlog.note(len(data))
@@ -140,12 +148,12 @@ class Link:
 
     def poke(self) -> None:
         """Cut the backoff short, so that the next dial happens at once."""
-        self._poked.set()
+        self._dial_now.set()
 
-    def move(self, addresses: tuple[str, ...]) -> None:
+    def set_addresses(self, addresses: tuple[str, ...]) -> None:
         """Replace the peer's addresses, and redial at once unless that exceeds the rate limit."""
         self.addresses = addresses
-        if self.is_running and self._moves.take(trio.current_time()):
+        if self.is_running and self._redial_limit.take(trio.current_time()):
             self.poke()
 
     def interrupt(self) -> None:
@@ -190,13 +198,13 @@ class Link:
                 connection = host.get_connection(self.peer)
                 if not self.addresses and (connection is None or not allow(self.peer)):
                     return
-                self._poked = trio.Event()
+                self._dial_now = trio.Event()
                 began = trio.current_time()
-                streams_before = self._streams
+                streams_before = self._streams_opened
                 with trio.CancelScope() as self._scope:
-                    await self._hold(host, protocol, connection)
+                    await self._run_stream(host, protocol, connection)
                 now = trio.current_time()
-                was_up = self._streams > streams_before
+                was_up = self._streams_opened > streams_before
                 if is_instant_retry and not was_up:
                     self._on_refused()
                 if was_up and now - began > SETTLED_SECONDS:
@@ -210,16 +218,16 @@ class Link:
                 if is_instant_retry:
                     instant_retry_at = now
                     continue
-                is_peer_full = self._was_turned_away and self._is_patient()
+                is_peer_full = self._was_turned_away and self._backs_off_when_full()
                 pause_s = compute_retry(failures, now - lost_at, is_peer_full)
                 if self._is_awaited() and not is_peer_full:
                     pause_s = min(pause_s, _AWAITED_SECONDS)
                 with trio.move_on_after(pause_s):
-                    await self._poked.wait()
+                    await self._dial_now.wait()
         finally:
             self.drops += self.queue.clear()
 
-    async def _hold(self, host: Host, protocol: str, connection: Any) -> None:
+    async def _run_stream(self, host: Host, protocol: str, connection: Any) -> None:
         stream = None
         self._was_turned_away = False
         try:
@@ -233,7 +241,7 @@ class Link:
             )
             self._connection, self._backlog = connection, Backlog(connection.muxed_conn)
             self.last_error = ""
-            self._streams += 1
+            self._streams_opened += 1
             self._on_change(True)
             await self._write(host, stream.muxed_stream)
         except* DialError as errors:
@@ -279,14 +287,14 @@ class Link:
         """
         try:
             while True:
-                await self._seeking.wait(1)
-                self._poked = trio.Event()
+                await self._direct_dial_pace.wait(1)
+                self._dial_now = trio.Event()
                 for address in self.addresses:
                     if not is_circuit(address):
                         with suppress(DialError):
                             await host.dial(self.peer, address)
                 with trio.move_on_after(SEEK_SECONDS):
-                    await self._poked.wait()
+                    await self._dial_now.wait()
         finally:
             if host.get_direct(self.peer) is not None:  # reopen the stream directly, at once
                 self.poke()
@@ -299,12 +307,12 @@ class Link:
             while True:
                 while not self.queue:
                     self._queued = trio.Event()
-                    self._idle = stream
+                    self._idle_stream = stream
                     try:
                         await self._queued.wait()
                     finally:
-                        self._idle = None
-                data, count = self._take()
+                        self._idle_stream = None
+                data, count = self._dequeue()
                 try:
                     await stream.write(data)
                 except BaseException:  # also when cancelled: these frames are lost

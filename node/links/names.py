@@ -7,7 +7,7 @@ import trio
 from node.home.addresses import write_tcp
 
 ADDRESSES_MAX = 4
-_NAMED = re.compile(r"/(dns|dns4|dns6)/([^/]+)/tcp/([0-9]+)")
+_DNS_MULTIADDR = re.compile(r"/(dns|dns4|dns6)/([^/]+)/tcp/([0-9]+)")
 _FAMILIES = {
     "dns": trio.socket.AF_UNSPEC,
     "dns4": trio.socket.AF_INET,
@@ -21,7 +21,7 @@ async def resolve(address: str) -> list[str]:
     An address without a name is returned unchanged. So is a WebSocket's, which needs its name for
     TLS and proxies.
     """
-    match = _NAMED.fullmatch(address)
+    match = _DNS_MULTIADDR.fullmatch(address)
     if match is None:
         return [address]
     kind, name, port = match.groups()

@@ -10,7 +10,7 @@ import trio
 
 from node.home.distance import Distance, find_distance, find_host_distance
 from node.links.host import Host
-from node.links.punch import Place, ask_own_place, read_place
+from node.links.punch import Place, ask_observed_address, read_place
 from node.links.wire import find_tcp
 from node.logger.lines import about
 
@@ -20,22 +20,22 @@ _PEERS_ASKED = 3
 _RETRY_SECONDS = 300.0
 
 
-class Outside(NamedTuple):
+class ExternalAddress(NamedTuple):
     """This machine's IPv4 address on the internet, and what the routers on the way do."""
 
     host: str
     nat: Literal["none", "keeps-ports", "changes-ports"]
 
 
-def compare_places(local: Place, observed: Place) -> Outside | None:
+def classify_nat(local: Place, observed: Place) -> ExternalAddress | None:
     """The outside address and the kind of NAT; None unless `observed` is a public IPv4 address."""
     host, port = observed
     if find_host_distance(host) is not Distance.IPV4:
         return None
     if observed == local:
-        return Outside(host, "none")
+        return ExternalAddress(host, "none")
     local_port = local[1]
-    return Outside(host, "keeps-ports" if port == local_port else "changes-ports")
+    return ExternalAddress(host, "keeps-ports" if port == local_port else "changes-ports")
 
 
 class Observers:
@@ -50,14 +50,14 @@ class Observers:
         self._host = host
         self._list_linked = list_linked
         self._is_member = is_member
-        self._answers: WeakKeyDictionary[Any, Outside | None] = WeakKeyDictionary()
+        self._answers: WeakKeyDictionary[Any, ExternalAddress | None] = WeakKeyDictionary()
         self._retry_s: WeakKeyDictionary[Any, float] = WeakKeyDictionary()
 
-    async def ask(self) -> Outside | None:
+    async def ask(self) -> ExternalAddress | None:
         """The commonest answer of the connected peers; in a tie, a member's."""
         peers = sorted(self._list_linked(), key=self._is_member, reverse=True)
         connections = list(filter(_leads_outside, map(self._host.get_direct, peers)))
-        votes = Counter[Outside]()
+        votes = Counter[ExternalAddress]()
         for connection in connections[:_PEERS_ASKED]:
             is_due = trio.current_time() >= self._retry_s.get(connection, 0.0)
             if self._answers.get(connection) is None and is_due:
@@ -67,10 +67,12 @@ class Observers:
                 votes[answer] += 1
         return max(votes, key=lambda outside: votes[outside], default=None)
 
-    async def _ask_one(self, connection: Any) -> Outside | None:
+    async def _ask_one(self, connection: Any) -> ExternalAddress | None:
         try:
             local = find_tcp(connection.muxed_conn.secured_conn).stream.socket.getsockname()
-            return compare_places(local, read_place(await ask_own_place(self._host, connection)))
+            return classify_nat(
+                local, read_place(await ask_observed_address(self._host, connection))
+            )
         except Exception as error:  # as in `Host.dial`
             logger.debug("no answer about this node: %r", error, extra=about("reach_unknown"))
             return None

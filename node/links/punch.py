@@ -55,14 +55,14 @@ ASKED_SECONDS_MIN = 30.0
 RESET_SECONDS_MAX = 1.0
 PORT_MIN = 1024
 _REMEMBERED_PEERS = 1_024
-_PLACE = re.compile(r"/ip4/([0-9.]+)/tcp/([0-9]+)")
+_IPV4_MULTIADDR = re.compile(r"/ip4/([0-9.]+)/tcp/([0-9]+)")
 
 Place = tuple[str, int]
 """An IP address and a TCP port."""
 
 
 @dataclass(slots=True)
-class _Rest:
+class _Backoff:
     """The backoff for one peer: when its pause ends, and the pause's length."""
 
     until: float = 0.0
@@ -81,7 +81,7 @@ class Puncher:
         self._host = host
         self._own = own
         self._list_linked = list_linked
-        self._rests: dict[bytes, _Rest] = {}
+        self._backoffs: dict[bytes, _Backoff] = {}
 
     async def run(self) -> None:
         """Until cancelled, try hole punching with each relayed peer in turn."""
@@ -89,8 +89,8 @@ class Puncher:
             for peer in self._list_linked():
                 connection = self._host.get_connection(peer)
                 if self._own < peer and self._is_due(peer, connection):
-                    backoff = self._rests[peer]
-                    is_connected = await self._try(peer, connection)
+                    backoff = self._backoffs[peer]
+                    is_connected = await self._attempt_punch(peer, connection)
                     longer = min(backoff.seconds * 2, PAUSE_SECONDS_MAX)
                     backoff.seconds = PAUSE_SECONDS_MIN if is_connected else longer
                     backoff.until = trio.current_time() + backoff.seconds
@@ -101,8 +101,8 @@ class Puncher:
         peer = read_public_key(stream.muxed_conn.peer_id)
         connection = self._host.swarm.find(stream.muxed_conn)
         if peer is not None and peer < self._own and self._is_due(peer, connection):
-            self._rests[peer].until = trio.current_time() + ASKED_SECONDS_MIN
-            await self._try(peer, connection, request_stream=stream)
+            self._backoffs[peer].until = trio.current_time() + ASKED_SECONDS_MIN
+            await self._attempt_punch(peer, connection, request_stream=stream)
         else:
             await stream.reset()
 
@@ -112,10 +112,10 @@ class Puncher:
             return False
         if peer not in self._list_linked():
             return False
-        put_newest(self._rests, peer, self._rests.get(peer) or _Rest(), _REMEMBERED_PEERS)
-        return trio.current_time() >= self._rests[peer].until
+        put_newest(self._backoffs, peer, self._backoffs.get(peer) or _Backoff(), _REMEMBERED_PEERS)
+        return trio.current_time() >= self._backoffs[peer].until
 
-    async def _try(self, peer: bytes, relayed: Any, request_stream: Any = None) -> bool:
+    async def _attempt_punch(self, peer: bytes, relayed: Any, request_stream: Any = None) -> bool:
         """Make one hole punching attempt, and return whether it gave a direct connection.
 
         `request_stream` carries the peer's request; it is None if this node initiates the attempt.
@@ -125,16 +125,18 @@ class Puncher:
         try:
             circuit = find_tcp(relayed.muxed_conn.secured_conn)
             target = read_place(circuit.peer_place)
-            own_address = await ask_own_place(self._host, self._host.swarm.find(circuit.carrier))
+            own_address = await ask_observed_address(
+                self._host, self._host.swarm.find(circuit.carrier)
+            )
             source = _share_port(circuit.carrier)
             stream = stream or await self._host.open_stream(relayed, PUNCH_PROTOCOL)
             with trio.fail_after(AGREE_SECONDS_MAX):
-                synchronize = _follow if request_stream else _lead
+                synchronize = _answer_sync if request_stream else _initiate_sync
                 claimed_addresses = await synchronize(stream, own_address)
             if circuit.peer_place not in claimed_addresses:
                 raise DialError("the peer claims another address than the one the relay sees")
             direct = await _connect(source, target)
-            await adopt(
+            await adopt_connection(
                 self._host, peer, direct, target, is_client=bool(request_stream)
             )  # as DCUtR says
         except Exception as error:  # as in `Host.dial`; the link stays on its relay
@@ -151,7 +153,7 @@ class Puncher:
         return True
 
 
-async def adopt(
+async def adopt_connection(
     host: Host, peer: bytes, stream: trio.SocketStream, target: Place, *, is_client: bool
 ) -> None:
     """Do the handshakes on a connection that both sides have opened. Raises many types."""
@@ -172,7 +174,7 @@ async def adopt(
         raise
 
 
-async def ask_own_place(host: Host, connection: Any) -> bytes:
+async def ask_observed_address(host: Host, connection: Any) -> bytes:
     """Ask a peer for the address from which it sees this connection come. Raises many types."""
     with trio.fail_after(AGREE_SECONDS_MAX):
         stream = await host.open_stream(connection, IDENTIFY_PROTOCOL)
@@ -185,7 +187,7 @@ async def ask_own_place(host: Host, connection: Any) -> bytes:
 
 def read_place(address: bytes) -> Place:
     """Parse a peer's outside address into host and port. Raises ValueError if it is unusable."""
-    match = _PLACE.fullmatch(str(Multiaddr(address))) if address else None
+    match = _IPV4_MULTIADDR.fullmatch(str(Multiaddr(address))) if address else None
     if match is None:
         raise ValueError("the relay does not say where the peer is")
     host = ipaddress.IPv4Address(match[1])
@@ -196,11 +198,12 @@ def read_place(address: bytes) -> Place:
     return str(host), port
 
 
-# The peer that asks runs `_lead`, the other `_follow`. Both return when it is time to connect, with
+# The peer that asks runs `_initiate_sync`, the other `_answer_sync`.
+# Both return when it is time to connect, with
 # the addresses that the other side named.
 
 
-async def _lead(stream: Any, own_address: bytes) -> Collection[bytes]:
+async def _initiate_sync(stream: Any, own_address: bytes) -> Collection[bytes]:
     began = trio.current_time()
     await send_message(stream, HolePunch(type=HolePunch.CONNECT, ObsAddrs=[own_address]))
     answer = await _receive(stream, HolePunch.CONNECT)
@@ -210,7 +213,7 @@ async def _lead(stream: Any, own_address: bytes) -> Collection[bytes]:
     return answer.ObsAddrs
 
 
-async def _follow(stream: Any, own_address: bytes) -> Collection[bytes]:
+async def _answer_sync(stream: Any, own_address: bytes) -> Collection[bytes]:
     request = await _receive(stream, HolePunch.CONNECT)
     await send_message(stream, HolePunch(type=HolePunch.CONNECT, ObsAddrs=[own_address]))
     await _receive(stream, HolePunch.SYNC)

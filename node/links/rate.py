@@ -13,12 +13,14 @@ class RateLimit:
         self._per_second = per_second
         self._burst = burst
         self._tokens = float(burst)
-        self._at = 0.0
+        self._updated_at = 0.0
 
     def take(self, now: float) -> bool:
-        if self._at:
-            self._tokens = min(self._burst, self._tokens + (now - self._at) * self._per_second)
-        self._at = now
+        if self._updated_at:
+            self._tokens = min(
+                self._burst, self._tokens + (now - self._updated_at) * self._per_second
+            )
+        self._updated_at = now
         if self._tokens < 1:
             return False
         self._tokens -= 1
@@ -76,10 +78,12 @@ class Turnstile(Pace):
     ) -> None:
         super().__init__(per_second, burst_seconds)
         self._lock = trio.Lock()
-        self._weigh = (sharing or Sharing()).join(lambda: self._free_at >= trio.current_time())
+        self._get_multiplier = (sharing or Sharing()).join(
+            lambda: self._free_at >= trio.current_time()
+        )
 
     def owe(self, count: float) -> None:
-        super().owe(count * self._weigh())
+        super().owe(count * self._get_multiplier())
 
     async def wait(self, count: float) -> None:
         async with self._lock:

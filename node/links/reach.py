@@ -63,7 +63,7 @@ RELAYS_MAX = 3
 
 
 @dataclass(slots=True)
-class _Place:
+class _Reservation:
     connection: Any
     """The connection to the relay. The reservation ends with it."""
     address: str
@@ -113,11 +113,11 @@ class Reach:
         self._own: tuple[str, ...] = ()
         self._answers: dict[bytes, bool] = {}
         self._members: Container[bytes] = ()
-        self._answers_end = 0.0
-        self._unanswered = _Refusals()
-        self._refused = _Refusals()
-        self._places: dict[bytes, _Place] = {}
-        self._asking: set[bytes] = set()
+        self._answers_expire_at = 0.0
+        self._dial_back_refusals = _Refusals()
+        self._relay_refusals = _Refusals()
+        self._reservations: dict[bytes, _Reservation] = {}
+        self._requests_in_progress: set[bytes] = set()
         self._guests_rate = RateLimit(GUEST_ANSWERS_PER_SECOND_MAX, GUEST_ANSWERS_BURST_MAX)
         self._guest_rates: dict[bytes, RateLimit] = {}
         self.standalone = StandaloneRelays(host)
@@ -145,17 +145,17 @@ class Reach:
         Peers on earlier releases serve only members, so they stop refusing when this node becomes a
         member.
         """
-        self._unanswered, self._refused = _Refusals(), _Refusals()
+        self._dial_back_refusals, self._relay_refusals = _Refusals(), _Refusals()
 
     @property
     def relays(self) -> tuple[bytes, ...]:
         """The peers through which this node is reached."""
-        return (*self.standalone.list_reserved(), *self._places)
+        return (*self.standalone.list_reserved(), *self._reservations)
 
     @property
     def addresses(self) -> tuple[str, ...]:
         """This node's addresses through relays."""
-        reserved = (reservation.address for reservation in self._places.values())
+        reserved = (reservation.address for reservation in self._reservations.values())
         return (*self.standalone.addresses, *reserved)[:RELAYS_MAX]
 
     async def run(self) -> None:
@@ -184,18 +184,18 @@ class Reach:
     async def _look(self) -> None:
         now = trio.current_time()
         own = tuple(self._list_own())
-        if now >= self._answers_end or own != self._own:
+        if now >= self._answers_expire_at or own != self._own:
             self._own = own
-            self._answers_end = now + ANSWERS_SECONDS
+            self._answers_expire_at = now + ANSWERS_SECONDS
             self._answers.clear()
         self._members = members = self._list_members()
         async with trio.open_nursery() as nursery:
-            for peer, connection in self._choose_asked(members):
-                nursery.start_soon(self._ask, peer, connection)
+            for peer, connection in self._choose_peers_to_ask(members):
+                nursery.start_soon(self._request_dial_back, peer, connection)
         if self.is_dialable is False or self._is_dialable_only_nearby():
-            await self._keep_places(members)
+            await self._maintain_reservations(members)
         elif self.is_dialable:
-            self._places.clear()
+            self._reservations.clear()
 
     def _is_dialable_only_nearby(self) -> bool:
         """Whether peers called only by LAN, VPN or IPv6, though the network reaches farther."""
@@ -211,14 +211,14 @@ class Reach:
         """Each of the peers that has a direct connection, paired with that connection."""
         return ((peer, connection) for peer in peers if (connection := self._host.get_direct(peer)))
 
-    def _choose_asked(self, members: Collection[bytes]) -> list[tuple[bytes, Any]]:
+    def _choose_peers_to_ask(self, members: Collection[bytes]) -> list[tuple[bytes, Any]]:
         """The peers to ask next for a dial-back. Members are asked even if guests have given enough
         answers.
         """
 
         def choose(peers: Iterable[bytes], count: int) -> list[tuple[bytes, Any]]:
             unasked = self._list_direct(peer for peer in peers if peer not in self._answers)
-            due = ((peer, conn) for peer, conn in unasked if self._unanswered.is_due(conn))
+            due = ((peer, conn) for peer, conn in unasked if self._dial_back_refusals.is_due(conn))
             return list(islice(due, max(count, 0)))
 
         answered = len(self._list_member_answers())
@@ -230,7 +230,7 @@ class Reach:
 
     # -- asking whether this node can be dialled -------------------------------------------
 
-    async def _ask(self, peer: bytes, connection: Any) -> None:
+    async def _request_dial_back(self, peer: bytes, connection: Any) -> None:
         """Ask the peer to dial this node back, and record the result or the lack of an answer."""
         own_addresses = [
             Multiaddr(address).to_bytes() for address in self._own[:ASKED_ADDRESSES_MAX]
@@ -253,7 +253,7 @@ class Reach:
                 with shield_for(RESET_SECONDS_MAX):
                     await stream.reset()
         if peer not in self._answers:
-            self._unanswered.note(connection)
+            self._dial_back_refusals.note(connection)
 
     async def answer(self, stream: Any) -> None:
         """Serve an account's request for a dial-back: try its addresses, and report the result.
@@ -263,17 +263,22 @@ class Reach:
         peer = read_public_key(stream.muxed_conn.peer_id)
         response = Message(type=Message.DIAL_RESPONSE)
         response.dialResponse.status = Message.E_DIAL_REFUSED
-        if peer and peer not in self._asking and not stream.muxed_conn.relay and self._admit(peer):
-            self._asking.add(peer)
+        if (
+            peer
+            and peer not in self._requests_in_progress
+            and not stream.muxed_conn.relay
+            and self._admit(peer)
+        ):
+            self._requests_in_progress.add(peer)
             try:
                 with trio.fail_after(ASK_SECONDS_MAX):
                     request = await receive_message(stream, Message)
                     multiaddrs = [Multiaddr(data) for data in request.dial.peer.addrs]
                     addresses = [str(multiaddr) for multiaddr in multiaddrs[:ASKED_ADDRESSES_MAX]]
                     source = stream.get_remote_address()
-                    is_reached = await self._find(peer, addresses, source[0] if source else "")
+                    is_reached = await self._dial_back(peer, addresses, source[0] if source else "")
             finally:
-                self._asking.discard(peer)
+                self._requests_in_progress.discard(peer)
             response.dialResponse.status = Message.OK if is_reached else Message.E_DIAL_ERROR
         await send_message(stream, response)
         await stream.close()
@@ -290,7 +295,7 @@ class Reach:
         put_newest(self._guest_rates, peer, peer_rate, GUESTS_MAX)
         return peer_rate.take(trio.current_time()) and self._guests_rate.take(trio.current_time())
 
-    async def _find(self, peer: bytes, addresses: list[str], source_ip: str) -> bool:
+    async def _dial_back(self, peer: bytes, addresses: list[str], source_ip: str) -> bool:
         """Whether the peer answers at one of `addresses`. Only those with `source_ip`,
         which the request came from, and the peer's usual address are tried.
         """
@@ -317,20 +322,20 @@ class Reach:
 
     # -- reservations at relays ------------------------------------------------------------
 
-    async def _keep_places(self, members: dict[bytes, str]) -> None:
+    async def _maintain_reservations(self, members: dict[bytes, str]) -> None:
         now = trio.current_time()
         candidates = self._list_relays(members)
-        for relay, reservation in tuple(self._places.items()):
+        for relay, reservation in tuple(self._reservations.items()):
             if relay not in candidates or reservation.connection.is_closed:
-                del self._places[relay]
+                del self._reservations[relay]
             elif now >= reservation.renew_at:
                 await self._reserve(relay, *candidates[relay])
         # Try members first, in random order, so that not all nodes ask the same relays.
         for relay in sorted(candidates, key=lambda peer: (peer not in members, random.random())):
-            if len(self._places) >= RELAYS_MAX:
+            if len(self._reservations) >= RELAYS_MAX:
                 break
             connection, address = candidates[relay]
-            if relay not in self._places and self._refused.is_due(connection):
+            if relay not in self._reservations and self._relay_refusals.is_due(connection):
                 await self._reserve(relay, connection, address)
 
     def _list_relays(self, members: dict[bytes, str]) -> dict[bytes, tuple[Any, str]]:
@@ -351,16 +356,16 @@ class Reach:
             seconds = await reserve(self._host, connection)
         except DialError as error:
             logger.debug("no place at a relay: %s", error, extra=about("no_relay"))
-            self._refused.note(connection)
-            self._places.pop(relay, None)
+            self._relay_refusals.note(connection)
+            self._reservations.pop(relay, None)
             return
         circuit = write_circuit(relay, address)
-        self._places[relay] = _Place(connection, circuit, trio.current_time() + seconds)
+        self._reservations[relay] = _Reservation(connection, circuit, trio.current_time() + seconds)
 
     async def accept(self, stream: Any) -> None:
         """Serve a connection that a relay forwards, if this node has a reservation there."""
         relay = read_public_key(stream.muxed_conn.peer_id)
-        if relay in self._places or relay in self.standalone.wanted:
+        if relay in self._reservations or relay in self.standalone.wanted:
             await accept(self._host, stream)
         else:
             await stream.reset()

@@ -102,7 +102,7 @@ class Relay:
         self._is_member = is_member
         self._allow = allow
         self._is_dialable = is_dialable
-        self._places: dict[bytes, float] = {}  # when each reservation expires
+        self._reservations: dict[bytes, float] = {}  # when each reservation expires
         self._circuits: dict[_Circuit, None] = {}  # oldest first
         self._paces: WeakValueDictionary[bytes, Pace] = WeakValueDictionary()
 
@@ -113,13 +113,13 @@ class Relay:
             with trio.fail_after(ANSWER_SECONDS_MAX):
                 request = await receive_message(stream, HopMessage)
             if peer is None or stream.muxed_conn.relay or not self._allow(peer):
-                await _answer(stream, Status.PERMISSION_DENIED)
+                await _send_status(stream, Status.PERMISSION_DENIED)
             elif request.type == HopMessage.RESERVE:
                 await self._reserve(stream, peer)
             elif request.type == HopMessage.CONNECT:
                 await self._connect(stream, peer, request.peer.id)
             else:
-                await _answer(stream, Status.UNEXPECTED_MESSAGE)
+                await _send_status(stream, Status.UNEXPECTED_MESSAGE)
         finally:
             with shield_for(RESET_SECONDS_MAX):
                 await stream.close()
@@ -127,46 +127,50 @@ class Relay:
     # -- reservations ----------------------------------------------------------------------
 
     async def _reserve(self, stream: Any, peer: bytes) -> None:
-        self._places = {key: until for key, until in self._places.items() if self._has_place(key)}
-        if not self._is_dialable() or not self._free_place(peer):
-            await _answer(stream, Status.RESERVATION_REFUSED)
+        self._reservations = {
+            key: until for key, until in self._reservations.items() if self._has_reservation(key)
+        }
+        if not self._is_dialable() or not self._make_room_for_reservation(peer):
+            await _send_status(stream, Status.RESERVATION_REFUSED)
             return
-        self._places[peer] = trio.current_time() + PLACE_SECONDS
+        self._reservations[peer] = trio.current_time() + PLACE_SECONDS
         addresses = [address.to_bytes() for address in self._host.libp2p.get_addrs()]
         reservation = Reservation(expire=int(time.time()) + PLACE_SECONDS, addrs=addresses)
-        await _answer(stream, Status.OK, reservation=reservation, limit=self._tell_limit())
+        await _send_status(stream, Status.OK, reservation=reservation, limit=self._make_limit())
 
-    def _free_place(self, peer: bytes) -> bool:
+    def _make_room_for_reservation(self, peer: bytes) -> bool:
         """Whether the peer can have a reservation. A member displaces a guest if necessary."""
-        if peer in self._places or len(self._places) < self._limits.places:
+        if peer in self._reservations or len(self._reservations) < self._limits.places:
             return True
-        guest = next((key for key in reversed(self._places) if not self._is_member(key)), None)
+        guest = next(
+            (key for key in reversed(self._reservations) if not self._is_member(key)), None
+        )
         if guest is None or not self._is_member(peer):
             return False
-        del self._places[guest]
+        del self._reservations[guest]
         for circuit in [existing for existing in self._circuits if existing.target == guest]:
-            self._end(circuit)
+            self._close_circuit(circuit)
         return True
 
-    def _has_place(self, peer: bytes) -> bool:
+    def _has_reservation(self, peer: bytes) -> bool:
         """Whether the peer has an unexpired reservation and is still connected."""
-        is_current = self._places.get(peer, 0.0) > trio.current_time()
+        is_current = self._reservations.get(peer, 0.0) > trio.current_time()
         return is_current and self._host.get_direct(peer) is not None
 
-    def _tell_limit(self) -> Limit:
+    def _make_limit(self) -> Limit:
         return Limit(duration=self._limits.seconds)
 
     # -- circuits --------------------------------------------------------------------------
 
     async def _connect(self, stream: Any, source: bytes, target_id: bytes) -> None:
         target = read_public_key(ID(target_id))
-        if target is None or not self._has_place(target):
-            await _answer(stream, Status.NO_RESERVATION)
+        if target is None or not self._has_reservation(target):
+            await _send_status(stream, Status.NO_RESERVATION)
             return
         is_guest = not (self._is_member(source) and self._is_member(target))
         circuit = _Circuit(source, target, is_guest)
-        if not self._make_room(circuit):
-            await _answer(stream, Status.RESOURCE_LIMIT_EXCEEDED)
+        if not self._make_room_for_circuit(circuit):
+            await _send_status(stream, Status.RESOURCE_LIMIT_EXCEEDED)
             return
         self._circuits[circuit] = None
         circuit.scope.deadline = trio.current_time() + self._limits.seconds
@@ -176,7 +180,7 @@ class Relay:
         finally:
             self._circuits.pop(circuit, None)
 
-    def _make_room(self, new_circuit: _Circuit) -> bool:
+    def _make_room_for_circuit(self, new_circuit: _Circuit) -> bool:
         """Make room for the circuit `new_circuit`, and return whether that succeeded.
 
         An earlier circuit with the same source and target is closed. If either peer is at its limit
@@ -184,7 +188,7 @@ class Relay:
         """
         for other in tuple(self._circuits):
             if (other.source, other.target) == (new_circuit.source, new_circuit.target):
-                self._end(other)
+                self._close_circuit(other)
         for peer in (new_circuit.source, new_circuit.target):
             in_use = [
                 existing
@@ -195,10 +199,10 @@ class Relay:
                 guests = [existing for existing in in_use if existing.is_guest]
                 if not guests:
                     return False
-                self._end(guests[0])
+                self._close_circuit(guests[0])
         return True
 
-    def _end(self, circuit: _Circuit) -> None:
+    def _close_circuit(self, circuit: _Circuit) -> None:
         del self._circuits[circuit]
         circuit.scope.cancel()
 
@@ -207,13 +211,15 @@ class Relay:
         try:
             try:
                 with trio.fail_after(ANSWER_SECONDS_MAX):
-                    target_stream = await self._call(circuit, _describe(circuit.source, stream))
+                    target_stream = await self._open_target_stream(
+                        circuit, _describe(circuit.source, stream)
+                    )
             except Exception as error:  # the target can cause any type of error
                 logger.debug("no circuit: %r", error, extra=about("circuit_failed"))
-                await _answer(stream, Status.CONNECTION_FAILED)
+                await _send_status(stream, Status.CONNECTION_FAILED)
                 return
             target = _describe(circuit.target, target_stream)
-            await _answer(stream, Status.OK, peer=target, limit=self._tell_limit())
+            await _send_status(stream, Status.OK, peer=target, limit=self._make_limit())
             names = (compute_peer_id(circuit.source), compute_peer_id(circuit.target))
             logger.info(
                 "relaying from %s to %s",
@@ -236,13 +242,13 @@ class Relay:
                     await target_stream.reset()
                     await stream.reset()
 
-    async def _call(self, circuit: _Circuit, source: PeerId) -> Any:
+    async def _open_target_stream(self, circuit: _Circuit, source: PeerId) -> Any:
         """Open a stream to the circuit's target, and get its consent. Raises many types."""
         stream = await self._host.open_stream(self._host.get_direct(circuit.target), STOP_PROTOCOL)
         try:
             await send_message(
                 stream,
-                StopMessage(type=StopMessage.CONNECT, peer=source, limit=self._tell_limit()),
+                StopMessage(type=StopMessage.CONNECT, peer=source, limit=self._make_limit()),
             )
             answer = await receive_message(stream, StopMessage)
             if answer.status != Status.OK:
@@ -274,6 +280,6 @@ async def _copy(source: Any, sink: Any, pace: Pace, scope: trio.CancelScope) -> 
         scope.cancel()
 
 
-async def _answer(stream: Any, status: Any, **fields: Any) -> None:
+async def _send_status(stream: Any, status: Any, **fields: Any) -> None:
     with trio.fail_after(ANSWER_SECONDS_MAX):
         await send_message(stream, HopMessage(type=HopMessage.STATUS, status=status, **fields))

@@ -46,7 +46,7 @@ async def dial(
     stream, answer = await _ask(host, to_relay, request, address)
     try:
         with trio.fail_after(DIAL_SECONDS_MAX):
-            raw = wrap(stream, address, _read_place(answer.peer), is_initiator=True)
+            raw = wrap(stream, address, _read_observed_address(answer.peer), is_initiator=True)
             connection = await host.swarm.upgrade_outbound_raw_conn(raw, make_peer_id(peer))
     except Exception as error:  # as in `Host.dial`
         await stream.reset()
@@ -82,7 +82,7 @@ async def accept(host: Host, stream: Any) -> None:
     relay = read_public_key(stream.muxed_conn.peer_id)
     if is_connect and relay is not None:
         address = write_circuit(relay, "")
-        raw = wrap(stream, address, _read_place(request.peer), is_initiator=False)
+        raw = wrap(stream, address, _read_observed_address(request.peer), is_initiator=False)
         await host.swarm.accept(raw, address, Multiaddr(address))
 
 
@@ -120,7 +120,7 @@ async def _try_pass(host: Host, to_relay: Any) -> bool:
     return True
 
 
-def _read_place(peer: PeerId) -> bytes:
+def _read_observed_address(peer: PeerId) -> bytes:
     """The peer's address as the relay sees it; empty if the relay did not report one."""
     return next(iter(peer.addrs), b"")
 

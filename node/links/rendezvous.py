@@ -19,7 +19,7 @@ from node.home.addresses import find_dialable
 from node.home.distance import Distance, find_host_distance, find_internet_hosts
 from node.home.interfaces import list_hosts
 from node.links.host import Host
-from node.links.punch import adopt, connect_from
+from node.links.punch import adopt_connection, connect_from
 from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.text.causes import name_cause
@@ -27,7 +27,7 @@ from protocols.rendezvous import derive_port
 
 logger = logging.getLogger("econode.links")
 
-LOOK_SECONDS = 1.0
+POLL_SECONDS = 1.0
 ATTEMPTS_MAX = 64
 CONNECT_SECONDS = 60.0
 """The kernel repeats its first packet ever more rarely. A new socket keeps the router open."""
@@ -62,8 +62,8 @@ class Rendezvous:
                     self._attempts.pop(route).cancel()
                 for route in wanted - self._attempts.keys():
                     self._attempts[route] = trio.CancelScope()
-                    nursery.start_soon(self._seek, route, self._attempts[route])
-                await await_beat(LOOK_SECONDS)
+                    nursery.start_soon(self._keep_connecting, route, self._attempts[route])
+                await await_beat(POLL_SECONDS)
 
     def _list_routes(self) -> set[_Route]:
         dialled = self._list_dialled()
@@ -71,7 +71,7 @@ class Rendezvous:
             (peer, family, target)
             for peer, addresses in {**dialled, **self.partners}.items()
             for family, target in find_internet_hosts(addresses).items()
-            if self._is_missing(peer)
+            if self._needs_connection(peer)
         ]
         sources = _find_sources() if targets else {}
         return {
@@ -80,18 +80,18 @@ class Rendezvous:
             if family in sources
         }
 
-    def _is_missing(self, peer: bytes) -> bool:
+    def _needs_connection(self, peer: bytes) -> bool:
         return self._host.get_direct(peer) is None and not self._host.swarm.is_kept_out(peer, "")
 
-    async def _seek(self, route: _Route, scope: trio.CancelScope) -> None:
+    async def _keep_connecting(self, route: _Route, scope: trio.CancelScope) -> None:
         name = compute_peer_id(route.peer)
         pause_s = _SHORTEST_PAUSE_SECONDS
         with scope:
-            await trio.sleep(LOOK_SECONDS)  # an ordinary dial may succeed meanwhile
+            await trio.sleep(POLL_SECONDS)  # an ordinary dial may succeed meanwhile
             while True:
                 try:
-                    if self._is_missing(route.peer):
-                        await self._meet(route)
+                    if self._needs_connection(route.peer):
+                        await self._connect_once(route)
                     pause_s = _SHORTEST_PAUSE_SECONDS
                 except Exception as error:  # as in `Host.dial`
                     logger.debug(
@@ -103,7 +103,7 @@ class Rendezvous:
                     pause_s = min(2 * pause_s, _LONGEST_PAUSE_SECONDS)
                 await trio.sleep(pause_s)
 
-    async def _meet(self, route: _Route) -> None:
+    async def _connect_once(self, route: _Route) -> None:
         network = self._host.network_id
         source = route.source, derive_port(network, self._own, route.peer)
         target = route.target, derive_port(network, route.peer, self._own)
@@ -111,7 +111,9 @@ class Rendezvous:
             stream = await connect_from(source, target)
             # A socket that lingers after the line has dropped would block the next attempt.
             stream.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
-            await adopt(self._host, route.peer, stream, target, is_client=self._own > route.peer)
+            await adopt_connection(
+                self._host, route.peer, stream, target, is_client=self._own > route.peer
+            )
 
 
 def _find_sources() -> dict[Distance, str]:

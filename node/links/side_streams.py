@@ -56,7 +56,7 @@ class _Outbox:
     long: deque[MakeFrame] = field(default_factory=deque)
     gate: BulkGate = field(default_factory=BulkGate)
     news: trio.Event = field(default_factory=trio.Event)
-    patient: trio.Event = field(default_factory=trio.Event)
+    has_delayed_frame: trio.Event = field(default_factory=trio.Event)
     """Set while a frame is held back to share a write with later ones."""
     is_idle: bool = False
     """Whether nothing was sent since the last idle check."""
@@ -88,19 +88,19 @@ class SideStreams:
         self._faults = faults
         self._frame_bytes_max = frame_bytes_max
         self._on_frame = on_frame
-        self._on_away = on_unreachable
+        self._on_unreachable = on_unreachable
         self._outboxes: dict[bytes, _Outbox] = {}
         self._readers: dict[bytes, trio.CancelScope] = {}
-        self._declined: WeakKeyDictionary[Any, float] = WeakKeyDictionary()
+        self._declined_until: WeakKeyDictionary[Any, float] = WeakKeyDictionary()
         """For each connection on which the protocol was declined: when to ask again."""
         self._nursery: trio.Nursery | None = None
-        self.meet: Callable[[bytes], Awaitable[None]] | None = None
+        self.look_up_peer: Callable[[bytes], Awaitable[None]] | None = None
         """Awaited before an unknown peer is refused; it may find out that the peer is allowed."""
         host.serve(protocol, self._read)
-        self._offered = [protocol]
+        self._offered_protocols = [protocol]
         if compresses:
-            self._offered.insert(0, protocol + compression.PROTOCOL_SUFFIX)
-            host.serve(self._offered[0], partial(self._read, may_expand=True))
+            self._offered_protocols.insert(0, protocol + compression.PROTOCOL_SUFFIX)
+            host.serve(self._offered_protocols[0], partial(self._read, may_expand=True))
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Write until cancelled."""
@@ -116,7 +116,7 @@ class SideStreams:
         connection = self._host.get_connection(peer)
         if connection is None:
             return False
-        until = self._declined.get(connection)
+        until = self._declined_until.get(connection)
         return until is None or trio.current_time() >= until
 
     def is_direct(self, peer: bytes) -> bool:
@@ -179,7 +179,7 @@ class SideStreams:
             outbox.gate.note_queued(len(frame))
         outbox.is_idle = False
         if is_patient:
-            outbox.patient.set()
+            outbox.has_delayed_frame.set()
         else:
             outbox.news.set()
         return True
@@ -190,13 +190,13 @@ class SideStreams:
         is_idle = False
         began_s = trio.current_time()
         try:
-            opened = await self._host.open_stream(connection, *self._offered)
+            opened = await self._host.open_stream(connection, *self._offered_protocols)
             stream = opened.muxed_stream
             outbox.may_compress = opened.get_protocol() != self._protocol
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(stream.read, 1)  # raises as soon as the stream ends
-                nursery.start_soon(_keep_time, outbox)
-                await _empty(outbox, stream)
+                nursery.start_soon(_run_timers, outbox)
+                await _drain(outbox, stream)
                 is_idle = True
                 nursery.cancel_scope.cancel()
         # libp2p has many ways to say that a protocol was declined, or that a connection ended.
@@ -205,27 +205,27 @@ class SideStreams:
             logger.debug("a side stream ended: %r", error, extra=about("side_stream_ended"))
             has_timed_out = trio.current_time() - began_s >= STREAM_OPEN_SECONDS_MAX
             if stream is None and connection is not None and not has_timed_out:
-                self._declined[connection] = trio.current_time() + ASK_AGAIN_SECONDS
+                self._declined_until[connection] = trio.current_time() + ASK_AGAIN_SECONDS
         finally:
             del self._outboxes[peer]
             outbox.gate.release_all()
             if stream is not None:
                 stream.cut()
         if not is_idle or outbox.short or outbox.long:
-            self._on_away(peer)
+            self._on_unreachable(peer)
 
     async def _read(self, net_stream: Any, may_expand: bool = False) -> None:
         peer = read_public_key(net_stream.muxed_conn.peer_id)
         stream = net_stream.muxed_stream
-        if peer is not None and self.meet is not None and not self._allow(peer):
-            await self.meet(peer)
+        if peer is not None and self.look_up_peer is not None and not self._allow(peer):
+            await self.look_up_peer(peer)
         if peer is None or not self._allow(peer):
             stream.cut()
             return
         if peer in self._readers:
             self._readers[peer].cancel()
         if (connection := self._host.get_connection(peer)) is not None:
-            self._declined.pop(connection, None)
+            self._declined_until.pop(connection, None)
         scope = self._readers[peer] = trio.CancelScope()
         splitter = FrameSplitter(self._frame_bytes_max)
         try:
@@ -233,7 +233,7 @@ class SideStreams:
                 while True:
                     for frame in splitter.feed(await stream.read(self._frame_bytes_max)):
                         if may_expand and compression.is_compressed(frame):
-                            frame = await _expand(stream, frame, self._frame_bytes_max)
+                            frame = await _decompress(stream, frame, self._frame_bytes_max)
                         stream.widen(await self._on_frame(peer, frame))
         except (FrameViolation, InvalidBytes) as error:
             self._faults.note(peer, f"stream closed: {error}", FAULT)
@@ -245,7 +245,7 @@ class SideStreams:
             stream.cut()
 
 
-async def _keep_time(outbox: _Outbox) -> None:
+async def _run_timers(outbox: _Outbox) -> None:
     """Wake the writer when a held-back ("patient") frame is due, and when the stream is idle.
 
     This is a separate task because a timeout on each of the writer's waits would slow every frame.
@@ -253,16 +253,16 @@ async def _keep_time(outbox: _Outbox) -> None:
     while True:
         with trio.move_on_after(IDLE_SECONDS):
             while True:
-                await outbox.patient.wait()
+                await outbox.has_delayed_frame.wait()
                 await trio.sleep(PATIENT_SECONDS)
-                outbox.patient = trio.Event()
+                outbox.has_delayed_frame = trio.Event()
                 outbox.news.set()
         outbox.is_over = outbox.is_idle
         outbox.is_idle = True
         outbox.news.set()
 
 
-async def _empty(outbox: _Outbox, stream: Any) -> None:
+async def _drain(outbox: _Outbox, stream: Any) -> None:
     """Write what is queued, until the stream is idle."""
     while True:
         if outbox.short:
@@ -298,7 +298,7 @@ async def _compress(stream: Any, frame: bytes) -> bytes:
     return compression.compress_if_smaller(frame)
 
 
-async def _expand(stream: Any, frame: bytes, size_max: int) -> bytes:
+async def _decompress(stream: Any, frame: bytes, size_max: int) -> bytes:
     """Decompress a frame. A non-member is charged as if it had sent all those bytes."""
     if (pace := stream.conn.find_pace()) is None:
         await trio.lowlevel.checkpoint()

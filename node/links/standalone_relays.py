@@ -42,13 +42,13 @@ class StandaloneRelays:
             self._changed = trio.Event()
             async with trio.open_nursery() as nursery:
                 for relay, address in self.wanted.items():
-                    nursery.start_soon(self._keep, relay, address)
+                    nursery.start_soon(self._maintain_reservation, relay, address)
                 await self._changed.wait()
                 nursery.cancel_scope.cancel()
             self._connections.clear()
             self.errors.clear()
 
-    async def _keep(self, relay: bytes, address: str) -> None:
+    async def _maintain_reservation(self, relay: bytes, address: str) -> None:
         failures = 0
         while True:
             try:

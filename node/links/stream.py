@@ -31,7 +31,7 @@ WINDOW_WAIT_SECONDS_MAX = 30.0  # a peer may hold back a stream this long
 
 HEADER = struct.Struct("!BBHII")
 _CREDIT_BYTES_MIN = DEFAULT_WINDOW_SIZE // 2
-_TURN_BYTES = 256 << 10
+_BYTES_BETWEEN_YIELDS = 256 << 10
 
 Take = Callable[[bytes], int]
 """Gets newly arrived bytes, and returns how many it consumed from the start. Must not block."""
@@ -46,10 +46,10 @@ class BoundedStream(YamuxStream):
         super().__init__(stream_id, conn, is_initiator)
         self.buffer = bytearray()
         self._uncredited = 0
-        self._width = DEFAULT_WINDOW_SIZE
+        self._window_size = DEFAULT_WINDOW_SIZE
         self._readable = trio.Event()
         self._writable = trio.Event()
-        self._take: Take | None = None
+        self._consumer: Take | None = None
 
     def wake(self) -> None:
         """Let a waiting reader and writer look at the state again."""
@@ -68,11 +68,11 @@ class BoundedStream(YamuxStream):
             if self.recv_closed:
                 raise MuxedStreamEOF("the peer ended the stream")
             self._readable = trio.Event()
-            self._take = take
+            self._consumer = take
             try:
                 await self._readable.wait()
             finally:
-                self._take = None
+                self._consumer = None
         if n is None or n < 0 or n >= len(self.buffer):
             data = bytes(self.buffer)
             self.buffer.clear()
@@ -84,8 +84,8 @@ class BoundedStream(YamuxStream):
 
     def accept(self, data: bytes) -> None:
         """Offer newly arrived `data` to the reader's `take`, and buffer the rest."""
-        if self._take is not None and not self.buffer:
-            consumed = self._take(data)
+        if self._consumer is not None and not self.buffer:
+            consumed = self._consumer(data)
             self._credit(consumed)
             if consumed == len(data):
                 return
@@ -95,14 +95,17 @@ class BoundedStream(YamuxStream):
 
     def widen(self, size: int) -> None:
         """Grow the receive window to `size` bytes. It never shrinks."""
-        if size > self._width and not self.recv_closed:
-            self.recv_window += size - self._width
-            self.conn.reply(TYPE_WINDOW_UPDATE, 0, self.stream_id, size - self._width)
-            self._width = size
+        if size > self._window_size and not self.recv_closed:
+            self.recv_window += size - self._window_size
+            self.conn.reply(TYPE_WINDOW_UPDATE, 0, self.stream_id, size - self._window_size)
+            self._window_size = size
 
     def _credit(self, size: int) -> None:
         self._uncredited += size
-        if self._uncredited >= max(_CREDIT_BYTES_MIN, self._width // 8) and not self.recv_closed:
+        if (
+            self._uncredited >= max(_CREDIT_BYTES_MIN, self._window_size // 8)
+            and not self.recv_closed
+        ):
             self.recv_window += self._uncredited
             self.conn.reply(TYPE_WINDOW_UPDATE, 0, self.stream_id, self._uncredited)
             self._uncredited = 0
@@ -112,7 +115,7 @@ class BoundedStream(YamuxStream):
         sent = 0
         total = len(data)
         view = memoryview(data)
-        pause_at = _TURN_BYTES
+        pause_at = _BYTES_BETWEEN_YIELDS
         while sent < total:
             if self.reset_received:
                 raise MuxedStreamReset("the stream was reset")
@@ -128,7 +131,7 @@ class BoundedStream(YamuxStream):
             await self.conn._write_frame(header + view[sent : sent + size])
             sent += size
             if pause_at <= sent < total:  # let other tasks run, even if the socket never blocks
-                pause_at = sent + _TURN_BYTES
+                pause_at = sent + _BYTES_BETWEEN_YIELDS
                 await trio.lowlevel.checkpoint()
 
     def can_write_now(self, size: int) -> bool:

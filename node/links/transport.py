@@ -22,7 +22,7 @@ from node.links import libp2p_shims
 from node.links.backlog import LONG_BYTES
 from node.links.bans import FAULT, KEPT_OUT_SECONDS, VIOLATION, Bans
 from node.links.circuit import HOP_PROTOCOL, STOP_PROTOCOL, is_circuit
-from node.links.copies import Copies
+from node.links.copies import CopyDetector
 from node.links.faults import Faults
 from node.links.features import Features
 from node.links.framing import (
@@ -110,7 +110,7 @@ class Transport:
     """
 
     _admits_strangers = False
-    _has_taken = False
+    _has_new_frames = False
     reach: Reach
     adds_ipv6 = False
     """Whether listening on all IPv4 addresses includes IPv6. Set it before `run`."""
@@ -156,7 +156,7 @@ class Transport:
             seed,
             is_reserved=lambda peer: self.is_member(peer) or peer in self.reach.standalone.wanted,
             on_inbound=self._on_connected,
-            is_kept_out=self._is_kept_out,
+            is_kept_out=self._is_banned,
             is_account=allow,
             on_violation=lambda peer, reason: self.faults.note(peer, reason, VIOLATION),
             is_bonded=is_bonded,
@@ -191,11 +191,11 @@ class Transport:
         self.faults.on_fault = self._on_fault
 
     @cached_property
-    def copies(self) -> Copies:
+    def copies(self) -> CopyDetector:
         """The check for other processes that run with this node's key."""
         protocol = self.protocol.removesuffix("frames") + copies.FEATURE
         check = copies.CopyCheck(PrivateKey(self._seed), protocol.encode())
-        return Copies(self._host, protocol, check, self._allow)
+        return CopyDetector(self._host, protocol, check, self._allow)
 
     @cached_property
     def _puncher(self) -> Puncher:
@@ -225,7 +225,7 @@ class Transport:
             failures, _ = group.split(_is_failure)
             if failures is None:
                 raise
-            raise _pick(failures) from group
+            raise _unwrap_failure(failures) from group
 
     async def _run(self, task_status: Any) -> None:
         async with trio.open_nursery() as nursery:
@@ -285,7 +285,7 @@ class Transport:
                 self._links[peer] = self._make_link(peer)
             link = self._links[peer]
             if link.addresses != tuple(multiaddrs):
-                link.move(tuple(multiaddrs))
+                link.set_addresses(tuple(multiaddrs))
             self._start(link)
         self.reach.on_internet = {
             peer for peer, multiaddrs in wanted.items() if find_internet_hosts(multiaddrs)
@@ -520,11 +520,11 @@ class Transport:
             return
         address = self._host.find_address(peer)
         if address and not self._allow(peer):
-            self._judge(address, points)
-        if self._judge(peer, points):
+            self._add_ban_points(address, points)
+        if self._add_ban_points(peer, points):
             self._host.disconnect(peer)
 
-    def _judge(self, offender: bytes | str, points: int) -> bool:
+    def _add_ban_points(self, offender: bytes | str, points: int) -> bool:
         if not self._bans.add(offender, points):
             return False
         name = offender if isinstance(offender, str) else compute_peer_id(offender)
@@ -536,7 +536,7 @@ class Transport:
         )
         return True
 
-    def _is_kept_out(self, peer: bytes, address: str) -> bool:
+    def _is_banned(self, peer: bytes, address: str) -> bool:
         if self._bans.is_out(peer):
             return True
         return self._bans.is_out(address) and not (self.is_member(peer) or self._allow(peer))
@@ -553,9 +553,9 @@ class Transport:
     def _start(self, link: Link) -> None:
         if self._nursery is not None and not link.is_running:
             link.is_running = True
-            self._nursery.start_soon(self._keep, link)
+            self._nursery.start_soon(self._run_link, link)
 
-    async def _keep(self, link: Link) -> None:
+    async def _run_link(self, link: Link) -> None:
         try:
             await link.keep(self._host, self.protocol, self._may_link)
         finally:
@@ -588,10 +588,10 @@ class Transport:
     async def _read(self, peer: bytes, stream: Any, scope: trio.CancelScope) -> None:
         size_max = FRAME_BYTES_MAX if self.is_member(peer) else self._frame_bytes_max
         splitter = FrameSplitter(size_max)
-        stream.conn.on_read = self._tell_taken
+        stream.conn.on_read = self._notify_new_frames
 
         def consume(data: bytes) -> int:
-            return 0 if scope.cancel_called else self._take(peer, data, size_max)
+            return 0 if scope.cancel_called else self._deliver_nowait(peer, data, size_max)
 
         try:
             while True:
@@ -621,7 +621,7 @@ class Transport:
             if peer in self._links:
                 self._links[peer].last_error = reason
 
-    def _take(self, peer: bytes, data: bytes, size_max: int) -> int:
+    def _deliver_nowait(self, peer: bytes, data: bytes, size_max: int) -> int:
         """Deliver the complete frames at the start of `data` that fit; returns the bytes used."""
         try:
             frames, _ = cut_frames(data, size_max)
@@ -635,14 +635,14 @@ class Transport:
                 if not self.inbound.put_quietly(peer, item, len(frame)):
                     break
                 self.inbound.charge(peer, len(frame) * BYTE_SECONDS)
-            self._has_taken = True
+            self._has_new_frames = True
             self._count(peer, frame)
             consumed += count_wire_bytes(frame)
         return consumed
 
-    def _tell_taken(self) -> None:
-        if self._has_taken:
-            self._has_taken = False
+    def _notify_new_frames(self) -> None:
+        if self._has_new_frames:
+            self._has_new_frames = False
             self.on_frames()
 
     async def _deliver(self, peer: bytes, frame: bytes) -> None:
@@ -661,7 +661,7 @@ def _is_failure(error: BaseException) -> bool:
     return not isinstance(error, trio.Cancelled | BaseExceptionGroup)
 
 
-def _pick(failures: BaseException) -> BaseException:
+def _unwrap_failure(failures: BaseException) -> BaseException:
     """Return the first error in nested exception groups, wrapped in TransportError if
     unexpected.
     """

@@ -42,7 +42,7 @@ def fits(size: int, own: int, free: int) -> bool:
 
 
 @dataclass(slots=True)
-class _Waiting(Generic[T]):
+class _PeerQueue(Generic[T]):
     """One peer's items with their sizes, oldest first."""
 
     items: deque[tuple[T, int]] = field(default_factory=deque)
@@ -53,14 +53,14 @@ class _Lane(Generic[T]):
     """The queued items of one group of peers: the members, or all others."""
 
     def __init__(self, count_max: int, bytes_max: int) -> None:
-        self._waiting: dict[bytes, _Waiting[T]] = {}
+        self._waiting: dict[bytes, _PeerQueue[T]] = {}
         self._free_count = count_max
         self._free_bytes = bytes_max
-        self._taken: dict[bytes, float] = {}
+        self._used_seconds: dict[bytes, float] = {}
         """The handling time that each peer has used, in seconds. A peer that was idle is raised to
-        `_level`, the time of the peers served lately, so that it cannot save up turns.
+        `_baseline_seconds`, the time of the peers served lately, so that it cannot save up turns.
         """
-        self._level = 0.0
+        self._baseline_seconds = 0.0
         self.count = 0
 
     def put(self, peer: bytes, item: T, size: int) -> bool:
@@ -69,7 +69,7 @@ class _Lane(Generic[T]):
         if not fits(1, own_count, self._free_count) or not fits(size, own_bytes, self._free_bytes):
             return False
         if queue is None:
-            queue = self._waiting[peer] = _Waiting()
+            queue = self._waiting[peer] = _PeerQueue()
         queue.items.append((item, size))
         queue.bytes += size
         self._free_count -= 1
@@ -82,7 +82,7 @@ class _Lane(Generic[T]):
 
     def take(self) -> tuple[bytes, T]:
         """Remove the next item, and return it with its peer. The lane must not be empty."""
-        peer = min(self._waiting, key=lambda key: self._taken.get(key, 0.0))
+        peer = min(self._waiting, key=lambda key: self._used_seconds.get(key, 0.0))
         queue = self._waiting[peer]
         item, size = queue.items.popleft()
         queue.bytes -= size
@@ -91,12 +91,12 @@ class _Lane(Generic[T]):
         self._free_count += 1
         self._free_bytes += size
         self.count -= 1
-        self._level = max(self._level, self._taken.get(peer, 0.0))
+        self._baseline_seconds = max(self._baseline_seconds, self._used_seconds.get(peer, 0.0))
         return peer, item
 
     def charge(self, peer: bytes, seconds: float) -> None:
-        used_seconds = max(self._taken.get(peer, 0.0), self._level) + seconds
-        put_newest(self._taken, peer, used_seconds, KNOWN_MAX)
+        used_seconds = max(self._used_seconds.get(peer, 0.0), self._baseline_seconds) + seconds
+        put_newest(self._used_seconds, peer, used_seconds, KNOWN_MAX)
 
 
 class Turns(Generic[T]):
@@ -118,23 +118,23 @@ class Turns(Generic[T]):
         self._read_seconds = read_seconds
         self._members: _Lane[T] = _Lane(count_max, bytes_max)
         self._others: _Lane[T] = _Lane(count_max, int(bytes_max * OTHERS_SHARE))
-        self._first_max = min(FIRST_MAX, count_max // 4)
+        self._fast_queue_max = min(FIRST_MAX, count_max // 4)
         self._credit = OTHERS_BURST_SECONDS
         self._credit_at = -math.inf
-        self._weigh = (sharing or Sharing()).join(lambda: self._count_pause() > 0)
-        self._first: deque[T] = deque()
+        self._get_multiplier = (sharing or Sharing()).join(lambda: self._compute_pause() > 0)
+        self._fast_queue: deque[T] = deque()
         """The fast queue: members' small items that arrived while both lanes were empty."""
-        self._news = trio.Event()
-        self._seekers: dict[bytes, trio.Event] = {}
+        self._wakeup = trio.Event()
+        self._blocked_producers: dict[bytes, trio.Event] = {}
 
     def __len__(self) -> int:
-        return len(self._first) + self._members.count + self._others.count
+        return len(self._fast_queue) + self._members.count + self._others.count
 
     def put(self, peer: bytes, item: T, size: int = 0) -> bool:
         """Queue an item. Returns False if there is no room for more from this peer."""
         if not self.put_quietly(peer, item, size):
             return False
-        self._news.set()
+        self._wakeup.set()
         return True
 
     def put_quietly(self, peer: bytes, item: T, size: int) -> bool:
@@ -150,15 +150,15 @@ class Turns(Generic[T]):
         """
         if self._members.count or self._others.count or size > FIRST_BYTES_MAX:
             return False
-        if len(self._first) >= self._first_max:
+        if len(self._fast_queue) >= self._fast_queue_max:
             return False
-        self._first.append(item)
+        self._fast_queue.append(item)
         return True
 
     async def put_wait(self, peer: bytes, item: T, size: int = 0) -> None:
         """`put` as soon as there is room."""
         while not self.put(peer, item, size):
-            event = self._seekers[peer] = trio.Event()
+            event = self._blocked_producers[peer] = trio.Event()
             with trio.move_on_after(ROOM_SECONDS):
                 await event.wait()
 
@@ -168,22 +168,22 @@ class Turns(Generic[T]):
             self._members.charge(peer, seconds)
         else:
             self._others.charge(peer, seconds)
-            self._credit = max(self._credit - seconds * self._weigh(), -DEBT_SECONDS_MAX)
+            self._credit = max(self._credit - seconds * self._get_multiplier(), -DEBT_SECONDS_MAX)
 
     def receive_nowait(self) -> T:
         """The next item. Raises trio.WouldBlock if there is none, or non-members must wait."""
-        if self._first:
-            return self._first.popleft()
+        if self._fast_queue:
+            return self._fast_queue.popleft()
         if self._members.count:
             lane = self._members
-        elif self._others.count and self._count_pause() <= 0:
+        elif self._others.count and self._compute_pause() <= 0:
             lane = self._others
         else:
             raise trio.WouldBlock
         peer, item = lane.take()
-        producer = self._seekers.pop(peer, None)
-        if producer is None and self._seekers:
-            producer = self._seekers.pop(next(iter(self._seekers)))
+        producer = self._blocked_producers.pop(peer, None)
+        if producer is None and self._blocked_producers:
+            producer = self._blocked_producers.pop(next(iter(self._blocked_producers)))
         if producer is not None:
             producer.set()
         return item
@@ -196,7 +196,7 @@ class Turns(Generic[T]):
             try:
                 item = self.receive_nowait()
             except trio.WouldBlock:
-                await self._wait_for_news()
+                await self._wait_for_wakeup()
                 has_waited = True
                 continue
             if not has_waited:
@@ -205,21 +205,21 @@ class Turns(Generic[T]):
 
     async def wait(self) -> None:
         """Wait until there may be an item for `receive_nowait`, or `wake` is called."""
-        if self._first or self._members.count:
+        if self._fast_queue or self._members.count:
             await trio.lowlevel.checkpoint()
         else:
-            await self._wait_for_news()
+            await self._wait_for_wakeup()
 
     def wake(self) -> None:
-        self._news.set()
+        self._wakeup.set()
 
-    async def _wait_for_news(self) -> None:
-        self._news = trio.Event()
+    async def _wait_for_wakeup(self) -> None:
+        self._wakeup = trio.Event()
         if not self._others.count:
-            await self._news.wait()
+            await self._wakeup.wait()
             return
-        with trio.move_on_after(self._count_pause()):
-            await self._news.wait()
+        with trio.move_on_after(self._compute_pause()):
+            await self._wakeup.wait()
 
     def _find_lane(self, peer: bytes) -> _Lane[T]:
         """The peer's lane. A new member stays in its old lane until its items there are gone."""
@@ -233,7 +233,7 @@ class Turns(Generic[T]):
     async def __anext__(self) -> T:
         return await self.receive()
 
-    def _count_pause(self) -> float:
+    def _compute_pause(self) -> float:
         """Seconds until non-members may have a turn."""
         now = self._read_seconds()
         earned = (now - self._credit_at) * OTHERS_SHARE

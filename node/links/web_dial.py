@@ -17,9 +17,9 @@ from node.home.addresses import WebAddress
 from node.links.names import resolve
 from node.links.websocket import HEAD_BYTES_MAX, WebSocketStream
 
-_NEXT_SECONDS = 1.0
+_NEXT_ADDRESS_SECONDS = 1.0
 """Time after which the next IP address of a name is tried."""
-_STATUS = re.compile(rb"HTTP/1\.[01] (\d{3})[ \r]")
+_STATUS_LINE = re.compile(rb"HTTP/1\.[01] (\d{3})[ \r]")
 
 
 async def open_websocket(address: WebAddress) -> WebSocketStream:
@@ -87,7 +87,7 @@ async def _connect(address: WebAddress) -> trio.SocketStream:
     *others, last = (multiaddr.split("/")[2] for multiaddr in await resolve(address.tcp))
     for host in others:
         # only the last address's error is raised
-        with trio.move_on_after(_NEXT_SECONDS), suppress(OSError):
+        with trio.move_on_after(_NEXT_ADDRESS_SECONDS), suppress(OSError):
             return await trio.open_tcp_stream(host, address.port)
     return await trio.open_tcp_stream(last, address.port)
 
@@ -112,7 +112,7 @@ async def _ask_for_tunnel(
         if not (part := await stream.receive_some(HEAD_BYTES_MAX)):
             break
         head += part
-    status = _STATUS.match(head)
+    status = _STATUS_LINE.match(head)
     if status is None or not status[1].startswith(b"2") or not head.endswith(b"\r\n\r\n"):
         got = f"status {status[1].decode()}" if status else "no HTTP response"
         raise OSError(

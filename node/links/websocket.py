@@ -44,30 +44,30 @@ class Framing:
 
     def __init__(self, host: str = "") -> None:
         self._ws = WSConnection(ConnectionType.CLIENT if host else ConnectionType.SERVER)
-        self._owed = self._ws.send(events.Request(host, "/")) if host else b""
+        self._pending_output = self._ws.send(events.Request(host, "/")) if host else b""
         self._is_client = bool(host)
         self._head_bytes = 0
         self._pong: events.Pong | None = None
         self._credit = FRAMES_BURST_MAX * FRAME_BYTES_MIN
-        self._end = ""
+        self._close_reason = ""
         self.is_open = False
 
-    def take_owed(self) -> bytes:
+    def pop_pending_output(self) -> bytes:
         """Bytes that must go out before any others: this end's part of the HTTP exchange, or the
         answer to the newest ping."""
-        pending = self._owed
-        self._owed = b""
+        pending = self._pending_output
+        self._pending_output = b""
         pong = self._pong
         self._pong = None
-        if pong is None or self._end:
+        if pong is None or self._close_reason:
             return pending
         return pending + self._ws.send(pong)
 
     def wrap(self, data: bytes) -> bytes:
         """The bytes that send `data`. Raises OSError once the peer has closed."""
-        if self._end:
-            raise BrokenPipeError(self._end)
-        return self.take_owed() + self._ws.send(events.BytesMessage(data))
+        if self._close_reason:
+            raise BrokenPipeError(self._close_reason)
+        return self.pop_pending_output() + self._ws.send(events.BytesMessage(data))
 
     def unwrap(self, received: bytes) -> bytes:
         """Return the payload bytes in `received`; there may be none. Raises ConnectionClosedError
@@ -75,15 +75,15 @@ class Framing:
         """
         parts: list[bytes] = []
         try:
-            if not self._end:
+            if not self._close_reason:
                 parts.extend(self._read(received))
         # wsproto raises ValueError for a header that is not ASCII.
         except (ProtocolError, ValueError) as error:
-            self._end = f"expected a WebSocket, got something else: {error}"
+            self._close_reason = f"expected a WebSocket, got something else: {error}"
             if not self.is_open and not self._is_client:
-                self._owed = _write_refusal()
-        if self._end and not any(parts):
-            raise _make_error(self._end)
+                self._pending_output = _build_refusal()
+        if self._close_reason and not any(parts):
+            raise _make_error(self._close_reason)
         return b"".join(parts)
 
     def _read(self, received: bytes) -> Iterator[bytes]:
@@ -94,7 +94,7 @@ class Framing:
                 yield bytes(event.data)
             else:
                 self._accept(event)
-            if self._end:
+            if self._close_reason:
                 return
         if not self.is_open:
             self._head_bytes += len(received)
@@ -107,16 +107,18 @@ class Framing:
             credit -= FRAME_BYTES_MIN
         self._credit = min(credit, FRAMES_BURST_MAX * FRAME_BYTES_MIN)
         if credit < 0:
-            self._end = "the peer sent too many WebSocket frames with next to nothing in them"
+            self._close_reason = (
+                "the peer sent too many WebSocket frames with next to nothing in them"
+            )
 
     def _accept(self, event: events.Event) -> None:
         if isinstance(event, events.Request):
-            self._owed = self._ws.send(events.AcceptConnection())
+            self._pending_output = self._ws.send(events.AcceptConnection())
             self.is_open = True
         elif isinstance(event, events.AcceptConnection):
             self.is_open = True
         elif isinstance(event, events.RejectConnection):
-            self._end = (
+            self._close_reason = (
                 f"expected HTTP status 101 (WebSocket), got {event.status_code}: the proxy there"
                 " must pass Upgrade requests on to a running node"
             )
@@ -125,12 +127,12 @@ class Framing:
             if isinstance(event, events.Ping):
                 self._pong = event.response()
         elif isinstance(event, events.CloseConnection):
-            self._end = f"the WebSocket was closed with code {int(event.code)}"
+            self._close_reason = f"the WebSocket was closed with code {int(event.code)}"
         else:
-            self._end = "expected binary WebSocket messages, got text"
+            self._close_reason = "expected binary WebSocket messages, got text"
 
 
-def _write_refusal() -> bytes:
+def _build_refusal() -> bytes:
     head = (
         "HTTP/1.1 426 Upgrade Required\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
         f"Connection: close\r\nContent-Length: {len(_NO_UPGRADE)}\r\n\r\n"
@@ -165,14 +167,14 @@ class WebSocketStream(ReadWriteCloser):
             return
         async with self._read_lock, self._write_lock:
             try:
-                await self._send(self.framing.take_owed())
+                await self._send(self.framing.pop_pending_output())
                 while not self.framing.is_open:
                     await self._receive()
             except ConnectionClosedError:
                 with suppress(ConnectionClosedError):  # the first error says more
-                    await self._send(self.framing.take_owed())
+                    await self._send(self.framing.pop_pending_output())
                 raise
-            await self._send(self.framing.take_owed())
+            await self._send(self.framing.pop_pending_output())
 
     async def read(self, n: int | None = None) -> bytes:
         await self.open()

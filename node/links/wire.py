@@ -127,23 +127,26 @@ class DirectWire:
         self._is_cubic_postponed = postpone_cubic(self._socket)
         self._framing = tcp.framing if isinstance(tcp, WebSocketStream) else None
         noise = secured.conn.noise_state.noise_protocol
-        self._inward, self._outward = noise.cipher_state_decrypt, noise.cipher_state_encrypt
+        self._receive_state, self._send_state = (
+            noise.cipher_state_decrypt,
+            noise.cipher_state_encrypt,
+        )
         """Noise's cipher states.
 
         This class advances their counters, which is faster than libp2p.
         """
-        self._decrypt = self._inward.cipher.cipher.decrypt
-        self._encrypt = self._outward.cipher.cipher.encrypt
+        self._decrypt = self._receive_state.cipher.cipher.decrypt
+        self._encrypt = self._send_state.cipher.cipher.encrypt
         self._partial = bytearray()  # the beginning of a message
         self._expected_bytes = 0
-        self._due = 0  # the length of the partial message, if known
+        self._message_bytes = 0  # the length of the partial message, if known
         # During the handshake the library may have read more than it needed.
-        self._plain: bytes = secured._drain(None) + self._open(bytes(tcp._received))
+        self._handshake_leftover: bytes = secured._drain(None) + self._open(bytes(tcp._received))
         tcp._received.clear()
 
     async def read(self, pace: Pace | None = None) -> bytes:
-        data = self._plain
-        self._plain = b""
+        data = self._handshake_leftover
+        self._handshake_leftover = b""
         while not data:
             await trio.lowlevel.wait_readable(self._socket)
             data = self.read_now(pace)
@@ -155,7 +158,7 @@ class DirectWire:
         """Like `read`, but returns b"" instead of waiting. Call `read` once before, because only
         that returns the data left over from the handshake.
         """
-        size = max(PACED_BYTES, self._due - len(self._partial)) if pace else READ_BYTES
+        size = max(PACED_BYTES, self._message_bytes - len(self._partial)) if pace else READ_BYTES
         size = max(size, self._expected_bytes)
         if pace and self._framing:
             size = min(size, _PACED_FRAMES_BYTES)
@@ -185,23 +188,23 @@ class DirectWire:
         """Decrypt the messages that `received` completes; keeps the beginning of the next."""
         if self._partial:
             self._partial += received
-            if len(self._partial) < self._due:
+            if len(self._partial) < self._message_bytes:
                 return b""
             received = bytes(self._partial)
             self._partial.clear()
         parts = []
         offset = 0
         end = len(received)
-        self._due = _LENGTH_BYTES
+        self._message_bytes = _LENGTH_BYTES
         while end - offset >= _LENGTH_BYTES:
             start = offset + _LENGTH_BYTES
             size = int.from_bytes(received[offset:start])
             if end - start < size:
-                self._due += size
+                self._message_bytes += size
                 break
             offset = start + size
-            plain = self._decrypt(_NONCE.pack(self._inward.n), received[start:offset], None)
-            self._inward.n += 1
+            plain = self._decrypt(_NONCE.pack(self._receive_state.n), received[start:offset], None)
+            self._receive_state.n += 1
             if not plain:
                 raise ConnectionClosedError("the peer sent an empty message", transport="tcp")
             parts.append(plain)
@@ -215,8 +218,8 @@ class DirectWire:
             resume_cubic(self._socket)
         parts: list[bytes] = []
         for offset in range(0, len(data), PLAIN_BYTES_MAX):
-            nonce = _NONCE.pack(self._outward.n)
-            self._outward.n += 1
+            nonce = _NONCE.pack(self._send_state.n)
+            self._send_state.n += 1
             encrypted = self._encrypt(nonce, data[offset : offset + PLAIN_BYTES_MAX], None)
             parts += (len(encrypted).to_bytes(_LENGTH_BYTES), encrypted)
         joined = b"".join(parts)

@@ -79,7 +79,7 @@ mappings, and finds a restored founder while it still listens for partners, whic
 """
 _RESTING_SPARE_SECONDS = 4.0
 """The dialled side waits this much longer, so that one ping serves both."""
-_DOUBT_SECONDS = 2.0
+_PROBE_SECONDS = 2.0
 """The time in which a resting connection must answer once its peer has connected again."""
 _CALLER_PING_SECONDS, _CALLER_RTT_SECONDS = 2.0, 60.0
 """The ping interval and the round-trip interval for a "caller": a non-member that dialled this
@@ -128,9 +128,9 @@ class BoundedYamux(Yamux):
         """The peer's address, if the connection was made by hole punching (`punch.py`)."""
         self.last_heard = trio.current_time()
         self.activity = Activity()
-        self._excused_at = -math.inf
+        self._rested_at = -math.inf
         """The last time at which the connection rested, and the peer owed no sign of life."""
-        self._doubted_at = -math.inf
+        self._probed_at = -math.inf
         self.ended_because = ""
         self.find_pace: Callable[[], Pace | None] = lambda: None
         """Returns the rate limiter for reading from this peer; None for a member."""
@@ -145,13 +145,13 @@ class BoundedYamux(Yamux):
         self._is_idle = False
         self._idle_pings = RateLimit(IDLE_PINGS_PER_SECOND_MAX, IDLE_PINGS_BURST_MAX)
         self._replies = bytearray()
-        self._rest = memoryview(b"")
+        self._unwritten = memoryview(b"")
         """The bytes that `write_now` could not write. They go out before any others."""
         self._reply_due = trio.Event()
-        self._inbound_open = self._opened = 0
-        self._opening = RateLimit(STREAMS_PER_SECOND_MAX, STREAMS_BURST_MAX)
+        self._inbound_open = self._opened_this_turn = 0
+        self._stream_rate_limit = RateLimit(STREAMS_PER_SECOND_MAX, STREAMS_BURST_MAX)
         self._broken = False
-        self._received_bytes = self._received_on = 0
+        self._received_bytes = self._last_data_stream_id = 0
         """The bytes of data since the last `_confirm_bulk`, and the id of the latest's stream."""
         self._awaited_ping = 0
         self._ping_sent_at = 0.0
@@ -165,20 +165,20 @@ class BoundedYamux(Yamux):
                 nursery.start_soon(self._watch)
                 self._established = True
                 self.event_started.set()
-                await self._pump()
+                await self._read_frames()
                 nursery.cancel_scope.cancel()
         finally:
             self.event_started.set()
             with shield_for(TEARDOWN_SECONDS_MAX):
                 await self._teardown()
 
-    async def _pump(self) -> None:
+    async def _read_frames(self) -> None:
         buffer = bytearray()
         try:
             while not (self._broken or self.event_shutting_down.is_set()):
                 buffer += await self._wire.read(self.find_pace())
                 if isinstance(self._wire, DirectWire) and (pace := self.find_pace()) is not None:
-                    await self._stay_idle(self._wire, buffer, pace)
+                    await self._wait_while_idle(self._wire, buffer, pace)
                 if (pace := self.find_pace()) is None:
                     self._parse(buffer)
                 else:
@@ -213,15 +213,15 @@ class BoundedYamux(Yamux):
             self._parse(buffer)
             self.last_heard = now
 
-    async def _stay_idle(self, wire: DirectWire, buffer: bytearray, pace: Pace) -> None:
+    async def _wait_while_idle(self, wire: DirectWire, buffer: bytearray, pace: Pace) -> None:
         """Let the shared poller answer an idle peer's pings; return when other data arrives."""
 
         def read(now: float) -> None:
             buffer.extend(wire.read_now(pace))
-            if not self._take_pings(buffer, now):
+            if not self._handle_pings(buffer, now):
                 polled.end()
 
-        if self._take_pings(buffer, trio.current_time()) and not self._broken:
+        if self._handle_pings(buffer, trio.current_time()) and not self._broken:
             polled = self._polled = Polled(wire.fileno(), read, lambda: None)
             self._is_idle = True
             try:
@@ -230,7 +230,7 @@ class BoundedYamux(Yamux):
                 self._is_idle = False
                 self._polled = None
 
-    def _take_pings(self, buffer: bytearray, now: float) -> bool:
+    def _handle_pings(self, buffer: bytearray, now: float) -> bool:
         """Handle and remove the pings and pongs at the start of `buffer`, within a rate limit.
 
         Returns True if that emptied the buffer.
@@ -261,9 +261,11 @@ class BoundedYamux(Yamux):
             await pace.wait(READ_SECONDS)
             started = time.thread_time()
             size = len(buffer)
-            self._opened = 0
+            self._opened_this_turn = 0
             has_more = self._parse(buffer, TURN_FRAMES_MAX)
-            estimated_s = (size - len(buffer)) * BYTE_SECONDS + self._opened * STREAM_SECONDS
+            estimated_s = (
+                size - len(buffer)
+            ) * BYTE_SECONDS + self._opened_this_turn * STREAM_SECONDS
             pace.owe(time.thread_time() - started + estimated_s)
 
     def _parse(self, buffer: bytearray, frames_left: float = math.inf) -> bool:
@@ -292,7 +294,7 @@ class BoundedYamux(Yamux):
                 if length:
                     stream.recv_window -= length
                     self._received_bytes += length
-                    self._received_on = stream_id
+                    self._last_data_stream_id = stream_id
                     self.activity.note_read()
                     stream.accept(bytes(buffer[start:offset]))
                 if flags:
@@ -337,13 +339,13 @@ class BoundedYamux(Yamux):
         is_limited = self.find_pace() is not None
         open_max = OTHERS_STREAMS_MAX if is_limited else INBOUND_STREAMS_MAX
         is_full = max(self._inbound_open, waiting) >= open_max
-        if is_full or (is_limited and not self._opening.take(trio.current_time())):
+        if is_full or (is_limited and not self._stream_rate_limit.take(trio.current_time())):
             self.reply(TYPE_WINDOW_UPDATE, FLAG_RST, stream_id, 0)
             return
         stream = BoundedStream(stream_id, self, False)
         self.new_stream_send_channel.send_nowait(stream)
         self._inbound_open += 1
-        self._opened += 1
+        self._opened_this_turn += 1
         self.streams[stream_id] = stream
         self.reply(TYPE_WINDOW_UPDATE, FLAG_ACK, stream_id, 0)
 
@@ -374,16 +376,16 @@ class BoundedYamux(Yamux):
                 return  # the reading task sees the closed socket and ends the connection
 
     def can_write_now(self) -> bool:
-        return not (self._broken or self._rest or self._replies or self._write_lock.locked())
+        return not (self._broken or self._unwritten or self._replies or self._write_lock.locked())
 
     def write_now(self, data: bytes) -> None:
         """Write a frame, after `can_write_now`. The reply task writes any remainder."""
         try:
-            self._rest = self._wire.write_now(data)
+            self._unwritten = self._wire.write_now(data)
         except OSError as error:
             self.ended_because = self.ended_because or f"write failed: {error}"
             self.abort()
-        if self._rest:
+        if self._unwritten:
             self._reply_due.set()
 
     async def _write_frame(self, data: bytes, seconds_max: float = WRITE_SECONDS_MAX) -> None:
@@ -398,11 +400,11 @@ class BoundedYamux(Yamux):
                 self._replies.clear()
             if self._broken:
                 raise ConnectionClosedError("the connection is closed")
-            if self._rest:
+            if self._unwritten:
                 await self._write_rest(seconds_max)
             if data:
-                self._rest = self._wire.write_now(data)
-            if self._rest:
+                self._unwritten = self._wire.write_now(data)
+            if self._unwritten:
                 await self._write_rest(seconds_max)
         except ConnectionClosedError as error:
             self.ended_because = self.ended_because or str(error)
@@ -417,10 +419,10 @@ class BoundedYamux(Yamux):
     async def _write_rest(self, seconds_max: float) -> None:
         # Half a Noise message would spoil all that follow, so cancelling waits for the end.
         with shield_for(seconds_max) as scope:
-            await self._wire.write_rest(self._rest)
+            await self._wire.write_rest(self._unwritten)
         if scope.cancelled_caught:
             raise ConnectionClosedError(f"the peer read no data for {seconds_max} s")
-        self._rest = memoryview(b"")
+        self._unwritten = memoryview(b"")
 
     async def _watch(self) -> None:
         phase = self.peer_id.to_bytes()[-1] % _CALLER_PHASES / _CALLER_PHASES
@@ -440,12 +442,12 @@ class BoundedYamux(Yamux):
                 self.activity.wake(now)
             self.activity.update(now)
             if self.activity.is_resting(now) and not self._awaits_answer():
-                self._excused_at = now
+                self._rested_at = now
                 spare_s = 0 if self.is_initiator_value else _RESTING_SPARE_SECONDS
                 ping_interval_s = _RESTING_PING_SECONDS + spare_s
                 rtt_interval_s = _CALLER_RTT_SECONDS
-            if self._doubted_at > self.last_heard:
-                silence_max_s = _DOUBT_SECONDS
+            if self._probed_at > self.last_heard:
+                silence_max_s = _PROBE_SECONDS
             if self.measure_silence() > silence_max_s:
                 self.ended_because = f"silent for {silence_max_s:.0f} s"
                 logger.info(
@@ -474,7 +476,7 @@ class BoundedYamux(Yamux):
 
     def measure_silence(self) -> float:
         """The seconds for which the peer has been silent, apart from those of a rest."""
-        return trio.current_time() - max(self.last_heard, self._excused_at)
+        return trio.current_time() - max(self.last_heard, self._rested_at)
 
     def _confirm_bulk(self) -> None:
         """Send an empty window update to a peer that is sending much data.
@@ -482,7 +484,7 @@ class BoundedYamux(Yamux):
         On a slow line the peer's pings queue behind its data, so it would take this node for dead.
         """
         if self._received_bytes >= _BULK_BYTES:
-            self.reply(TYPE_WINDOW_UPDATE, 0, self._received_on, 0)
+            self.reply(TYPE_WINDOW_UPDATE, 0, self._last_data_stream_id, 0)
         self._received_bytes = 0
 
     def expect_more(self, size: int) -> None:
@@ -496,10 +498,10 @@ class BoundedYamux(Yamux):
         if self.measure_silence() > SILENCE_SECONDS_MAX:
             self.ended_because = "silent, and the peer has connected again"
             self.abort()
-        elif now - self.last_heard > SILENCE_SECONDS_MAX and self._doubted_at < self.last_heard:
+        elif now - self.last_heard > SILENCE_SECONDS_MAX and self._probed_at < self.last_heard:
             # The connection rests, so its silence proves nothing yet.
-            self._doubted_at = now
-            self._excused_at = now
+            self._probed_at = now
+            self._rested_at = now
             self.ping(now)
 
     def ping(self, now: float) -> None:

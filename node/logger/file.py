@@ -28,47 +28,51 @@ LOG_FILES_KEPT = 1
 """The number of rotated log files kept besides the current one."""
 
 
-class _Log(logging.handlers.RotatingFileHandler):
+class _LogHandler(logging.handlers.RotatingFileHandler):
     """Formats each record once, and writes it to the node's log file and to standard error."""
 
     def __init__(self, path: Path, stderr: TextIO | None, terminal: Terminal | None = None) -> None:
         super().__init__(path, maxBytes=LOG_BYTES_MAX, backupCount=LOG_FILES_KEPT, delay=True)
-        self._error = stderr
+        self._stderr = stderr
         self._terminal = terminal
-        self._room = 0.0
+        self._bytes_left = 0.0
         """The bytes that still fit in the file before it is rotated."""
-        self.is_holding = self._is_failing = False
-        self._held: list[logging.LogRecord] = []
+        self.is_buffering = self._is_failing = False
+        self._buffered: list[logging.LogRecord] = []
 
     def _open(self) -> io.TextIOWrapper:
         flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC | os.O_NOFOLLOW
         descriptor = os.open(self.baseFilename, flags, PRIVATE_MODE)
         status = os.fstat(descriptor)
-        self._room = self.maxBytes - status.st_size if stat.S_ISREG(status.st_mode) else math.inf
+        self._bytes_left = (
+            self.maxBytes - status.st_size if stat.S_ISREG(status.st_mode) else math.inf
+        )
         return io.TextIOWrapper(open(descriptor, "ab"), encoding="utf-8", errors="replace")
 
     def emit(self, record: logging.LogRecord) -> None:
-        self._held.append(record)
-        if not self.is_holding or len(self._held) >= HELD_LINES_MAX:
-            self.write_held()
+        self._buffered.append(record)
+        if not self.is_buffering or len(self._buffered) >= HELD_LINES_MAX:
+            self.write_buffered()
 
-    def write_held(self) -> None:
+    def write_buffered(self) -> None:
         """Write the buffered records. If one destination fails, the other still gets the lines."""
-        records = self._held
-        self._held = []
+        records = self._buffered
+        self._buffered = []
         formatted = list(map(self._make_line, records))
         stderr_text = file_text = "".join(formatted)
         if self._terminal is not None and not self._is_failing:
-            stderr_text = "".join(map(self._terminal.tell, itertools.compress(records, formatted)))
-        for write, text in ((self._write_file, file_text), (self._write_error, stderr_text)):
+            stderr_text = "".join(
+                map(self._terminal.format_line, itertools.compress(records, formatted))
+            )
+        for write, text in ((self._write_file, file_text), (self._write_stderr, stderr_text)):
             try:
                 if text:
                     write(text)
             except (OSError, ValueError) as error:  # a logging failure must not stop the node
                 if write == self._write_file:
-                    self._tell_failure(error)
+                    self._report_failure(error)
 
-    def _tell_failure(self, error: Exception) -> None:
+    def _report_failure(self, error: Exception) -> None:
         """Report on standard error that the file cannot be written, once until it works again."""
         stream = self.stream
         self.stream = None
@@ -91,7 +95,7 @@ class _Log(logging.handlers.RotatingFileHandler):
                 extra=about("log_not_written"),
             )
             with contextlib.suppress(OSError, ValueError):
-                self._write_error(self._make_line(record))
+                self._write_stderr(self._make_line(record))
 
     def _make_line(self, record: logging.LogRecord) -> str:
         try:
@@ -104,10 +108,10 @@ class _Log(logging.handlers.RotatingFileHandler):
         if self.stream is None:
             self.stream = self._open()
         size = len(line.encode(errors="replace"))
-        if size > self._room:
+        if size > self._bytes_left:
             self.doRollover()
             self.stream = self._open()
-        self._room -= size
+        self._bytes_left -= size
         self.stream.write(line)
         self.stream.flush()
         self._is_failing = False
@@ -124,32 +128,32 @@ class _Log(logging.handlers.RotatingFileHandler):
         finally:
             self.release()
 
-    def _write_error(self, line: str) -> None:
-        if self._error is not None:
-            self._error.write(line)
-            self._error.flush()
+    def _write_stderr(self, line: str) -> None:
+        if self._stderr is not None:
+            self._stderr.write(line)
+            self._stderr.flush()
 
 
 def reopen_log() -> None:
     """Reopen the node's log file, after a tool such as logrotate has moved it."""
     for handler in logging.getLogger().handlers:
-        if isinstance(handler, _Log):
+        if isinstance(handler, _LogHandler):
             handler.reopen()
 
 
 @contextlib.contextmanager
 def write_together() -> Iterator[None]:
     """Buffer the lines logged in the block, and write them together. The block must not wait."""
-    logs = [handler for handler in logging.root.handlers if isinstance(handler, _Log)]
+    logs = [handler for handler in logging.root.handlers if isinstance(handler, _LogHandler)]
     for log in logs:
-        log.is_holding = True
+        log.is_buffering = True
     try:
         yield
     finally:
         for log in logs:
             with log.lock or contextlib.nullcontext():
-                log.is_holding = False
-                log.write_held()
+                log.is_buffering = False
+                log.write_buffered()
 
 
 @contextlib.contextmanager
@@ -160,7 +164,7 @@ def keep_log(home: Home, log: Log, *, is_calm: bool = False) -> Iterator[None]:
     standard error gets only the lines that concern the node's owner.
     """
     stderr = None if _is_standard_error(home.log_path) else sys.stderr
-    handler = _Log(home.log_path, stderr, Terminal(home.log_path) if is_calm else None)
+    handler = _LogHandler(home.log_path, stderr, Terminal(home.log_path) if is_calm else None)
     handler.setFormatter(make_formatter(log.format, home.load_peer_id()))
     handler.addFilter(ForeignRecords())
     handler.addFilter(OwnRecords(log.lines_per_minute_max))

@@ -24,7 +24,7 @@ class ForeignRecords(logging.Filter):
     def __init__(self, clock_s: Callable[[], float] = time.monotonic) -> None:
         super().__init__()
         self._clock_s = clock_s
-        self._window_s = float("-inf")
+        self._window_start_s = float("-inf")
         self._passed = 0
         self._dropped = 0
 
@@ -32,8 +32,8 @@ class ForeignRecords(logging.Filter):
         if record.name.partition(".")[0] not in FOREIGN:
             return True
         now_s = self._clock_s()
-        if now_s - self._window_s >= 60:
-            self._window_s = now_s
+        if now_s - self._window_start_s >= 60:
+            self._window_start_s = now_s
             self._passed = 0
         if self._passed >= RECORDS_PER_MINUTE_MAX:
             self._dropped += 1
@@ -61,14 +61,14 @@ class OwnRecords(logging.Filter):
     ) -> None:
         """A `lines_per_minute_max` of 0 means no limit."""
         super().__init__()
-        self._max = lines_per_minute_max
+        self._lines_max = lines_per_minute_max
         self._clock_s = clock_s
-        self._window_s = float("-inf")
+        self._window_start_s = float("-inf")
         self._passed: dict[str, int] = {}
         self._dropped: dict[str, int] = {}
 
     def filter(self, record: logging.LogRecord) -> bool:
-        if not self._max or record.name.partition(".")[0] in FOREIGN:
+        if not self._lines_max or record.name.partition(".")[0] in FOREIGN:
             return True
         event = read_event(record)
         if self.drop(event):
@@ -82,10 +82,10 @@ class OwnRecords(logging.Filter):
     def drop(self, event: str) -> bool:
         """Whether a line of this event is over the limit. If so, it is counted as dropped."""
         now_s = self._clock_s()
-        if now_s - self._window_s >= 60:
-            self._window_s = now_s
+        if now_s - self._window_start_s >= 60:
+            self._window_start_s = now_s
             self._passed.clear()
-        is_over = 0 < self._max <= self._passed.get(event, 0)
+        is_over = 0 < self._lines_max <= self._passed.get(event, 0)
         if is_over and (event in self._dropped or len(self._dropped) < EVENTS_MAX):
             self._dropped[event] = self._dropped.get(event, 0) + 1
             return True

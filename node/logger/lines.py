@@ -65,7 +65,7 @@ class JsonLines(_Lines):
         }
         for name, value in record.__dict__.get(FIELDS, {}).items():
             if value is not None:
-                line.setdefault(name, _plain(value))
+                line.setdefault(name, _to_json_value(value))
         line["message"] = read_message(record)
         if record.exc_info:
             line["traceback"] = self._read_traceback(record)
@@ -86,7 +86,7 @@ class TextLines(_Lines):
             elif type(value) is bytes and value:
                 parts.append(f"{name}={value.hex()}")
             elif value is not None:
-                parts.append(f"{name}={_render(_plain(value))}")
+                parts.append(f"{name}={_render(_to_json_value(value))}")
         line = " ".join(parts)
         if record.exc_info:
             line += "".join(f"\n{escape(row)}" for row in self._read_traceback(record).split("\n"))
@@ -122,11 +122,11 @@ def escape(text: str) -> str:
     )
 
 
-def _plain(value: Any) -> Any:
+def _to_json_value(value: Any) -> Any:
     if isinstance(value, bytes):
         return value.hex()
     if isinstance(value, (list, tuple)):
-        items = [_plain(item) for item in value[:IDS_MAX]]
+        items = [_to_json_value(item) for item in value[:IDS_MAX]]
         if len(value) > IDS_MAX:
             return [*items, f"and {len(value) - IDS_MAX} more"]
         return items

@@ -9,12 +9,12 @@ from node.logger.filter import FOREIGN
 from node.logger.lines import FIELDS, TextLines, escape, read_event, read_message
 
 _WINDOW_SECONDS = 600
-_REPEATS = 5
+_REPEATS_MAX = 5
 """The most lines of one event and level that are shown in one window."""
-_NEWS = frozenset(
+_NOTICE_EVENTS = frozenset(
     {"capability_back", "credits_sent_home", "hook_back", "invitation_returned", "not_dialable"}
 )
-_LINKS = {"link_up": "connected", "link_down": "disconnected"}
+_CONNECTION_EVENTS = {"link_up": "connected", "link_down": "disconnected"}
 
 
 class Terminal:
@@ -22,11 +22,11 @@ class Terminal:
 
     def __init__(self, log_path: Path) -> None:
         self._log_path = log_path
-        self._since_s = 0.0
-        self._seen: Counter[tuple[str, int]] = Counter()
+        self._window_start_s = 0.0
+        self._counts: Counter[tuple[str, int]] = Counter()
         self._runs = 0
 
-    def tell(self, record: logging.LogRecord) -> str:
+    def format_line(self, record: logging.LogRecord) -> str:
         """The line to show for a record, with its newline; empty if the record is not shown."""
         event = read_event(record)
         is_run = event == "capability_ended"
@@ -34,14 +34,14 @@ class Terminal:
             self._runs += 1
         if not (text := self._describe(record, event)):
             return ""
-        if abs(record.created - self._since_s) >= _WINDOW_SECONDS:
-            self._since_s = record.created
-            self._seen.clear()
-        self._seen[event, record.levelno] += 1
-        count = self._seen[event, record.levelno]
-        if count > (1 if is_run else _REPEATS):
+        if abs(record.created - self._window_start_s) >= _WINDOW_SECONDS:
+            self._window_start_s = record.created
+            self._counts.clear()
+        self._counts[event, record.levelno] += 1
+        count = self._counts[event, record.levelno]
+        if count > (1 if is_run else _REPEATS_MAX):
             return ""
-        hint = f" (more of these: {self._log_path})" if count == _REPEATS else ""
+        hint = f" (more of these: {self._log_path})" if count == _REPEATS_MAX else ""
         return f"{time.strftime('%H:%M:%S', time.localtime(record.created))} {text}{hint}\n"
 
     def _describe(self, record: logging.LogRecord, event: str) -> str:
@@ -55,9 +55,9 @@ class Terminal:
             return f"ready: the node runs until Ctrl-C; its full log is {self._log_path}"
         if event == "capability_ended":
             return f"running tasks: {self._runs} done since the start"
-        if event in _LINKS:
-            return f"peer {record.__dict__[FIELDS]['peer']} {_LINKS[event]}"
-        return escape(read_message(record)) if event in _NEWS else ""
+        if event in _CONNECTION_EVENTS:
+            return f"peer {record.__dict__[FIELDS]['peer']} {_CONNECTION_EVENTS[event]}"
+        return escape(read_message(record)) if event in _NOTICE_EVENTS else ""
 
 
 def _format_whole(record: logging.LogRecord) -> str:

@@ -26,11 +26,11 @@ _client_listeners: set[Any] = set()
 def install(client_listener: socket.socket) -> None:
     """Patch all listeners of this process. `client_listener` is the local API's."""
     _client_listeners.add(client_listener.getsockname())
-    trio.SocketListener.accept = _accept_with_room  # type: ignore[method-assign]
+    trio.SocketListener.accept = _accept_when_descriptors_free  # type: ignore[method-assign]
     TCPServer._read_data = _read_to_end  # type: ignore[method-assign]
 
 
-async def _accept_with_room(self: trio.SocketListener) -> trio.SocketStream:
+async def _accept_when_descriptors_free(self: trio.SocketListener) -> trio.SocketStream:
     """Accept once enough descriptors are free. Connections wait in the kernel's queue meanwhile."""
     is_for_clients = self.socket.getsockname() in _client_listeners
     await open_files.wait_for_room(CLIENTS_KEPT if is_for_clients else PEERS_KEPT)

@@ -12,7 +12,7 @@ from node.problem import Problem
 FULL_BYTES = 1 << 20
 """A disk with less free space counts as full: SQLite's auxiliary files no longer fit."""
 
-_OFTEN = {
+_KIND_BY_ERRNO = {
     errno.ENOSPC: "full",
     errno.EDQUOT: "full",
     errno.EROFS: "read-only",
@@ -20,7 +20,7 @@ _OFTEN = {
     errno.EPERM: "forbidden",
     errno.EIO: "failing",
 }
-_SQLITE = {
+_KIND_BY_SQLITE_CODE = {
     sqlite3.SQLITE_FULL: "full",
     sqlite3.SQLITE_READONLY: "forbidden",
     sqlite3.SQLITE_PERM: "forbidden",
@@ -29,7 +29,7 @@ _SQLITE = {
     sqlite3.SQLITE_CORRUPT: "damaged",
     sqlite3.SQLITE_NOTADB: "damaged",
 }
-_WORDS = {
+_REASON_AND_REMEDY = {
     "full": ("the disk is full", "make room there and repeat it; nothing was lost"),
     "read-only": (
         "the disk is read-only",
@@ -42,7 +42,7 @@ _WORDS = {
     "failing": ("the disk fails", "look at the system log, and copy the home to another disk"),
     "damaged": ("the file is damaged", ""),
 }
-_DAMAGED = {
+_DAMAGE_REMEDIES = {
     "ledger": "move it away with its -wal and -shm and start: the node fetches it again from its "
     "peers",
     "votes": "do not start this node: restore a backup into a new home",
@@ -59,10 +59,10 @@ def explain(error: OSError | sqlite3.Error, path: Path) -> tuple[str, str]:
     if kind is None:
         system_message = error.strerror if isinstance(error, OSError) else None
         return system_message or str(error), ""
-    reason, remedy = _WORDS[kind]
+    reason, remedy = _REASON_AND_REMEDY[kind]
     if kind == "damaged":
         reason = f"{reason} ({error})"
-        remedy = _DAMAGED.get(path.name.split(".")[0], "")
+        remedy = _DAMAGE_REMEDIES.get(path.name.split(".")[0], "")
     return reason, remedy
 
 
@@ -73,9 +73,9 @@ def describe(error: OSError | sqlite3.Error, path: Path) -> str:
 
 def _classify(error: OSError | sqlite3.Error, path: Path) -> str | None:
     if isinstance(error, OSError):
-        return _OFTEN.get(error.errno or 0)
+        return _KIND_BY_ERRNO.get(error.errno or 0)
     # The low byte is SQLite's primary result code; the rest only refines it.
-    kind = _SQLITE.get((getattr(error, "sqlite_errorcode", None) or 0) & 0xFF)
+    kind = _KIND_BY_SQLITE_CODE.get((getattr(error, "sqlite_errorcode", None) or 0) & 0xFF)
     if kind in ("failing", "forbidden"):
         with contextlib.suppress(OSError):
             disk = os.statvfs(path.parent)

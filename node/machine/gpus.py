@@ -7,18 +7,18 @@ from contextvars import ContextVar
 from itertools import takewhile
 from pathlib import Path
 
-VISIBLE = "CUDA_VISIBLE_DEVICES"
+VISIBLE_DEVICES_VARIABLE = "CUDA_VISIBLE_DEVICES"
 DEVICES = Path("/dev")
-GIVEN_GPUS: ContextVar[tuple[str, ...]] = ContextVar("given_gpus", default=())
+ASSIGNED_GPUS: ContextVar[tuple[str, ...]] = ContextVar("given_gpus", default=())
 """The CUDA names of the GPUs given to the run in the current trio task."""
 
 
 def list_gpus() -> list[str]:
     """The devices as CUDA names them. The node's own CUDA_VISIBLE_DEVICES narrows them."""
     installed = [str(number) for number, _ in enumerate(DEVICES.glob("nvidia[0-9]*"))]
-    if not installed or VISIBLE not in os.environ:
+    if not installed or VISIBLE_DEVICES_VARIABLE not in os.environ:
         return installed
-    requested = (name.strip() for name in os.environ[VISIBLE].split(","))
+    requested = (name.strip() for name in os.environ[VISIBLE_DEVICES_VARIABLE].split(","))
     # CUDA ignores everything from the first invalid entry on.
     valid = takewhile(
         lambda name: name in installed or name.startswith(("GPU-", "MIG-")), requested
@@ -31,5 +31,5 @@ def make_gpu_environment() -> dict[str, str]:
 
     It is empty if the run was given none.
     """
-    assigned = GIVEN_GPUS.get()
-    return {VISIBLE: ",".join(assigned)} if assigned else {}
+    assigned = ASSIGNED_GPUS.get()
+    return {VISIBLE_DEVICES_VARIABLE: ",".join(assigned)} if assigned else {}

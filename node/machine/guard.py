@@ -31,7 +31,7 @@ share. A negative value is minus the number of a signal to forward to the progra
 """
 CANNOT_RUN = 126
 """The exit code that shells use for a program that cannot be run."""
-PASSED_ON = (
+FORWARDED_SIGNALS = (
     signal.SIGINT,
     signal.SIGTERM,
     signal.SIGHUP,
@@ -43,7 +43,7 @@ PASSED_ON = (
 
 The starter blocks them while it starts the guard.
 """
-_STOPPING = (signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU)
+_STOP_SIGNALS = (signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU)
 _IGNORED_BY_PYTHON = (signal.SIGPIPE, signal.SIGXFSZ)
 SAME_SIGNAL_S = 1.0
 """If the witness and the starter get the same signal within this time, the signal is taken to have
@@ -58,84 +58,86 @@ class _Witness:
     """
 
     def __init__(self) -> None:
-        self._line, child_end = socket.socketpair()
+        self._socket, child_end = socket.socketpair()
         self.pid = os.fork()
         if not self.pid:
             try:
-                self._line.close()
+                self._socket.close()
                 while ping := child_end.recv(1):
                     child_end.send(ping)
             finally:
                 os._exit(0)
         child_end.close()
-        self._line.settimeout(SAME_SIGNAL_S)
+        self._socket.settimeout(SAME_SIGNAL_S)
 
     def catch_up(self) -> None:
         """Wait until the witness has written all signals that it got so far."""
         with suppress(OSError):  # the witness is stopped or dead
-            self._line.send(b"?")
-            self._line.recv(4_096)
+            self._socket.send(b"?")
+            self._socket.recv(4_096)
 
 
 class _Guard:
     def __init__(self, starter_fd: int) -> None:
-        self._starter = starter_fd
-        self._until = 0.0
+        self._starter_fd = starter_fd
+        self._deadline = 0.0
         self._session = os.getsid(0)
         self._group = os.getpgrp()
-        self._heard: dict[int, float] = {}
-        self._woken, wakeup_write_fd = os.pipe()
-        for descriptor in (self._woken, wakeup_write_fd):
+        self._signal_times: dict[int, float] = {}
+        self._wakeup_fd, wakeup_write_fd = os.pipe()
+        for descriptor in (self._wakeup_fd, wakeup_write_fd):
             os.set_blocking(descriptor, False)
         os.set_inheritable(starter_fd, False)
         signal.set_wakeup_fd(wakeup_write_fd, warn_on_full_buffer=False)
         signal.signal(signal.SIGCHLD, lambda *_: None)
-        for signum in list_unignored((*PASSED_ON, *_STOPPING)):
+        for signum in list_unignored((*FORWARDED_SIGNALS, *_STOP_SIGNALS)):
             signal.signal(signum, lambda *_: None)  # unlike SIG_IGN, no program inherits this
-        signal.pthread_sigmask(signal.SIG_UNBLOCK, PASSED_ON)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, FORWARDED_SIGNALS)
 
     def run(self, command: list[str]) -> int:
         """Run the program, and return its exit code as a shell would report it."""
-        while self._until <= time.monotonic() or select.select([self._starter], [], [], 0)[0]:
-            if early_signal := self._listen():  # messages sent while this process was starting
+        while self._deadline <= time.monotonic() or select.select([self._starter_fd], [], [], 0)[0]:
+            if (
+                early_signal := self._read_message()
+            ):  # messages sent while this process was starting
                 return 128 + early_signal
         adopt_orphans()
         witness = _Witness()
         self._note_signals()
-        self._heard.clear()  # these signals came before the program existed
+        self._signal_times.clear()  # these signals came before the program existed
         program = _start(command)
         while (code := _reap(program)) is None:
-            left_s = max(0.0, self._until - time.monotonic())
-            ready, _, _ = select.select([self._starter, self._woken], [], [], left_s)
+            left_s = max(0.0, self._deadline - time.monotonic())
+            ready, _, _ = select.select([self._starter_fd, self._wakeup_fd], [], [], left_s)
             self._note_signals()
-            if (self._starter in ready or not left_s) and (signum := self._listen()):
-                self._pass_on(signum, program, witness)
+            if (self._starter_fd in ready or not left_s) and (signum := self._read_message()):
+                self._forward_signal(signum, program, witness)
         kill_descendants(lambda pid: os.getsid(pid) == self._session)  # spares daemons
         with suppress(ChildProcessError):
             os.waitpid(witness.pid, 0)
         return code if code >= 0 else 128 - code
 
-    def _listen(self) -> int:
+    def _read_message(self) -> int:
         """Read one message from the starter: return a signal's number, or 0 for a new deadline.
 
         Kills the program and the guard if no message comes in time.
         """
-        left_s = max(0.0, self._until - time.monotonic())
-        ready, _, _ = select.select([self._starter], [], [], left_s)
-        data = os.read(self._starter, UNTIL.size) if ready else b""
+        left_s = max(0.0, self._deadline - time.monotonic())
+        ready, _, _ = select.select([self._starter_fd], [], [], left_s)
+        data = os.read(self._starter_fd, UNTIL.size) if ready else b""
         if not data:
-            _end_all()
+            _kill_all()
         (message,) = UNTIL.unpack(data)
         if message < 0:
             return int(-message)
-        self._until = message
+        self._deadline = message
         return 0
 
     def _note_signals(self) -> None:
         with suppress(BlockingIOError):
-            self._heard |= dict.fromkeys(os.read(self._woken, 4_096), time.monotonic())
+            self._signal_times |= dict.fromkeys(os.read(self._wakeup_fd, 4_096), time.monotonic())
 
-    def _pass_on(self, signum: int, program: int, witness: _Witness) -> None:
+    def _forward_signal(self, signum: int, program: int, witness: _Witness) -> None:
         """Forward a signal to the program and its descendants.
 
         Processes in the program's own group, if it has made one, are signalled. Those in the
@@ -147,7 +149,7 @@ class _Guard:
         groups = {self._group}
         with suppress(ProcessLookupError):
             groups.add(os.getpgid(program))
-        if time.monotonic() - self._heard.pop(signum, -SAME_SIGNAL_S) < SAME_SIGNAL_S:
+        if time.monotonic() - self._signal_times.pop(signum, -SAME_SIGNAL_S) < SAME_SIGNAL_S:
             groups.remove(self._group)
         signal_each(list_descendants([witness.pid]), signum, lambda pid: os.getpgid(pid) in groups)
 
@@ -159,10 +161,15 @@ def list_unignored(numbers: tuple[signal.Signals, ...]) -> list[signal.Signals]:
 def _start(command: list[str]) -> int:
     """Fork the program, and return its id. The guard leaves the session before the program runs."""
     gate_read_fd, gate_write_fd = os.pipe()
-    mask = signal.pthread_sigmask(signal.SIG_BLOCK, PASSED_ON)  # until the fork resets its handlers
+    mask = signal.pthread_sigmask(
+        signal.SIG_BLOCK, FORWARDED_SIGNALS
+    )  # until the fork resets its handlers
     if not (program := os.fork()):
         try:
-            for signum in (*list_unignored((*PASSED_ON, *_STOPPING)), *_IGNORED_BY_PYTHON):
+            for signum in (
+                *list_unignored((*FORWARDED_SIGNALS, *_STOP_SIGNALS)),
+                *_IGNORED_BY_PYTHON,
+            ):
                 signal.signal(signum, signal.SIG_DFL)
             signal.pthread_sigmask(signal.SIG_SETMASK, mask)
             os.close(gate_write_fd)
@@ -193,7 +200,7 @@ def _reap(program: int) -> int | None:
             return os.waitstatus_to_exitcode(status)
 
 
-def _end_all() -> NoReturn:
+def _kill_all() -> NoReturn:
     kill_descendants()
     signal.raise_signal(signal.SIGKILL)
     raise AssertionError("SIGKILL ends a process")

@@ -32,8 +32,8 @@ class HeldTime:
         self._processes: list[str] = []
         self._read_threads()
         self._ran_ns = self._waited_ns = 0
-        self._ticks_before = self._count_ticks()
-        self._ticked_ns = 0
+        self._initial_ticks = self._count_ticks()
+        self._process_cpu_ns = 0
         self._began_ns = time.monotonic_ns()
 
     def read_s(self, frozen_s: float = 0.0) -> float:
@@ -47,9 +47,9 @@ class HeldTime:
             ran_before_ns, waited_before_ns = before.get(thread, (0, 0))
             self._ran_ns += ran_ns - ran_before_ns
             self._waited_ns += waited_ns - waited_before_ns
-        process_cpu_ns = (self._count_ticks() - self._ticks_before) * _TICK_NS
-        self._ticked_ns = max(self._ticked_ns, process_cpu_ns)
-        used_ns = max(self._ran_ns, self._ticked_ns)
+        process_cpu_ns = (self._count_ticks() - self._initial_ticks) * _TICK_NS
+        self._process_cpu_ns = max(self._process_cpu_ns, process_cpu_ns)
+        used_ns = max(self._ran_ns, self._process_cpu_ns)
         elapsed_ns = time.monotonic_ns() - self._began_ns - 1e9 * frozen_s
         unserved_ns = elapsed_ns - used_ns / self._cores
         return max(0, min(self._waited_ns, unserved_ns)) / 1e9
@@ -57,7 +57,7 @@ class HeldTime:
     @property
     def cpu_s(self) -> float:
         """The CPU time that the processes had used at the last reading."""
-        return max(self._ran_ns, self._ticked_ns) / 1e9
+        return max(self._ran_ns, self._process_cpu_ns) / 1e9
 
     def list_thread_ids(self) -> list[int]:
         """The threads that the last reading has found, parents first."""

@@ -16,7 +16,7 @@ LIMIT_MAX = 65_536
 """The highest limit that the node requests; it has no use for more."""
 KEPT_SHARE, KEPT_MAX = 4, 256
 """The node's reserve is a quarter of the limit, but at most KEPT_MAX descriptors."""
-_MACOS_MAX = 10_240
+_MACOS_LIMIT_MAX = 10_240
 _OWN_FILES = 1_024
 _SPARE_SHARE = 8
 LOOK_SECONDS = 0.1
@@ -24,7 +24,7 @@ LOOK_SECONDS = 0.1
 TOLD_SECONDS = 60.0
 """How long the alarm stays on after a shortage."""
 
-_short_at = float("-inf")
+_last_shortage_at = float("-inf")
 
 
 def raise_limit() -> None:
@@ -35,7 +35,7 @@ def raise_limit() -> None:
         try:
             resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
         except ValueError:  # macOS states a higher limit than it grants
-            resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, _MACOS_MAX), hard))
+            resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, _MACOS_LIMIT_MAX), hard))
 
 
 def count_spare() -> int:
@@ -52,7 +52,7 @@ def count_spare() -> int:
 
 def has_room(kept: float = 0.5) -> bool:
     """Whether the free descriptors exceed `kept` times the node's reserve."""
-    global _short_at
+    global _last_shortage_at
     limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
     if limit == resource.RLIM_INFINITY:
         return True
@@ -66,7 +66,7 @@ def has_room(kept: float = 0.5) -> bool:
         open_count = limit
     if limit - open_count > kept * min(KEPT_MAX, limit // KEPT_SHARE):
         return True
-    _short_at = time.monotonic()
+    _last_shortage_at = time.monotonic()
     return False
 
 
@@ -78,7 +78,7 @@ async def wait_for_room(kept: float = 0.5) -> None:
 
 def list_alarms() -> list[str]:
     """The alarm for the node's owner if descriptors were scarce recently; else an empty list."""
-    if time.monotonic() - _short_at > TOLD_SECONDS:
+    if time.monotonic() - _last_shortage_at > TOLD_SECONDS:
         return []
     limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
     alarm = (

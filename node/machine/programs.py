@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 _PROJECT = str(Path(__file__).parents[2])
-_ANY_NAME = frozenset({"*", "__getattr__", "exec", "globals", "locals", "setattr", "vars"})
+_DYNAMIC_DEFINERS = frozenset({"*", "__getattr__", "exec", "globals", "locals", "setattr", "vars"})
 """A module that uses any of these may define names that do not appear in its source."""
 
 
@@ -32,7 +32,7 @@ def find_flaw(target: str | tuple[str, ...], folder: Path) -> str | None:
         status = source.stat()
     except OSError:  # unreadable for now: a run will show any error
         return None
-    return _find_flaw_inside(source, (status.st_mtime_ns, status.st_size), name)
+    return _find_source_flaw(source, (status.st_mtime_ns, status.st_size), name)
 
 
 def find_fault(target: str | tuple[str, ...], folder: Path) -> str | None:
@@ -91,7 +91,7 @@ def _find_module(name: str, folder: Path) -> importlib.machinery.ModuleSpec | No
 
 
 @functools.lru_cache(maxsize=256)  # called every few seconds; `version` changes with the file
-def _find_flaw_inside(source: Path, version: tuple[int, int], name: str) -> str | None:
+def _find_source_flaw(source: Path, version: tuple[int, int], name: str) -> str | None:
     """Why the module cannot have a function `name`, judging by its source; None if it may."""
     try:
         tree = ast.parse(source.read_bytes())
@@ -100,7 +100,7 @@ def _find_flaw_inside(source: Path, version: tuple[int, int], name: str) -> str 
     except (OSError, ValueError, RecursionError):  # a run will show any error
         return None
     names = set(_list_names(tree))
-    if name in names or names & _ANY_NAME:
+    if name in names or names & _DYNAMIC_DEFINERS:
         return None
     return f"{source} has no function {name}"
 

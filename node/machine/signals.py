@@ -6,7 +6,7 @@ from contextlib import AbstractContextManager, contextmanager
 
 from node.machine.interrupts import end_at_once
 
-_STOPS = (signal.SIGINT, signal.SIGTERM)
+_STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
 
 
 @contextmanager
@@ -26,8 +26,8 @@ def stop_on_signal(stop: Callable[[], object]) -> AbstractContextManager[None]:
     """Call `stop` at the first Ctrl-C or SIGTERM. The second one ends the process at once."""
 
     def handle(_: int) -> None:
-        for number in _STOPS:
+        for number in _STOP_SIGNALS:
             signal.signal(number, end_at_once)
         stop()
 
-    return handle_signals(_STOPS, handle)
+    return handle_signals(_STOP_SIGNALS, handle)

@@ -27,7 +27,7 @@ class Turn:
     def __init__(self, allowance_s: float) -> None:
         self._allowance_s = allowance_s
         self._used_s = 0.0
-        self._since_s: float | None = None
+        self._running_since_s: float | None = None
         self.must_end = trio.Event()
         """Set when another buyer is waiting; no further input of this pack is begun in this
         turn.
@@ -42,7 +42,7 @@ class Turn:
         self._is_measuring = False
         self._freeze: Callable[[bool], None] | None = None
         self._thawed = trio.Event()
-        self._frozen_since_s = self._frozen_s = self._held_s = 0.0
+        self._frozen_since_s = self._frozen_s = self._deducted_s = 0.0
 
     @property
     def is_frozen(self) -> bool:
@@ -63,7 +63,7 @@ class Turn:
         else:
             self._frozen_s += trio.current_time() - self._frozen_since_s
             self._thawed.set()
-        self._restart()
+        self._restart_stopwatch()
         if self._freeze is not None:
             self._freeze(is_frozen)
 
@@ -95,17 +95,19 @@ class Turn:
 
         If the buyer waits (`may_freeze`), it also leaves out the time given to `deduct`.
         """
-        held_s = self._held_s if self.may_freeze else 0.0
+        held_s = self._deducted_s if self.may_freeze else 0.0
         return trio.current_time() - self.frozen_s - held_s
 
-    def _restart(self) -> None:
+    def _restart_stopwatch(self) -> None:
         self._used_s = self.used_s
         is_running = self._is_measuring and not self.is_frozen
-        self._since_s = trio.current_time() if is_running else None
+        self._running_since_s = trio.current_time() if is_running else None
 
     @property
     def used_s(self) -> float:
-        return self._used_s + (0 if self._since_s is None else trio.current_time() - self._since_s)
+        return self._used_s + (
+            0 if self._running_since_s is None else trio.current_time() - self._running_since_s
+        )
 
     @property
     def is_over(self) -> bool:
@@ -117,7 +119,7 @@ class Turn:
     def deduct(self, held_s: float) -> None:
         """Leave out time in which the seller's own programs have kept the pack waiting."""
         self._used_s -= held_s
-        self._held_s += held_s
+        self._deducted_s += held_s
 
     def rewind(self, used_s: float) -> None:
         """Reset the watch to an earlier reading, because the later results were discarded."""
@@ -126,9 +128,9 @@ class Turn:
     @contextmanager
     def measure(self) -> Iterator[None]:
         self._is_measuring = True
-        self._restart()
+        self._restart_stopwatch()
         try:
             yield
         finally:
             self._is_measuring = False
-            self._restart()
+            self._restart_stopwatch()

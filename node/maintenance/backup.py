@@ -22,7 +22,7 @@ from identity.errors import EconodeError
 from node.client.unanswered import FOLDER as UNANSWERED_FOLDER
 from node.client.unanswered import Unanswered
 from node.home.folder import Home
-from node.home.names import HEARD_FILE
+from node.home.names import CLAIMED_NAMES_FILE
 from node.ledger.migrations import LEDGER as LEDGER_SCHEMA
 from node.ledger.migrations import VOTES as VOTES_SCHEMA
 from node.ledger.migrations import connect_readonly, copy_database, read_version
@@ -48,16 +48,16 @@ from protocols.economy.operations.operation import BLOB_BYTES_MAX
 
 SPARE_BYTES = 16 << 20
 """The disk space that must stay free after a backup."""
-HELD_S = 2.0
+LOCKED_AFTER_S = 2.0
 """A database that admits no reader for this long is locked by its node."""
-WITH_KEY = ("node.key", "api.token")
+SECRET_FILES = ("node.key", "api.token")
 """Files that let their holder act as the node. They are in a backup only on request."""
 DISPOSABLE = (
     *("lock", "node.json", "node.log*", "files", "scratch", "native", "solver", "__pycache__"),
     "*.sqlite3-wal",
     "*.sqlite3-shm",
     "*.sqlite3.schema-*",
-    HEARD_FILE,
+    CLAIMED_NAMES_FILE,
     *("successor.new", "successor.pending"),  # no backup is made while the second exists
 )
 """Patterns of the files that a node recreates or does not need.
@@ -94,7 +94,7 @@ def write_backup(
             remedy="give a new name, or a folder",
             status=409,
         )
-    _check_room(home, target.parent, with_blobs)
+    _check_free_space(home, target.parent, with_blobs)
     try:
         with (
             tempfile.TemporaryDirectory(prefix=".econode-backup-", dir=target.parent) as folder,
@@ -107,11 +107,11 @@ def write_backup(
                     writer.add_blob(digest, data)
             writer.finish(_make_manifest(home, Path(folder), writer))
     except sqlite3.Error as error:
-        raise _failed(home.path, describe(error, home.ledger_path)) from None
-    return target, _check(target, progress)
+        raise _explain_failure(home.path, describe(error, home.ledger_path)) from None
+    return target, _verify_written(target, progress)
 
 
-def _check(target: Path, progress: Progress) -> Manifest:
+def _verify_written(target: Path, progress: Progress) -> Manifest:
     """Verify the written backup as a restore would, and delete it if it is damaged."""
     try:
         return verify_backup(target, progress)
@@ -132,7 +132,7 @@ def _write_parts(
         path = home.path / name
         if name == UNANSWERED:
             data = Unanswered(home.path).dump()
-        elif name in WITH_KEY and not with_key:
+        elif name in SECRET_FILES and not with_key:
             continue
         elif name in _REQUIRED or path.is_file():
             data = path.read_bytes()
@@ -142,7 +142,7 @@ def _write_parts(
             _check_size(path, len(data))
             writer.add(name, io.BytesIO(data), len(data))
     for path in _list_databases(home):
-        if path == home.actors_path and _is_held(path):
+        if path == home.actors_path and _is_locked(path):
             continue  # `list_left_out` names it
         copy = folder / path.name
         copy_at_one_moment(path, copy, progress)
@@ -162,13 +162,13 @@ def _check_size(path: Path, size: int) -> None:
         )
 
 
-def _is_held(path: Path) -> bool:
+def _is_locked(path: Path) -> bool:
     """Whether another process has locked the database against readers. Nodes of earlier releases do
     that with their actors' database.
     """
     uri = f"{path.absolute().as_uri()}?mode=ro"
     try:
-        with closing(sqlite3.connect(uri, uri=True, timeout=HELD_S)) as connection:
+        with closing(sqlite3.connect(uri, uri=True, timeout=LOCKED_AFTER_S)) as connection:
             connection.execute("SELECT 1 FROM sqlite_schema LIMIT 1").fetchone()
     except sqlite3.Error as error:  # other errors are reported when the file is copied
         return error.sqlite_errorcode == sqlite3.SQLITE_BUSY
@@ -208,9 +208,9 @@ def copy_at_one_moment(path: Path, copy: Path, progress: Progress) -> None:
         with closing(open_immutable(copy)) as checked:
             verdict = checked.execute("PRAGMA quick_check(1)").fetchone()[0]
     except sqlite3.Error as error:
-        raise _failed(path, describe(error, path)) from None
+        raise _explain_failure(path, describe(error, path)) from None
     if verdict != "ok":
-        raise _failed(path, f"the file is damaged: {verdict}")
+        raise _explain_failure(path, f"the file is damaged: {verdict}")
 
 
 def open_immutable(path: Path) -> sqlite3.Connection:
@@ -274,7 +274,7 @@ def _read_blobs(folder: Path) -> Iterator[tuple[bytes, bytes]]:
             yield digest, data
 
 
-def _check_room(home: Home, folder: Path, with_blobs: bool) -> None:
+def _check_free_space(home: Home, folder: Path, with_blobs: bool) -> None:
     """Raise Problem unless the disk can hold the backup and the databases' temporary copies."""
     databases = _list_databases(home)
     logs = [path.with_name(f"{path.name}-wal") for path in databases]
@@ -305,7 +305,7 @@ def _get_size(path: Path) -> int:
         return 0
 
 
-def _failed(path: Path, reason: str) -> EconodeError:
+def _explain_failure(path: Path, reason: str) -> EconodeError:
     return Problem(
         "backup-failed",
         f"no backup was written: {reason}",

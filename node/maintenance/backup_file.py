@@ -34,8 +34,8 @@ SMALL_PARTS = {
 """The files that are read into memory whole, each with its largest size."""
 VOTES = "votes.sqlite3"
 LEDGER = "ledger.sqlite3"
-_OF_FEATURES = [name for feature in load_features() for name in feature.databases]
-DATABASES = (VOTES, *_OF_FEATURES, LEDGER, "grants.sqlite3", "a2a.sqlite3")
+_FEATURE_DATABASES = [name for feature in load_features() for name in feature.databases]
+DATABASES = (VOTES, *_FEATURE_DATABASES, LEDGER, "grants.sqlite3", "a2a.sqlite3")
 """The databases, in the order in which they are copied from a running node.
 
 Later copies are newer. The votes and the features' data must not be newer than the ledger, and the
@@ -152,16 +152,16 @@ class Member:
         self.name = name
         self.size = size
         self._file = file
-        self._left = size
+        self._unread_bytes = size
         self._digest = hashlib.sha256()
 
     def read_chunks(self) -> Iterator[bytes]:
         """The bytes not read yet. Raises InvalidBackup where the file ends before they do."""
-        while self._left:
-            data = self._file.read(min(READ_BYTES, self._left))
+        while self._unread_bytes:
+            data = self._file.read(min(READ_BYTES, self._unread_bytes))
             if not data:
                 raise InvalidBackup(f"the file ends inside {self.name}")
-            self._left -= len(data)
+            self._unread_bytes -= len(data)
             self._digest.update(data)
             yield data
 
@@ -194,7 +194,7 @@ def read_backup(path: Path, take: Take, progress: Progress) -> Manifest:
     with path.open("rb") as file:
         while (member := _read_header(file)) is not None:
             if member.name == MANIFEST:
-                manifest = _decode(member.read(MANIFEST_BYTES_MAX))
+                manifest = _decode_manifest(member.read(MANIFEST_BYTES_MAX))
                 break
             _check_name(member, parts_read)
             take(member)
@@ -215,7 +215,7 @@ def read_backup(path: Path, take: Take, progress: Progress) -> Manifest:
     blobs_match = blobs == manifest.blobs and blob_bytes == manifest.blob_bytes
     if tuple(parts_read) != manifest.parts or not blobs_match:
         raise InvalidBackup(
-            f"its contents do not match its manifest{_name_first(parts_read, manifest)}"
+            f"its contents do not match its manifest{_describe_mismatch(parts_read, manifest)}"
         )
     return manifest
 
@@ -225,7 +225,7 @@ def verify_backup(path: Path, progress: Progress) -> Manifest:
     return read_backup(path, lambda member: None, progress)
 
 
-def _name_first(parts_read: list[Part], manifest: Manifest) -> str:
+def _describe_mismatch(parts_read: list[Part], manifest: Manifest) -> str:
     pairs = zip(parts_read, manifest.parts, strict=False)
     return next((f": {part.name} differs" for part, listed in pairs if part != listed), "")
 
@@ -253,7 +253,7 @@ def _check_name(member: Member, parts_read: list[Part]) -> None:
         raise InvalidBackup(f"{member.name} appears twice in the backup")
 
 
-def _decode(data: bytes) -> Manifest:
+def _decode_manifest(data: bytes) -> Manifest:
     try:
         manifest = msgspec.json.decode(data, type=Manifest)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:

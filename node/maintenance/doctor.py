@@ -41,8 +41,8 @@ DISK_WARN_BYTES = 1 << 30
 PYTHON_MIN = (3, 11)
 PYTHON_MAX = (3, 14)
 LOCK = find_shared("requirements/requirements.lock")
-_SEE = "see the message; `econode debug dump FILE` writes a support bundle"
-_OTHERS = stat.S_IRWXG | stat.S_IRWXO
+_DEFAULT_REMEDY = "see the message; `econode debug dump FILE` writes a support bundle"
+_GROUP_AND_OTHER_BITS = stat.S_IRWXG | stat.S_IRWXO
 _PIN = re.compile(r"^([A-Za-z0-9][A-Za-z0-9._-]*)(?:\[[^\]]*\])?\s*==\s*([^\s;\\]+)")
 
 
@@ -70,10 +70,14 @@ def examine(home: Home, checks: tuple[tuple[str, Check], ...]) -> list[Finding]:
         except (OSError, sqlite3.Error) as error:
             reason, remedy = explain(error, home.ledger_path)
             findings.append(
-                Finding(name, "fail", f"this check could not run: {reason}", remedy or _SEE)
+                Finding(
+                    name, "fail", f"this check could not run: {reason}", remedy or _DEFAULT_REMEDY
+                )
             )
         except EconodeError as error:
-            findings.append(Finding(name, "fail", f"this check could not run: {error}", _SEE))
+            findings.append(
+                Finding(name, "fail", f"this check could not run: {error}", _DEFAULT_REMEDY)
+            )
     return findings
 
 
@@ -100,7 +104,7 @@ def check_home(home: Home) -> Iterator[Finding]:
             continue  # a mounted volume, which this user accesses through its group
         mode = stat.S_IMODE(status.st_mode)
         wanted = "700" if path.is_dir() else "600"
-        if mode & _OTHERS:
+        if mode & _GROUP_AND_OTHER_BITS:
             level: Level = "warn" if path == home.path else "fail"
             message = f"{path.name} is accessible to other users (mode {mode:04o})"
             yield Finding("permissions", level, message, f"chmod {wanted} {quote(path)}")
@@ -155,7 +159,7 @@ def check_containers(home: Home) -> Iterator[Finding]:
         if obstacle := trio.run(find_obstacle, Path(scratch)):
             cause, _, remedy = obstacle.partition("; ")
             message = f"partners cannot run commands here: {cause}"
-            yield Finding("containers", "warn", message, remedy or _SEE)
+            yield Finding("containers", "warn", message, remedy or _DEFAULT_REMEDY)
             return
         yield Finding("containers", "ok", "a container for partners' commands passed its test")
         for name in list_gpus():
@@ -272,7 +276,7 @@ def check_databases(home: Home) -> Iterator[Finding]:
             yield Finding("databases", "fail", f"{path.name} is missing", remedies[path])
         else:
             yield check_database(path, schema, remedies[path])
-    yield from _check_mark(home)
+    yield from _check_restored_mark(home)
     yield from _check_splits(home)
 
 
@@ -307,7 +311,7 @@ def _check_splits(home: Home) -> Iterator[Finding]:
                 yield Finding("databases", "fail", split.describe(), "econode ledger rejoin")
 
 
-def _check_mark(home: Home) -> Iterator[Finding]:
+def _check_restored_mark(home: Home) -> Iterator[Finding]:
     with closing(connect_readonly(home.votes_path)) as votes:
         version = read_version(home.votes_path, migrations.VOTES) or 0
         if not 2 <= version <= migrations.VOTES.version:  # the table `restored` came with schema 2

@@ -57,7 +57,7 @@ def judge_clocks(
     agreeing = sum(_is_near(offset_ms, median_ms) for offset_ms in (0, *offsets.values()))
     if 2 * agreeing <= len(offsets) + 1:
         listing = ", ".join(
-            f"{peer[-8:]} {_describe(offset_ms)}" for peer, offset_ms in offsets.items()
+            f"{peer[-8:]} {_describe_offset(offset_ms)}" for peer, offset_ms in offsets.items()
         )
         message = f"the clocks differ, and no majority agrees; offsets from this clock: {listing}"
         yield Finding("clock", "fail", message, f"on each machine, {_SET_CLOCK}")
@@ -68,12 +68,13 @@ def judge_clocks(
     elif _is_near(0, median_ms):
         yield Finding("clock", "ok", f"{agreeing} of {len(offsets) + 1} members' clocks agree")
     else:
-        message = f"this clock is {_describe(-median_ms)} of most members' clocks"
+        message = f"this clock is {_describe_offset(-median_ms)} of most members' clocks"
         yield Finding("clock", "fail", message, _SET_CLOCK)
     for peer, offset_ms in offsets.items():
         if not _is_near(offset_ms, median_ms):
             message = (
-                f"the clock of member {peer} is {_describe(offset_ms - median_ms)} of most others"
+                f"the clock of member {peer} is {_describe_offset(offset_ms - median_ms)} of"
+                " most others"
             )
             yield Finding("clock", "warn", message, f"tell its operator: {_SET_CLOCK}")
 
@@ -83,7 +84,8 @@ def judge_agreed(ahead_ms: int) -> Finding:
     if ahead_ms > DIFFERENCE_MS_MAX:
         hours = ahead_ms * SLOWER_SHARE / 3_600_000
         message = (
-            f"the agreed time is {_describe(ahead_ms)} of this clock, because clocks were ahead"
+            f"the agreed time is {_describe_offset(ahead_ms)} of this clock,"
+            " because clocks were ahead"
             " earlier"
         )
         remedy = (
@@ -108,5 +110,5 @@ def _is_near(one_ms: int, other_ms: int) -> bool:
     return abs(one_ms - other_ms) <= DIFFERENCE_MS_MAX
 
 
-def _describe(ahead_ms: int) -> str:
+def _describe_offset(ahead_ms: int) -> str:
     return f"{abs(ahead_ms) / 1_000:.1f} s {'ahead' if ahead_ms > 0 else 'behind'}"

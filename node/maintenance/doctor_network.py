@@ -30,7 +30,7 @@ from node.schemas.service import Status
 from node.text.causes import name_cause
 
 CONNECT_S_MAX = 2.0
-_NAT_WORDS = {
+_NAT_DESCRIPTIONS = {
     "none": "no router translates it",
     "keeps-ports": "the router keeps ports, so it connects directly to routers of the same kind",
     "changes-ports": "the router changes ports, so other homes may need a relay or IPv6",
@@ -116,7 +116,7 @@ def check_reachable(home: Home) -> Iterator[Finding]:
             status = node.status()
             peers = node.peers().peers
         relayed = sum(peer.connected and peer.address.endswith("/p2p-circuit") for peer in peers)
-        yield from _judge_reach(status, relayed)
+        yield from _judge_reachability(status, relayed)
         yield _judge_nat(status)
         if (router := status.router) is not None:
             has_failed = router.state == "failed"
@@ -131,7 +131,7 @@ def _judge_nat(status: Status) -> Finding:
             f" network would run {relay}"
         )
         return Finding("nat", "ok", message)
-    message = f"outside address {status.outside.host}: {_NAT_WORDS[status.outside.nat]}"
+    message = f"outside address {status.outside.host}: {_NAT_DESCRIPTIONS[status.outside.nat]}"
     is_forwarded = status.router is not None and status.router.state == "open"
     is_reachable = status.dialable or status.relays or is_forwarded
     if status.outside.nat == "changes-ports" and not is_reachable:
@@ -139,7 +139,7 @@ def _judge_nat(status: Status) -> Finding:
     return Finding("nat", "ok", f"{message}. A relay for this network would run {relay}")
 
 
-def _judge_reach(status: Status, relayed: int) -> Iterator[Finding]:
+def _judge_reachability(status: Status, relayed: int) -> Iterator[Finding]:
     """Report whether peers can dial this node. `relayed` counts its relayed connections."""
     if status.dialable:
         yield Finding("reachable", "ok", "peers can dial this node")

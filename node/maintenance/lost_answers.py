@@ -24,7 +24,7 @@ from protocols.submitter import IN_FLIGHT_MAX
 _UPDATE = "UPDATE answers SET status = ?, media = ?, body = ? WHERE key = ?"
 
 
-class _Reported(msgspec.Struct, frozen=True):
+class _LogReference(msgspec.Struct, frozen=True):
     """The fields by which a response refers to the log."""
 
     position: int | None = None
@@ -37,14 +37,14 @@ def withdraw_answers(
 ) -> None:
     """Withdraw the responses from `position` on. The log must not have been cut yet."""
     # A node cannot resend an operation whose nonce is far ahead of its account's.
-    earliest = islice(_read_own(ledger, me, committee, position), IN_FLIGHT_MAX // 2)
+    earliest = islice(_read_own_operations(ledger, me, committee, position), IN_FLIGHT_MAX // 2)
     # A response does not say which of an operation's several transfers it reports.
     resumable = {sha256(data).hexdigest(): data for data, is_shared in earliest if not is_shared}
     unknown_outcome = explain_unknown("this node has given up the history in which it was")
     document = msgspec.json.encode(unknown_outcome.to_document())
     rows = ledger.execute("SELECT key, status, media, body FROM answers WHERE status < 300")
     for key, status, media, body in rows.fetchall():
-        reported = _read_reported(body) if status else _Reported()
+        reported = _read_log_reference(body) if status else _LogReference()
         if media == BEGUN:
             begun = msgspec.msgpack.decode(body, type=Begun)
             if begun.committee == committee and begun.position >= position:
@@ -61,14 +61,14 @@ def _reopen(ledger: sqlite3.Connection, key: str, begun: Begun) -> None:
     ledger.execute(_UPDATE, (0, BEGUN, msgspec.msgpack.encode(begun), key))
 
 
-def _read_reported(body: bytes) -> _Reported:
+def _read_log_reference(body: bytes) -> _LogReference:
     try:
-        return msgspec.json.decode(body, type=_Reported)
+        return msgspec.json.decode(body, type=_LogReference)
     except msgspec.DecodeError:  # not every response is a JSON object
-        return _Reported()
+        return _LogReference()
 
 
-def _read_own(
+def _read_own_operations(
     ledger: sqlite3.Connection, me: bytes, committee: bytes, position: int
 ) -> Iterator[tuple[bytes, bool]]:
     """Yield this node's operations, each with whether several requests may have shared it."""

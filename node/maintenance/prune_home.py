@@ -44,8 +44,8 @@ def prune_home(
             until_ms = None if keep_ms is None else time.time_ns() // 1_000_000 - keep_ms
             target = await find_target(ledger, committee, before=before, until_ms=until_ms)
             if target is None:
-                raise await _explain_nothing(ledger, home, committee)
-            await _check(ledger, chains, home, target)
+                raise await _explain_nothing_to_prune(ledger, home, committee)
+            await _check_prunable(ledger, chains, home, target)
             pruned.append(await prune(ledger, target))
             if with_blobs and keep_ms is not None:
                 expired_counts.append(_expire_blobs(home, chains, keep_ms))
@@ -62,7 +62,7 @@ def prune_home(
     }
 
 
-async def _check(
+async def _check_prunable(
     ledger: Ledger,
     chains: dict[bytes, Chain],
     home: Home,
@@ -81,7 +81,7 @@ async def _check(
         )
 
 
-async def _explain_nothing(ledger: Ledger, home: Home, committee: bytes) -> Problem:
+async def _explain_nothing_to_prune(ledger: Ledger, home: Home, committee: bytes) -> Problem:
     states = await ledger.read_snapshots(committee)
     positions = ", ".join(str(state.position) for state in reversed(states)) or "none"
     return Problem(

@@ -65,21 +65,21 @@ def restore_backup(
     then nothing is left behind.
     """
     with open_new_home(home) as new_home:
-        _check_room(source, home.path.parent)
+        _check_free_space(source, home.path.parent)
         manifest = _unpack(source, new_home.path, progress)
         _check_parts(new_home, manifest, source)
-        _place_key(new_home, manifest, key)
-        _settle_votes(new_home, manifest, votes_are_current)
+        _install_key(new_home, manifest, key)
+        _prepare_vote_log(new_home, manifest, votes_are_current)
         if not votes_are_current:
             stop_own_work(new_home)
             # Drop the owner's saved choices about committee membership, which may be outdated.
             (new_home.path / SEATS_FILE).unlink(missing_ok=True)
-            _settle_actors(new_home, manifest, source, with_actors)
+            _drop_stale_actors(new_home, manifest, source, with_actors)
             if not with_tokens:
                 new_home.grants_path.unlink(missing_ok=True)
                 new_home.token_path.unlink(missing_ok=True)
                 new_home.hooks_path.unlink(missing_ok=True)
-        _place_notes(new_home, source)
+        _restore_unanswered(new_home, source)
     return manifest
 
 
@@ -89,7 +89,7 @@ def open_new_home(home: Home) -> Iterator[Home]:
 
     Raises Problem if `home` exists. After any error nothing is left behind.
     """
-    _check_free(home)
+    _check_home_unused(home)
     temporary = home.path.with_name(f".{home.path.name}.econode-{secrets.token_hex(4)}")
     temporary.mkdir(mode=HOME_MODE)
     try:
@@ -107,7 +107,7 @@ def open_new_home(home: Home) -> Iterator[Home]:
         shutil.rmtree(temporary, ignore_errors=True)
 
 
-def _check_free(home: Home) -> None:
+def _check_home_unused(home: Home) -> None:
     if not home.path.parent.is_dir():
         raise Problem("unwritable", "there is no such folder", where=str(home.path.parent))
     if not home.path.exists() or (home.path.is_dir() and not any(home.path.iterdir())):
@@ -125,7 +125,7 @@ def _check_free(home: Home) -> None:
     )
 
 
-def _check_room(source: Path, folder: Path) -> None:
+def _check_free_space(source: Path, folder: Path) -> None:
     try:
         needed = source.stat().st_size
         free = shutil.disk_usage(folder).free
@@ -163,14 +163,14 @@ def _unpack(source: Path, folder: Path, progress: Progress) -> Manifest:
     try:
         return read_backup(source, extract, progress)
     except InvalidBackup as error:
-        raise _invalid(source, str(error)) from None
+        raise _explain_invalid(source, str(error)) from None
 
 
 def _check_parts(home: Home, manifest: Manifest, source: Path) -> None:
     """Raise Problem unless all parts are there, and belong to one network and one node."""
     for path in (home.config_path, home.genesis_path, home.votes_path, home.ledger_path):
         if not path.exists():
-            raise _invalid(source, f"the backup has no {path.name}")
+            raise _explain_invalid(source, f"the backup has no {path.name}")
     genesis = read_genesis(home.genesis_path)
     network = genesis.compute_network_id()
     try:
@@ -181,15 +181,15 @@ def _check_parts(home: Home, manifest: Manifest, source: Path) -> None:
             ledger_network = ledger.execute("SELECT id FROM network").fetchall()
             tips = read_tips(ledger)
     except (sqlite3.Error, EconodeError) as error:
-        raise _invalid(source, str(error)) from None
+        raise _explain_invalid(source, str(error)) from None
     if (
         votes_identity != [(network, account)]
         or ledger_network != [(network,)]
         or tips != manifest.tips
     ):
-        raise _invalid(source, "the votes, ledger and genesis belong to different nodes")
+        raise _explain_invalid(source, "the votes, ledger and genesis belong to different nodes")
     if network.hex() != manifest.network_id:
-        raise _invalid(source, "the backup's genesis file belongs to another network")
+        raise _explain_invalid(source, "the backup's genesis file belongs to another network")
 
 
 def _open_checked(path: Path, schema: Schema) -> sqlite3.Connection:
@@ -226,7 +226,7 @@ def copy_key(key: Path, home: Home) -> None:
         raise Problem("invalid-key", str(error), where=str(key)) from None
 
 
-def _place_key(home: Home, manifest: Manifest, key: Path | None) -> None:
+def _install_key(home: Home, manifest: Manifest, key: Path | None) -> None:
     """Put the node's key into the home, from `key` or else from the backup. Raises Problem unless
     it is the key of the node that was backed up.
     """
@@ -251,7 +251,7 @@ def _place_key(home: Home, manifest: Manifest, key: Path | None) -> None:
         )
 
 
-def _settle_votes(home: Home, manifest: Manifest, votes_are_current: bool) -> None:
+def _prepare_vote_log(home: Home, manifest: Manifest, votes_are_current: bool) -> None:
     """Migrate the vote log, and mark it as restored unless its votes are current."""
     copy = migrate(home.votes_path, VOTES_SCHEMA)
     if copy is not None:
@@ -306,7 +306,7 @@ def _stop_fundings(home: Home) -> None:
                 ledger.execute("UPDATE fundings SET is_open = 0, data = ? WHERE id = ?", row)
 
 
-def _settle_actors(home: Home, manifest: Manifest, source: Path, is_wanted: bool) -> None:
+def _drop_stale_actors(home: Home, manifest: Manifest, source: Path, is_wanted: bool) -> None:
     """Delete the backup's actors (stateful programs that several hosts may replicate).
 
     If `is_wanted`, those that only this node hosts are kept. Replicated ones are always fetched
@@ -319,17 +319,19 @@ def _settle_actors(home: Home, manifest: Manifest, source: Path, is_wanted: bool
         for feature in import_from_features("restoring"):
             feature.drop_shared(home, keys.parse_peer_id(manifest.peer_id))
     except (sqlite3.Error, EconodeError) as error:
-        raise _invalid(source, f"the actors in the backup cannot be read: {error}") from None
+        raise _explain_invalid(
+            source, f"the actors in the backup cannot be read: {error}"
+        ) from None
 
 
-def _place_notes(home: Home, source: Path) -> None:
+def _restore_unanswered(home: Home, source: Path) -> None:
     """Restore the notes of unanswered commands, so that a repeated payment is made only once."""
     path = home.path / UNANSWERED
     if path.exists():
         try:
             Unanswered(home.path).load(path.read_bytes())
         except (ValueError, RecursionError) as error:
-            raise _invalid(source, f"{UNANSWERED}: {error}") from None
+            raise _explain_invalid(source, f"{UNANSWERED}: {error}") from None
         path.unlink()
 
 
@@ -339,7 +341,7 @@ def _sync_all(folder: Path) -> None:
         sync_path(path)
 
 
-def _invalid(source: Path, reason: str) -> Problem:
+def _explain_invalid(source: Path, reason: str) -> Problem:
     return Problem(
         "invalid-backup",
         f"nothing was restored: {reason}",

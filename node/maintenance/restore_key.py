@@ -33,7 +33,7 @@ def restore_key(home: Home, key: Path, source: str | Path) -> Genesis:
         if isinstance(source, Path):
             genesis = read_genesis(source)
         else:
-            expected_peer, address = _read_partner(source)
+            expected_peer, address = _parse_partner(source)
             partner, genesis = trio.run(fetch_genesis, new_home.load_key(), expected_peer, address)
             settings["network", "peers"] = {compute_peer_id(partner): address}
         settings |= _choose_settings(genesis, new_home.load_peer_id())
@@ -46,7 +46,7 @@ def restore_key(home: Home, key: Path, source: str | Path) -> Genesis:
     return genesis
 
 
-def _read_partner(text: str) -> tuple[bytes | None, str]:
+def _parse_partner(text: str) -> tuple[bytes | None, str]:
     if "@" not in text and "/p2p/" not in text:
         return None, check_dialable(text, "--from")
     peer, address = parse_identity(text, None)

@@ -47,7 +47,7 @@ VALUE_CHARS_MIN = 8
 """The least length of an environment variable's value that counts as a secret. Shorter values, such
 as `true` and `1000`, are not removed.
 """
-_TELLING = re.compile("pass|token|secret|key|credential|auth|cookie", re.IGNORECASE)
+_SECRET_VARIABLE = re.compile("pass|token|secret|key|credential|auth|cookie", re.IGNORECASE)
 """Matches the names of environment variables whose values are secrets."""
 
 
@@ -71,28 +71,30 @@ def write_bundle(home: Home, target: Path, environment: Mapping[str, str] | None
         "config.json": lambda: _describe_config(home),
         "databases.json": lambda: _describe_databases(home),
         "doctor.json": lambda: msgspec.to_builtins(examine(home, CHECKS)),
-        "genesis.json": lambda: msgspec.json.decode(_read_any(home.genesis_path)),
-        "node.json": lambda: _ask_node(home),
+        "genesis.json": lambda: msgspec.json.decode(_read_leniently(home.genesis_path)),
+        "node.json": lambda: _query_node(home),
     }
     with (
         open_atomic(target, mode=PRIVATE_MODE) as file,
         tarfile.open(fileobj=file, mode="w:gz") as tar,
     ):
         for name, collect in parts.items():
-            text = msgspec.json.format(msgspec.json.encode(redactor.clean(_try(collect))))
-            _add(tar, name, text)
-        _add(tar, "node.log", redactor.clean(_read_log(home)).encode())
+            text = msgspec.json.format(
+                msgspec.json.encode(redactor.clean(_collect_or_error(collect)))
+            )
+            _add_file(tar, name, text)
+        _add_file(tar, "node.log", redactor.clean(_read_log(home)).encode())
     return target.stat().st_size
 
 
-def _try(collect: Any) -> Any:
+def _collect_or_error(collect: Any) -> Any:
     try:
         return collect()
     except (EconodeError, OSError, sqlite3.Error, ValueError) as error:
         return {"error": str(error)}
 
 
-def _add(tar: tarfile.TarFile, name: str, data: bytes) -> None:
+def _add_file(tar: tarfile.TarFile, name: str, data: bytes) -> None:
     info = tarfile.TarInfo(f"econode-debug/{name}")
     info.size = len(data)
     info.mtime = int(time.time())
@@ -128,7 +130,7 @@ def find_secrets(home: Home, environment: Mapping[str, str]) -> set[str]:
     secrets = {passphrase or "", (passphrase or "").strip()}
     for path in (home.key_path, home.token_path):
         if path.exists():
-            text = _read_any(path)
+            text = _read_leniently(path)
             secrets |= {text.strip(), *(line.strip() for line in text.splitlines())}
     secrets = {secret for secret in secrets if not secret.startswith("-----")}
     try:
@@ -139,7 +141,7 @@ def find_secrets(home: Home, environment: Mapping[str, str]) -> set[str]:
     except EconodeError:
         pass  # no key that could be read, or no pass phrase for it
     for name, value in environment.items():
-        if _TELLING.search(name) and len(value) >= VALUE_CHARS_MIN:
+        if _SECRET_VARIABLE.search(name) and len(value) >= VALUE_CHARS_MIN:
             secrets.add(value)
         if "://" in value:
             secrets |= list_secrets(value)
@@ -153,7 +155,7 @@ def _read_passphrase(environment: Mapping[str, str]) -> str | None:
         return None  # `econode start` reports an unreadable pass phrase file
 
 
-def _read_any(path: Path) -> str:
+def _read_leniently(path: Path) -> str:
     """Read a text file in any encoding; of a damaged one, the readable parts."""
     data = path.read_bytes()
     try:
@@ -168,12 +170,12 @@ def _find_in_config(path: Path) -> set[str]:
     An invalid config is searched, too, because error messages quote it.
     """
     try:
-        text = _read_any(path)
+        text = _read_leniently(path)
     except OSError:
         return set()
     try:
         tables = tomllib.loads(text).get("capability", [])
-        targets = [item.get(name) for item in tables for name in _TARGETS]
+        targets = [item.get(name) for item in tables for name in _TARGET_KEYS]
     except (tomllib.TOMLDecodeError, AttributeError, TypeError):
         # Treat every quoted string as an argument of one command.
         _, _, capabilities = text.partition("[[capability]]")
@@ -181,7 +183,7 @@ def _find_in_config(path: Path) -> set[str]:
     return {secret for target in targets for secret in _find_in_target(target)}
 
 
-_TARGETS = ("target", "judge")
+_TARGET_KEYS = ("target", "judge")
 _QUOTED = re.compile(r"""["']([^"'\n]{8,})["']""")
 
 
@@ -201,7 +203,9 @@ def _describe_config(home: Home) -> list[dict[str, Any]]:
     for item in load_settings(home.config_path):
         value = item.value
         if item.name.startswith("capability["):
-            value = value | {name: _hide_target(value[name]) for name in _TARGETS if name in value}
+            value = value | {
+                name: _hide_target(value[name]) for name in _TARGET_KEYS if name in value
+            }
         settings.append({"name": item.name, "value": value, "origin": item.origin})
     return settings
 
@@ -258,7 +262,7 @@ def _describe_databases(home: Home) -> dict[str, Any]:
     return described
 
 
-def _ask_node(home: Home) -> dict[str, Any]:
+def _query_node(home: Home) -> dict[str, Any]:
     if not is_locked(home):
         return {"running": False, "peer_id": home.load_peer_id()}
     with closing(client.connect(home)) as node:

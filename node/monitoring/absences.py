@@ -20,11 +20,11 @@ class Absences:
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self._lost_ms: dict[bytes, int] = {}
+        self._disconnected_at_ms: dict[bytes, int] = {}
 
     def note_link(self, peer: bytes, is_up: bool) -> None:
         if not is_up:
-            put_newest(self._lost_ms, peer, read_timer_ms(), LOST_MAX)
+            put_newest(self._disconnected_at_ms, peer, read_timer_ms(), LOST_MAX)
 
     def list_alarms(self) -> list[str]:
         """An alarm for each member that has long been disconnected. It is raised only if this node
@@ -43,13 +43,13 @@ class Absences:
             for member in committee.members:
                 if member in online:
                     continue
-                silent_ms = now_ms - self._lost_ms.get(member, node.started_ms)
+                silent_ms = now_ms - self._disconnected_at_ms.get(member, node.started_ms)
                 if silent_ms >= SILENT_MS:
-                    alarms.append(_explain(place, member, silent_ms))
+                    alarms.append(_describe_absence(place, member, silent_ms))
         return alarms
 
 
-def _explain(place: Place, member: bytes, silent_ms: int) -> str:
+def _describe_absence(place: Place, member: bytes, silent_ms: int) -> str:
     name = compute_peer_id(member)
     command = f"econode member remove {name}"
     if place.name != MAIN_COMMITTEE:

@@ -28,7 +28,7 @@ class DiskWatch:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
-        self._looks: deque[tuple[int, int]] = deque(maxlen=LOOKS_MAX)
+        self._samples: deque[tuple[int, int]] = deque(maxlen=LOOKS_MAX)
         """The samples: each has a time in ms and the free bytes at that time."""
 
     async def run(self) -> None:
@@ -42,16 +42,16 @@ class DiskWatch:
         return shutil.disk_usage(self._folder).free
 
     def note(self, at_ms: int, free: int) -> None:
-        self._looks.append((at_ms, free))
+        self._samples.append((at_ms, free))
 
     def compute_left_s(self) -> float:
         """Seconds until the disk is full at the measured rate; infinite if it is not filling up, or
         has not been measured for long enough.
         """
-        if not self._looks:
+        if not self._samples:
             return math.inf
-        begin_ms, free_before = self._looks[0]
-        end_ms, free_now = self._looks[-1]
+        begin_ms, free_before = self._samples[0]
+        end_ms, free_now = self._samples[-1]
         consumed = free_before - free_now
         elapsed_ms = end_ms - begin_ms
         if consumed <= 0 or elapsed_ms < MEASURED_MS_MIN:
@@ -61,7 +61,7 @@ class DiskWatch:
     def list_alarms(self) -> list[str]:
         """An alarm if the disk is nearly full, or will be soon."""
         left_s = self.compute_left_s()
-        free = self._looks[-1][1] if self._looks else math.inf
+        free = self._samples[-1][1] if self._samples else math.inf
         if left_s >= LEFT_S_MIN and free >= FREE_BYTES_MIN:
             return []
         forecast = ""

@@ -83,9 +83,11 @@ class Docket:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self.cases: dict[bytes, Case] = {}
-        self._limits: dict[bytes, RateLimit] = {}
-        self._told_in, self._told = trio.open_memory_channel[tuple[bytes, Evidence]](WAITING_MAX)
-        self._turn = 0
+        self._rate_limits: dict[bytes, RateLimit] = {}
+        self._unchecked_sender, self._unchecked = trio.open_memory_channel[tuple[bytes, Evidence]](
+            WAITING_MAX
+        )
+        self._resend_round = 0
 
     async def load(self) -> None:
         """Load the stored evidence, and halt committees that it shows forked.
@@ -100,7 +102,7 @@ class Docket:
                 raise LedgerError(
                     f"the stored proof of cheating {id_.hex()[:16]} is damaged: {error}"
                 ) from None
-            self.cases[claim.id] = Case(claim, proof, seen_ms, self._choose_turn(claim))
+            self.cases[claim.id] = Case(claim, proof, seen_ms, self._choose_accusation_time(claim))
         for place in self._node.places.values():
             self.apply(place)
 
@@ -126,8 +128,8 @@ class Docket:
     async def run(self) -> None:
         """Check received evidence, accuse offenders and resend evidence, until cancelled."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._check_told)
-            nursery.start_soon(self._tell_again)
+            nursery.start_soon(self._check_received)
+            nursery.start_soon(self._resend_periodically)
             while True:
                 await trio.sleep(TICK_SECONDS)
                 for case in list(self.cases.values()):
@@ -153,29 +155,29 @@ class Docket:
             return None  # the votes are too large to submit, or their epoch is unknown
         if self.is_punished(claim):
             return None
-        if claim.id not in self.cases and self._keep(claim, proof):
+        if claim.id not in self.cases and self._store_case(claim, proof):
             logger.warning(
                 "%s cheated: it signed two different votes for one position in the log",
                 _name(claim),
                 extra=about("equivocation_seen", offence=claim.id),
             )
-            self._tell(proof)
+            self._broadcast(proof)
         return Offence(claim.offender, claim.id)
 
     def handle(self, peer: bytes, message: TellEvidence) -> None:
         """Queue a peer's evidence for checking. Raises InvalidBytes if it is malformed."""
-        limit = self._limits.get(peer)
+        limit = self._rate_limits.get(peer)
         if limit is None:
-            if len(self._limits) >= LIMITS_MAX:
-                del self._limits[next(iter(self._limits))]
-            limit = self._limits[peer] = RateLimit(CHECKS_PER_SECOND_MAX, CHECKS_BURST_MAX)
+            if len(self._rate_limits) >= LIMITS_MAX:
+                del self._rate_limits[next(iter(self._rate_limits))]
+            limit = self._rate_limits[peer] = RateLimit(CHECKS_PER_SECOND_MAX, CHECKS_BURST_MAX)
         if not limit.take(trio.current_time()):
             return
         claim = evidence.read_claim(message.evidence, self._node.network)
-        if claim.kind == "log" or claim.id in self.cases or not self._has_room(claim):
+        if claim.kind == "log" or claim.id in self.cases or not self._has_capacity(claim):
             return  # forks of peers' logs spread by log replication instead
         try:
-            self._told_in.send_nowait((peer, message.evidence))
+            self._unchecked_sender.send_nowait((peer, message.evidence))
         except trio.WouldBlock:
             logger.info(
                 "too much evidence is waiting to be checked; it is told again later",
@@ -193,13 +195,17 @@ class Docket:
             raise UnknownMembers(claim)  # nobody here could punish it
         if claim.kind == "committee" and await self._is_expired(claim):
             raise UnknownMembers(claim)
-        if claim.id not in self.cases and not self.is_punished(claim) and self._keep(claim, told):
+        if (
+            claim.id not in self.cases
+            and not self.is_punished(claim)
+            and self._store_case(claim, told)
+        ):
             logger.warning(
                 "this node received valid proof of cheating by %s",
                 _name(claim),
                 extra=about("evidence_told", offence=claim.id),
             )
-            self._tell(told, source)
+            self._broadcast(told, source)
             place = self._node.places.get(claim.committee)
             if place is not None:
                 self.apply(place)
@@ -223,8 +229,8 @@ class Docket:
         if case is not None:
             self._accuse(case)
 
-    async def _check_told(self) -> None:
-        async for peer, proof in self._told:
+    async def _check_received(self) -> None:
+        async for peer, proof in self._unchecked:
             try:
                 await self.take(proof, peer)
             except UnknownMembers:
@@ -325,34 +331,34 @@ class Docket:
 
     # --- what is done -------------------------------------------------------------------------
 
-    def _has_room(self, claim: Claim) -> bool:
+    def _has_capacity(self, claim: Claim) -> bool:
         case_count = sum(case.claim.offender == claim.offender for case in self.cases.values())
         return len(self.cases) < CASES_MAX and case_count < CASES_OFFENDER_MAX
 
-    def _keep(self, claim: Claim, proof: Evidence) -> bool:
-        if not self._has_room(claim):
+    def _store_case(self, claim: Claim, proof: Evidence) -> bool:
+        if not self._has_capacity(claim):
             return False
         now_ms = read_clock_ms()
         try:
             self._node.ledger.put_evidence(claim.id, schema.encode(proof), now_ms)
         except LedgerFull:
             return False  # the disk is behind; peers resend it
-        self.cases[claim.id] = Case(claim, proof, now_ms, self._choose_turn(claim))
+        self.cases[claim.id] = Case(claim, proof, now_ms, self._choose_accusation_time(claim))
         return True
 
-    def _choose_turn(self, claim: Claim) -> float:
+    def _choose_accusation_time(self, claim: Claim) -> float:
         """The time (trio's clock) at which this node submits the accusation, unless another has.
 
         Members take turns in an order derived from the offence's id. Non-members come last.
         """
         me = self._node.key.public
-        places = self._list_courts(claim)
+        places = self._list_punishing_places(claim)
         members = places[0].committee.members if places else ()
         order = sorted(members, key=lambda key: sha256(claim.id + key).digest())
         turn = order.index(me) if me in order else len(order)
         return trio.current_time() + TURN_SECONDS * turn
 
-    def _list_courts(self, claim: Claim) -> list[Place]:
+    def _list_punishing_places(self, claim: Claim) -> list[Place]:
         if claim.kind == "committee":
             return self.list_bordering(claim.offender)
         place = self._node.places.get(claim.committee)
@@ -366,7 +372,7 @@ class Docket:
         if self.is_punished(claim):
             case.due_s = float("inf")
             return
-        for place in self._list_courts(claim):
+        for place in self._list_punishing_places(claim):
             if claim.kind == "votes":
                 place.accuser.accuse(claim.offender, Accuse(proof.first, proof.second))
                 continue
@@ -374,22 +380,22 @@ class Docket:
             if place.chain.state.convicts(body):
                 place.accuser.accuse(claim.offender, body)
 
-    def _tell(self, proof: Evidence, source: bytes | None = None) -> None:
+    def _broadcast(self, proof: Evidence, source: bytes | None = None) -> None:
         frame = encode_frame(TellEvidence(proof))
         for link in self._node.transport.links():
             if link.connected and link.peer != source:
                 self._node.transport.send(link.peer, frame)
 
-    async def _tell_again(self) -> None:
+    async def _resend_periodically(self) -> None:
         """Resend unpunished evidence to one peer after another: a peer may have been offline."""
         while True:
             await trio.sleep(TELL_SECONDS)
             peers = sorted(link.peer for link in self._node.transport.links() if link.connected)
             if peers:
-                self._turn += 1
+                self._resend_round += 1
                 for proof in self._list_open():
                     frame = encode_frame(TellEvidence(proof))
-                    self._node.transport.send(peers[self._turn % len(peers)], frame)
+                    self._node.transport.send(peers[self._resend_round % len(peers)], frame)
 
     def _list_open(self) -> Iterator[Evidence]:
         cases = [case for case in self.cases.values() if self._is_open(case.claim)]

@@ -113,7 +113,7 @@ def list_lines(
 def describe(fact: Fact) -> dict[str, Any]:
     """The fields of a fact to log, its subject first."""
     fields: dict[str, Any] = {}
-    for name, names_accounts in _list_told(type(fact)):
+    for name, names_accounts in _list_logged_fields(type(fact)):
         value = getattr(fact, name)
         if value not in (None, (), msgspec.UNSET):
             fields[name] = _name(value) if names_accounts else value
@@ -121,7 +121,7 @@ def describe(fact: Fact) -> dict[str, Any]:
 
 
 @cache
-def _list_told(kind: type[Fact]) -> tuple[tuple[str, bool], ...]:
+def _list_logged_fields(kind: type[Fact]) -> tuple[tuple[str, bool], ...]:
     """The logged fields of this kind of fact, and whether each names accounts."""
     account_fields = list_naming(kind, mentioned=True)
     logged = (name for name in (*SUBJECTS, *TOLD) if name in kind.__struct_fields__)

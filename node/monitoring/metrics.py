@@ -28,8 +28,8 @@ COMMIT_LATENCY = "econode_commit_latency_seconds"
 COMMIT_LATENCY_HELP = "Time from submitting an operation on this node until it is executed here."
 
 
-_PLACE = ("committee",)
-_PEER = ("peer",)
+_COMMITTEE_LABEL = ("committee",)
+_PEER_LABEL = ("peer",)
 METRICS = (
     Metric(
         "econode_node_info",
@@ -37,43 +37,58 @@ METRICS = (
         ("version", "peer", "network"),
         "Always 1; the labels identify this node.",
     ),
-    Metric("econode_consensus_view", "gauge", _PLACE, "The committee's current PBFT view."),
+    Metric(
+        "econode_consensus_view", "gauge", _COMMITTEE_LABEL, "The committee's current PBFT view."
+    ),
     Metric(
         "econode_consensus_epoch",
         "gauge",
-        _PLACE,
+        _COMMITTEE_LABEL,
         "The current epoch: the number of membership changes.",
     ),
-    Metric("econode_consensus_members", "gauge", _PLACE, "Members of the epoch (n)."),
-    Metric("econode_consensus_is_leader", "gauge", _PLACE, "1 while this node is the primary."),
+    Metric("econode_consensus_members", "gauge", _COMMITTEE_LABEL, "Members of the epoch (n)."),
+    Metric(
+        "econode_consensus_is_leader",
+        "gauge",
+        _COMMITTEE_LABEL,
+        "1 while this node is the primary.",
+    ),
     Metric(
         "econode_consensus_is_observing",
         "gauge",
-        _PLACE,
+        _COMMITTEE_LABEL,
         "1 while this node signs nothing: it is an observer, or has lost the record of its votes.",
     ),
-    Metric("econode_consensus_position", "gauge", _PLACE, "The last executed position."),
+    Metric("econode_consensus_position", "gauge", _COMMITTEE_LABEL, "The last executed position."),
     Metric(
         "econode_consensus_certified_position",
         "gauge",
-        _PLACE,
+        _COMMITTEE_LABEL,
         "The highest position for which this node has a quorum's certificate.",
     ),
-    Metric("econode_consensus_checkpoint_position", "gauge", _PLACE, "The last stable checkpoint."),
+    Metric(
+        "econode_consensus_checkpoint_position",
+        "gauge",
+        _COMMITTEE_LABEL,
+        "The last stable checkpoint.",
+    ),
     Metric(
         "econode_consensus_pending_operations",
         "gauge",
-        _PLACE,
+        _COMMITTEE_LABEL,
         "Operations that wait to be ordered.",
     ),
-    Metric("econode_consensus_time_seconds", "gauge", _PLACE, "Agreed time, since 1970."),
+    Metric("econode_consensus_time_seconds", "gauge", _COMMITTEE_LABEL, "Agreed time, since 1970."),
     Metric(
-        "econode_batches_executed_total", "counter", _PLACE, "Batches executed since the start."
+        "econode_batches_executed_total",
+        "counter",
+        _COMMITTEE_LABEL,
+        "Batches executed since the start.",
     ),
     Metric(
         "econode_operations_executed_total",
         "counter",
-        _PLACE,
+        _COMMITTEE_LABEL,
         "Operations executed since the start.",
     ),
     Metric(
@@ -91,25 +106,25 @@ METRICS = (
     Metric(
         "econode_items_opened_total",
         "counter",
-        _PLACE,
+        _COMMITTEE_LABEL,
         "Inputs of the tasks opened since the start; a pack counts each of its items.",
     ),
     Metric(
         "econode_items_accepted_total",
         "counter",
-        _PLACE,
+        _COMMITTEE_LABEL,
         "Inputs of the results that verifiers accepted since the start, without left-out items.",
     ),
     Metric(
         "econode_items_left_out_total",
         "counter",
-        _PLACE,
+        _COMMITTEE_LABEL,
         "Items that accepted packs left out since the start, because the machine gave no result.",
     ),
     Metric(
         "econode_items_sampled_total",
         "counter",
-        _PLACE,
+        _COMMITTEE_LABEL,
         "Runs of items that verifiers made for spot checks since the start.",
     ),
     Metric("econode_tasks_open", "gauge", ("committee", "stage"), "Open tasks, by stage."),
@@ -119,11 +134,16 @@ METRICS = (
         ("committee", "bucket"),
         "Credits of this node's account.",
     ),
-    Metric("econode_account_score_ratio", "gauge", _PLACE, "This node's reputation, from 0 to 1."),
+    Metric(
+        "econode_account_score_ratio",
+        "gauge",
+        _COMMITTEE_LABEL,
+        "This node's reputation, from 0 to 1.",
+    ),
     Metric(
         "econode_account_pending_operations",
         "gauge",
-        _PLACE,
+        _COMMITTEE_LABEL,
         "Operations of this node that are signed and not executed.",
     ),
     Metric(
@@ -132,17 +152,17 @@ METRICS = (
         ("committee", "bucket"),
         "Credits of the whole committee by bucket; they add up to `minted`.",
     ),
-    Metric("econode_link_up", "gauge", _PEER, "1 while the peer is connected."),
-    Metric("econode_link_rtt_seconds", "gauge", _PEER, "Round trip of the last ping."),
+    Metric("econode_link_up", "gauge", _PEER_LABEL, "1 while the peer is connected."),
+    Metric("econode_link_rtt_seconds", "gauge", _PEER_LABEL, "Round trip of the last ping."),
     Metric("econode_link_frames_total", "counter", ("peer", "direction"), "Frames in and out."),
     Metric("econode_link_bytes_total", "counter", ("peer", "direction"), "Bytes in and out."),
     Metric(
         "econode_link_drops_total",
         "counter",
-        _PEER,
+        _PEER_LABEL,
         "Frames that were not sent because a queue was full.",
     ),
-    Metric("econode_link_queued_bytes", "gauge", _PEER, "Bytes that wait to be sent."),
+    Metric("econode_link_queued_bytes", "gauge", _PEER_LABEL, "Bytes that wait to be sent."),
     Metric(
         "econode_gossip_drops_total",
         "counter",
@@ -213,7 +233,7 @@ class Telemetry:
     def __init__(self, node: NodeContext, disk: DiskWatch) -> None:
         self._node = node
         self._disk = disk
-        self._by_name = {metric.name: metric for metric in list_metrics()}
+        self._metrics_by_name = {metric.name: metric for metric in list_metrics()}
         self._meters: dict[bytes, PlaceMeter] = {}
         self._registry = CollectorRegistry()
         self._registry.register(self)
@@ -239,15 +259,15 @@ class Telemetry:
 
     def collect(self) -> Iterator[Any]:
         families: dict[str, Any] = {}
-        for name, labels, value in self._read():
-            metric = self._by_name[name]
+        for name, labels, value in self._read_samples():
+            metric = self._metrics_by_name[name]
             if name not in families:
                 kind = GaugeMetricFamily if metric.kind == "gauge" else CounterMetricFamily
                 families[name] = kind(name, metric.help, labels=metric.labels)
             families[name].add_metric(labels, value)
         yield from families.values()
 
-    def _read(self) -> Iterator[Sample]:
+    def _read_samples(self) -> Iterator[Sample]:
         node = self._node
         me = compute_peer_id(node.key.public)
         yield "econode_node_info", (get_version(), me, node.network.hex()), 1

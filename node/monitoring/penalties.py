@@ -42,16 +42,21 @@ RECALLED_MAX = 256
 FETCH_SECONDS_MAX = 10.0
 """How long to wait for the result that outvoted this node's, to show the two side by side."""
 
-_BURNING: dict[type[Fact], str] = {
+_FINE_REASONS: dict[type[Fact], str] = {
     facts.Awarded: "its sealed bid for task {} was not revealed in time",
     facts.Unsold: "its sealed bid for task {} was not revealed in time",
     facts.Settled: "its run of task {} failed, was late or gave no accepted result",
     facts.AuctionEnded: "its sealed bid in auction {} was not revealed in time",
     facts.TermEnded: "as the holder of variable {} it set no value, or missed its target",
 }
-_KINDS: tuple[type[Fact], ...] = (*_BURNING, facts.Outvoted, facts.Slashed, facts.Paused)
+_PENALTY_KINDS: tuple[type[Fact], ...] = (
+    *_FINE_REASONS,
+    facts.Outvoted,
+    facts.Slashed,
+    facts.Paused,
+)
 _OUTVOTED = Failed(Reason.CRASHED, "it rejects inputs for which others get results")
-_NEW_HOME = (
+_BAN_REMEDY = (
     "A ban is permanent. To sell again, join with a new home (`econode join`) and move the free"
     " credits there (`econode stake pay`)"
 )
@@ -80,10 +85,10 @@ class Penalties(Woken):
         self._results: dict[bytes, tuple[str, str]] = {}
         """For each strike's task, this node's result and the others', as display texts."""
         self._slashed: facts.Slashed | None = None
-        self._where = "" if place.name == MAIN_COMMITTEE else f" in committee {place.name}"
+        self._in_committee = "" if place.name == MAIN_COMMITTEE else f" in committee {place.name}"
 
     def on_executed(self, executed: Executed) -> None:
-        penalty_facts = executed.find(*_KINDS)
+        penalty_facts = executed.find(*_PENALTY_KINDS)
         for fact in penalty_facts:
             if isinstance(fact, facts.Outvoted) and fact.party == self._me:
                 # A capability that wrongly rejects every input never gets a strike. Counting the
@@ -98,7 +103,7 @@ class Penalties(Woken):
         """Load earlier penalties from the ledger. Then, until cancelled, log each new strike with
         this node's result and the accepted one.
         """
-        await self._recall()
+        await self._load_earlier()
         while True:
             self._news = trio.Event()
             strikes = self._place.chain.state.list_strikes(self._me)
@@ -109,7 +114,7 @@ class Penalties(Woken):
             }
             for strike in strikes:
                 if strike.task not in self._results and strike.renewed_ms is None:
-                    self._results[strike.task] = await self._show(strike)
+                    self._results[strike.task] = await self._fetch_result_texts(strike)
                     extra = about("strike", capability=strike.capability, task=strike.task)
                     logger.error("%s", self.explain_strike(strike), extra=extra)
             await self._news.wait()
@@ -123,9 +128,10 @@ class Penalties(Woken):
         alarms = [self.explain_strike(strike) for strike in strikes if strike.renewed_ms is None]
         missing = state.parameters.bond_min - state.get_standing_bond(self._me)
         if missing > 0 and (strikes or any(event.burned for event in self._events)):
-            option = f" --committee {self._place.name}" if self._where else ""
+            option = f" --committee {self._place.name}" if self._in_committee else ""
             alarms.append(
-                f"the bond of this account{self._where} is {missing} credits short of the security"
+                f"the bond of this account{self._in_committee} is {missing} credits short of"
+                " the security"
                 f" deposit needed to run tasks for others: `econode stake bond {missing}{option}`"
             )
         return alarms
@@ -149,7 +155,7 @@ class Penalties(Woken):
             )
         return warnings + [
             f"capability {self._name(strike.capability)} is offered again after a strike"
-            f"{self._where}: another outvoted result before "
+            f"{self._in_committee}: another outvoted result before "
             f"{tell_clock(strike.time_ms + STRIKE_MS)} costs the bond and the seat"
             for strike in state.list_strikes(self._me)
             if strike.renewed_ms is not None
@@ -160,7 +166,8 @@ class Penalties(Woken):
         name = self._name(strike.capability)
         return (
             f"strike: {name} was outvoted (other nodes agreed on a different result) in task"
-            f" {strike.task.hex()[:12]}{self._where}, so the account was fined and the offer is"
+            f" {strike.task.hex()[:12]}{self._in_committee},"
+            " so the account was fined and the offer is"
             f" withdrawn. This node got {own}, the others got {others}. Make its results equal to"
             " theirs (libraries, threads, rounding), then offer it again: `econode reoffer"
             f" {name}`. The strike ends at {tell_clock(strike.time_ms + STRIKE_MS)}"
@@ -178,8 +185,9 @@ class Penalties(Woken):
             )
         bond = "its bond" if slashed is None else f"its bond of {slashed.amount} credits"
         return (
-            f"this account is banned{self._where} for {cause}: {bond} burned, and it can neither "
-            f"sell nor be a member. {_NEW_HOME}"
+            f"this account is banned{self._in_committee} for {cause}: {bond} burned,"
+            " and it can neither "
+            f"sell nor be a member. {_BAN_REMEDY}"
         )
 
     def _name(self, capability: bytes) -> str:
@@ -198,7 +206,7 @@ class Penalties(Woken):
                 yield _Event(position, time_ms, burned, text)
 
     def _describe(self, fact: Fact, burned: int) -> str | None:
-        account = f"this account{self._where}"
+        account = f"this account{self._in_committee}"
         subject = (fact.subject or b"").hex()[:12]
         match fact:
             case facts.Slashed(offender=self._me):
@@ -217,22 +225,23 @@ class Penalties(Woken):
                     f"{show_digest(fact.result)}. Find out why {self._name(fact.capability)} gives "
                     "other results on this machine"
                 )
-        if not burned or type(fact) not in _BURNING:
+        if not burned or type(fact) not in _FINE_REASONS:
             return None
         return (
             f"{account} was fined {burned} credits of a deposit:"
-            f" {_BURNING[type(fact)].format(subject)}. It continues to sell; node.log shows what"
+            f" {_FINE_REASONS[type(fact)].format(subject)}. It continues to sell;"
+            " node.log shows what"
             " went wrong. Stop a node with Ctrl-C or SIGTERM, so that it hands back its work"
         )
 
-    async def _recall(self) -> None:
+    async def _load_earlier(self) -> None:
         """Load the penalties from before this start, out of the ledger's newest facts."""
         ledger = self._place.node.ledger
         state = self._place.chain.state
         if self._me not in state.books.agents:
             return
         earlier: list[_Event] = []
-        for kind in _KINDS:
+        for kind in _PENALTY_KINDS:
             tag = str(kind.__struct_config__.tag)
             for row in await ledger.read_facts(
                 self._place.id, count_max=RECALLED_MAX, kind=tag, newest_first=True
@@ -242,7 +251,7 @@ class Penalties(Woken):
         events = sorted({*earlier, *self._events}, key=lambda event: (event.position, event.text))
         self._events = deque(events, maxlen=EVENTS_MAX)
 
-    async def _show(self, strike: Strike) -> tuple[str, str]:
+    async def _fetch_result_texts(self, strike: Strike) -> tuple[str, str]:
         """This node's result and the accepted one as texts; digests if encrypted or unavailable."""
         node = self._place.node
         digests = _show_digests(strike)

@@ -41,7 +41,7 @@ class SpanSender:
             "service.version": get_version(),
             "service.instance.id": peer_id,
         }
-        self._ids = _Ids()
+        self._ids = _PresetIdGenerator()
         self._provider = TracerProvider(
             resource=Resource.create(
                 {**node_attributes, **OTELResourceDetector().detect().attributes}
@@ -51,7 +51,7 @@ class SpanSender:
         )
         self._provider.add_span_processor(BatchSpanProcessor(OTLPSpanExporter()))
         self._tracer = self._provider.get_tracer("econode", get_version())
-        logging.getLogger("opentelemetry").addHandler(_Complaints())
+        logging.getLogger("opentelemetry").addHandler(_ExportErrorHandler())
         logging.getLogger("opentelemetry").propagate = False
 
     def send(self, span: Span) -> None:
@@ -81,7 +81,7 @@ class SpanSender:
                 await trio.to_thread.run_sync(self._provider.shutdown, abandon_on_cancel=True)
 
 
-class _Ids(RandomIdGenerator):
+class _PresetIdGenerator(RandomIdGenerator):
     """Gives the OpenTelemetry library the trace id and span id to use for the next span.
 
     The span id is random unless `span_id` is set.
@@ -108,16 +108,16 @@ def _make_context(trace_id: int, parent: bytes) -> Context:
     return trace.set_span_in_context(trace.NonRecordingSpan(parent_context), Context())
 
 
-class _Complaints(logging.Handler):
+class _ExportErrorHandler(logging.Handler):
     """Reduces the OpenTelemetry library's errors about failed exports to an occasional log line."""
 
     def __init__(self) -> None:
         super().__init__(logging.WARNING)
-        self._next_s = float("-inf")
+        self._next_log_s = float("-inf")
 
     def emit(self, record: logging.LogRecord) -> None:
-        if time.monotonic() >= self._next_s:
-            self._next_s = time.monotonic() + COMPLAINT_SECONDS
+        if time.monotonic() >= self._next_log_s:
+            self._next_log_s = time.monotonic() + COMPLAINT_SECONDS
             logger.warning(
                 "sending spans to the OpenTelemetry collector: %s",
                 record.getMessage(),

@@ -22,11 +22,15 @@ def open_sender(peer_id: str) -> "SpanSender | None":
 
     A failure is logged, and never keeps the node from starting.
     """
-    setting = _read("OTEL_TRACES_EXPORTER").lower() or "otlp"
+    setting = _read_variable("OTEL_TRACES_EXPORTER").lower() or "otlp"
     exporters = {name.strip() for name in setting.split(",")}
-    if not _read(*ENDPOINTS) or "none" in exporters or _read("OTEL_SDK_DISABLED").lower() == "true":
+    if (
+        not _read_variable(*ENDPOINTS)
+        or "none" in exporters
+        or _read_variable("OTEL_SDK_DISABLED").lower() == "true"
+    ):
         return None
-    protocol = _read(*PROTOCOLS).lower() or PROTOCOL
+    protocol = _read_variable(*PROTOCOLS).lower() or PROTOCOL
     try:
         if "otlp" not in exporters:
             raise ValueError(f"OTEL_TRACES_EXPORTER is {setting}, but only otlp is supported")
@@ -47,6 +51,6 @@ def open_sender(peer_id: str) -> "SpanSender | None":
     return None
 
 
-def _read(*names: str) -> str:
+def _read_variable(*names: str) -> str:
     """The first of these variables that is set."""
     return next(filter(None, map(os.environ.get, names)), "").strip()

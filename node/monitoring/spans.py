@@ -68,7 +68,7 @@ def make_state_id(task: bytes, round_: int, state: str) -> bytes:
 
 
 @dataclass(slots=True)
-class _Task:
+class _TracedTask:
     """The tracing state of an unfinished task that this node submitted.
 
     `began_ns` is when it entered its current state, or None if this node did not see that.
@@ -88,14 +88,14 @@ class TaskSpans:
     def __init__(self, node: NodeContext, send: Callable[[Span], None]) -> None:
         self._node = node
         self._send = send
-        self._tasks: dict[bytes, _Task] = {}
+        self._tasks: dict[bytes, _TracedTask] = {}
 
     async def load(self) -> None:
         """Go on with the tasks that were under way when the node ended. Raises LedgerError."""
         for place in self._node.places.values():
             for row in await self._node.ledger.read_tasks_open(place.id):
                 if place.chain.state.get_task(row.task) is not None:  # the ledger may lag behind
-                    self._add(place, row, row.opened_ms * NS_PER_MS, None)
+                    self._track_if_own(place, row, row.opened_ms * NS_PER_MS, None)
 
     def on_executed(self, executed: Executed) -> None:
         # Date the spans by the local clock, since the agreed time lags by up to a second. The cap
@@ -108,9 +108,9 @@ class TaskSpans:
             task = self._tasks.get(fact.task)
             row = fold_task(None if task is None else task.row, fact, executed.time_ms)
             if task is not None and row is not None:
-                self._follow(task, row, at_ns)
+                self._advance(task, row, at_ns)
             elif isinstance(fact, TaskOpened) and place is not None and row is not None:
-                self._add(place, row, at_ns, at_ns)
+                self._track_if_own(place, row, at_ns, at_ns)
 
     def on_transferred(self, transferred: Transferred) -> None:
         """Handle a skip to a snapshot: forget the tasks that have ended meanwhile, and when the
@@ -129,7 +129,7 @@ class TaskSpans:
         """Send the span of a run or judgement that lasted from `began_s` (trio's clock) to now."""
         ended_ns = time.time_ns()
         state = "working" if duty.phase in ("lease", "delivery") else "verifying"
-        attributes = _describe(place, duty.task, duty.capability)
+        attributes = _describe_task(place, duty.task, duty.capability)
         verb = "judge" if duty.kind in ("judge", "reveal_score") else "run"
         span = Span(
             task=duty.task,
@@ -143,12 +143,14 @@ class TaskSpans:
         )
         self._send(span)
 
-    def _add(self, place: Place, row: TaskRow, opened_ns: int, began_ns: int | None) -> None:
+    def _track_if_own(
+        self, place: Place, row: TaskRow, opened_ns: int, began_ns: int | None
+    ) -> None:
         if row.requester == self._node.key.public:
-            attributes = _describe(place, row.task, row.capability)
-            self._tasks[row.task] = _Task(place, row, attributes, opened_ns, began_ns)
+            attributes = _describe_task(place, row.task, row.capability)
+            self._tasks[row.task] = _TracedTask(place, row, attributes, opened_ns, began_ns)
 
-    def _follow(self, task: _Task, row: TaskRow, at_ns: int) -> None:
+    def _advance(self, task: _TracedTask, row: TaskRow, at_ns: int) -> None:
         """Send the span of the state that the task has left, and at its end the task's own span."""
         before = task.row
         task.row = row
@@ -188,7 +190,7 @@ class TaskSpans:
             self._send(span)
 
 
-def _describe(place: Place, task: bytes, capability: bytes) -> Attributes:
+def _describe_task(place: Place, task: bytes, capability: bytes) -> Attributes:
     """The attributes that all spans of a task share. Sellers may give one capability different
     names, so the most common one is used.
     """

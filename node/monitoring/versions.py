@@ -44,7 +44,7 @@ class Announcer:
 
     def __init__(self, place: Place) -> None:
         self._place = place
-        self._ordered: Ordered | None = None
+        self._last_announcement: Ordered | None = None
         """The last announcement that was submitted. No further one is sent while it is pending."""
         self._is_outdated = False
 
@@ -63,7 +63,7 @@ class Announcer:
                 self._is_outdated = True
                 logger.error("%s. %s", outdated.detail, outdated.remedy, extra=about("outdated"))
             return
-        if not state.committee.is_member(me) or self._is_under_way():
+        if not state.committee.is_member(me) or self._is_pending():
             return
         announcement = state.announced().get(me)
         announced_version = (
@@ -72,12 +72,15 @@ class Announcer:
         if announced_version == SUPPORTED or not place.accuser.can_pay():
             return
         body = AnnounceSemantics(SUPPORTED, get_version()[:PROGRAM_CHARS_MAX])
-        self._ordered = place.account.try_submit(body)
+        self._last_announcement = place.account.try_submit(body)
 
-    def _is_under_way(self) -> bool:
+    def _is_pending(self) -> bool:
         """Whether the last announcement is pending; False if another operation took its nonce."""
         pending = self._place.account.get_pending()
-        return self._ordered is not None and self._ordered.request.operation in pending
+        return (
+            self._last_announcement is not None
+            and self._last_announcement.request.operation in pending
+        )
 
     def on_executed(self, executed: Executed) -> None:
         self.announce()

@@ -30,7 +30,7 @@ from node.native.confinement import PROGRAM_FOLDERS, call_libc
 from node.native.system_calls import WATCHED, Watched
 
 _CURRENT_FOLDER = 0xFFFFFF9C  # AT_FDCWD
-_SYSTEM = re.compile(
+_SYSTEM_READS = re.compile(
     r"/(proc|sys|dev|etc|usr(?!/src)|lib(32|64)?|s?bin|run(?!/media)|var/(cache|run))/"
     r"|.*/(site|dist)-packages/"
 )
@@ -60,8 +60,8 @@ class AccessWatch:
     ) -> None:
         self._admit = admit
         self._work = os.path.realpath(work)
-        self._own = _spell_folders([work.parent])
-        self._installed = _spell_folders(installed)
+        self._own = _list_prefixes([work.parent])
+        self._installed_prefixes = _list_prefixes(installed)
         self._pipe = pipe
 
     def close(self) -> None:
@@ -101,7 +101,7 @@ class AccessWatch:
             return [(NOT_FOUND, "")]
         failing = []
         for index, kind in call.paths.items():
-            raw_path = _read_text(thread, arguments[index])
+            raw_path = _read_path_argument(thread, arguments[index])
             folder = arguments[index - 1] & 0xFFFFFFFF if call.is_at else _CURRENT_FOLDER
             path = _resolve(thread, folder, raw_path)
             if not path.startswith("/"):  # the descriptor is no folder
@@ -109,7 +109,7 @@ class AccessWatch:
             overwrites = False
             if call.is_open:
                 flags = arguments[index + 1]
-                kind = _name_access(flags)
+                kind = _classify_open(flags)
                 overwrites = flags & (os.O_TRUNC | os.O_EXCL | os.O_PATH) == os.O_TRUNC
             name = path.removeprefix(f"{self._work}/")
             if name != path:
@@ -117,12 +117,12 @@ class AccessWatch:
             if call.is_refused and self._refuses_link([(kind, name)]):
                 failing.append((kind, name))
             elif raw_path:
-                failing += self._judge(thread, kind, path, raw_path)
+                failing += self._judge_access(thread, kind, path, raw_path)
         return failing
 
-    def _judge(self, thread: int, kind: str, path: str, raw_path: str) -> list[Failure]:
+    def _judge_access(self, thread: int, kind: str, path: str, raw_path: str) -> list[Failure]:
         """The failures to report for an access to `path`, which the caller wrote as `raw_path`."""
-        is_installed = f"{path}/".startswith(self._installed)
+        is_installed = f"{path}/".startswith(self._installed_prefixes)
         is_in_work_folder = f"{path}/".startswith(f"{self._work}/")
         is_own = is_in_work_folder or f"{path}/".startswith(self._own)
         leaves_work_folder = raw_path.startswith("..") and not is_in_work_folder
@@ -140,7 +140,7 @@ class AccessWatch:
             ]
         if is_own and not leaves_work_folder:
             return self._judge_writable(thread, kind, path, name)
-        ignored = _SYSTEM if kind == READ else _SYSTEM_WRITES
+        ignored = _SYSTEM_READS if kind == READ else _SYSTEM_WRITES
         is_system = ignored.match(f"{path}/") and not _SHARED_MEMORY.match(path)
         is_ancestor = self._work.startswith(os.path.join(path, ""))  # as `mkdir -p` visits them
         if not leaves_work_folder and (is_installed or is_system or is_ancestor):
@@ -172,7 +172,7 @@ class ContainerWatch(AccessWatch):
         self._admit = admit
         self._work = work
         self._own = (f"{home}/",)
-        self._installed = tuple(f"{path}/" for path in installed)
+        self._installed_prefixes = tuple(f"{path}/" for path in installed)
         self._pipe = pipe
 
     def _refuses_link(self, failing: list[Failure]) -> bool:
@@ -202,18 +202,18 @@ class ContainerWatch(AccessWatch):
         return [(WRITE, name)]
 
 
-def _spell_folders(folders: Iterable[Path]) -> tuple[str, ...]:
+def _list_prefixes(folders: Iterable[Path]) -> tuple[str, ...]:
     """Return the prefixes of paths within these folders, with and without their links resolved."""
     return tuple({f"{path}/" for folder in folders for path in (folder, folder.resolve())})
 
 
-def _name_access(flags: int) -> str:
+def _classify_open(flags: int) -> str:
     if flags & os.O_TMPFILE == os.O_TMPFILE or flags & (os.O_TRUNC | os.O_EXCL):
         return WRITE
     return UPDATE if flags & os.O_CREAT else READ
 
 
-def _read_text(thread: int, address: int) -> str:
+def _read_path_argument(thread: int, address: int) -> str:
     memory = os.open(f"/proc/{thread}/mem", os.O_RDONLY)
     try:
         data = os.pread(memory, failures.PATH_BYTES_MAX, address)

@@ -66,8 +66,8 @@ TURN_S, TURN_BYTES = 0.5, 1 << 20
 """After this time, or this many bytes of replies, the sandbox ends a request early and does not
 start its remaining calls.
 """
-SOUND = "the sandbox holds"
-_LEADER = os.getpid()
+SELF_TEST_PASSED = "the sandbox holds"
+_LEADER_PID = os.getpid()
 _SHELL_TEST = """
 if true <"$1"; then echo "a program could read the owner's files" >&2; exit 1; fi
 kill -0 $$
@@ -92,7 +92,7 @@ def serve(config: dict[str, Any]) -> None:
             try:
                 calls = [_read_sized(requests) for _ in range(count)]
                 function = function or _load(config)
-                _answer(function, calls, folder, replies, request_poller)
+                _answer_request(function, calls, folder, replies, request_poller)
                 del calls
             except MemoryError:
                 replies.write(REPLY.pack(NO_MEMORY, True, 0, 0))
@@ -107,7 +107,7 @@ def _read_sized(requests: BinaryIO) -> bytes:
 
 
 def _ask_touched(requests: BinaryIO, replies: BinaryIO) -> Any:
-    if os.getpid() != _LEADER:
+    if os.getpid() != _LEADER_PID:
         return {}
     replies.write(REPLY.pack(ASKS_TOUCHED, False, 0, 0))
     replies.flush()
@@ -132,7 +132,7 @@ def _load(config: dict[str, Any]) -> Function:
         substitutes.install()
         older_landlock.install(config["abi"])
         os.environ["PATH"] = os.pathsep.join(confinement.PROGRAM_FOLDERS)
-    _keep_bytecode(config["packages"], config["bytecode"])
+    _redirect_bytecode_cache(config["packages"], config["bytecode"])
     # These paths are set only now: at startup they would have loaded the buyer's code before the
     # process was confined.
     paths = (os.path.dirname(config["function"]), f"{config['packages']}/bin")
@@ -144,7 +144,7 @@ def _load(config: dict[str, Any]) -> Function:
         return Function(file.read())
 
 
-def _answer(
+def _answer_request(
     function: Function,
     calls: list[bytes],
     folder: str,
@@ -162,17 +162,22 @@ def _answer(
         try:
             body, files = function.call(arguments)
         except (MemoryError, Shortage):
-            if os.getpid() != _LEADER:
+            if os.getpid() != _LEADER_PID:
                 os._exit(1)
             raise
-        if os.getpid() != _LEADER:
-            _end_fork(body)
+        if os.getpid() != _LEADER_PID:
+            _exit_fork(body)
         names = b"\0".join(map(os.fsencode, files))
         sent_bytes += len(body)
         is_last = number == len(calls) or sent_bytes > TURN_BYTES or time.monotonic() > deadline_s
         has_strays = not SANDBOX.is_container and _has_children()
         status = SPENT if vars(threading)["_SHUTTING_DOWN"] or has_strays else RETURNED
-        is_last = is_last or status == SPENT or not _is_tidy(folder) or bool(request_poller.poll(0))
+        is_last = (
+            is_last
+            or status == SPENT
+            or not _has_no_leftovers(folder)
+            or bool(request_poller.poll(0))
+        )
         replies.write(REPLY.pack(status, is_last, len(names), len(body)) + names)
         replies.write(body)
         replies.flush()
@@ -180,7 +185,7 @@ def _answer(
             return
 
 
-def _end_fork(result: bytes) -> NoReturn:
+def _exit_fork(result: bytes) -> NoReturn:
     """Exit a forked child that has returned from the function, so that only its parent replies.
 
     The exit code is the one that a script would have after the same return or exception.
@@ -210,14 +215,14 @@ def _has_children() -> bool:
     return True
 
 
-def _is_tidy(folder: str) -> bool:
+def _has_no_leftovers(folder: str) -> bool:
     try:
         return os.listdir(folder) == [SHARED_FOLDER]
     except OSError:  # the function has used up the limit on open files
         return False
 
 
-def _keep_bytecode(packages: str, folder: str) -> None:
+def _redirect_bytecode_cache(packages: str, folder: str) -> None:
     """Make imports from the read-only folder `packages` cache their bytecode in `folder`.
 
     So only the modules that are used get compiled, and each only once for a buyer.
@@ -276,7 +281,7 @@ def _find_holes(config: dict[str, Any]) -> Iterator[str]:
     os.rmdir("made")
 
 
-def _test_walls(config: dict[str, Any], allows_programs: bool) -> None:
+def _test_confinement(config: dict[str, Any], allows_programs: bool) -> None:
     """Exit with an error message if this process or a child of it can do anything forbidden."""
     if holes := ", ".join(_find_holes(config)):
         sys.exit(f"a function could {holes}")
@@ -328,8 +333,8 @@ def _main(config: dict[str, Any]) -> None:
         config["folders"], config["limits"], config["parent"], config["abi"], config["tether"]
     )
     if "canary" in config:
-        _test_walls(config, allows_programs)
-        sys.stdout.write(SOUND)
+        _test_confinement(config, allows_programs)
+        sys.stdout.write(SELF_TEST_PASSED)
     else:
         serve(config)
 

@@ -20,7 +20,7 @@ from contextlib import suppress
 import econode
 from econode.selling import rlimits
 from node.native.control_groups import list_limit_files
-from node.native.system_calls import build_asking_filter, build_filter, find_number
+from node.native.system_calls import build_filter, build_notify_filter, find_number
 
 LANDLOCK_ABI_MIN = 1
 """The oldest usable version of Landlock, which came with Linux 5.13."""
@@ -40,13 +40,13 @@ _MAKE_FOLDER = 1 << 7
 _MAKE_FILE = 1 << 8
 _MOVE = 1 << 13
 _TRUNCATE = 1 << 14
-_OF_FILES = _READ_FILE | _WRITE_FILE | _TRUNCATE
+_FILE_RIGHTS = _READ_FILE | _WRITE_FILE | _TRUNCATE
 READ = _READ_FILE | _LIST
 RUN = READ | _EXECUTE
-WRITE_FLAT = READ | _OF_FILES | _MAKE_FILE | _REMOVE_FILE
+WRITE_FLAT = READ | _FILE_RIGHTS | _MAKE_FILE | _REMOVE_FILE
 WRITE = WRITE_FLAT | _MAKE_FOLDER | _REMOVE_FOLDER | _MOVE
 
-_SYSTEM = (
+_SYSTEM_PATHS = (
     *("/lib", "/lib64", "/usr/lib", "/usr/lib64", "/etc/ld.so.cache", "/usr/share/zoneinfo"),
     *("/etc/mime.types", "/dev/urandom", "/proc/cpuinfo", "/proc/meminfo"),
     *("/proc/self/maps", "/proc/self/stat", "/proc/self/statm", "/proc/self/status"),
@@ -75,10 +75,10 @@ _SET_SECUREBITS = 28
 _SET_CHILD_SUBREAPER = 36
 _SET_NO_NEW_PRIVS = 38
 _CAP_AMBIENT = 47
-_RAISE = 2
-_TCP = 3
-_ABSTRACT_SOCKETS = 1
-_SIGNALS = 2
+_CAP_AMBIENT_RAISE = 2
+_TCP_RIGHTS = 3
+_SCOPE_ABSTRACT_SOCKETS = 1
+_SCOPE_SIGNALS = 2
 _NO_SETUID_FIXUP = 4
 _CAPABILITY_VERSION_3 = 0x20080522
 _DAC_OVERRIDE = 1 << 1
@@ -133,7 +133,7 @@ def confine(
     if pipe := tether[1:]:
         _tie_group_to_node(pipe)
         rules |= _list_programs()
-    confines_signals = _restrict_files({**rules, os.devnull: _OF_FILES, **folders}, abi)
+    confines_signals = _restrict_files({**rules, os.devnull: _FILE_RIGHTS, **folders}, abi)
     has_listener = bool(tether) and hand_over_listener(tether[0], signals=not confines_signals)
     allows_programs = bool(pipe) and (confines_signals or has_listener)
     for descriptor in tether:
@@ -172,7 +172,7 @@ def hand_over_listener(channel: int, *, signals: bool) -> bool:
     """
     import socket
 
-    bpf = build_asking_filter(platform.machine(), os.getpid(), signals=signals)
+    bpf = build_notify_filter(platform.machine(), os.getpid(), signals=signals)
     try:
         listener = _add_filter(bpf, _NEW_LISTENER)
     except OSError as error:
@@ -214,7 +214,13 @@ def _drop_privileges(writable: list[str]) -> None:
     )
     if retained:
         call_libc(
-            "pass on a capability", "prctl", _CAP_AMBIENT, _RAISE, retained.bit_length() - 1, 0, 0
+            "pass on a capability",
+            "prctl",
+            _CAP_AMBIENT,
+            _CAP_AMBIENT_RAISE,
+            retained.bit_length() - 1,
+            0,
+            0,
         )
 
 
@@ -232,7 +238,7 @@ def _list_libraries() -> Iterator[tuple[str, int]]:
         paths += glob.glob(os.path.join(glob.escape(folder), "*.so*"))
     with suppress(FileNotFoundError), open("/proc/self/cgroup") as memberships:
         paths += list_limit_files(memberships.read())
-    for path in (*paths, *_SYSTEM, os.path.dirname(econode.__file__)):
+    for path in (*paths, *_SYSTEM_PATHS, os.path.dirname(econode.__file__)):
         if os.path.exists(path):
             yield path, READ
 
@@ -253,16 +259,18 @@ def _make_ruleset(rights: int, abi: int) -> tuple[int, bool]:
     """
 
     def make(scopes: int) -> int:
-        handled = struct.pack("3Q", rights, _TCP if abi >= 4 else 0, scopes if abi >= 6 else 0)
+        handled = struct.pack(
+            "3Q", rights, _TCP_RIGHTS if abi >= 4 else 0, scopes if abi >= 6 else 0
+        )
         return call_libc("use Landlock", "syscall", _CREATE_RULESET, handled, len(handled), 0)
 
     try:
-        return make(_ABSTRACT_SOCKETS | _SIGNALS), abi >= 6
+        return make(_SCOPE_ABSTRACT_SOCKETS | _SCOPE_SIGNALS), abi >= 6
     except OSError as error:
         if error.errno != errno.EINVAL:
             raise
     # Some kernels of RHEL 9 report Landlock version 6, but cannot confine signals.
-    return make(_ABSTRACT_SOCKETS), False
+    return make(_SCOPE_ABSTRACT_SOCKETS), False
 
 
 def _restrict_files(rules: Mapping[str, int], abi: int) -> bool:
@@ -279,7 +287,7 @@ def _restrict_files(rules: Mapping[str, int], abi: int) -> bool:
         rights = wanted & supported
         descriptor = os.open(path, os.O_PATH)
         if not os.path.isdir(path):
-            rights &= _OF_FILES | _EXECUTE
+            rights &= _FILE_RIGHTS | _EXECUTE
         rule = struct.pack("=Qi", rights, descriptor)
         call_libc(f"permit {path}", "syscall", _ADD_RULE, ruleset, 1, rule, 0)
         if not path.startswith("/proc/"):  # keep /proc files open, or their inodes may change

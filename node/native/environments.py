@@ -38,18 +38,18 @@ BYTECODE_BYTES_MAX = 256 << 20
 DOWNLOADS_MAX = 6
 Fill = Callable[[Path], Awaitable[None]]
 """Fills the given empty folder. The folder two levels above it is for temporary files."""
-_KEPT_NAME = re.compile(r"[0-9a-f]{64}(-[0-9a-f]*)?")
-_PLACE = re.compile(r"[a-z+]+://[^\s`)]+|(?<![\w.])/[^\s`)]+")
+_ENTRY_NAME = re.compile(r"[0-9a-f]{64}(-[0-9a-f]*)?")
+_URL_OR_PATH = re.compile(r"[a-z+]+://[^\s`)]+|(?<![\w.])/[^\s`)]+")
 """Matches URLs and paths in uv's messages, to hide them from buyers: they may hold passwords."""
 
 
 @dataclass(slots=True)
 class _Entry:
     size: int = 0
-    used_s: float = 0.0
+    last_used_s: float = 0.0
     users: int = 0
     parts: Sequence[Path] = ()
-    making: trio.Lock = field(default_factory=trio.Lock)
+    build_lock: trio.Lock = field(default_factory=trio.Lock)
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +70,7 @@ class _Build:
 
 
 @dataclass(frozen=True, slots=True)
-class Held:
+class HeldEnvironment:
     """An environment in use: its packages, and one buyer's folder for their bytecode."""
 
     packages: Path
@@ -111,7 +111,7 @@ class Environments:
                 await self._evict(0)
                 self._loaded.set()
             for _ in range(BUILDS_MAX):
-                nursery.start_soon(self._keep_building)
+                nursery.start_soon(self._run_builder)
 
     def _load(self) -> dict[Path, _Entry]:
         """List the parts and environments on disk. Removes unfinished and damaged ones."""
@@ -128,7 +128,7 @@ class Environments:
 
     def _load_entry(self, path: Path) -> _Entry | None:
         """None for a folder that is smaller than recorded, as after a power cut."""
-        if not (match := _KEPT_NAME.fullmatch(path.name)):
+        if not (match := _ENTRY_NAME.fullmatch(path.name)):
             return None
         with suppress(OSError, ValueError, folders.Unmeasurable):
             if match[1]:  # a buyer's bytecode
@@ -141,7 +141,7 @@ class Environments:
                 )
         return None
 
-    async def hold(self, lock: Lock, executable: str, buyer: bytes) -> Held:
+    async def hold(self, lock: Lock, executable: str, buyer: bytes) -> HeldEnvironment:
         """Return the environment of `lock`, built if necessary, and protect it until `release`.
 
         The environment's scripts start the Python `executable`. Raises RunFailed.
@@ -155,7 +155,7 @@ class Environments:
 
         name = hashlib.sha256(lock.encode()).hexdigest()
         async with self.hold_folder(name, plan) as packages:
-            held = Held(packages, self._folder / f"{name}-{buyer.hex()}")
+            held = HeldEnvironment(packages, self._folder / f"{name}-{buyer.hex()}")
             for path in (held.bytecode, packages.parent):
                 self._entries.setdefault(path, _Entry()).users += 1
         return held
@@ -166,11 +166,11 @@ class Environments:
         await self._loaded.wait()
         path = self._folder / name
         with self.protect(path):
-            if not self._has(path):
+            if not self._is_built(path):
                 await self._await_build(path, _Build(plan()))
             yield path / "packages"
 
-    def _has(self, path: Path) -> bool:
+    def _is_built(self, path: Path) -> bool:
         if not (path / "size").exists():
             self._entries[path].size = 0  # the owner may have deleted the folder
         return bool(self._entries[path].size)
@@ -182,7 +182,7 @@ class Environments:
         try:
             yield
         finally:
-            self._let_go(path)
+            self._drop_user(path)
 
     def plan_wheels(self, lock: Lock, executable: str) -> dict[str, Fill]:
         """The parts for a lock's wheels."""
@@ -200,7 +200,7 @@ class Environments:
     def locate_part(self, name: str) -> Path:
         return self._parts / name / "packages"
 
-    async def release(self, held: Held) -> None:
+    async def release(self, held: HeldEnvironment) -> None:
         """Release an environment once its sandbox has ended. This cannot be cancelled."""
         with trio.CancelScope(shield=True):
             size = await trio.to_thread.run_sync(_trim_bytecode, held.bytecode)
@@ -208,13 +208,13 @@ class Environments:
             if size is None and self._entries[held.bytecode].users == 1:
                 await _discard(held.bytecode)
             for path in (held.bytecode, held.packages.parent):
-                self._let_go(path)
+                self._drop_user(path)
             await self._evict(0)
 
-    def _let_go(self, path: Path) -> None:
+    def _drop_user(self, path: Path) -> None:
         entry = self._entries[path]
         entry.users = entry.users - 1
-        entry.used_s = time.time()
+        entry.last_used_s = time.time()
         with suppress(OSError):  # the mtime only orders evictions after a restart
             os.utime(path)
         if not entry.users and not entry.size:
@@ -234,7 +234,7 @@ class Environments:
             detail = f"this worker cannot build the environment: {build.failure}"
             raise RunFailed("unreachable", detail)
 
-    async def _keep_building(self) -> None:
+    async def _run_builder(self) -> None:
         while True:
             path = await self._waiting.receive()
             build = self._builds[path]
@@ -245,7 +245,7 @@ class Environments:
             except trio.TooSlowError:
                 build.failure = f"it took more than {BUILD_SECONDS_MAX:.0f} s; try again to go on"
             except (RunFailed, Error, folders.Unmeasurable) as error:
-                build.failure = _PLACE.sub("…", str(error))
+                build.failure = _URL_OR_PATH.sub("…", str(error))
             except OSError as error:
                 build.failure = error.strerror or type(error).__name__
             finally:
@@ -257,7 +257,7 @@ class Environments:
         with ExitStack() as stack:
             for folder in (path, *(self._parts / name for name in names)):
                 stack.enter_context(self.protect(folder))
-            await self._make(path, partial(self._install, plan), names)
+            await self._fill_and_commit(path, partial(self._install, plan), names)
 
     async def _install(self, plan: Plan, target: Path) -> None:
         waiting = list(plan.parts.items())
@@ -281,12 +281,12 @@ class Environments:
         """Return the folder of a part of a protected environment, after filling it if it is new."""
         path = self._parts / name
         with self.protect(path):
-            async with self._entries[path].making:
-                if not self._has(path):
-                    await self._make(path, fill, [])
+            async with self._entries[path].build_lock:
+                if not self._is_built(path):
+                    await self._fill_and_commit(path, fill, [])
         return self.locate_part(name)
 
-    async def _make(self, path: Path, fill: Fill, parts: list[str]) -> None:
+    async def _fill_and_commit(self, path: Path, fill: Fill, parts: list[str]) -> None:
         staging = path.with_name(f"building-{token_hex(8)}")
         target = staging / "whole" / "packages"
         try:
@@ -315,9 +315,9 @@ class Environments:
 
     def _check_size(self, size: int) -> None:
         if size > self.bytes_max:
-            raise self._fail_in_quota(f"it takes {size} bytes or more")
+            raise self._make_quota_error(f"it takes {size} bytes or more")
 
-    def _fail_in_quota(self, cause: str) -> RunFailed:
+    def _make_quota_error(self, cause: str) -> RunFailed:
         return RunFailed("unreachable", name_limit(cause, "environment_bytes_max", self.bytes_max))
 
     async def _commit(self, path: Path, staging: Path, size: int) -> None:
@@ -326,11 +326,11 @@ class Environments:
             await self._free_idle()
             if not await self._evict(size):
                 cause = f"its other packages and running tasks leave no room for {size} bytes"
-                raise self._fail_in_quota(cause)
+                raise self._make_quota_error(cause)
         (staging / "whole").rename(path)
         entry = self._entries[path]
         entry.size = size
-        entry.used_s = time.time()
+        entry.last_used_s = time.time()
 
     async def _evict(self, more_bytes: int) -> bool:
         """Remove the least recently used folders until `more_bytes` fit in the quota.
@@ -352,7 +352,7 @@ class Environments:
             used_bytes = sum(entries[path].size for path in used & entries.keys())
             if not unused or (more_bytes and used_bytes + more_bytes > bytes_max):
                 return False
-            path = min(unused, key=lambda path: entries[path].used_s)
+            path = min(unused, key=lambda path: entries[path].last_used_s)
             del entries[path]
             await _discard(path)
         return True

@@ -21,8 +21,8 @@ class FileGate:
         """The file for which a system call is being held back."""
         self._may_hold = False
         self._changed = threading.Condition()
-        self._token = trio.lowlevel.current_trio_token()
-        self._waiting = trio.CancelScope()
+        self._trio_token = trio.lowlevel.current_trio_token()
+        self._wait_scope = trio.CancelScope()
 
     def admit(self, name: str, overwrites: bool) -> None:
         """Return once the sandbox may use the file at this path in its working folder. Blocks."""
@@ -32,24 +32,24 @@ class FileGate:
             if overwrites:
                 layout.note_overwriting(name)
             elif layout.lacks(name):
-                self._hold(name)
+                self._block_until_released(name)
 
-    def _hold(self, name: str) -> None:
+    def _block_until_released(self, name: str) -> None:
         with self._changed:
             if self._may_hold:
                 self.awaited = name
-                self._token.run_sync_soon(self._interrupt)
+                self._trio_token.run_sync_soon(self._interrupt)
                 self._changed.wait_for(lambda: not self.awaited)
 
     def until_awaited(self) -> trio.CancelScope:
         """A scope that is cancelled when a system call is held back."""
-        self._waiting = trio.CancelScope()
+        self._wait_scope = trio.CancelScope()
         self._interrupt()
-        return self._waiting
+        return self._wait_scope
 
     def _interrupt(self) -> None:
         if self.awaited:
-            self._waiting.cancel()
+            self._wait_scope.cancel()
 
     def release(self, *, may_hold: bool) -> None:
         """Let a held system call go on. Unless the gate `may_hold`, later ones get placeholders."""

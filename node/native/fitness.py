@@ -101,7 +101,7 @@ def try_sandbox(home: Path, programs: bool, executable: str) -> str:
         return str(error)
     except subprocess.TimeoutExpired:
         return f"it took more than {_TEST_SECONDS_MAX} s"
-    if (sandbox.returncode, output) == (0, child.SOUND.encode()):
+    if (sandbox.returncode, output) == (0, child.SELF_TEST_PASSED.encode()):
         return ""
     last_line = errors.decode(errors="replace").strip().rpartition("\n")[2]
     return last_line or f"its process ended with code {sandbox.returncode}"

@@ -33,7 +33,7 @@ class Member(NamedTuple):
 
     pid: int
     parent: int
-    began: int
+    start_ticks: int
     """The start time, in clock ticks. It distinguishes two processes that had the same id."""
     has_memory: bool
     """False once the process's first thread has ended; Linux then hides its memory use."""
@@ -115,7 +115,7 @@ def _read_member(pid: int) -> Member:
     return Member(
         pid=pid,
         parent=int(parent),
-        began=int(stat[19]),
+        start_ticks=int(stat[19]),
         has_memory=b"RssAnon" in status,
         is_running=state not in b"ZX" or status[b"Threads"] > 1,
         threads=status[b"Threads"],
@@ -160,17 +160,17 @@ class ProcessGroup:
     def __init__(self, leader: int, *, may_grow: bool) -> None:
         self._leader = leader
         self._may_grow = may_grow
-        self._others: list[int] = []
-        self._forks: int | None = None
+        self._other_pids: list[int] = []
+        self._last_fork_count: int | None = None
         self.members: list[Member] = []
         """The processes as of the last `poll`, the leader first."""
         self._ended_ticks = self._ticks = 0
-        self._leader_shares: FileIO | None = None
+        self._leader_smaps: FileIO | None = None
         if may_grow:
             with suppress(OSError):  # root in a container cannot open it later
-                self._leader_shares = FileIO(f"/proc/{leader}/smaps_rollup")
+                self._leader_smaps = FileIO(f"/proc/{leader}/smaps_rollup")
 
-    def send(self, signum: int) -> None:
+    def send_signal(self, signum: int) -> None:
         with suppress(ProcessLookupError):
             os.killpg(self._leader, signum)
 
@@ -183,13 +183,15 @@ class ProcessGroup:
         if not self._may_grow:
             return []
         forks = _count_forks()
-        candidates = self._others
-        if forks is None or forks != self._forks:
+        candidates = self._other_pids
+        if forks is None or forks != self._last_fork_count:
             candidates = [int(name) for name in os.listdir("/proc") if name.isdigit()]
         leader = self._leader
-        self._forks = forks
-        self._others = [pid for pid in candidates if _find_group(pid) == leader and pid != leader]
-        return self._others
+        self._last_fork_count = forks
+        self._other_pids = [
+            pid for pid in candidates if _find_group(pid) == leader and pid != leader
+        ]
+        return self._other_pids
 
     def _read_others(self) -> list[Member]:
         members = []
@@ -207,14 +209,14 @@ class ProcessGroup:
         leader = _read_member(self._leader)
         if not leader.has_memory:
             return None
-        earlier = {(member.pid, member.began): member for member in self.members}
+        earlier = {(member.pid, member.start_ticks): member for member in self.members}
         self.members = [leader] if is_alone else [leader, *self._read_others()]
         self._kill_unmeasurable()
         sizes = {member.pid: member.page_bytes + member.other_bytes for member in self.members}
         memory_bytes = 0
         for member in self.members:
             # A child of vfork shows its parent's memory as its own, until it starts its program.
-            is_new = earlier.pop((member.pid, member.began), None) is None
+            is_new = earlier.pop((member.pid, member.start_ticks), None) is None
             borrowed = sizes.get(member.parent, 0) if is_new else 0
             memory_bytes += max(0, sizes[member.pid] - borrowed)
         self._ended_ticks += sum(member.own_ticks for member in earlier.values())
@@ -252,13 +254,13 @@ class ProcessGroup:
         members = self.members
         other_bytes = sum(member.other_bytes for member in members)
         summed_bytes = other_bytes + sum(member.page_bytes for member in members)
-        if self._leader_shares is None:
+        if self._leader_smaps is None:
             return summed_bytes
         try:
             return other_bytes + sum(_read_share(member.pid) for member in members)
         except PermissionError:
             with suppress(ProcessLookupError):
-                return summed_bytes - _estimate_overlap(self._leader_shares)
+                return summed_bytes - _estimate_overlap(self._leader_smaps)
         return summed_bytes
 
     def await_end(self) -> None:
@@ -269,10 +271,10 @@ class ProcessGroup:
             member.is_running for member in self._read_others()
         ):
             time.sleep(_END_POLL_S)
-        for pid in self._others:
+        for pid in self._other_pids:
             with suppress(ChildProcessError):  # a container's first process inherits the orphans
                 os.waitpid(pid, os.WNOHANG)
 
     def close(self) -> None:
-        if self._leader_shares is not None:
-            self._leader_shares.close()
+        if self._leader_smaps is not None:
+            self._leader_smaps.close()

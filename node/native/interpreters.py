@@ -14,8 +14,8 @@ from typing import NamedTuple
 from econode.errors import Error
 from econode.machine import package_index
 
-_ASK_SECONDS_MAX = 30
-_DESCRIBE = """
+_RUN_SECONDS_MAX = 30
+_DESCRIBE_SCRIPT = """
 import json, os, sys
 kind = [sys.implementation.name, sys.version_info[3], sys.abiflags, sys.maxsize, os.uname().machine]
 print(json.dumps([kind, sys.version_info[:3], os.path.realpath(sys._base_executable)]))
@@ -48,7 +48,7 @@ def find_installed(python: str) -> list[Interpreter]:
     programs = [shutil.which(f"python{python}", path=folder) for folder in folders]
     programs += map(str, pyenv.glob(f"versions/*/bin/python{python}"))
     with suppress(Error, OSError, subprocess.SubprocessError):
-        managed = _ask([package_index.find_uv(), "python", "dir", "--color=never"])
+        managed = _run_for_output([package_index.find_uv(), "python", "dir", "--color=never"])
         programs += list_managed(Path(os.fsdecode(managed.strip())), python)
     return inspect(filter(None, programs), python)
 
@@ -68,19 +68,19 @@ def inspect(programs: Iterable[str], python: str) -> list[Interpreter]:
     interpreters = set()
     for program in {os.path.realpath(path): path for path in programs}.values():
         with suppress(OSError, subprocess.SubprocessError, ValueError, TypeError):
-            described = _ask([program, "-I", "-S", "-c", _DESCRIBE])
+            described = _run_for_output([program, "-I", "-S", "-c", _DESCRIBE_SCRIPT])
             kind, (major, minor, patch), executable = json.loads(described)
             if kind == required_kind and f"{major}.{minor}" == python:
                 interpreters.add(Interpreter(python, patch, executable))
     return sorted(interpreters, reverse=True)
 
 
-def _ask(command: list[str]) -> bytes:
+def _run_for_output(command: list[str]) -> bytes:
     return subprocess.run(
         command,
         stdin=subprocess.DEVNULL,
         capture_output=True,
         cwd=package_index.FOLDER,
-        timeout=_ASK_SECONDS_MAX,
+        timeout=_RUN_SECONDS_MAX,
         check=True,
     ).stdout

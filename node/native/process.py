@@ -17,13 +17,20 @@ import trio
 import econode
 from econode.selling.calling import (
     RunFailed,
-    fail_at_limit,
+    make_limit_failure,
 )
 from node.native import child, confinement, folders
 from node.native.access_watch import AccessWatch
 from node.native.deleted_files import DeletedFiles
 from node.native.group import ProcessGroup
-from node.native.sandbox import LOOK_S, OPEN_FILES_MAX, Bounds, Pipes, Sandbox, make_variables
+from node.native.sandbox import (
+    CHECK_INTERVAL_S,
+    OPEN_FILES_MAX,
+    Bounds,
+    Pipes,
+    Sandbox,
+    make_variables,
+)
 from node.native.tether import Tether
 
 ENTRIES_MAX = 50_000
@@ -37,7 +44,7 @@ The kernel counts threads by user, so one sandbox must not use up those of the o
 """
 SPARE_ADDRESS_BYTES = 4 << 30
 """Address space beyond the memory limit, for libraries, stacks and what allocators reserve."""
-_MEASURE_S = 1.0
+_FILE_CHECK_INTERVAL_S = 1.0
 _PAUSE_S_MAX = 30.0
 
 
@@ -150,7 +157,7 @@ class LandlockSandbox(Sandbox):
         could then be reused.
         """
         if not self._is_being_reaped:
-            self._group.send(number)
+            self._group.send_signal(number)
 
     def _freeze(self, is_frozen: bool) -> None:
         """Stop or continue all processes. They cannot continue by themselves, since the filter in
@@ -162,12 +169,12 @@ class LandlockSandbox(Sandbox):
         self._signal(signal.SIGKILL)
 
     def _start_watching(self, nursery: trio.Nursery) -> None:
-        nursery.start_soon(self._watch, self._look, LOOK_S)
-        nursery.start_soon(self._watch, self._measure_if_due, _MEASURE_S)
+        nursery.start_soon(self._watch, self._look, CHECK_INTERVAL_S)
+        nursery.start_soon(self._watch, self._check_files_if_due, _FILE_CHECK_INTERVAL_S)
 
     async def _finish_request(self) -> None:
         await self._pause()
-        await self._measure_if_due(is_due=not self.files.is_tidy())
+        await self._check_files_if_due(is_due=not self.files.is_tidy())
         await self._look(is_alone=True)
 
     async def _pause(self) -> None:
@@ -185,7 +192,7 @@ class LandlockSandbox(Sandbox):
                 if change is not None and change.si_code != os.CLD_STOPPED:
                     break
                 # A thread in vfork cannot stop while its child is stopped.
-                if (change is not None or wait_s == LOOK_S) and self._group.list_others():
+                if (change is not None or wait_s == CHECK_INTERVAL_S) and self._group.list_others():
                     await self._look()
                     self._is_spent = True
                     await self._end()
@@ -193,8 +200,8 @@ class LandlockSandbox(Sandbox):
                 if change is not None:
                     return
                 await trio.sleep(wait_s)
-                wait_s = min(2 * wait_s, LOOK_S)
-        raise await self._explain_end()
+                wait_s = min(2 * wait_s, CHECK_INTERVAL_S)
+        raise await self._explain_exit()
 
     async def _end(self) -> int:
         if not self._has_started:
@@ -243,15 +250,17 @@ class LandlockSandbox(Sandbox):
         self.memory_bytes = used + self._mapped_bytes
         if used > bytes_max:
             cause = f"the function used {self.memory_bytes} bytes of memory"
-            raise fail_at_limit("memory", cause, "memory_bytes", self._bounds)
+            raise make_limit_failure("memory", cause, "memory_bytes", self._bounds)
 
-    async def _measure_if_due(self, is_due: bool = False) -> None:
+    async def _check_files_if_due(self, is_due: bool = False) -> None:
         """Check the total size of the sandbox's files, if a check is due. Raises RunFailed."""
-        if is_due or trio.current_time() - self._measured_s >= _MEASURE_S:
+        if is_due or trio.current_time() - self._measured_s >= _FILE_CHECK_INTERVAL_S:
             self._measured_s = trio.current_time()
-            self._check_disk(await trio.to_thread.run_sync(self._measure, abandon_on_cancel=True))
+            self._check_disk(
+                await trio.to_thread.run_sync(self._measure_files, abandon_on_cancel=True)
+            )
 
-    def _measure(self) -> int:
+    def _measure_files(self) -> int:
         try:
             size = self.files.measure(self._scratch, ENTRIES_MAX)
         except folders.Unmeasurable as error:

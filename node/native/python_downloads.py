@@ -19,7 +19,7 @@ FOLDER = "pythons"
 its disk quota.
 """
 ENTRIES_MAX = 50_000
-_under_way: set[Path] = set()
+_downloading: set[Path] = set()
 """The folders of running downloads. Both functions and commands can ask for one."""
 
 
@@ -39,7 +39,7 @@ def find_downloaded(folder: Path, python: str) -> list[Interpreter]:
 
     The remains of an interrupted download are removed.
     """
-    if folder / python in _under_way:
+    if folder / python in _downloading:
         return []
     if not _read_size(folder / python):
         folders.remove(folder / python)
@@ -55,7 +55,7 @@ async def download(folder: Path, python: str, quota: int) -> None:
     target = folder / python
     if _read_size(target):
         return
-    if target in _under_way:
+    if target in _downloading:
         raise RunFailed("unreachable", "another download of it is under way", is_passing=True)
 
     async def measure() -> int:
@@ -75,7 +75,7 @@ async def download(folder: Path, python: str, quota: int) -> None:
     ]
     environment = package_index.make_environment() | {"UV_PYTHON_INSTALL_DIR": str(target)}
     environment.pop("UV_VENV_SEED", None)
-    _under_way.add(target)
+    _downloading.add(target)
     try:
         (target / "work").mkdir(parents=True, exist_ok=True)
         await run_uv(command, environment, target / "work", measure)
@@ -88,4 +88,4 @@ async def download(folder: Path, python: str, quota: int) -> None:
             await trio.to_thread.run_sync(folders.remove, target)
         raise
     finally:
-        _under_way.remove(target)
+        _downloading.remove(target)

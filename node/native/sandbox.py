@@ -29,9 +29,9 @@ from econode.runtime.function_call import (
 )
 from econode.selling.calling import (
     RunFailed,
-    fail_at_limit,
-    fail_in_output,
-    fail_in_time,
+    make_limit_failure,
+    make_output_failure,
+    make_timeout_failure,
     name_limit,
 )
 from econode.selling.rlimits import name_signal
@@ -42,16 +42,16 @@ from node.native.workspace import Workspace
 
 OPEN_FILES_MAX = 1_024
 """The most open files of a process. This bounds pipe buffers, which no other limit counts."""
-LOOK_S = 0.1
-_MISSING_S = 5.0
+CHECK_INTERVAL_S = 0.1
+_MISSING_FILE_GRACE_S = 5.0
 """How long a call may go on after it has touched one of the buyer's files whose content has not
 arrived yet.
 
 Its result will be discarded, but letting it run reveals further missing files.
 """
 _LOG_PAUSE_S = 0.005
-_NAP_S_MAX = 0.2
-_QUESTIONS_MAX = 8
+_SLEEP_S_MAX = 0.2
+_TOUCHED_QUERIES_MAX = 8
 _QUANTUM_S = 0.02
 """A series of calls may run for at least this long, even if another buyer is waiting."""
 _READ_BYTES = 1 << 16
@@ -106,30 +106,30 @@ class Pipes(NamedTuple):
     reports: int
 
 
-def parse_head(header: bytes, bounds: Bounds) -> tuple[bool, int, int]:
+def parse_reply_header(header: bytes, bounds: Bounds) -> tuple[bool, int, int]:
     """Parse a reply's header: whether it is the last, and the sizes of its file names and body.
 
     Raises RunFailed.
     """
     status, is_last, names_bytes, body_bytes = child.REPLY.unpack(header)
     if status == child.NO_MEMORY:
-        raise fail_at_limit("memory", "the function ran out of memory", "memory_bytes", bounds)
+        raise make_limit_failure("memory", "the function ran out of memory", "memory_bytes", bounds)
     if status == child.SHORTAGES[OPEN_FILES]:
         files_max = min(bounds.files_max, OPEN_FILES_MAX)
         cause = name_limit("the function opened too many files", "files_max", files_max)
         raise RunFailed("crashed", cause, limit="files_max")
     if status == child.SHORTAGES[THREADS]:
-        raise fail_at_limit(
+        raise make_limit_failure(
             "crashed", "the function could not start a thread", "processes_max", bounds
         )
     if status == child.SHORTAGES[DISK_SPACE]:
-        raise fail_at_limit(
+        raise make_limit_failure(
             "crashed", "the function ran out of disk space", "file_bytes_max", bounds
         )
     if status not in (child.RETURNED, child.SPENT) or names_bytes > _NAMES_BYTES_MAX:
-        raise _fail_in_protocol()
+        raise _make_protocol_error()
     if body_bytes > bounds.output_bytes_max:
-        raise fail_in_output(body_bytes, bounds.output_bytes_max)
+        raise make_output_failure(body_bytes, bounds.output_bytes_max)
     return is_last, names_bytes, body_bytes
 
 
@@ -140,9 +140,9 @@ def parse_names(data: bytes) -> list[str]:
         for name in names:
             check_name(name.rpartition("/")[2])
     except (UnicodeError, InvalidFileList):
-        raise _fail_in_protocol() from None
+        raise _make_protocol_error() from None
     if len(names) > FILES_MAX:
-        raise _fail_in_protocol()
+        raise _make_protocol_error()
     return names
 
 
@@ -160,7 +160,7 @@ def make_variables(bounds: Bounds, temporary: Path) -> dict[str, str]:
     }
 
 
-def _choose_nap(elapsed_s: float, done: int, left: int, size: int) -> float:
+def _choose_sleep_s(elapsed_s: float, done: int, left: int, size: int) -> float:
     """How long to sleep while replies collect in their pipe, in seconds.
 
     Waking for each reply costs more than all other overhead of a short call. The sleep is chosen so
@@ -169,10 +169,10 @@ def _choose_nap(elapsed_s: float, done: int, left: int, size: int) -> float:
     """
     remaining_s = min(elapsed_s * left / done, child.TURN_S - elapsed_s)
     until_full_s = elapsed_s * _READ_BYTES / (size + done * child.REPLY.size)
-    return min(0.75 * remaining_s, 0.5 * until_full_s, elapsed_s, _NAP_S_MAX)
+    return min(0.75 * remaining_s, 0.5 * until_full_s, elapsed_s, _SLEEP_S_MAX)
 
 
-def _fail_in_protocol() -> RunFailed:
+def _make_protocol_error() -> RunFailed:
     return RunFailed("crashed", "the function disturbed the pipe that carries its results")
 
 
@@ -197,7 +197,7 @@ class Sandbox(ABC):
         self.function_path.parent.mkdir()
         self._reserve = folders.Reserve(folder)
         self.files = Workspace(folder, self._check_disk, shared_inside)
-        self.is_sound = True
+        self.is_reusable = True
         self.suspended_call: bytes | None = None
         """The arguments of a call that waits for a file. Only that call may come next."""
         self.memory_bytes = 0
@@ -206,13 +206,13 @@ class Sandbox(ABC):
         self._is_spent = False
         self._unread = bytearray()
         self._failure: RunFailed | None = None
-        self.taken_s = 0.0
+        self.elapsed_s = 0.0
         """The run time of the suspended call."""
         self._began_s = self._cpu_s = 0.0
         self._began_cpu_s: float | None = 0.0
         """The CPU time at the start of the current call; None until the next check."""
         self._turn: Turn | None = None
-        self._is_cut = trio.Event()
+        self._preempted = trio.Event()
 
     @abstractmethod
     async def start(self, packages: Path, bytecode: Path, executable: str) -> None:
@@ -278,10 +278,10 @@ class Sandbox(ABC):
         While it is frozen, all processes are stopped.
         """
         replies: list[Reply] = []
-        self._begin(turn)
+        self._begin_request(turn)
         has_all_replies = False
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._follow, on_output)
+            nursery.start_soon(self._forward_output, on_output)
             self._start_watching(nursery)
             try:
                 # Control ends before the stop, so that a late thaw cannot wake an idle sandbox.
@@ -292,7 +292,7 @@ class Sandbox(ABC):
                     await self._finish_request()
                 else:
                     self._freeze(True)
-                    self.taken_s = self._read_clock_s() - self._began_s
+                    self.elapsed_s = self._read_clock_s() - self._began_s
             except RunFailed as failure:
                 self._failure = self._failure or failure
             except OSError as error:
@@ -308,15 +308,15 @@ class Sandbox(ABC):
             outcomes = [*successes, self._failure]
         return self._conclude(outcomes)
 
-    def _begin(self, turn: Turn | None) -> None:
+    def _begin_request(self, turn: Turn | None) -> None:
         self._turn = turn
-        self._is_cut = trio.Event()
-        self.is_sound = False
+        self._preempted = trio.Event()
+        self.is_reusable = False
         self._began_s = self._read_clock_s()
         if self.suspended_call is None:
             self._began_cpu_s = self._cpu_s
         else:
-            self._began_s -= self.taken_s
+            self._began_s -= self.elapsed_s
         if turn is None:
             self._freeze(False)
 
@@ -330,9 +330,9 @@ class Sandbox(ABC):
             return [failure]
         awaited = self.files.gate.awaited
         if self.suspended_call is not None and self._failure is None:
-            self.is_sound = True
+            self.is_reusable = True
             return _report_files(SUSPENDED, [awaited])
-        self.is_sound = not (awaited or self._failure or self._unread or self._is_spent)
+        self.is_reusable = not (awaited or self._failure or self._unread or self._is_spent)
         return outcomes
 
     async def _exchange(
@@ -349,7 +349,7 @@ class Sandbox(ABC):
             await self._send(b"".join([request, *parts]))
         self.suspended_call = None
         if self._turn is not None and len(calls) > 1:
-            nursery.start_soon(self._cut_short, self._turn)
+            nursery.start_soon(self._preempt_when_asked, self._turn)
         is_last = False
         size = 0
         sent_s = trio.current_time()
@@ -357,18 +357,18 @@ class Sandbox(ABC):
             if replies and not self._unread:
                 elapsed_s = trio.current_time() - sent_s
                 done = len(replies)
-                sleep_s = _choose_nap(elapsed_s, done, len(calls) - done, size)
+                sleep_s = _choose_sleep_s(elapsed_s, done, len(calls) - done, size)
                 with trio.move_on_after(max(0, sleep_s)):
-                    await self._is_cut.wait()
-            if (header := await self._read_head()) is None:
+                    await self._preempted.wait()
+            if (header := await self._read_header()) is None:
                 self.suspended_call = calls[0]
                 return
-            is_last, names_bytes, body_bytes = parse_head(header, self._bounds)
+            is_last, names_bytes, body_bytes = parse_reply_header(header, self._bounds)
             size += body_bytes
             self._is_spent |= header.startswith(child.SPENT)
             must_be_last = names_bytes or size > child.TURN_BYTES or len(replies) + 1 == len(calls)
             if must_be_last and not is_last:
-                raise _fail_in_protocol()
+                raise _make_protocol_error()
             names = parse_names(await self._read(names_bytes))
             replies.append(Reply(await self._read(body_bytes), names))
             self._began_s = self._read_clock_s()
@@ -378,11 +378,11 @@ class Sandbox(ABC):
         with suppress(trio.BrokenResourceError):  # it has exited: reading the reply reports why
             await self._requests.send_all(data)
 
-    async def _read_head(self) -> bytes | None:
+    async def _read_header(self) -> bytes | None:
         """Read the header of the next reply. Returns None once the call waits for a file."""
         if not self.files.has_layout:
             return await self._read(child.REPLY.size)
-        for _ in range(_QUESTIONS_MAX):
+        for _ in range(_TOUCHED_QUERIES_MAX):
             with self.files.gate.until_awaited() as waiting:
                 header = await self._read(child.REPLY.size)
             if waiting.cancelled_caught:
@@ -391,13 +391,13 @@ class Sandbox(ABC):
                 return header
             touched = json.dumps(self.files.list_touched()).encode()
             await self._send(child.COUNT.pack(len(touched)) + touched)
-        raise _fail_in_protocol()
+        raise _make_protocol_error()
 
-    async def _cut_short(self, turn: Turn) -> None:
+    async def _preempt_when_asked(self, turn: Turn) -> None:
         """Once another buyer waits, have the process begin no further call of this request."""
         await trio.sleep(_QUANTUM_S)
         await turn.must_end.wait()
-        self._is_cut.set()
+        self._preempted.set()
         with suppress(OSError):  # it has exited, or reads no requests; the limits handle that
             os.write(self._requests.fileno(), child.COUNT.pack(0))
 
@@ -410,7 +410,7 @@ class Sandbox(ABC):
         while done < size:
             await trio.lowlevel.wait_readable(self._replies)
             if not (count := os.readv(self._replies.fileno(), [data[done:]])):
-                raise await self._explain_end()
+                raise await self._explain_exit()
             done += count
         return cast(bytes, data.obj)
 
@@ -420,22 +420,22 @@ class Sandbox(ABC):
         while len(self._unread) < size:
             await trio.lowlevel.wait_readable(self._replies)
             if not (data := os.read(self._replies.fileno(), _READ_BYTES)):
-                raise await self._explain_end()
+                raise await self._explain_exit()
             self._unread += data
         data = bytes(memoryview(self._unread)[:size])
         del self._unread[:size]
         return data
 
-    async def _follow(self, on_output: Callable[[bytes], None]) -> None:
+    async def _forward_output(self, on_output: Callable[[bytes], None]) -> None:
         while data := await self._output.receive_some(_READ_BYTES):
             on_output(bytes(data))
             await trio.sleep(_LOG_PAUSE_S)  # heavy output slows the function, not the node
 
-    async def _explain_end(self) -> RunFailed:
+    async def _explain_exit(self) -> RunFailed:
         code = await self._end()
         if code == -signal.SIGXFSZ:
             cause = "the function wrote too large a file"
-            return fail_at_limit("crashed", cause, "file_bytes_max", self._bounds)
+            return make_limit_failure("crashed", cause, "file_bytes_max", self._bounds)
         ending = f"was killed by {name_signal(-code)}" if code < 0 else f"exited with code {code}"
         return RunFailed("crashed", f"the function's process {ending}")
 
@@ -468,18 +468,20 @@ class Sandbox(ABC):
         if self._began_cpu_s is None:
             self._began_cpu_s = cpu_s
         if cpu_s - self._began_cpu_s > bounds.cpu_s:
-            raise fail_at_limit("timeout", "the function used too much CPU time", "cpu_s", bounds)
+            raise make_limit_failure(
+                "timeout", "the function used too much CPU time", "cpu_s", bounds
+            )
         if (elapsed_s := self._read_clock_s() - self._began_s) > bounds.wall_s:
-            raise fail_in_time(bounds.wall_s)
+            raise make_timeout_failure(bounds.wall_s)
         if turn is not None and turn.is_over and not (has_replied or turn.is_frozen):
             raise RunFailed(OVERRUN, "the function has used up its allowance")
-        if self.files.list_missed() and elapsed_s > _MISSING_S:
+        if self.files.list_missed() and elapsed_s > _MISSING_FILE_GRACE_S:
             raise RunFailed("crashed", "the function has missed files")
 
     def _check_disk(self, size: int, more_bytes: int = 0) -> None:
         if size > self._bounds.file_bytes_max:
             cause = f"the function's files take {size} bytes"
-            raise fail_at_limit("crashed", cause, "file_bytes_max", self._bounds)
+            raise make_limit_failure("crashed", cause, "file_bytes_max", self._bounds)
         if self._reserve.is_touched(more_bytes):
             raise RunFailed("crashed", "the worker's disk is nearly full")
 

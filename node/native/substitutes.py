@@ -17,13 +17,13 @@ from types import ModuleType, SimpleNamespace
 from typing import Any, Self
 from weakref import WeakSet
 
-_fork_plainly = os.fork
+_original_fork = os.fork
 _unshared: WeakSet[mmap.mmap] = WeakSet()
 """The memory mappings that their creator wanted to share with forks, but that were made private."""
 
 
 def install() -> None:
-    vars(mmap)["mmap"] = _Map
+    vars(mmap)["mmap"] = _PrivateMmap
     sys.meta_path.insert(0, _PoolLoader)
     substitute("fork", _fork)
 
@@ -42,10 +42,10 @@ def _fork() -> int:
         raise PermissionError(
             errno.EPERM, "a worker's sandbox shares no anonymous memory with forks"
         )
-    return _fork_plainly()
+    return _original_fork()
 
 
-class _Map(mmap.mmap):
+class _PrivateMmap(mmap.mmap):
     """Makes anonymous mappings private. Only a forked process could tell the difference."""
 
     def __new__(cls, fileno: int, length: int, *positional: int, **options: Any) -> Self:

@@ -113,11 +113,11 @@ _AND = 0x54
 _IF_EQUAL = 0x15
 _RETURN = 0x06
 _ALLOW = 0x7FFF0000
-_ASK = 0x7FC00000
+_NOTIFY = 0x7FC00000
 _ERROR = 0x00050000
-_END = 0x80000000
-_ALL = 0xFFFFFFFF
-_SIGN = 0x80000000
+_KILL_PROCESS = 0x80000000
+_ALL_BITS = 0xFFFFFFFF
+_SIGN_BIT = 0x80000000
 _THREAD = 0x00010F00  # CLONE_VM, FS, FILES, SIGHAND and THREAD
 _THREAD_OPTIONS = 0x017C0000  # CLONE_SYSVSEM, SETTLS, DETACHED and the three for thread ids
 _PROCESSES = (signal.SIGCHLD, 0x4100 | signal.SIGCHLD)
@@ -130,13 +130,13 @@ _FCNTLS = (0, 1, 2, 3, 4, 5, 6, 7, 36, 37, 38, 1030)
 """The permitted fcntl commands: duplicates, flags and locks. F_SETOWN could signal others."""
 _IOCTLS = (0x541B, 0x5421, 0x5450, 0x5451)  # FIONREAD, FIONBIO, FIONCLEX, FIOCLEX
 _THREAD_NAMES = (15, 16)  # PR_SET_NAME, PR_GET_NAME
-_SHARED = 0x01
-_ANONYMOUS = 0x20
-_READING = 0
-_WRITING = 1
-_BOTH = 2
-_ACCESS = 3
-_EMPTYING = 0x200
+_MAP_SHARED = 0x01
+_MAP_ANONYMOUS = 0x20
+_O_RDONLY = 0
+_O_WRONLY = 1
+_O_RDWR = 2
+_O_ACCMODE = 3
+_O_TRUNC = 0x200
 
 _Step = tuple[int, int, int, int]
 """A BPF instruction: the opcode, the steps to skip if true and if false, and the operand."""
@@ -154,24 +154,28 @@ def _list_conditions(
     # Restrict the flags for opening files. Landlock checks no right for the fourth access mode
     # (O_ACCMODE), which neither reads nor writes. Linux obeys O_TRUNC even in that mode, and also
     # when a file is opened for reading.
-    modes = (_READING, _WRITING, _BOTH, _WRITING | _EMPTYING, _BOTH | _EMPTYING)
-    mask = (_ACCESS | _EMPTYING) if guards_truncation else _ACCESS
+    modes = (_O_RDONLY, _O_WRONLY, _O_RDWR, _O_WRONLY | _O_TRUNC, _O_RDWR | _O_TRUNC)
+    mask = (_O_ACCMODE | _O_TRUNC) if guards_truncation else _O_ACCMODE
     return [
         ("open:2:", errno.EACCES, [(2, mask, modes)]),
         ("openat:257:56", errno.EACCES, [(4, mask, modes)]),
-        ("clone:56:220", errno.EPERM, [(0, _ALL & ~_THREAD_OPTIONS, clones)]),
-        ("arch_prctl:158:", errno.EINVAL, [(0, _ALL, _THREAD_POINTERS)]),
-        ("fcntl:72:25", errno.EINVAL, [(2, _ALL, _FCNTLS)]),
-        ("ioctl:16:29", errno.ENOTTY, [(2, _ALL, _IOCTLS)]),
-        ("prctl:157:167", errno.EINVAL, [(0, _ALL, _THREAD_NAMES)]),
+        ("clone:56:220", errno.EPERM, [(0, _ALL_BITS & ~_THREAD_OPTIONS, clones)]),
+        ("arch_prctl:158:", errno.EINVAL, [(0, _ALL_BITS, _THREAD_POINTERS)]),
+        ("fcntl:72:25", errno.EINVAL, [(2, _ALL_BITS, _FCNTLS)]),
+        ("ioctl:16:29", errno.ENOTTY, [(2, _ALL_BITS, _IOCTLS)]),
+        ("prctl:157:167", errno.EINVAL, [(0, _ALL_BITS, _THREAD_NAMES)]),
         # Shared anonymous memory is refused: its pages outlive their mappings, and so would escape
         # the memory limit.
-        ("mmap:9:222", errno.EPERM, [(6, _SHARED | _ANONYMOUS, (0, _SHARED, _ANONYMOUS))]),
+        (
+            "mmap:9:222",
+            errno.EPERM,
+            [(6, _MAP_SHARED | _MAP_ANONYMOUS, (0, _MAP_SHARED, _MAP_ANONYMOUS))],
+        ),
         # The process may only read limits, and only its own.
-        ("prlimit64:302:261", errno.EPERM, [(word, _ALL, (0,)) for word in (0, 4, 5)]),
+        ("prlimit64:302:261", errno.EPERM, [(word, _ALL_BITS, (0,)) for word in (0, 4, 5)]),
         # asyncio needs pairs of Unix stream sockets. Datagram sockets are refused, because they
         # could send to named sockets.
-        ("socketpair:53:199", errno.EPERM, [(0, _ALL, (1,)), (2, 0xF, (1,))]),
+        ("socketpair:53:199", errno.EPERM, [(0, _ALL_BITS, (1,)), (2, 0xF, (1,))]),
     ]
 
 
@@ -196,14 +200,14 @@ def build_filter(
     version of Landlock checks.
 
     With `programs` the process may start others, and signal any single process. Landlock's scope or
-    `build_asking_filter` must then keep its signals inside the sandbox. If the process `is_watched`
+    `build_notify_filter` must then keep its signals inside the sandbox. If the process `is_watched`
     through that filter, the node refuses its links; they fail too if the node does not answer.
     """
     column, convention = MACHINES[machine]
     steps = [
         (_LOAD, 0, 0, _ARCH_OFFSET),
         (_IF_EQUAL, 1, 0, convention),
-        answer(_END),
+        answer(_KILL_PROCESS),
         (_LOAD, 0, 0, _NUMBER_OFFSET),
     ]
 
@@ -220,40 +224,42 @@ def build_filter(
     add(links, [answer(_ALLOW if is_watched else _ERROR | errno.EPERM)])
     add(_REFUSED, [answer(_ERROR | errno.EPERM)])
     add(_UNSUPPORTED, [answer(_ERROR | errno.EOPNOTSUPP)])
-    by_path = choose([(4, _ALL, (0,)), (5, _ALL, (0,))], _ERROR | errno.EPERM, _ERROR)
-    add(_SET_TIMES, [*_answer_if_zero(1, _ERROR), *by_path])
+    by_path = branch_on([(4, _ALL_BITS, (0,)), (5, _ALL_BITS, (0,))], _ERROR | errno.EPERM, _ERROR)
+    add(_SET_TIMES, [*_return_if_zero(1, _ERROR), *by_path])
     for call, error, conditions in _list_conditions(guards_truncation, programs):
-        add(call, choose(conditions, _ALLOW, _ERROR | error))
+        add(call, branch_on(conditions, _ALLOW, _ERROR | error))
     add(KILL, _guard_signal(2, pid, programs))
     add(_KILL_THREAD, _guard_signal(4, pid, programs))
     steps.append(answer(_ERROR | errno.ENOSYS))
     return pack_steps(steps)
 
 
-def build_asking_filter(machine: str, pid: int, *, signals: bool) -> bytes:
+def build_notify_filter(machine: str, pid: int, *, signals: bool) -> bytes:
     """A second BPF program, which shows the node the calls in `WATCHED`.
 
     With `signals`, the node also approves each signal to a process other than `pid`. The refusals
     of `build_filter` take precedence.
     """
-    bodies = {call: _ask_about(watched) for call, watched in WATCHED.items()}
+    bodies = {call: _notify_about(watched) for call, watched in WATCHED.items()}
     if signals:
-        bodies |= dict.fromkeys((KILL, _KILL_THREAD), choose([(0, _ALL, (pid,))], _ALLOW, _ASK))
+        bodies |= dict.fromkeys(
+            (KILL, _KILL_THREAD), branch_on([(0, _ALL_BITS, (pid,))], _ALLOW, _NOTIFY)
+        )
     steps = [(_LOAD, 0, 0, _NUMBER_OFFSET)]
     for number, call in number_calls(bodies, machine).items():
         steps += [(_IF_EQUAL, 0, len(bodies[call]), number), *bodies[call]]
     return pack_steps([*steps, answer(_ALLOW)])
 
 
-def _ask_about(call: Watched) -> list[_Step]:
+def _notify_about(call: Watched) -> list[_Step]:
     if not call.paths:
-        return choose([(0, _ALL, _SHELL_FAILURES)], _ASK, _ALLOW)
+        return branch_on([(0, _ALL_BITS, _SHELL_FAILURES)], _NOTIFY, _ALLOW)
     if not call.is_open:
-        return [answer(_ASK)]
+        return [answer(_NOTIFY)]
     # Opening a folder is not watched: the sandbox itself lists its folder around each call.
     flags_word = 2 * (min(call.paths) + 1)
-    mask = _ACCESS | UNWATCHED_READ | os.O_DIRECTORY
-    return choose([(flags_word, mask, (UNWATCHED_READ, os.O_DIRECTORY))], _ALLOW, _ASK)
+    mask = _O_ACCMODE | UNWATCHED_READ | os.O_DIRECTORY
+    return branch_on([(flags_word, mask, (UNWATCHED_READ, os.O_DIRECTORY))], _ALLOW, _NOTIFY)
 
 
 def _guard_signal(signal_word: int, pid: int, programs: bool) -> list[_Step]:
@@ -266,9 +272,9 @@ def _guard_signal(signal_word: int, pid: int, programs: bool) -> list[_Step]:
     signals = tuple(
         signum for signum in range(65) if signum != signal.SIGCONT
     )  # it would undo a pause
-    target = (0, _SIGN, (0,)) if programs else (0, _ALL, (pid,))
+    target = (0, _SIGN_BIT, (0,)) if programs else (0, _ALL_BITS, (pid,))
     refuse_zero = [(_LOAD, 0, 0, _ARGUMENTS_OFFSET), (_IF_EQUAL, 0, 1, 0), answer(refusal)]
-    return refuse_zero + choose([target, (signal_word, _ALL, signals)], _ALLOW, refusal)
+    return refuse_zero + branch_on([target, (signal_word, _ALL_BITS, signals)], _ALLOW, refusal)
 
 
 def pack_steps(steps: list[_Step]) -> bytes:
@@ -279,14 +285,14 @@ def answer(action: int) -> _Step:
     return _RETURN, 0, 0, action
 
 
-def _answer_if_zero(argument: int, action: int) -> list[_Step]:
+def _return_if_zero(argument: int, action: int) -> list[_Step]:
     """BPF steps that return `action` if all 64 bits of an argument are zero, and else continue."""
     low = _ARGUMENTS_OFFSET + 8 * argument
     steps = [(_LOAD, 0, 0, low), (_IF_EQUAL, 0, 3, 0), (_LOAD, 0, 0, low + 4), (_IF_EQUAL, 0, 1, 0)]
     return [*steps, answer(action)]
 
 
-def choose(conditions: list[_Condition], if_all_hold: int, otherwise: int) -> list[_Step]:
+def branch_on(conditions: list[_Condition], if_all_hold: int, otherwise: int) -> list[_Step]:
     steps: list[_Step] = []
     for word, mask, values in conditions:
         steps += [(_LOAD, 0, 0, _ARGUMENTS_OFFSET + 4 * word), (_AND, 0, 0, mask)]

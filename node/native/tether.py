@@ -44,25 +44,25 @@ class Tether:
     """
 
     def __init__(self, programs: bool = True) -> None:
-        self._ours, self._theirs = socket.socketpair()
+        self._node_end, self._sandbox_end = socket.socketpair()
         self._pipe = os.pipe() if programs else ()
-        self.descriptors = (self._theirs.fileno(), *self._pipe)
+        self.descriptors = (self._sandbox_end.fileno(), *self._pipe)
 
     def send(self, descriptors: Sequence[int]) -> None:
         """Pass descriptors to a process that cannot inherit them."""
-        socket.send_fds(self._ours, [b"\0"], descriptors)
+        socket.send_fds(self._node_end, [b"\0"], descriptors)
 
     def attach(self, leader: int, watch: AccessWatch | None = None) -> None:
         """Start answering the listener of the process group of `leader`, the sandbox's first
         process. Call this after that process has been started. `watch` is closed at its end.
         """
-        self._theirs.close()
-        channel = socket.socket(fileno=self._ours.detach())
+        self._sandbox_end.close()
+        channel = socket.socket(fileno=self._node_end.detach())
         threading.Thread(target=_serve, args=(channel, leader, watch), daemon=True).start()
 
     def close(self) -> None:
-        self._ours.close()
-        self._theirs.close()
+        self._node_end.close()
+        self._sandbox_end.close()
         for end in self._pipe:
             os.close(end)
 

@@ -13,8 +13,8 @@ from node.machine.priority import NORMAL, Priority, apply_priority
 from node.native import folders
 
 BUILD_SECONDS_MAX = 1_800.0
-_MEASURE_S = 1.0
-_SAID_BYTES_MAX = 1 << 14
+_CHECK_INTERVAL_S = 1.0
+_OUTPUT_BYTES_MAX = 1 << 14
 _Check = Callable[[], Awaitable[object]]
 
 
@@ -50,7 +50,7 @@ async def run_uv(
             with trio.CancelScope(shield=True):
                 await process.wait()
         if process.returncode:
-            words = os.pread(output.fileno(), _SAID_BYTES_MAX, 0).decode(errors="replace").split()
+            words = os.pread(output.fileno(), _OUTPUT_BYTES_MAX, 0).decode(errors="replace").split()
             message = " ".join(words).removeprefix("error: ") or "uv was killed"
             raise RunFailed("unreachable", message)
 
@@ -59,7 +59,7 @@ async def _watch(process: trio.Process, folder: Path, check: _Check) -> None:
     reserve = folders.Reserve(folder)
     deadline_s = trio.current_time() + BUILD_SECONDS_MAX
     while trio.current_time() < deadline_s:
-        with trio.move_on_after(_MEASURE_S):
+        with trio.move_on_after(_CHECK_INTERVAL_S):
             await process.wait()
             return
         await check()

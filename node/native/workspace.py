@@ -14,7 +14,13 @@ from pathlib import Path
 
 import trio
 
-from econode.machine.folder_layout import Layout, Wanted, open_below, remove_entries, remove_entry
+from econode.machine.folder_layout import (
+    DesiredFiles,
+    Layout,
+    open_below,
+    remove_entries,
+    remove_entry,
+)
 from econode.machine.folder_watch import Overflow
 from econode.runtime.function_call import SHARED_FOLDER
 from econode.runtime.working_folder import Stamp
@@ -76,7 +82,7 @@ class Workspace:
             await trio.to_thread.run_sync(relink)
             self._links = links
 
-    async def lay_out(self, wanted: Wanted | None) -> None:
+    async def lay_out(self, wanted: DesiredFiles | None) -> None:
         """Put the buyer's files for one call into the working folder; None removes them.
 
         Raises RunFailed or OSError.
@@ -88,11 +94,11 @@ class Workspace:
         if wanted is not None and (self._layout is None or wanted != self._layout.wanted):
             owner = NOBODY if 0 in os.getresuid() else None
             self._layout = self.gate.layout = self._layout or Layout(self.work, owner)
-            self._check_room(wanted, self._layout.wanted)
-            with _following_events():
+            self._check_disk_space(wanted, self._layout.wanted)
+            with _fail_on_event_overflow():
                 await trio.to_thread.run_sync(self._layout.apply, wanted)
 
-    def can_resume(self, wanted: Wanted | None) -> bool:
+    def can_resume(self, wanted: DesiredFiles | None) -> bool:
         """Whether these are the files of the suspended call, with the one that it waits for."""
         if wanted is None or self._layout is None:
             return False
@@ -100,15 +106,17 @@ class Workspace:
         is_same = wanted.listing is listing or wanted.listing == listing
         return is_same and self.gate.awaited in wanted.contents
 
-    async def fill(self, wanted: Wanted) -> None:
+    async def fill(self, wanted: DesiredFiles) -> None:
         """Add the contents that a suspended call lacks. Raises RunFailed or OSError."""
         assert self._layout is not None
         present = self._layout.wanted
-        self._check_room(wanted._replace(contents={**wanted.contents, **present.contents}), present)
-        with _following_events():
+        self._check_disk_space(
+            wanted._replace(contents={**wanted.contents, **present.contents}), present
+        )
+        with _fail_on_event_overflow():
             await trio.to_thread.run_sync(self._layout.fill, wanted.contents)
 
-    def _check_room(self, wanted: Wanted, present: Wanted) -> None:
+    def _check_disk_space(self, wanted: DesiredFiles, present: DesiredFiles) -> None:
         # Only duplicates count towards the disk limit: as with shared files, the first copy of each
         # content is free.
         contents = wanted.contents.values()
@@ -171,21 +179,21 @@ class Workspace:
             first_entries = [(entry.name, entry.is_symlink()) for entry in islice(entries, 2)]
         return first_entries == [(SHARED_FOLDER, True)]
 
-    def is_given(self, status: os.stat_result) -> bool:
+    def is_laid_out(self, status: os.stat_result) -> bool:
         """Whether the node put this file here, so that it does not count towards the disk limit."""
-        return self._layout is not None and self._layout.is_given(status)
+        return self._layout is not None and self._layout.is_buyer_file(status)
 
     def list_missed(self) -> list[str]:
         """The buyer's files that the call touched before their content arrived.
 
         Raises RunFailed.
         """
-        with _following_events():
+        with _fail_on_event_overflow():
             return self._layout.list_missed()[:MISSED_MAX] if self._layout else []
 
     def list_touched(self) -> dict[str, Stamp | None]:
         """The paths in the working folder that the call has touched. Raises RunFailed."""
-        with _following_events():
+        with _fail_on_event_overflow():
             return self._layout.list_touched() if self._layout else {}
 
     def measure(self, others: Sequence[Path], entries_max: int) -> int:
@@ -195,7 +203,7 @@ class Workspace:
         """
         touched = self.list_touched()
         if self._layout is None or len(touched) > _FEW_ENTRIES:
-            return folders.measure([self.work, *others], entries_max, self.is_given)
+            return folders.measure([self.work, *others], entries_max, self.is_laid_out)
         size = 0
         subfolders = []
         for name in (path for path in touched if os.path.dirname(path) not in touched):
@@ -203,9 +211,9 @@ class Workspace:
                 status = os.lstat(self.work / name)
                 if stat.S_ISDIR(status.st_mode):
                     subfolders.append(self.work / name)
-                elif not self.is_given(status):
+                elif not self.is_laid_out(status):
                     size += status.st_size
-        return size + folders.measure([*subfolders, *others], entries_max, self.is_given)
+        return size + folders.measure([*subfolders, *others], entries_max, self.is_laid_out)
 
     def close(self) -> None:
         self.gate.release(may_hold=False)
@@ -214,7 +222,7 @@ class Workspace:
 
 
 @contextmanager
-def _following_events() -> Iterator[None]:
+def _fail_on_event_overflow() -> Iterator[None]:
     try:
         yield
     except Overflow:

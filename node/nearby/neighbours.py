@@ -33,7 +33,7 @@ LOOK_SECONDS = 2.0
 
 
 @dataclass(frozen=True, slots=True)
-class _Heard:
+class _Announcement:
     """A peer's announcement, valid `until` a time of trio's clock."""
 
     presence: Presence
@@ -58,14 +58,14 @@ class Neighbours:
         self._is_known = is_known
         self._network = genesis.compute_network_id()
         self._name = genesis.name
-        self._heard: dict[bytes, _Heard] = {}
+        self._announcements: dict[bytes, _Announcement] = {}
         self._own: dict[str, IPv4Interface] = {}
         """This node's multiaddrs on the local network, each with its interface."""
-        self._is_wanted = trio.Event()
+        self._announcement_due = trio.Event()
 
     def list_addresses(self, peer: bytes) -> list[str]:
         """The addresses that the peer has recently announced on one of this machine's networks."""
-        announcement = self._heard.get(peer)
+        announcement = self._announcements.get(peer)
         if announcement is None or announcement.until < trio.current_time():
             return []
         interfaces = self._own.values()
@@ -76,21 +76,21 @@ class Neighbours:
     async def run(self) -> None:
         """Announce and listen on the interfaces that neighbours can reach, until cancelled."""
         while True:
-            self._own = self._find_own()
+            self._own = self._find_own_addresses()
             async with trio.open_nursery() as nursery:
                 if self._own:
-                    nursery.start_soon(self._speak)
-                while self._find_own() == self._own:
+                    nursery.start_soon(self._announce_and_listen)
+                while self._find_own_addresses() == self._own:
                     await await_beat(LOOK_SECONDS)
                 nursery.cancel_scope.cancel()
 
-    def _find_own(self) -> dict[str, IPv4Interface]:
+    def _find_own_addresses(self) -> dict[str, IPv4Interface]:
         listening = [
             address for address in self._list_listening() if not address.startswith("/ip4/127.")
         ]
         return list_own_addresses(listening, list_places()) if listening else {}
 
-    async def _speak(self) -> None:
+    async def _announce_and_listen(self) -> None:
         try:
             group = Group(set(self._own.values()))
         except OSError as error:
@@ -106,15 +106,15 @@ class Neighbours:
                 nursery.start_soon(self._listen, group)
                 pause = PAUSE_SECONDS_MIN
                 while True:
-                    self._is_wanted = trio.Event()
-                    await group.say(self._write_answer())
+                    self._announcement_due = trio.Event()
+                    await group.say(self._build_announcement())
                     # Always pause this long, however many queries arrive.
                     await trio.sleep(PAUSE_SECONDS_MIN)
                     with trio.move_on_after(pause - PAUSE_SECONDS_MIN):
-                        await self._is_wanted.wait()
+                        await self._announcement_due.wait()
                     pause = min(2 * pause, PAUSE_SECONDS_MAX)
 
-    def _write_answer(self) -> bytes:
+    def _build_announcement(self) -> bytes:
         addresses = tuple(self._own)[:ADDRESSES_MAX]
         now_ms = time.time_ns() // 1_000_000
         presence = Presence(self._network, self._name, addresses, now_ms)
@@ -125,22 +125,22 @@ class Neighbours:
         while True:
             packet = DNSIncoming(await group.hear())
             if is_question(packet):
-                self._is_wanted.set()
+                self._announcement_due.set()
             for statement in list_statements(packet):
                 with suppress(InvalidBytes):
-                    self._take(*read_presence(statement))
+                    self._record_presence(*read_presence(statement))
 
-    def _take(self, peer: bytes, presence: Presence) -> None:
+    def _record_presence(self, peer: bytes, presence: Presence) -> None:
         is_peer_of_network = presence.network == self._network and peer != self._key.public
         if not (is_peer_of_network and self._is_known(peer)):
             return
         now = trio.current_time()
-        former = self._heard.get(peer)
+        former = self._announcements.get(peer)
         if former and former.until > now and presence.time_ms <= former.presence.time_ms:
             return  # a replay of an older announcement
-        self._heard[peer] = _Heard(presence, now + KEEP_SECONDS)
+        self._announcements[peer] = _Announcement(presence, now + KEEP_SECONDS)
         if former is None or former.presence.addresses != presence.addresses:
-            self._is_wanted.set()  # a new neighbour does not know this node either
+            self._announcement_due.set()  # a new neighbour does not know this node either
             logger.info(
                 "%s is on the local network at %s",
                 compute_peer_id(peer),

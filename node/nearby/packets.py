@@ -70,10 +70,10 @@ def list_statements(packet: DNSIncoming) -> Iterator[bytes]:
     """The statements in a response packet, not verified yet."""
     for record in packet.answers():
         if isinstance(record, DNSText) and record.name.endswith(f".{SERVICE}"):
-            yield b"".join(string.partition(b"=")[2] for string in _cut(record.text))
+            yield b"".join(string.partition(b"=")[2] for string in _split_txt_strings(record.text))
 
 
-def _cut(text: bytes) -> Iterator[bytes]:
+def _split_txt_strings(text: bytes) -> Iterator[bytes]:
     while text:
         end = 1 + text[0]
         yield text[1:end]

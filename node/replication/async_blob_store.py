@@ -26,46 +26,48 @@ class AsyncBlobStore:
         self.store = store
 
     async def put(self, data: bytes, *, pin: bool = False) -> bytes:
-        return await self._sync(len(data), partial(self.store.put, data, pin=pin))
+        return await self._run_syncing(len(data), partial(self.store.put, data, pin=pin))
 
     async def put_all(self, blobs: Sequence[bytes]) -> list[bytes]:
         digests: list[bytes] = []
         for first in range(0, len(blobs), TOGETHER_MAX):
             batch = blobs[first : first + TOGETHER_MAX]
-            digests += await self._sync(max(map(len, batch)), partial(self.store.put_all, batch))
+            digests += await self._run_syncing(
+                max(map(len, batch)), partial(self.store.put_all, batch)
+            )
         return digests
 
     async def get(self, digest: bytes) -> bytes:
-        return await _call(self.store.size(digest), partial(self.store.get, digest))
+        return await _run_sized(self.store.size(digest), partial(self.store.get, digest))
 
     async def read(self, digest: bytes, offset: int, size: int) -> bytes:
-        return await _call(size, partial(self.store.read, digest, offset, size))
+        return await _run_sized(size, partial(self.store.read, digest, offset, size))
 
     async def begin(self, digest: bytes, size: int) -> Writer:
-        return await _call(size, partial(self.store.begin, digest, size))
+        return await _run_sized(size, partial(self.store.begin, digest, size))
 
     async def write(self, writer: Writer, offset: int, data: bytes) -> None:
-        await _call(writer.size, partial(writer.write, offset, data))
+        await _run_sized(writer.size, partial(writer.write, offset, data))
 
     async def finish(self, writer: Writer, *, pin: bool = False) -> None:
-        await self._sync(writer.size, partial(writer.finish, pin=pin))
+        await self._run_syncing(writer.size, partial(writer.finish, pin=pin))
 
     async def finish_all(self, writers: Sequence[Writer]) -> dict[Writer, EconodeError]:
-        return await self._sync(
+        return await self._run_syncing(
             max(writer.size for writer in writers), partial(finish_all, writers)
         )
 
     async def expire(self, now_s: float, retention_s: float) -> int:
         return await trio.to_thread.run_sync(self.store.expire, now_s, retention_s)
 
-    async def _sync(self, size: int, work: Callable[[], T]) -> T:
+    async def _run_syncing(self, size: int, work: Callable[[], T]) -> T:
         if not self.store.sync_time.is_quick():
             return await trio.to_thread.run_sync(work)
         await trio.lowlevel.checkpoint()
-        return await _call(size, work)
+        return await _run_sized(size, work)
 
 
-async def _call(size: int, work: Callable[[], T]) -> T:
+async def _run_sized(size: int, work: Callable[[], T]) -> T:
     """Run `work` in a thread, unless the data is so small that a thread would cost more."""
     if size <= SMALL_BYTES:
         return work()

@@ -121,7 +121,7 @@ class Writer:
         for error in finish_all([self], pin=pin).values():
             raise error
 
-    def _check(self) -> None:
+    def _verify(self) -> None:
         descriptor = self._open()
         missing = self.size - sum(self._chunks.values())
         if missing:
@@ -167,7 +167,7 @@ class Writer:
             yield
         except OSError as error:
             self.abort()
-            raise _refuse(error) from error
+            raise _to_store_full(error) from error
 
     def __enter__(self) -> Self:
         return self
@@ -197,12 +197,12 @@ def finish_all(writers: Sequence[Writer], *, pin: bool = False) -> dict[Writer, 
             sync_path(writer._store._folder)
             synced.update(other.digest[0] for other in writers if other not in failed)
 
-    run_step(Writer._check)
+    run_step(Writer._verify)
     if len(writers) > 1:
         run_step(Writer._start_sync)
     run_step(Writer._sync)
     run_step(sync_new_folders)
-    run_step(lambda writer: writer._store._adopt(writer, pin))
+    run_step(lambda writer: writer._store._commit(writer, pin))
     run_step(Writer._close)
     return failed
 
@@ -228,7 +228,7 @@ class BlobStore:
         self.sync_time = SyncTime()
         self._pins: dict[bytes, int] = {}
         """Pin counts by digest, including those of blobs that were lost after pinning."""
-        self._stored = self._free_bytes = self._reserved = 0
+        self._stored_bytes = self._evictable_bytes = self._reserved_bytes = 0
         self._writers: set[Writer] = set()
         self._synced_folders: set[int] = set()
         (folder / _PARTIAL).mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -256,30 +256,30 @@ class BlobStore:
     # --- what is here -----------------------------------------------------------------------
 
     def _add(self, digest: bytes, entry: _Entry) -> None:
-        self._drop(digest)
+        self._unindex(digest)
         self._entries[digest] = entry
-        self._stored += entry.size
+        self._stored_bytes += entry.size
         if digest not in self._pins:
             self.spare.add(digest)
-            self._free_bytes += entry.size
+            self._evictable_bytes += entry.size
 
-    def _drop(self, digest: bytes) -> None:
+    def _unindex(self, digest: bytes) -> None:
         """Remove a blob from the index. The caller deletes its file."""
         entry = self._entries.pop(digest, None)
         if entry is None:
             return
-        self._stored -= entry.size
+        self._stored_bytes -= entry.size
         if digest in self.spare:
             self.spare.remove(digest)
-            self._free_bytes -= entry.size
+            self._evictable_bytes -= entry.size
 
     def _remove(self, digest: bytes) -> None:
-        self._drop(digest)
+        self._unindex(digest)
         self.spare.forget(digest)
         with contextlib.suppress(OSError):  # a file left over is found at the next start
             os.unlink(self._path(digest))
 
-    def _lose(self, digest: bytes, reason: str) -> None:
+    def _remove_lost(self, digest: bytes, reason: str) -> None:
         """Remove a blob whose file is missing or damaged, and log that."""
         with self._lock:
             if digest not in self._entries:
@@ -302,7 +302,7 @@ class BlobStore:
             try:
                 os.utime(self._path(digest), (entry.used_s, entry.used_s))
             except FileNotFoundError:
-                self._lose(digest, "its file is gone")
+                self._remove_lost(digest, "its file is gone")
                 return False
             except OSError:
                 pass  # a read-only disk
@@ -343,7 +343,7 @@ class BlobStore:
 
         Raises BlobError and StoreFull.
         """
-        _checked(digest)
+        _validate_digest(digest)
         if not 0 <= size <= self._blob_bytes_max:
             raise BlobError(
                 f"a blob (a task's input or result) of {size} bytes is too large: expected at most"
@@ -355,22 +355,23 @@ class BlobStore:
                     f"the store of task inputs and results is busy: {len(self._writers)} blobs are"
                     " being written already"
                 )
-            self._make_room(size)
+            self._evict_for(size)
             path = self._folder / _PARTIAL / token_hex(16)
             try:
                 writer = Writer(self, digest, size, path)
             except OSError as error:
-                raise _refuse(error) from error
+                raise _to_store_full(error) from error
             self._writers.add(writer)
-            self._reserved += size
+            self._reserved_bytes += size
             return writer
 
-    def _make_room(self, size: int) -> None:
+    def _evict_for(self, size: int) -> None:
         lacking = self.bytes_used + size - self._bytes_max
-        if lacking > self._free_bytes:
+        if lacking > self._evictable_bytes:
             raise StoreFull(
                 f"{size} bytes do not fit: the blob store takes {self._bytes_max}, and"
-                f" {self.bytes_used - self._free_bytes} of them are needed by running tasks. Wait"
+                f" {self.bytes_used - self._evictable_bytes} of them are needed by running"
+                " tasks. Wait"
                 " until some end, or raise [storage] blob_store_bytes_max"
             )
         while lacking > 0:
@@ -386,7 +387,7 @@ class BlobStore:
             self._synced_folders.discard(digest[0])
             Path(folder).mkdir(mode=0o700, exist_ok=True)
 
-    def _adopt(self, writer: Writer, pin: bool) -> None:
+    def _commit(self, writer: Writer, pin: bool) -> None:
         """Move a verified file to its final name, and index it. The caller then syncs the
         folder.
         """
@@ -404,7 +405,7 @@ class BlobStore:
         with self._lock:
             if writer in self._writers:
                 self._writers.discard(writer)
-                self._reserved -= writer.size
+                self._reserved_bytes -= writer.size
 
     # --- out --------------------------------------------------------------------------------
 
@@ -412,7 +413,7 @@ class BlobStore:
         """The whole blob, checked. Raises BlobAbsent, BlobCorrupt (and removes it)."""
         data = self.read(digest, 0, self.size(digest))
         if hashlib.sha256(data).digest() != digest:
-            self._lose(digest, "its bytes are damaged")
+            self._remove_lost(digest, "its bytes are damaged")
             raise BlobCorrupt(f"blob {digest.hex()} (a task's input or result) was damaged on disk")
         self._touch(digest)
         return data
@@ -433,21 +434,21 @@ class BlobStore:
                 raise BlobAbsent(
                     f"blob {digest.hex()} (a task's input or result) cannot be opened: {error}"
                 ) from None
-            self._lose(digest, error.strerror or str(error))
+            self._remove_lost(digest, error.strerror or str(error))
             raise BlobAbsent(
                 f"no blob {digest.hex()} (a task's input or result) is stored on this node"
             ) from None
         if len(data) != size:
-            self._lose(digest, "its file is too short")
+            self._remove_lost(digest, "its file is too short")
             raise BlobCorrupt(f"blob {digest.hex()} (a task's input or result) was cut off on disk")
         return data
 
     def has(self, digest: bytes) -> bool:
-        return _checked(digest) in self._entries
+        return _validate_digest(digest) in self._entries
 
     def size(self, digest: bytes) -> int:
         """Bytes of the blob. Raises BlobAbsent."""
-        entry = self._entries.get(_checked(digest))
+        entry = self._entries.get(_validate_digest(digest))
         if entry is None:
             raise BlobAbsent(
                 f"no blob {digest.hex()} (a task's input or result) is stored on this node"
@@ -463,7 +464,7 @@ class BlobStore:
     @property
     def bytes_used(self) -> int:
         """Bytes of all blobs, and of those being written."""
-        return self._stored + self._reserved
+        return self._stored_bytes + self._reserved_bytes
 
     # --- how long ---------------------------------------------------------------------------
 
@@ -474,7 +475,7 @@ class BlobStore:
             self._pins[digest] = self._pins.get(digest, 0) + 1
             if digest in self.spare:
                 self.spare.remove(digest)
-                self._free_bytes -= size
+                self._evictable_bytes -= size
 
     def unpin(self, digest: bytes) -> None:
         """Undo one `pin`, even if the blob was lost meanwhile.
@@ -493,7 +494,7 @@ class BlobStore:
                 del self._pins[digest]
                 if digest in self._entries:
                     self.spare.add(digest)
-                    self._free_bytes += self._entries[digest].size
+                    self._evictable_bytes += self._entries[digest].size
 
     def keep(self, digest: bytes) -> None:
         """Mark a stored blob as paid for by this node, so that it is evicted last."""
@@ -515,14 +516,14 @@ class BlobStore:
         return count
 
 
-def _refuse(error: OSError) -> StoreFull:
+def _to_store_full(error: OSError) -> StoreFull:
     """Convert a disk error to StoreFull."""
     if error.errno in (errno.ENOSPC, errno.EDQUOT, errno.EFBIG):
         return StoreFull(f"the disk is full: {error.strerror}")
     return StoreFull(f"the disk takes no blob: {error.strerror or error}")
 
 
-def _checked(digest: bytes) -> bytes:
+def _validate_digest(digest: bytes) -> bytes:
     if not isinstance(digest, bytes) or len(digest) != DIGEST_BYTES:
         raise BlobError(f"expected a SHA-256 digest of {DIGEST_BYTES} bytes")
     return digest

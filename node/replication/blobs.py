@@ -88,17 +88,17 @@ class Blobs:
         self._clock_ms = clock_ms
         self._transfers = BlobTransfers()
         self._writers: dict[bytes, Writer] = {}
-        self._whole: list[Writer] = []
+        self._fully_received: list[Writer] = []
         """Blobs whose last chunk has come; they are finished together."""
-        self._wants: dict[bytes, Send] = {}
+        self._delayed_wants: dict[bytes, Send] = {}
         """Requests ("wants") for small blobs. They are delayed briefly, because the blob usually
         arrives unasked right after its offer.
         """
-        self._fetched: dict[bytes, trio.Event] = {}
-        self._failed: dict[bytes, str] = {}
-        self._offered: dict[tuple[bytes, bytes], _PendingOffer] = {}
+        self._fetch_events: dict[bytes, trio.Event] = {}
+        self._failure_reasons: dict[bytes, str] = {}
+        self._offers: dict[tuple[bytes, bytes], _PendingOffer] = {}
         self._limiters: dict[bytes, trio.CapacityLimiter] = {}
-        self._linked: set[bytes] = set()
+        self._connected: set[bytes] = set()
         self._work_in, self._work_out = trio.open_memory_channel[Work](math.inf)
 
     async def run(self) -> None:
@@ -107,18 +107,18 @@ class Blobs:
             nursery.start_soon(self._tick)
             try:
                 async for work in self._work_out:
-                    await self._do_all(work())
+                    await self._perform_all(work())
                     waiting = self._work_out.statistics().current_buffer_used
                     for _ in range(min(waiting, WORK_AT_ONCE)):  # their answers share a write
-                        await self._do_all(self._work_out.receive_nowait()())
-                    while self._whole:
-                        await self._do_all(await self._complete())
-                    wants = self._wants
-                    self._wants = {}
+                        await self._perform_all(self._work_out.receive_nowait()())
+                    while self._fully_received:
+                        await self._perform_all(await self._store_received())
+                    wants = self._delayed_wants
+                    self._delayed_wants = {}
                     for want in wants.values():
                         self._send(want.peer, want.message)
             finally:
-                for writer in (*self._writers.values(), *self._whole):
+                for writer in (*self._writers.values(), *self._fully_received):
                     writer.abort()
 
     def handle(self, peer: bytes, message: Message) -> None:
@@ -128,9 +128,9 @@ class Blobs:
     def note_link(self, peer: bytes, is_up: bool) -> None:
         """Record that the connection to `peer` came up or went down."""
         if is_up:
-            self._linked.add(peer)
+            self._connected.add(peer)
         else:
-            self._linked.discard(peer)
+            self._connected.discard(peer)
             self._post(lambda: self._transfers.peer_away(peer, self._clock_ms()))
 
     async def push(
@@ -167,13 +167,15 @@ class Blobs:
         """The blob's bytes, from the store or from `holders`, connected ones first. Raises
         BlobUnavailable, StoreFull. Cancelling leaves the transfer to end by itself."""
         now = self._clock_ms
-        ranked = sorted(holders, key=lambda peer: peer not in self._linked)
-        return await self._pull(digest, lambda: self._transfers.fetch(digest, size, ranked, now()))
+        ranked = sorted(holders, key=lambda peer: peer not in self._connected)
+        return await self._get_or_fetch(
+            digest, lambda: self._transfers.fetch(digest, size, ranked, now())
+        )
 
     async def seek(self, digest: bytes, holder: bytes) -> bytes:
         """Like `fetch`, for a blob of unknown size: `holder` is asked for the size."""
         now = self._clock_ms
-        return await self._pull(digest, lambda: self._transfers.seek(digest, holder, now()))
+        return await self._get_or_fetch(digest, lambda: self._transfers.seek(digest, holder, now()))
 
     async def fetch_stated(self, digest: bytes, size: int, holders: Sequence[bytes]) -> bytes:
         """Like `fetch`, for a `size` that may be wrong. If the fetch fails, it is retried with the
@@ -187,17 +189,17 @@ class Blobs:
                     return await self.seek(digest, holder)
             raise
 
-    async def _pull(self, digest: bytes, begin: Work) -> bytes:
+    async def _get_or_fetch(self, digest: bytes, begin: Work) -> bytes:
         if self.store.store.has(digest):
             with contextlib.suppress(BlobAbsent):  # lost on disk: fetch it from others
                 return await self.store.get(digest)
-        event = self._fetched.setdefault(digest, trio.Event())
-        self._post_own(begin)
+        event = self._fetch_events.setdefault(digest, trio.Event())
+        self._enqueue_own(begin)
         await event.wait()
         try:
             return await self.store.get(digest)
         except BlobAbsent:
-            reason = self._failed.get(digest, "it left the store again")
+            reason = self._failure_reasons.get(digest, "it left the store again")
             raise BlobUnavailable(
                 f"blob {digest.hex()[:16]} (a task's input or result) cannot be fetched: {reason}"
             ) from None
@@ -205,15 +207,15 @@ class Blobs:
     async def _offer(self, peer: bytes, digest: bytes, size: int) -> bool:
         limiter = self._limiters.setdefault(peer, trio.CapacityLimiter(OFFERS_AT_ONCE))
         async with limiter:
-            offer = self._offered.get((peer, digest))
+            offer = self._offers.get((peer, digest))
             if offer is None:
-                offer = self._offered[peer, digest] = _PendingOffer()
+                offer = self._offers[peer, digest] = _PendingOffer()
                 now = self._clock_ms
-                self._post_own(lambda: self._transfers.offer(peer, digest, size, now()))
+                self._enqueue_own(lambda: self._transfers.offer(peer, digest, size, now()))
             await offer.ended.wait()
             return offer.peer_has_blob
 
-    def _post_own(self, work: Work) -> None:
+    def _enqueue_own(self, work: Work) -> None:
         """Queue this node's own fetch or offer. It is never dropped, because its caller would wait
         forever.
         """
@@ -234,15 +236,15 @@ class Blobs:
             await await_beat(TIMER_SECONDS)
             self._post(lambda: self._transfers.on_timer(self._clock_ms()))
 
-    async def _do_all(self, actions: list[Action]) -> None:
+    async def _perform_all(self, actions: list[Action]) -> None:
         todo = list(reversed(actions))
         while todo:
-            todo.extend(reversed(await self._do(todo.pop())))
+            todo.extend(reversed(await self._perform(todo.pop())))
 
-    async def _do(self, action: Action) -> list[Action]:
+    async def _perform(self, action: Action) -> list[Action]:
         match action:
             case Send():
-                await self._pass_on(action)
+                await self._send_or_delay(action)
             case Lookup():
                 is_stored = self.store.store.has(action.digest)
                 answer = Answer.HELD if is_stored else Answer.WANTED
@@ -261,9 +263,9 @@ class Blobs:
                 return await self._write(action)
             case Complete():
                 if action.digest in self._writers:
-                    self._whole.append(self._writers.pop(action.digest))
+                    self._fully_received.append(self._writers.pop(action.digest))
             case Failed():
-                self._drop(action.digest, action.reason)
+                self._fail_fetch(action.digest, action.reason)
             case OfferEnded():
                 self._end_offer(action)
             case Misbehaved():
@@ -275,14 +277,14 @@ class Blobs:
                 )
         return []
 
-    async def _pass_on(self, send: Send) -> None:
+    async def _send_or_delay(self, send: Send) -> None:
         peer = send.peer
         message = send.message
         if type(message) is BlobWant and message.offset == 0 and message.size <= SMALL_BYTES:
-            self._wants[message.digest] = send
+            self._delayed_wants[message.digest] = send
             return
         self._send(peer, message)
-        is_pushed = (peer, message.digest) in self._offered
+        is_pushed = (peer, message.digest) in self._offers
         if type(message) is BlobOffer and is_pushed and 0 < message.size <= SMALL_BYTES:
             # If the blob cannot be read, the peer asks for it and is told that it is missing.
             with contextlib.suppress(BlobAbsent, BlobError):
@@ -309,7 +311,7 @@ class Blobs:
         return []
 
     async def _write(self, action: Write) -> list[Action]:
-        self._wants.pop(action.digest, None)
+        self._delayed_wants.pop(action.digest, None)
         writer = self._writers.get(action.digest)
         if writer is None:
             return []
@@ -319,15 +321,15 @@ class Blobs:
             return self._give_up(action.digest, str(error))
         return []
 
-    async def _complete(self) -> list[Action]:
-        failed = await self.store.finish_all(self._whole)
-        writers = self._whole
-        self._whole = []
+    async def _store_received(self) -> list[Action]:
+        failed = await self.store.finish_all(self._fully_received)
+        writers = self._fully_received
+        self._fully_received = []
         actions: list[Action] = []
         for writer in writers:
             error = failed.get(writer)
             if error is None:
-                self._finish(writer.digest)
+                self._wake_fetchers(writer.digest)
                 actions += self._transfers.stored(writer.digest)
             elif isinstance(error, BlobCorrupt):
                 actions += self._transfers.corrupt(writer.digest, self._clock_ms())
@@ -337,24 +339,24 @@ class Blobs:
         return actions
 
     def _give_up(self, digest: bytes, reason: str) -> list[Action]:
-        self._drop(digest, reason)
+        self._fail_fetch(digest, reason)
         return self._transfers.cancel(digest)
 
-    def _drop(self, digest: bytes, reason: str) -> None:
+    def _fail_fetch(self, digest: bytes, reason: str) -> None:
         writer = self._writers.pop(digest, None)
         if writer is not None:
             writer.abort()
-        if digest in self._fetched:
-            put_newest(self._failed, digest, reason, FAILED_KEPT_MAX)
-        self._finish(digest)
+        if digest in self._fetch_events:
+            put_newest(self._failure_reasons, digest, reason, FAILED_KEPT_MAX)
+        self._wake_fetchers(digest)
 
-    def _finish(self, digest: bytes) -> None:
-        event = self._fetched.pop(digest, None)
+    def _wake_fetchers(self, digest: bytes) -> None:
+        event = self._fetch_events.pop(digest, None)
         if event is not None:
             event.set()
 
     def _end_offer(self, ended: OfferEnded) -> None:
-        offer = self._offered.pop((ended.peer, ended.digest), None)
+        offer = self._offers.pop((ended.peer, ended.digest), None)
         if offer is not None:
             offer.peer_has_blob = ended.held
             offer.ended.set()

@@ -49,7 +49,7 @@ MEMBER_PARTS, ACCOUNT_PARTS, ACCOUNTS_PARTS = 2, 4, 2
 """The store's capacity is divided by these numbers to get three limits: for one other member, for
 one account that is not a member, and for all such accounts together.
 """
-_STAMP_S = 946_684_800
+_FIXED_MTIME_S = 946_684_800
 """The fixed mtime of every complete file. It is the same on all machines, and any other mtime shows
 that the file was modified.
 """
@@ -112,7 +112,7 @@ class FileStore:
         self._drafts = self._folder / "drafts"
         self.entries: dict[FileRef, Entry] = {}
         """The stored files, the least recently used first."""
-        self._taken = Counter[bytes]()
+        self._charged_bytes = Counter[bytes]()
         self._whole_bytes = 0
         self._pins = Counter[FileRef]()
 
@@ -127,7 +127,7 @@ class FileStore:
                 root, size, part_suffix = match.groups()
                 file = FileRef(bytes.fromhex(root), int(size))
                 if file not in self.entries:
-                    self._enter(file, needed.get(file, b""))
+                    self._add_entry(file, needed.get(file, b""))
                 if not part_suffix:
                     self.note_whole(file)
                 self.entries[file].date_s = path.stat().st_ctime
@@ -137,7 +137,7 @@ class FileStore:
                 path.unlink()
 
     def count_bytes(self) -> int:
-        return self._taken.total()
+        return self._charged_bytes.total()
 
     def compute_capacity(self) -> int:
         """The quota, or what the disk allows if that is less."""
@@ -161,7 +161,7 @@ class FileStore:
         path = self.locate(file)
         with suppress(OSError):
             status = path.stat()
-            if (status.st_size, status.st_mtime) == (file.size, _STAMP_S):
+            if (status.st_size, status.st_mtime) == (file.size, _FIXED_MTIME_S):
                 entry.used_s = self._now()
                 self.entries[file] = self.entries.pop(file)
                 self.note_use(file)
@@ -206,13 +206,13 @@ class FileStore:
             self.make_room(file.size, sponsor, has_share=has_share)
             self._folder.mkdir(mode=0o700, exist_ok=True)
             self._drafts.mkdir(mode=0o700, exist_ok=True)
-            self._enter(file, sponsor)
+            self._add_entry(file, sponsor)
         return self.entries[file]
 
     def make_room(self, size: int, sponsor: bytes, *, has_share: bool = True) -> None:
         """Evict files until one of `size` bytes fits. Raises NoRoom before it evicts any."""
         capacity = self.compute_capacity()
-        cost = self._weigh(size)
+        cost = self._compute_charge(size)
         # Each bound pairs a test of sponsors with the bytes that those may use, the tightest first.
         bounds: list[tuple[Callable[[bytes], bool], int]] = [(lambda _: True, capacity)]
         if has_share and sponsor != self._me:
@@ -224,18 +224,18 @@ class FileStore:
         victims: dict[FileRef, bytes] = {}
         for is_counted, bytes_max in bounds:
             free = bytes_max - sum(
-                charged for account, charged in self._taken.items() if is_counted(account)
+                charged for account, charged in self._charged_bytes.items() if is_counted(account)
             )
             free += sum(
-                self._weigh(victim.size)
+                self._compute_charge(victim.size)
                 for victim, account in victims.items()
                 if is_counted(account)
             )
-            candidates = self._list_spare(sponsor) if free < cost else []
+            candidates = self._list_evictable(sponsor) if free < cost else []
             for file, account in candidates:
                 if free < cost and is_counted(account) and file not in victims:
                     victims[file] = account
-                    free += self._weigh(file.size)
+                    free += self._compute_charge(file.size)
             if free < cost or size > FILE_BYTES_MAX:
                 raise NoRoom(size, min(FILE_BYTES_MAX, max(0, free - (cost - size))))
         for file in victims:
@@ -270,7 +270,7 @@ class FileStore:
         source = self.locate(draft)
         sponsor = self.entries[draft].sponsor
         if self.find(file) is None:
-            entry = self.entries.get(file) or self._enter(file, sponsor)
+            entry = self.entries.get(file) or self._add_entry(file, sponsor)
             entry.is_private = is_private
             target = self.locate(file)
             if not is_private and count_chunks(file.size) > 1:
@@ -286,8 +286,8 @@ class FileStore:
         share.
         """
         entry = self.entries[file]
-        self._taken[entry.sponsor] -= self._weigh(file.size)
-        self._taken[self._me] += self._weigh(file.size)
+        self._charged_bytes[entry.sponsor] -= self._compute_charge(file.size)
+        self._charged_bytes[self._me] += self._compute_charge(file.size)
         entry.sponsor = self._me
 
     def note_whole(self, file: FileRef) -> None:
@@ -303,26 +303,26 @@ class FileStore:
         entry = self.entries.pop(file, None)
         if entry is None:
             return
-        self._taken[entry.sponsor] -= self._weigh(file.size)
-        if not self._taken[entry.sponsor]:
-            del self._taken[entry.sponsor]
+        self._charged_bytes[entry.sponsor] -= self._compute_charge(file.size)
+        if not self._charged_bytes[entry.sponsor]:
+            del self._charged_bytes[entry.sponsor]
         self._whole_bytes -= file.size if entry.is_whole else 0
         for ending in ("", ".part", ".paths"):
             with suppress(OSError):  # usually it never existed
                 path.with_suffix(ending).unlink()
 
-    def _enter(self, file: FileRef, sponsor: bytes) -> Entry:
-        self._taken[sponsor] += self._weigh(file.size)
+    def _add_entry(self, file: FileRef, sponsor: bytes) -> Entry:
+        self._charged_bytes[sponsor] += self._compute_charge(file.size)
         return self.entries.setdefault(file, Entry(sponsor, self._now(), date_s=self._read_date()))
 
-    def _weigh(self, size: int) -> int:
+    def _compute_charge(self, size: int) -> int:
         """The bytes charged for a file of `size`, including its audit paths."""
         return max(size + size // 256, self._bytes_max // ENTRIES_MAX)
 
     def _is_outsider(self, key: bytes) -> bool:
         return key not in (b"", self._me) and not self._is_member(key)
 
-    def _list_spare(self, asker: bytes) -> list[tuple[FileRef, bytes]]:
+    def _list_evictable(self, asker: bytes) -> list[tuple[FileRef, bytes]]:
         """The files that may be evicted to make room for the account `asker`, each with its
         sponsor. This node's own files come last.
         """
@@ -476,7 +476,7 @@ def _make_final(path: Path) -> None:
         if target is path or target.exists():
             with target.open("rb") as opened:
                 os.fsync(opened.fileno())
-    os.utime(path, (_STAMP_S, _STAMP_S))
+    os.utime(path, (_FIXED_MTIME_S, _FIXED_MTIME_S))
     path.chmod(0o444)
 
 

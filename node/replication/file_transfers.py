@@ -65,8 +65,8 @@ _CO_SELLER_SECONDS = 600.0
 """Co-sellers stay connected for this long after the last request, for their buyer's next file."""
 _ASLEEP_MS = 2_000
 """A gap of this length between two ticks means that this node was stopped or asleep."""
-_LOOK_SECONDS = 1.0
-_OTHERS = b""
+_POLL_SECONDS = 1.0
+_NON_MEMBERS = b""
 
 
 class FileUnavailable(EconodeError):
@@ -74,7 +74,7 @@ class FileUnavailable(EconodeError):
 
 
 @dataclass(slots=True)
-class _Job:
+class _Download:
     """The download of one file.
 
     `written` has the indexes of the chunks on disk; it is None until those left by an earlier
@@ -114,7 +114,7 @@ class _Job:
             while not self.has_ended.is_set():
                 if self.away_s - before_s > limit_s:
                     raise FileUnavailable(f"its holders were unreachable for {limit_s:.0f} s")
-                with trio.move_on_after(_LOOK_SECONDS):
+                with trio.move_on_after(_POLL_SECONDS):
                     await self.has_ended.wait()
         finally:
             self.waiters -= 1
@@ -153,9 +153,11 @@ class FileTransfers:
         self._store = store
         self._transport = transport
         self._holds_files = holds_files
-        self._streams = transport.open_side(FEATURE, MESSAGE_BYTES_MAX, self._take, self._on_away)
+        self._streams = transport.open_side(
+            FEATURE, MESSAGE_BYTES_MAX, self._take, self._on_unreachable
+        )
         self._fetches = fetching.Fetches()
-        self._jobs: dict[FileRef, _Job] = {}
+        self._downloads: dict[FileRef, _Download] = {}
         self._holds: dict[FileRef, dict[bytes, None]] = {}
         """The files that this member has agreed to hold but does not have yet, each with the peers
         that asked for that.
@@ -163,11 +165,11 @@ class FileTransfers:
         self._unwritten_count = 0
         self._disk_progress = trio.lowlevel.ParkingLot()
         self._hold_counts = Counter[bytes]()
-        self._turns: dict[tuple[bytes, bool], trio.CapacityLimiter] = {}
+        self._hold_limiters: dict[tuple[bytes, bool], trio.CapacityLimiter] = {}
         self._listeners: dict[bytes, dict[FileRef, list[trio.MemorySendChannel[object]]]] = {}
         self._pace = Pace(OTHERS_BYTES_PER_SECOND_MAX, burst_seconds=0.1)
         self._nursery: trio.Nursery | None = None
-        self._has_jobs = trio.Event()
+        self._has_downloads = trio.Event()
         self._ticked_ms = read_timer_ms()
         self.received_bytes = self.sent_bytes = 0
 
@@ -178,15 +180,15 @@ class FileTransfers:
                 await nursery.start(self._streams.run)
                 self._nursery = nursery
                 while True:
-                    if not self._jobs:
-                        self._has_jobs = trio.Event()
-                        await self._has_jobs.wait()
+                    if not self._downloads:
+                        self._has_downloads = trio.Event()
+                        await self._has_downloads.wait()
                     await trio.sleep(fetching.ASK_MS_MIN / 1_000)
                     now_ms = read_timer_ms()
                     self._excuse_outages(now_ms)
-                    self._do(self._fetches.on_timer(now_ms))
+                    self._perform(self._fetches.on_timer(now_ms))
                     oldest = trio.current_time() - UNWANTED_SECONDS_MAX
-                    for download in self._jobs.values():
+                    for download in self._downloads.values():
                         if not download.waiters and download.wanted_at < oldest:
                             download.stop("nobody needs it any more")
             finally:
@@ -195,15 +197,15 @@ class FileTransfers:
     def _excuse_outages(self, now_ms: int) -> None:
         has_slept = now_ms - self._ticked_ms > _ASLEEP_MS
         self._ticked_ms = now_ms
-        for file, download in self._jobs.items():
+        for file, download in self._downloads.items():
             if download.outlasts_outages and has_slept:
-                self._fetches.excuse(file, now_ms)
+                self._fetches.restart_timeout(file, now_ms)
             elif download.outlasts_outages and self.is_cut_off(file):
-                download.away_s += self._fetches.excuse(file, now_ms) / 1_000
+                download.away_s += self._fetches.restart_timeout(file, now_ms) / 1_000
 
     def is_cut_off(self, file: FileRef) -> bool:
         """Whether the file is being fetched, and all its holders are unreachable."""
-        download = self._jobs.get(file)
+        download = self._downloads.get(file)
         holders = [] if download is None else download.holders
         return bool(holders) and not any(map(self._streams.is_responsive, holders))
 
@@ -212,7 +214,7 @@ class FileTransfers:
         return sorted(
             {
                 peer
-                for download in self._jobs.values()
+                for download in self._downloads.values()
                 if download.away_s
                 for peer in download.holders
             }
@@ -224,7 +226,7 @@ class FileTransfers:
         return sorted(peer for peer, needed_s in self._co_sellers.items() if needed_s > oldest_s)
 
     def count_fetched_bytes(self, file: FileRef) -> int:
-        download = self._jobs.get(file)
+        download = self._downloads.get(file)
         entry = self._store.entries.get(file)
         chunks = 0
         if download and download.written:
@@ -254,17 +256,17 @@ class FileTransfers:
             return path
         if self._nursery is None:
             raise FileUnavailable("this node is starting or stopping")
-        download = self._jobs.get(file)
+        download = self._downloads.get(file)
         if download is None:
             try:
                 self._store.reserve(file, sponsor)
             except OSError as error:
                 raise FileUnavailable(f"it cannot be stored: {error.strerror}") from None
-            download = self._jobs[file] = _Job(trio.current_time())
+            download = self._downloads[file] = _Download(trio.current_time())
             if is_from_buyer and self._swaps and file.size >= SWAPPED_BYTES_MIN:
                 download.buyer = sponsor
-            self._nursery.start_soon(self._work, file, download)
-            self._has_jobs.set()
+            self._nursery.start_soon(self._run_download, file, download)
+            self._has_downloads.set()
         known = dict.fromkeys([*download.holders, *holders])
         download.holders = sorted(known, key=lambda peer: not self._streams.can_reach(peer))
         download.holders = download.holders[: fetching.HOLDERS_MAX]
@@ -313,12 +315,14 @@ class FileTransfers:
             raise FileUnavailable("no file has this root")
         return self._store.find(file)
 
-    def _add_holders(self, file: FileRef, download: _Job) -> None:
+    def _add_holders(self, file: FileRef, download: _Download) -> None:
         now_ms = read_timer_ms()
         is_patient = download.is_patient
-        self._do(self._fetches.add_holders(file, download.holders, now_ms, is_patient=is_patient))
+        self._perform(
+            self._fetches.add_holders(file, download.holders, now_ms, is_patient=is_patient)
+        )
 
-    async def _work(self, file: FileRef, download: _Job) -> None:
+    async def _run_download(self, file: FileRef, download: _Download) -> None:
         store = self._store
         count = count_chunks(file.size)
         path = store.locate(file)
@@ -328,7 +332,7 @@ class FileTransfers:
                 if count > 1:
                     written = await trio.to_thread.run_sync(file_store.list_proven, path, file)
                 download.written = written
-                self._advance(file, written)
+                self._advance_served(file, written)
                 if len(written) < count and store.find(file) is None:
                     self._fetches.begin(file, written, read_timer_ms())
                     self._add_holders(file, download)
@@ -342,12 +346,12 @@ class FileTransfers:
         finally:
             self._fetches.cancel(file)
             self._unqueue(download, len(download.unwritten))
-            del self._jobs[file]
+            del self._downloads[file]
             download.has_ended.set()
         if not written and store.find(file) is None:
             store.remove(file)
 
-    def _advance(self, file: FileRef, written: set[int]) -> None:
+    def _advance_served(self, file: FileRef, written: set[int]) -> None:
         """Update the number of leading chunks that this node tells peers it can serve.
 
         The number stays below the total until the file is complete on disk, because peers take the
@@ -357,7 +361,7 @@ class FileTransfers:
         while entry and entry.chunks in written and entry.chunks + 1 < count_chunks(file.size):
             entry.chunks += 1
 
-    def _do(self, actions: list[fetching.Action]) -> list[FileChunk]:
+    def _perform(self, actions: list[fetching.Action]) -> list[FileChunk]:
         """Perform the fetcher's actions, and return the chunks that are to be written."""
         chunks = []
         unreachable = set()
@@ -369,10 +373,12 @@ class FileTransfers:
                 case fetching.Write(chunk):
                     chunks.append(chunk)
                 case fetching.Failed(file, reason):
-                    self._jobs[file].stop(reason)
+                    self._downloads[file].stop(reason)
                 case fetching.Lied(peer, file):
-                    if not self._jobs[file].is_patient and self._jobs[file].holders == [peer]:
-                        self._jobs[file].stop("its only source sent a wrong chunk")
+                    if not self._downloads[file].is_patient and self._downloads[file].holders == [
+                        peer
+                    ]:
+                        self._downloads[file].stop("its only source sent a wrong chunk")
                     logger.warning(
                         "peer %s sent a wrong chunk of file %s, and is not asked for it again",
                         compute_peer_id(peer)[-8:],
@@ -380,7 +386,7 @@ class FileTransfers:
                         extra=about("file_fault", peer=compute_peer_id(peer)),
                     )
         for peer in unreachable:
-            self._on_away(peer)
+            self._on_unreachable(peer)
         return chunks
 
     def _request(self, peer: bytes, message: FileAsk | FileWant) -> bool:
@@ -388,7 +394,7 @@ class FileTransfers:
             put_newest(self._co_sellers, peer, trio.current_time(), CO_SELLERS_MAX)
             if not self._streams.is_direct(peer):  # the relay is usually the buyer itself
                 return False
-        elif isinstance(message, FileAsk) and peer == self._jobs[message.file].buyer:
+        elif isinstance(message, FileAsk) and peer == self._downloads[message.file].buyer:
             message = FileAsk(message.file, swaps=True)
         return self._streams.send(peer, schema.encode(message))
 
@@ -396,7 +402,7 @@ class FileTransfers:
         file = ask.file
         groups = self.recipients.introduce(file, peer) if ask.swaps and self._swaps else {}
         for seller, group in groups.items():
-            self._streams.send(seller, self._describe(file, group))
+            self._streams.send(seller, self._encode_have(file, group))
         if self._fetches.is_co_seller(file, peer):
             chunks = self._count_served(file)
             further = encode_states(
@@ -406,26 +412,26 @@ class FileTransfers:
                 peer, schema.encode(FileHave(file, chunks, file in self._holds, further=further))
             )
         elif peer not in groups:
-            self._streams.send(peer, self._describe(file))
+            self._streams.send(peer, self._encode_have(file))
 
-    def _take_have(self, peer: bytes, have: FileHave) -> None:
-        self._tell(peer, [have.file], have)
-        download = self._jobs.get(have.file)
+    def _handle_have(self, peer: bytes, have: FileHave) -> None:
+        self._notify_offers(peer, [have.file], have)
+        download = self._downloads.get(have.file)
         is_from_buyer = download is not None and peer == download.buyer
         if (
             is_from_buyer
             and have.group
             and (asks := self._fetches.join_group(have.file, have.group))
         ):
-            self._do(asks)
+            self._perform(asks)
             self.on_co_seller()
-        self._do(self._fetches.on_have(peer, have, read_timer_ms()))
+        self._perform(self._fetches.on_have(peer, have, read_timer_ms()))
 
-    def _on_away(self, peer: bytes) -> None:
-        self._tell(peer, list(self._listeners.get(peer, ())), None)
-        self._do(self._fetches.on_away(peer, read_timer_ms()))
+    def _on_unreachable(self, peer: bytes) -> None:
+        self._notify_offers(peer, list(self._listeners.get(peer, ())), None)
+        self._perform(self._fetches.on_unreachable(peer, read_timer_ms()))
 
-    def _tell(self, peer: bytes, files: list[FileRef], reply: object) -> None:
+    def _notify_offers(self, peer: bytes, files: list[FileRef], reply: object) -> None:
         """Pass a peer's answer to the `offer` calls that wait for it about these files."""
         for file in files:
             for listener in self._listeners.get(peer, {}).get(file, ()):
@@ -442,31 +448,31 @@ class FileTransfers:
             case FileWant(file, index):
                 self._streams.send(peer, partial(self._make_chunk, peer, file, index))
             case FileHold(file):
-                self._streams.send(peer, self._consider(peer, file))
+                self._streams.send(peer, self._answer_hold(peer, file))
             case FileRefuse(file):
-                self._tell(peer, [file], message)
+                self._notify_offers(peer, [file], message)
             case FileHave():
-                self._take_have(peer, message)
+                self._handle_have(peer, message)
             case FileChunk():
                 self.received_bytes += len(message.data)
-                for chunk in self._do(self._fetches.on_chunk(peer, message, read_timer_ms())):
-                    if self._jobs[chunk.file].is_patient:  # this node needs the file itself
+                for chunk in self._perform(self._fetches.on_chunk(peer, message, read_timer_ms())):
+                    if self._downloads[chunk.file].is_patient:  # this node needs the file itself
                         self._streams.note_wanted(peer, len(chunk.data))
                     await self._queue_write(chunk)
-        if self._fetches.is_owing(peer):
+        if self._fetches.has_chunks_in_flight(peer):
             return fetching.WINDOW_CHUNKS_MAX * MESSAGE_BYTES_MAX
         return 0
 
     async def _queue_write(self, chunk: FileChunk) -> None:
         """Hand a chunk to its download's task. While the disk lags, the peer's stream waits."""
-        download = self._jobs[chunk.file]
+        download = self._downloads[chunk.file]
         download.unwritten.append(chunk)
         self._unwritten_count += 1
         download.news.unpark()
         while self._unwritten_count >= UNWRITTEN_CHUNKS_MAX:
             await self._disk_progress.park()
 
-    async def _write_arrivals(self, file: FileRef, download: _Job, written: set[int]) -> None:
+    async def _write_arrivals(self, file: FileRef, download: _Download, written: set[int]) -> None:
         """Write chunks in batches while the next ones arrive, until the download ends."""
         while len(written) < count_chunks(file.size) and not download.fault:
             if not (batch := list(download.unwritten)):
@@ -483,10 +489,10 @@ class FileTransfers:
                 download.stop(f"it cannot be stored: {error.strerror}")
                 return
             written.update(chunk.index for chunk in batch)
-            self._advance(file, written)
+            self._advance_served(file, written)
             self._unqueue(download, len(batch))
 
-    def _unqueue(self, download: _Job, count: int) -> None:
+    def _unqueue(self, download: _Download, count: int) -> None:
         del download.unwritten[:count]
         self._unwritten_count -= count
         self._disk_progress.unpark_all()
@@ -499,15 +505,15 @@ class FileTransfers:
 
     def _get_written(self, file: FileRef) -> set[int]:
         """The chunks on disk of a file that is being fetched from a buyer."""
-        download = self._jobs.get(file)
+        download = self._downloads.get(file)
         return download.written if download and download.buyer and download.written else set()
 
-    def _describe(self, file: FileRef, group: SwapGroup | UnsetType = UNSET) -> bytes:
+    def _encode_have(self, file: FileRef, group: SwapGroup | UnsetType = UNSET) -> bytes:
         return schema.encode(FileHave(file, self._count_served(file), file in self._holds, group))
 
     async def _make_chunk(self, peer: bytes, file: FileRef, index: int) -> bytes:
         if index >= self._count_served(file) and index not in self._get_written(file):
-            return self._describe(file)
+            return self._encode_have(file)
         try:
             path = self._store.locate(file)
             await trio.lowlevel.checkpoint()
@@ -525,16 +531,18 @@ class FileTransfers:
         self.sent_bytes += len(chunk.data)
         return schema.encode(chunk)
 
-    def _consider(self, peer: bytes, file: FileRef) -> bytes:
+    def _answer_hold(self, peer: bytes, file: FileRef) -> bytes:
         """Decide on a peer's request to hold a file, and return the encoded reply."""
-        group = peer if self._transport.is_member(peer) else _OTHERS
+        group = peer if self._transport.is_member(peer) else _NON_MEMBERS
         if file in self._holds:
             if len(self._holds[file]) < fetching.HOLDERS_MAX // 2:
                 self._holds[file][peer] = None
             # The peer becomes a source. Only half of HOLDERS_MAX is used for such peers, to leave
             # room for the holders that a task names.
-            if peer in self._holds[file] and file in self._jobs:
-                self._do(self._fetches.add_holders(file, [peer], read_timer_ms(), is_patient=False))
+            if peer in self._holds[file] and file in self._downloads:
+                self._perform(
+                    self._fetches.add_holders(file, [peer], read_timer_ms(), is_patient=False)
+                )
         elif self._store.find(file) is None:
             is_busy = self._nursery is None or self._hold_counts[group] >= HOLDS_MAX
             if is_busy or not self._holds_files():
@@ -547,11 +555,11 @@ class FileTransfers:
             self._holds[file] = {peer: None}
             self._hold_counts[group] += 1
             self._nursery.start_soon(self._hold, file, peer, group)
-        return self._describe(file)
+        return self._encode_have(file)
 
     async def _hold(self, file: FileRef, sponsor: bytes, group: bytes) -> None:
         kind = (group, file.size <= CHUNK_BYTES)
-        limiter = self._turns.setdefault(kind, trio.CapacityLimiter(HOLDS_AT_ONCE))
+        limiter = self._hold_limiters.setdefault(kind, trio.CapacityLimiter(HOLDS_AT_ONCE))
         try:
             async with AsyncExitStack() as stack:
                 stack.enter_context(self._store.pin(file))
@@ -562,4 +570,4 @@ class FileTransfers:
             askers = self._holds.pop(file)
             self._hold_counts[group] -= 1
         for peer in askers:
-            self._streams.send(peer, self._describe(file))
+            self._streams.send(peer, self._encode_have(file))

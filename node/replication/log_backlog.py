@@ -20,9 +20,9 @@ class Backlog:
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
         self._waiting: deque[tuple[int, Write]] = deque()
-        self._news = trio.Event()
-        self._is_done = trio.Event()
-        self._is_done.set()
+        self._has_work = trio.Event()
+        self._drained = trio.Event()
+        self._drained.set()
 
     def put(self, size: int, write: Write) -> None:
         """Call `write`, which queues about `size` bytes at the ledger, after earlier writes."""
@@ -31,23 +31,23 @@ class Backlog:
                 write()
                 return
             except LedgerFull:
-                self._is_done = trio.Event()
+                self._drained = trio.Event()
         self._waiting.append((size, write))
-        self._news.set()
+        self._has_work.set()
 
     async def run(self) -> None:
         """Write until cancelled. Raises LedgerError."""
         while True:
-            await self._news.wait()
-            self._news = trio.Event()
+            await self._has_work.wait()
+            self._has_work = trio.Event()
             while self._waiting:
                 size, write = self._waiting[0]
                 await self._ledger.wait_room(size)
                 write()
                 self._waiting.popleft()
-            self._is_done.set()
+            self._drained.set()
 
     async def flush(self) -> None:
         """Wait until all queued writes are durable. Raises LedgerError."""
-        await self._is_done.wait()
+        await self._drained.wait()
         await self._ledger.flush()

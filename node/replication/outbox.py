@@ -57,7 +57,7 @@ class Outbox:
 
     def __init__(self) -> None:
         self._waiting: deque[Waiting] = deque()
-        self._tickets = 0
+        self._ticket_count = 0
 
     def __len__(self) -> int:
         return len(self._waiting)
@@ -90,26 +90,26 @@ class Outbox:
         """Queue an item that is never dropped, and return a ticket to wait on. Raises
         OutboxFull.
         """
-        if self._tickets >= TICKETS_MAX:
+        if self._ticket_count >= TICKETS_MAX:
             raise OutboxFull(
                 f"{TICKETS_MAX} values wait to be written already, which is the limit for data"
                 " that this node publishes"
             )
         ticket = Ticket()
         self._waiting.append(Waiting(encode_item(item), ticket))
-        self._tickets += 1
+        self._ticket_count += 1
         return ticket
 
     def withdraw(self, ticket: Ticket) -> None:
         """Take an item back if it still waits."""
         remaining = deque(queued for queued in self._waiting if queued.ticket is not ticket)
-        self._tickets -= len(self._waiting) - len(remaining)
+        self._ticket_count -= len(self._waiting) - len(remaining)
         self._waiting = remaining
 
     def put_back(self, taken: Sequence[Waiting]) -> None:
         """Undo `take`."""
         self._waiting.extendleft(reversed(taken))
-        self._tickets += sum(queued.ticket is not None for queued in taken)
+        self._ticket_count += sum(queued.ticket is not None for queued in taken)
 
     def take(self) -> list[Waiting]:
         """The items of the next entry, within its bounds."""
@@ -121,5 +121,5 @@ class Outbox:
                 break
             taken.append(self._waiting.popleft())
             if taken[-1].ticket is not None:
-                self._tickets -= 1
+                self._ticket_count -= 1
         return taken

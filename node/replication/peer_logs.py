@@ -99,19 +99,19 @@ class Logs:
         self._topic = f"/econode/1/{network.hex()[:16]}/logs"
         self._outbox = Outbox()
         self._backlog = Backlog(ledger)
-        self._awaited = trio.Event()
+        self._write_requested = trio.Event()
         self._listeners: list[Callable[[Touched], None]] = []
-        self._heard: set[bytes] = set()
+        self._confirmed_members: set[bytes] = set()
         self._level_peers: set[bytes] = set()
         """The peers known to hold no entry of this node's log that this node lacks. It is filled
         only while `is_held_back`.
         """
-        self._unasked: set[bytes] = set()
+        self._peers_to_ask: set[bytes] = set()
         self.is_held_back: Callable[[], bool] = lambda: False
         """While this is true, nothing is written to the own log."""
         self.partners: frozenset[bytes] = frozenset()
         """Non-members that this node deals with. Their logs have priority when space is short."""
-        self._let_go: dict[bytes, int] = {}
+        self._compacted_starts: dict[bytes, int] = {}
         """For each author that has compacted its log, the position at which that log now begins.
         The ledger's rows before it are yet to be deleted.
         """
@@ -121,18 +121,18 @@ class Logs:
         me = self._key.public
         await self._load_log(me)  # before its fork, so that a new log repeats what that cuts off
         for _, _, proof in await self._ledger.read_forks():
-            self._fold(self.replica.merge_fork(proof))
+            self._update_directory(self.replica.merge_fork(proof))
         for author, _ in await self._ledger.read_log_authors():
             if author != me:
                 await self._load_log(author)
             if self.replica.get_start(author):
-                self._let_go[author] = self.replica.get_start(author)
+                self._compacted_starts[author] = self.replica.get_start(author)
 
     async def _load_log(self, author: bytes) -> None:
         try:
             async with aclosing(replay_log(self._ledger, author, self.replica)) as changes:
                 async for change in changes:
-                    self._fold(change)
+                    self._update_directory(change)
         except ReplicaFull as full:
             logger.warning(
                 "the stored log of peer %s was loaded only in part, because it exceeds a limit: %s",
@@ -174,12 +174,12 @@ class Logs:
             case LogHeads():
                 self._exchange.add_peer(peer)
                 if message.root == self.replica.get_root():
-                    self._note_held(peer, self.replica.get_count(self._key.public))
+                    self._note_peer_count(peer, self.replica.get_count(self._key.public))
                 lines = self._choose(message.lines)
                 message = LogHeads(message.root, message.weight, lines)
             case LogRanges():
-                self._note_held(peer, read_count(message, self._key.public))
-                message = LogRanges(tuple(map(self._choose_range, message.ranges)))
+                self._note_peer_count(peer, read_count(message, self._key.public))
+                message = LogRanges(tuple(map(self._filter_range, message.ranges)))
             case LogEntries():
                 if not self._is_account(message.author):
                     return
@@ -192,7 +192,7 @@ class Logs:
     def _choose(self, lines: tuple[HeadLine, ...]) -> tuple[HeadLine, ...]:
         return tuple(line for line in lines if self._is_account(line.author))
 
-    def _choose_range(self, range_: Range) -> Range:
+    def _filter_range(self, range_: Range) -> Range:
         return Range(range_.prefix, range_.shorts, self._choose(range_.lines))
 
     def append(self, items: Sequence[Item]) -> None:
@@ -215,7 +215,7 @@ class Logs:
         if self._freeze_alarm:
             raise LogClosed(self._freeze_alarm)
         ticket = self._outbox.put_tracked(item)
-        self._awaited.set()
+        self._write_requested.set()
         try:
             await ticket.done.wait()
         finally:
@@ -230,7 +230,7 @@ class Logs:
         has. If it has not, the peer is asked soon. Meaningful only while `is_held_back`.
         """
         if peer not in self._level_peers:
-            self._unasked.add(peer)
+            self._peers_to_ask.add(peer)
         return peer in self._level_peers
 
     def skip_ahead(self, distance: int) -> None:
@@ -272,15 +272,15 @@ class Logs:
 
     async def _write_awaited(self) -> None:
         while True:
-            await self._awaited.wait()
-            self._awaited = trio.Event()
+            await self._write_requested.wait()
+            self._write_requested = trio.Event()
             await self._publish()
             await trio.sleep(WRITE_PAUSE_SECONDS)
 
     async def _drop_rows(self) -> None:
         while True:
-            while self._let_go:
-                author, start = self._let_go.popitem()
+            while self._compacted_starts:
+                author, start = self._compacted_starts.popitem()
                 await self._backlog.flush()  # store the compacting entry first
                 await drop_rows(self._ledger, author, start)
             await await_beat(TICK_SECONDS)
@@ -313,7 +313,7 @@ class Logs:
                 f"it has forked again after {RENEWALS_MAX} new beginnings, so a copy of this home"
                 " is probably running with the same key. Stop the copy, and restart this node"
             )
-        if not self._has_heard_enough():
+        if not self._has_enough_confirmations():
             return "it has forked. A new log begins once enough peers have answered"
         try:
             self._own.renew(read_clock_ms(), read_timer_ms())
@@ -329,11 +329,11 @@ class Logs:
     def _write(self) -> None:
         if not self.may_write():
             return
-        self._shorten()
+        self._compact()
         while self._outbox and self._write_entry(self._outbox.take()):
-            self._shorten()
+            self._compact()
 
-    def _shorten(self, *, is_full: bool = False) -> None:
+    def _compact(self, *, is_full: bool = False) -> None:
         """Discard the older part of the own log if it has grown long."""
         me = self._key.public
         if self._own.has_ended:
@@ -363,7 +363,7 @@ class Logs:
             try:
                 position = self._append(items)
             except ReplicaFull:
-                self._shorten(is_full=True)
+                self._compact(is_full=True)
                 position = self._append(items)
         except LogEnded:
             self._outbox.put_back(batch)  # for the new log
@@ -392,42 +392,42 @@ class Logs:
     def may_write(self) -> bool:
         """Whether this node knows enough of its own log to extend it without a fork."""
         is_open = self.replica.is_whole(self._key.public) and not self._own.has_ended
-        return is_open and self._has_heard_enough()
+        return is_open and self._has_enough_confirmations()
 
-    def _has_heard_enough(self) -> bool:
+    def _has_enough_confirmations(self) -> bool:
         committee = self._get_committee()
         me = self._key.public
         needed = min(committee.f + 1, committee.n - 1)
         if not committee.is_member(me) and not self.replica.get_count(me):
             needed = max(needed, 1)  # a non-member may have lost its log: ask at least one
-        return len(self._heard) >= needed and not self.is_held_back()
+        return len(self._confirmed_members) >= needed and not self.is_held_back()
 
     def _ask_members(self) -> None:
         """Ask members how much of this node's log they hold, until writing is safe."""
         if self.may_write():
             return
         me = self._key.public
-        unconfirmed = set(self._get_committee().members) - self._heard - {me}
-        asked = sorted(unconfirmed | self._unasked)
-        self._unasked = set()
+        unconfirmed = set(self._get_committee().members) - self._confirmed_members - {me}
+        asked = sorted(unconfirmed | self._peers_to_ask)
+        self._peers_to_ask = set()
         self._send([(peer, self._exchange.ask_for(me)) for peer in asked])
 
-    def _note_held(self, peer: bytes, count: int | None) -> None:
+    def _note_peer_count(self, peer: bytes, count: int | None) -> None:
         """Record that a peer has `count` entries of this node's log. If this node has at least as
         many, the peer counts towards the confirmations that are needed before writing.
         """
         if count is None or self._own.lacks_entries(count):
             return
         if self._get_committee().is_member(peer):
-            self._heard.add(peer)
+            self._confirmed_members.add(peer)
         if self.is_held_back():
             self._level_peers.add(peer)
 
     async def _listen(self) -> None:
         async for message in self._transport.gossip:
-            self._take_gossip(message)
+            self._handle_gossip(message)
 
-    def _take_gossip(self, message: GossipMessage) -> None:
+    def _handle_gossip(self, message: GossipMessage) -> None:
         try:
             value = cbor.decode_hop(message.data, size_max=GOSSIP_BYTES_MAX)
             self.handle(message.source, schema.convert(value, LogEntries))
@@ -447,7 +447,7 @@ class Logs:
             self._backlog.put(proven.count_bytes(), write)
             author = proven.entry.header.author
             if read_begin(proven.entry) is not None:
-                self._let_go[author] = self.replica.get_start(author)
+                self._compacted_starts[author] = self.replica.get_start(author)
         if change.fork is not None:
             fork = change.fork
             logger.warning(
@@ -457,14 +457,14 @@ class Logs:
                 extra=about("log_forked", author=fork.author),
             )
             self._store_fork(fork)
-        self._fold(change)
+        self._update_directory(change)
 
     def _store_fork(self, fork: ForkProof) -> None:
         data = fork.encode()
         write = partial(self._ledger.put_fork, fork.author, fork.position, data)
         self._backlog.put(len(data), write)
 
-    def _fold(self, change: Change) -> None:
+    def _update_directory(self, change: Change) -> None:
         for touched in self._own.fold(change):
             for callback in tuple(self._listeners):
                 callback(touched)

@@ -49,7 +49,7 @@ class Receipts:
         self._answers: dict[bytes, dict[bytes, StorageReceipt]] = {}
         """The verified receipts of each member that was asked."""
         self._arrived = trio.Event()
-        self._asking = trio.Lock()
+        self._request_lock = trio.Lock()
         self.on_delivery: Callable[[bytes, bytes], None] = lambda *_: None
         """Called with a peer and an output's digest when the peer wants a receipt that also covers
         the files which that output names.
@@ -96,10 +96,12 @@ class Receipts:
             return receipts
         others_wanted = needed if is_member else needed + 1  # one is a spare
         holders = await self._push(blobs, members, others_wanted)
-        async with self._asking:  # concurrent calls would share `_answers`
-            return receipts + await self._ask(blobs, holders, members, receipts, with_files_digests)
+        async with self._request_lock:  # concurrent calls would share `_answers`
+            return receipts + await self._request_receipts(
+                blobs, holders, members, receipts, with_files_digests
+            )
 
-    async def _ask(
+    async def _request_receipts(
         self,
         blobs: Mapping[bytes, int],
         holders: Mapping[bytes, set[bytes]],

@@ -21,18 +21,18 @@ class SpareBlobs:
 
     def __init__(self) -> None:
         self.plain: OrderedDict[bytes, None] = OrderedDict()
-        self._paid: OrderedDict[bytes, None] = OrderedDict()
-        self._kept: set[bytes] = set()
+        self._paid_queue: OrderedDict[bytes, None] = OrderedDict()
+        self._paid_digests: set[bytes] = set()
         """The blobs that this node paid for, pinned or not."""
-        self._gone = 0
-        self._gone_at = 0.0
+        self._paid_evictions = 0
+        self._last_eviction_at = 0.0
 
     def __contains__(self, digest: bytes) -> bool:
         return digest in self._choose(digest)
 
     def __iter__(self) -> Iterator[bytes]:
         yield from self.plain
-        yield from self._paid
+        yield from self._paid_queue
 
     def add(self, digest: bytes) -> None:
         self._choose(digest)[digest] = None
@@ -49,20 +49,20 @@ class SpareBlobs:
         is_spare = digest in self
         if is_spare:
             self.remove(digest)
-        self._kept.add(digest)
+        self._paid_digests.add(digest)
         if is_spare:
             self.add(digest)
 
     def forget(self, digest: bytes) -> None:
         """Drop the paid mark of a blob that has left the store."""
-        self._kept.discard(digest)
+        self._paid_digests.discard(digest)
 
     def pick(self) -> bytes:
         """The next blob to evict. Logs a warning if this node paid for it."""
         digest = next(iter(self))
-        if digest in self._kept:
-            self._gone = self._gone + 1
-            self._gone_at = time.monotonic()
+        if digest in self._paid_digests:
+            self._paid_evictions = self._paid_evictions + 1
+            self._last_eviction_at = time.monotonic()
             logger.warning(
                 "the blob store (for task inputs and results) is full: result %s, which this node"
                 " paid for, is deleted",
@@ -73,14 +73,15 @@ class SpareBlobs:
 
     def list_alarms(self) -> list[str]:
         """An alarm for the owner if paid results were evicted recently."""
-        if not self._gone or time.monotonic() - self._gone_at > TOLD_SECONDS:
+        if not self._paid_evictions or time.monotonic() - self._last_eviction_at > TOLD_SECONDS:
             return []
         alarm = (
             f"the blob store is full, and results that this node paid for were deleted "
-            f"({self._gone}): save what you need (econode task result), and raise [storage] "
+            f"({self._paid_evictions}): save what you need (econode task result),"
+            " and raise [storage] "
             "blob_store_bytes_max"
         )
         return [alarm]
 
     def _choose(self, digest: bytes) -> OrderedDict[bytes, None]:
-        return self._paid if digest in self._kept else self.plain
+        return self._paid_queue if digest in self._paid_digests else self.plain

@@ -37,13 +37,13 @@ QUESTIONS_MAX = 256
 QUESTIONS_PER_SECOND_MAX = 100
 """The rate limit for one buyer, and also its burst size."""
 REQUESTERS_MAX = 1_024
-PASSED_ON_MAX = 1_024
+FORWARDED_MAX = 1_024
 """The most forwarded questions that are remembered for routing their answers back."""
-SOUGHT_MAX = 16
+PROBED_MAX = 16
 """The most sellers that one `list_absent` checks."""
 _PRESENCE_SECONDS = 1.0
 
-_WHY: dict[Obstacle | None, str] = {
+_OBSTACLE_TEXTS: dict[Obstacle | None, str] = {
     "unlinked": "it is not connected to this node or to a member",
     "outdated": "it, or every member in between, runs an older program",
     None: f"it gave no answer within {ANSWER_SECONDS_MAX:.0f} s",
@@ -58,7 +58,7 @@ class ReportUnavailable(EconodeError):
 
 
 @dataclass(slots=True)
-class _Waiting:
+class _PendingQuestion:
     peer: bytes
     arrived: trio.Event = field(default_factory=trio.Event)
     answer: GiveTaskLog | None = None
@@ -78,8 +78,8 @@ class TaskLogs:
         self._transport = transport
         self._list_members = list_members
         self._report = report
-        self._waiting: dict[bytes, _Waiting] = {}
-        self._passed_on: dict[tuple[bytes, bytes], bytes] = {}
+        self._waiting: dict[bytes, _PendingQuestion] = {}
+        self._forwarded: dict[tuple[bytes, bytes], bytes] = {}
         """The buyer of each forwarded question, by seller and nonce."""
         self._rates: dict[bytes, RateLimit] = {}
         self._nursery: trio.Nursery | None = None
@@ -100,11 +100,11 @@ class TaskLogs:
         what it forwards.
         """
         if isinstance(message, WantTaskLog):
-            self._take_question(peer, message)
+            self._handle_question(peer, message)
         elif (pending := self._waiting.get(message.nonce)) and pending.peer == peer:
             pending.answer = message
             pending.arrived.set()
-        elif requester := self._passed_on.pop((peer, message.nonce), None):
+        elif requester := self._forwarded.pop((peer, message.nonce), None):
             self._transport.send(requester, encode_frame(message))
 
     async def ask(self, committee: bytes, task: bytes, agent: bytes, offset: int) -> RunReport:
@@ -122,7 +122,7 @@ class TaskLogs:
                 obstacle = outcome
             if timer.cancelled_caught:
                 obstacle = None
-        raise ReportUnavailable(_WHY[obstacle])
+        raise ReportUnavailable(_OBSTACLE_TEXTS[obstacle])
 
     async def list_absent(self, committee: bytes, agents: Sequence[bytes]) -> list[bytes]:
         """The sellers that are connected neither to this node nor to the members that it asks.
@@ -142,7 +142,7 @@ class TaskLogs:
 
         with trio.move_on_after(_PRESENCE_SECONDS):
             async with trio.open_nursery() as nursery:
-                for agent in agents[:SOUGHT_MAX]:
+                for agent in agents[:PROBED_MAX]:
                     nursery.start_soon(probe, agent)
         return sorted(absent)
 
@@ -154,7 +154,7 @@ class TaskLogs:
     async def _ask_through(self, peer: bytes, question: WantTaskLog) -> RunReport | Obstacle | None:
         if obstacle := await self._find_obstacle(peer):
             return obstacle
-        pending = self._waiting[question.nonce] = _Waiting(peer)
+        pending = self._waiting[question.nonce] = _PendingQuestion(peer)
         try:
             self._transport.send(peer, encode_frame(question))
             await pending.arrived.wait()
@@ -176,7 +176,7 @@ class TaskLogs:
             return "unlinked"
         return "outdated"
 
-    def _take_question(self, peer: bytes, question: WantTaskLog) -> None:
+    def _handle_question(self, peer: bytes, question: WantTaskLog) -> None:
         members = self._list_members(question.committee)
         me = self._key.public
         is_direct = peer == question.requester
@@ -192,7 +192,7 @@ class TaskLogs:
             put_newest(self._rates, question.requester, rate, REQUESTERS_MAX)
         if rate.take(trio.current_time()) and len(self._nursery.child_tasks) < QUESTIONS_MAX:
             self._nursery.start_soon(
-                self._answer if question.agent == me else self._pass_on, peer, question
+                self._answer if question.agent == me else self._forward, peer, question
             )
 
     async def _answer(self, peer: bytes, question: WantTaskLog) -> None:
@@ -202,13 +202,13 @@ class TaskLogs:
             answer = GiveTaskLog(question.nonce, sealed, committee=question.committee)
             self._transport.send(peer, encode_frame(answer))
 
-    async def _pass_on(self, requester: bytes, question: WantTaskLog) -> None:
+    async def _forward(self, requester: bytes, question: WantTaskLog) -> None:
         with trio.move_on_after(ANSWER_SECONDS_MAX):
             if obstacle := await self._find_obstacle(question.agent):
                 answer = GiveTaskLog(question.nonce, b"", obstacle, committee=question.committee)
                 self._transport.send(requester, encode_frame(answer))
             else:
                 put_newest(
-                    self._passed_on, (question.agent, question.nonce), requester, PASSED_ON_MAX
+                    self._forwarded, (question.agent, question.nonce), requester, FORWARDED_MAX
                 )
                 self._transport.send(question.agent, encode_frame(question))

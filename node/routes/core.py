@@ -1,6 +1,6 @@
 """Declares the core routes of the local API. Each feature declares its own in its folder."""
 
-from econode.client.blobs import SEVERAL_BYTES_MAX
+from econode.client.blobs import BATCH_BYTES_MAX
 from identity.envelope import STATEMENT_OVERHEAD_BYTES
 from node.routes.route import EVENTS, JSON_BYTES_MAX, Route
 from node.schemas import service
@@ -50,7 +50,7 @@ PUT_BLOBS = Route(
     repeat="harmless",
     replay="never",
     body=service.Blobs,
-    body_bytes_max=SEVERAL_BYTES_MAX * 4 // 3 + JSON_BYTES_MAX,  # in base64
+    body_bytes_max=BATCH_BYTES_MAX * 4 // 3 + JSON_BYTES_MAX,  # in base64
 )
 CAPABILITIES = Route(
     "GET", "/v1/capabilities", service.Capabilities, right="read", problems=(409,), light="market"

@@ -35,8 +35,8 @@ RIGHTS = {
 """For each access right, the routes that need it, as "METHOD PATH"."""
 ADDING = frozenset(route.path for route in ROUTES.values() if route.repeat == "adds")
 """The paths on which a repeated request pays or creates again."""
-_WITH_NAMES = [(_compile(route.path), route) for route in ROUTES.values() if "{" in route.path]
-_OWN_LIMITS = [
+_PARAMETERISED = [(_compile(route.path), route) for route in ROUTES.values() if "{" in route.path]
+_CUSTOM_BODY_LIMITS = [
     (_compile(route.path), route.body_bytes_max)
     for route in ROUTES.values()
     if route.body_bytes_max != JSON_BYTES_MAX
@@ -55,7 +55,7 @@ def find_route(method: str, path: str) -> Route[Any] | None:
     """The route that a request to this path reaches, if any."""
     if exact := ROUTES.get((method, path)):
         return exact
-    for pattern, route in _WITH_NAMES:
+    for pattern, route in _PARAMETERISED:
         if route.method == method and pattern.fullmatch(path):
             return route
     return None
@@ -65,5 +65,5 @@ def compute_body_bytes_max(method: str, path: str) -> int:
     """The largest body of a request to this path; the server reads nothing beyond it."""
     if method in ("GET", "HEAD", "DELETE", "OPTIONS"):
         return 0
-    limits = (limit for pattern, limit in _OWN_LIMITS if pattern.fullmatch(path))
+    limits = (limit for pattern, limit in _CUSTOM_BODY_LIMITS if pattern.fullmatch(path))
     return max(limits, default=JSON_BYTES_MAX)

@@ -30,7 +30,7 @@ def make_fact_schemas() -> dict[str, Any]:
     mapping = {}
     for kind in kinds:
         tag = str(kind.__struct_config__.tag)
-        mapping[tag] = _add(kind, schemas, tag)
+        mapping[tag] = _add_struct(kind, schemas, tag)
     schemas["Fact"] = {
         "description": "An event recorded in a committee's log; `kind` identifies its type.",
         "oneOf": [{"$ref": target} for target in mapping.values()],
@@ -39,7 +39,7 @@ def make_fact_schemas() -> dict[str, Any]:
     return schemas
 
 
-def _add(kind: type, schemas: dict[str, Any], tag: str = "") -> str:
+def _add_struct(kind: type, schemas: dict[str, Any], tag: str = "") -> str:
     """Add a struct's schema to `schemas` unless it is there, and return the reference to it.
 
     A fact's schema is named after its tag, which is the name that clients know.
@@ -81,17 +81,20 @@ def _describe(kind: inspect.Type, schemas: dict[str, Any], *, is_key: bool) -> d
         case inspect.LiteralType(values=values):
             return {"enum": list(values)}
         case inspect.StructType(cls=cls):
-            return {"$ref": _add(cls, schemas)}
+            return {"$ref": _add_struct(cls, schemas)}
         case inspect.VarTupleType(item_type=item) | inspect.ListType(item_type=item):
             return {"type": "array", "items": _describe(item, schemas, is_key=is_key)}
         case inspect.TupleType(item_types=items):
-            return {"type": "array", "prefixItems": list(_each(items, schemas, is_key=is_key))}
+            return {
+                "type": "array",
+                "prefixItems": list(_describe_all(items, schemas, is_key=is_key)),
+            }
         case inspect.UnionType(types=types):
-            return {"anyOf": list(_each(types, schemas, is_key=is_key))}
+            return {"anyOf": list(_describe_all(types, schemas, is_key=is_key))}
     raise TypeError(f"facts hold no {kind!r}")
 
 
-def _each(
+def _describe_all(
     kinds: tuple[inspect.Type, ...], schemas: dict[str, Any], *, is_key: bool
 ) -> Iterator[dict[str, Any]]:
     for kind in kinds:

@@ -36,7 +36,7 @@ PEER_FIELDS = frozenset(
     }
 )
 """Fields of facts that hold keys; every other field of bytes holds a digest."""
-_PLAIN = frozenset({int, str, bool, type(None)})
+_SCALAR_TYPES = frozenset({int, str, bool, type(None)})
 
 
 def name_account(key: bytes) -> str:
@@ -65,7 +65,9 @@ def _describe(value: Any, *, is_key: bool = False) -> Any:
     if not isinstance(value, msgspec.Struct):
         return value
     return {
-        name: field if type(field) in _PLAIN else _describe(field, is_key=name in PEER_FIELDS)
+        name: field
+        if type(field) in _SCALAR_TYPES
+        else _describe(field, is_key=name in PEER_FIELDS)
         for name, field in zip(value.__struct_fields__, astuple(value), strict=True)
         if field is not msgspec.UNSET
     }

@@ -23,9 +23,9 @@ from node.text.quantities import Unclear, read_size, read_whole
 
 Written = int | str | tuple[str, ...]
 _KEYS = ("memory", "cores", "gpus", "labels")
-_OTHER_NAMES = {"ram": "memory", "cpu": "cores", "cpus": "cores", "tags": "labels"}
-_MEMORY_BYTES_LEAST = 10**6
-_MEMORY_BYTES_MOST = 1 << 50
+_ALIASES = {"ram": "memory", "cpu": "cores", "cpus": "cores", "tags": "labels"}
+_MEMORY_BYTES_MIN = 10**6
+_MEMORY_BYTES_MAX = 1 << 50
 _EXAMPLE = "memory=4GB, cores=2, gpus=1 or labels=eu"
 _UNITS = (("TB", 10**12), ("GB", 10**9), ("MB", 10**6))
 _BINARY_UNITS = (("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20))
@@ -36,11 +36,9 @@ def read_needs(written: Mapping[str, Written] | None) -> Needs | UnsetType:
     written = written or {}
     for key in written:
         if key not in _KEYS:
-            names = [*_KEYS, *_OTHER_NAMES]
+            names = [*_KEYS, *_ALIASES]
             similar = difflib.get_close_matches(key.lower(), names, n=1, cutoff=0.5)
-            suggestion = (
-                f"did you mean {_OTHER_NAMES.get(similar[0], similar[0])}?" if similar else ""
-            )
+            suggestion = f"did you mean {_ALIASES.get(similar[0], similar[0])}?" if similar else ""
             raise _refuse(key[:64], f"one of {', '.join(_KEYS)}", key, suggestion)
     needs = Needs(
         _read_memory(written.get("memory", 0)),
@@ -62,9 +60,7 @@ def _read_memory(value: Written) -> int:
         size = read_size(value) if isinstance(value, str) else value
     except Unclear as error:
         raise _refuse("memory", "a size", value, str(error)) from None
-    if not isinstance(size, int) or (
-        size and not _MEMORY_BYTES_LEAST <= size <= _MEMORY_BYTES_MOST
-    ):
+    if not isinstance(size, int) or (size and not _MEMORY_BYTES_MIN <= size <= _MEMORY_BYTES_MAX):
         raise _refuse("memory", "1 MB to 1024 TiB", value, "give a size with its unit: 4GB")
     return size
 
@@ -115,7 +111,7 @@ def read_avoided(names: Sequence[str]) -> tuple[bytes, ...] | UnsetType:
         raise Problem("invalid-option", str(error), where="avoid", remedy=remedy) from None
 
 
-def tell_size(size: int, like: int | None = None) -> str:
+def format_memory_size(size: int, like: int | None = None) -> str:
     """Format a size, rounded down to a hundredth of its unit.
 
     The unit is decimal (GB) if `like` is a round decimal number, and otherwise binary (GiB). `like`
@@ -129,20 +125,20 @@ def tell_size(size: int, like: int | None = None) -> str:
     return f"{size * 100 // factor / 100:g} {name}"
 
 
-def tell_amounts(resources: Needs | Resources | Machine | None) -> str:
+def format_resources(resources: Needs | Resources | Machine | None) -> str:
     """Format resources, such as "4 GB, 2 cores, 1 GPU, labels: eu"; empty if none is stated."""
     if resources is None:
         return ""
-    parts = [tell_size(resources.memory_bytes)] if resources.memory_bytes else []
+    parts = [format_memory_size(resources.memory_bytes)] if resources.memory_bytes else []
     if resources.cores:
-        parts.append(tell_count(resources.cores, "core"))
+        parts.append(format_count(resources.cores, "core"))
     if resources.gpus:
-        parts.append(tell_count(resources.gpus, "GPU"))
+        parts.append(format_count(resources.gpus, "GPU"))
     if resources.labels:
         parts.append(f"labels: {' '.join(resources.labels)}")
     return ", ".join(parts)
 
 
-def tell_count(count: int, noun: str) -> str:
+def format_count(count: int, noun: str) -> str:
     plural = "" if count == 1 else "s"
     return f"{count} {noun}{plural}"

@@ -283,7 +283,7 @@ for _module in import_from_features("refusals"):
 def explain_refusal(refused: Rejection) -> Problem:
     """The Problem to show for a request that the committee refused. Its type is the reason code."""
     detail, remedy = EXPLAINED.get(refused.reason, (str(refused), ""))
-    return _make(refused.reason, f"the committee refused it: {detail}", remedy)
+    return _make_problem(refused.reason, f"the committee refused it: {detail}", remedy)
 
 
 def explain_reason(reason: str, detail: str = "", remedy: str = "", *, where: str = "") -> Problem:
@@ -292,8 +292,8 @@ def explain_reason(reason: str, detail: str = "", remedy: str = "", *, where: st
     `detail` and `remedy` replace the standard texts for `reason`.
     """
     default_detail, default_remedy = EXPLAINED.get(reason, (reason.replace("_", " "), ""))
-    return _make(reason, detail or default_detail, remedy or default_remedy, where)
+    return _make_problem(reason, detail or default_detail, remedy or default_remedy, where)
 
 
-def _make(reason: str, detail: str, remedy: str, where: str = "") -> Problem:
+def _make_problem(reason: str, detail: str, remedy: str, where: str = "") -> Problem:
     return Problem(reason.replace("_", "-"), detail, where=where, remedy=remedy, status=409)

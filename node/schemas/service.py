@@ -9,7 +9,7 @@ from typing import Annotated, Literal, get_args
 
 import msgspec
 
-from econode.client.blobs import SEVERAL_MAX
+from econode.client.blobs import BATCH_INPUTS_MAX
 from econode.formats.pack_format import PACK_ITEMS_MAX
 from identity.schema import U63_MAX, Positive
 from node.schemas.answer import Answer as Answer
@@ -456,7 +456,7 @@ class BlobStored(Answer, frozen=True):
 class Blobs(Answer, frozen=True, forbid_unknown_fields=True):
     """A request to upload several task inputs, encoded in base64 and at most 1 MiB in total."""
 
-    blobs: Annotated[tuple[bytes, ...], msgspec.Meta(min_length=1, max_length=SEVERAL_MAX)]
+    blobs: Annotated[tuple[bytes, ...], msgspec.Meta(min_length=1, max_length=BATCH_INPUTS_MAX)]
 
 
 class BlobsStored(Answer, frozen=True):

@@ -99,9 +99,9 @@ class Disk:
     """
 
     def __init__(self) -> None:
-        self._numbers = itertools.count(2)
-        self._room = DISK_BYTES_MAX
-        self._names = 1
+        self._inode_numbers = itertools.count(2)
+        self._free_bytes = DISK_BYTES_MAX
+        self._entry_count = 1
         self.root = Folder(1, "")
         self.passed_ns = 0
 
@@ -116,7 +116,7 @@ class Disk:
     def put(self, path: str, data: bytes) -> None:
         """Store a file that came with the task, and create its parent folders."""
         file = self.make_file(*self.locate(self.root, path.lstrip("/"), make_folders=True))
-        self._take_room(len(data))
+        self._allocate_bytes(len(data))
         file.data[:] = data
 
     def locate(self, start: Folder, path: str, *, make_folders: bool = False) -> tuple[Folder, str]:
@@ -140,9 +140,9 @@ class Disk:
             elif name not in ("", "."):
                 if make_folders and name not in trail[-1].entries:
                     self.make_folder(trail[-1], name)
-                trail.append(need_folder(trail[-1].get(name)))
+                trail.append(require_folder(trail[-1].get(name)))
         if path.endswith("/") and last in trail[-1].entries:
-            need_folder(trail[-1].entries[last])
+            require_folder(trail[-1].entries[last])
         return trail[-1], last
 
     def find(self, start: Folder, path: str) -> File | Folder:
@@ -161,11 +161,11 @@ class Disk:
             self.make_file(folder, name)
         entry = folder.get(name)
         if flags & DIRECTORY:
-            need_folder(entry)
+            require_folder(entry)
         if to_write or flags & CREATE:
-            need_file(entry)
+            require_file(entry)
         if flags & TRUNCATE:
-            self.resize(need_file(entry), 0)
+            self.resize(require_file(entry), 0)
         return entry
 
     def hold(self, entry: File | Folder) -> None:
@@ -173,33 +173,33 @@ class Disk:
 
     def release(self, entry: File | Folder) -> None:
         entry.opened -= 1
-        self._free(entry)
+        self._free_if_unused(entry)
 
     def make_file(self, folder: Folder, name: str) -> File:
-        file = File(self._take_number(folder, name))
-        self._enter(folder, name, file)
+        file = File(self._allocate_inode(folder, name))
+        self._link(folder, name, file)
         file.accessed_ns = file.modified_ns = folder.modified_ns
         return file
 
     def make_folder(self, folder: Folder, name: str) -> None:
-        subfolder = Folder(self._take_number(folder, name), f"{folder.path}{name}/")
-        self._enter(folder, name, subfolder)
+        subfolder = Folder(self._allocate_inode(folder, name), f"{folder.path}{name}/")
+        self._link(folder, name, subfolder)
         subfolder.accessed_ns = subfolder.modified_ns = folder.modified_ns
 
     def resize(self, file: File, size: int) -> None:
         if isinstance(file, Device):
             return
         growth = size - len(file.data)
-        self._take_room(growth)
+        self._allocate_bytes(growth)
         file.data[size:] = bytes(max(0, growth))
         file.modified_ns = self.tick()
 
     def remove_file(self, folder: Folder, name: str) -> None:
-        need_file(folder.get(name))
+        require_file(folder.get(name))
         self._remove(folder, name)
 
     def remove_folder(self, folder: Folder, name: str) -> None:
-        if need_folder(folder.get(name)).entries or not name:
+        if require_folder(folder.get(name)).entries or not name:
             raise Denied(Errno.NOTEMPTY)
         self._remove(folder, name)
 
@@ -221,7 +221,7 @@ class Disk:
         if not target.is_named:
             raise Denied(Errno.NOENT)
         if isinstance(entry, Folder) or to_path.endswith("/"):
-            moved = need_folder(entry)
+            moved = require_folder(entry)
             old_prefix = f"{folder.path}{name}/"
             new_prefix = f"{target.path}{new_name}/"
             descendants = dict(moved.walk())
@@ -238,10 +238,10 @@ class Disk:
                     moved_entry.path = new_prefix + moved_entry.path[len(old_prefix) :]
         elif replaced:
             self.remove_file(target, new_name)
-        self._enter(target, new_name, folder.entries.pop(name))
+        self._link(target, new_name, folder.entries.pop(name))
         folder.modified_ns = target.modified_ns
 
-    def _enter(self, folder: Folder, name: str, entry: File | Folder) -> None:
+    def _link(self, folder: Folder, name: str, entry: File | Folder) -> None:
         folder.entries[name] = entry
         folder.modified_ns = self.tick()
 
@@ -249,36 +249,36 @@ class Disk:
         entry = folder.entries.pop(name)
         folder.modified_ns = self.tick()
         entry.is_named = False
-        self._free(entry)
+        self._free_if_unused(entry)
 
-    def _free(self, entry: File | Folder) -> None:
+    def _free_if_unused(self, entry: File | Folder) -> None:
         if not (entry.is_named or entry.opened or isinstance(entry, Device)):
-            self._names -= 1
-            self._room += len(entry.data) if isinstance(entry, File) else 0
+            self._entry_count -= 1
+            self._free_bytes += len(entry.data) if isinstance(entry, File) else 0
 
-    def _take_room(self, size: int) -> None:
-        if size > self._room:
+    def _allocate_bytes(self, size: int) -> None:
+        if size > self._free_bytes:
             raise Denied(Errno.NOSPC)
-        self._room -= size
+        self._free_bytes -= size
 
-    def _take_number(self, folder: Folder, name: str) -> int:
+    def _allocate_inode(self, folder: Folder, name: str) -> int:
         if not name or name in folder.entries:
             raise Denied(Errno.EXIST)
         if not folder.is_named:
             raise Denied(Errno.NOENT)
-        if self._names >= NAMES_MAX:
+        if self._entry_count >= NAMES_MAX:
             raise Denied(Errno.NOSPC)
-        self._names += 1
-        return next(self._numbers)
+        self._entry_count += 1
+        return next(self._inode_numbers)
 
 
-def need_file(entry: object) -> File:
+def require_file(entry: object) -> File:
     if not isinstance(entry, File):
         raise Denied(Errno.ISDIR)
     return entry
 
 
-def need_folder(entry: object) -> Folder:
+def require_folder(entry: object) -> Folder:
     if not isinstance(entry, Folder):
         raise Denied(Errno.NOTDIR)
     return entry

@@ -14,7 +14,7 @@ import wasmtime
 from wasmtime import _ffi
 
 from node.machine.files import write_atomic
-from node.scripts.prepare import get_digest_path, is_whole
+from node.scripts.prepare import get_digest_path, is_intact
 from node.scripts.python import GUEST, GUEST_SHA256, MEMORY_BYTES_MAX
 
 STACK_BYTES_MAX = 3 << 19
@@ -62,7 +62,7 @@ def load_python(path: Path) -> tuple[wasmtime.Engine, wasmtime.Module]:
         raise RuntimeError(f"`ulimit -H -s` allows a stack of {hard} bytes, scripts need {needed}")
     if soft != resource.RLIM_INFINITY and soft < needed:
         resource.setrlimit(resource.RLIMIT_STACK, (needed, hard))
-    if not is_whole(path):
+    if not is_intact(path):
         raise RuntimeError(f"restart this node: {path} is missing or damaged")
     engine = make_engine()
     try:

@@ -38,7 +38,7 @@ class Host:
         self._disk = disk
         self._burn = burn
         self._seed = seed
-        self._draws = itertools.count()
+        self._random_counter = itertools.count()
 
     def _view(self, address: int, size: int) -> memoryview:
         """Return a range of the guest's memory.
@@ -50,11 +50,11 @@ class Host:
         self._burn(PIECE_FUEL + BYTE_FUEL * size)
         return self.memory[address : address + size]
 
-    def _put(self, address: int, data: bytes | bytearray | memoryview) -> None:
+    def _write_memory(self, address: int, data: bytes | bytearray | memoryview) -> None:
         self._view(address, len(data))[:] = data
 
     def _pack(self, address: int, layout: str, *values: int) -> None:
-        self._put(address, struct.pack(f"<{layout}", *values))
+        self._write_memory(address, struct.pack(f"<{layout}", *values))
 
     def _read_path(self, address: int, size: int) -> str:
         if size > PATH_BYTES_MAX:
@@ -66,10 +66,10 @@ class Host:
         self._burn(PIECE_FUEL * path.count("/"))
         return path
 
-    def _draw(self, size: int) -> bytes:
-        return hashlib.shake_128(self._seed + next(self._draws).to_bytes(8)).digest(size)
+    def _random_bytes(self, size: int) -> bytes:
+        return hashlib.shake_128(self._seed + next(self._random_counter).to_bytes(8)).digest(size)
 
-    def _store(self, file: File, position: int, piece: memoryview) -> None:
+    def _write_file(self, file: File, position: int, piece: memoryview) -> None:
         if file is self.output or file is self.errors:
             if len(file.data) + len(piece) > OUTPUT_BYTES_MAX:
                 raise Ended(1, f"the {self.subject} printed more than {OUTPUT_BYTES_MAX} bytes")

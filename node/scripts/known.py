@@ -35,15 +35,17 @@ library, files and stack depth.
 """
 _UNARY = ("sqrt", "ceil", "floor", "trunc", "nearest")
 _BINARY = ("add", "sub", "mul", "div", "min", "max")
-_ODD = r"\01\00\a0\ff\00\00\80\7f\00\00\00\80\01\00\00\00\01\00\00\00\00\00\f4\ff" + r"\00" * 6
-_ODD += r"\f0\7f\00\00\20\40\00\00\c0\bf\00\00\00\00\00\00\04\40"
+_EDGE_FLOATS = (
+    r"\01\00\a0\ff\00\00\80\7f\00\00\00\80\01\00\00\00\01\00\00\00\00\00\f4\ff" + r"\00" * 6
+)
+_EDGE_FLOATS += r"\f0\7f\00\00\20\40\00\00\c0\bf\00\00\00\00\00\00\04\40"
 """48 bytes of unusual 32-bit and 64-bit floats: signalling NaNs, infinities, minus zero, the
 smallest number, and numbers that end in .5.
 """
 
 
 def make_module() -> bytes:
-    """Build a WASI module that prints the result of each float operation on `_ODD`."""
+    """Build a WASI module that prints the result of each float operation on `_EDGE_FLOATS`."""
     from wasmtime import wat2wasm
 
     steps = []
@@ -64,7 +66,7 @@ def make_module() -> bytes:
     text = f"""(module
       (import "wasi_snapshot_preview1" "fd_write"
         (func $write (param i32 i32 i32 i32) (result i32)))
-      (memory (export "memory") 1) (data (i32.const 16) "{_ODD}")
+      (memory (export "memory") 1) (data (i32.const 16) "{_EDGE_FLOATS}")
       (func (export "_start") {" ".join(stores)}
         (i64.store (i32.const 0) (i64.const {64 + (16 * len(steps) << 32)}))
         (drop (call $write (i32.const 1) (i32.const 0) (i32.const 1) (i32.const 8)))))"""

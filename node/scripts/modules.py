@@ -19,7 +19,7 @@ WASI = "wasi_snapshot_preview1"
 IMPORTS_MAX = 256
 PARAMETERS_MAX = 9
 _BITS = {"i": 32, "I": 64}
-_LIMITS = ("exceeds memory limits", "exceeds table limits", "resource limit exceeded")
+_LIMIT_ERRORS = ("exceeds memory limits", "exceeds table limits", "resource limit exceeded")
 """Parts of wasmtime's errors for a module whose initial memory or tables exceed the limits."""
 _get_engine = functools.cache(make_engine)
 
@@ -51,7 +51,7 @@ def _load(code: bytes) -> wasmtime.Module:
     if len(module.imports) > IMPORTS_MAX:
         raise InvalidModule(f"it has more than {IMPORTS_MAX} imports")
     for imported in module.imports:
-        if imported.module != WASI or not _is_call(imported.name or "", imported.type):
+        if imported.module != WASI or not _is_wasi_signature(imported.name or "", imported.type):
             name = f"{imported.module}.{imported.name}"[:100]
             raise InvalidModule(f"it imports {name!a}, which WASI preview 1 has not in this form")
     start = next((export.type for export in module.exports if export.name == "_start"), None)
@@ -60,7 +60,7 @@ def _load(code: bytes) -> wasmtime.Module:
     return module
 
 
-def _is_call(name: str, kind: object) -> bool:
+def _is_wasi_signature(name: str, kind: object) -> bool:
     """Whether an import has a valid signature for a WASI call.
 
     Calls that are not implemented here, such as those for sockets, can be imported, and fail.
@@ -100,7 +100,7 @@ class _Run(Run):
             assert isinstance(start, wasmtime.Func)
             start(store)
         except wasmtime.WasmtimeError as error:
-            if any(phrase in str(error) for phrase in _LIMITS):
+            if any(phrase in str(error) for phrase in _LIMIT_ERRORS):
                 raise InvalidModule("it begins with more memory or tables than allowed") from None
             raise
         return 0
@@ -111,7 +111,7 @@ class _Run(Run):
                 return Errno.NOSYS
             memory = caller.get("memory")
             if isinstance(memory, wasmtime.Memory):
-                self.show_memory(memory)
+                self.expose_memory(memory)
             sized = zip(values, SIGNATURES[name], strict=True)
             try:
                 getattr(self.host, name)(*(value % (1 << _BITS[letter]) for value, letter in sized))

@@ -39,9 +39,9 @@ PREFIX = "guest-"
 Earlier releases use the prefix `python-` and delete other releases' files that have it, so this one
 must differ.
 """
-_CANNOT = "cannot-run-scripts"
+_PROBLEM_TYPE = "cannot-run-scripts"
 _Preparation = tuple[str, Callable[[], None]]
-_in_use: dict[Path, int] = {}
+_usage_locks: dict[Path, int] = {}
 """Shared locks on compiled files, held until exit, so that other releases do not remove them."""
 
 
@@ -54,7 +54,7 @@ def get_digest_path(path: Path) -> Path:
     return path.with_name(f"{path.name}.sha256")
 
 
-def is_whole(path: Path) -> bool:
+def is_intact(path: Path) -> bool:
     """Whether a compiled file matches its recorded SHA-256. wasmtime would run a damaged file."""
     try:
         with path.open("rb") as file:
@@ -93,7 +93,9 @@ def prepare_scripts(config: "Config") -> None:
             prepare()
 
 
-def keep_ready(config: "Config", extra: Mapping[str, _Preparation] | None = None) -> "Config":
+def prepare_capabilities(
+    config: "Config", extra: Mapping[str, _Preparation] | None = None
+) -> "Config":
     """Like `prepare_scripts`, but return `config` without the capabilities that fail to prepare.
 
     Each failure is logged, and the node continues without offering that capability. `extra` has the
@@ -126,22 +128,22 @@ def compile_python() -> None:
         if not path.is_absolute():
             raise FileNotFoundError(errno.ENOENT, "this user has no home directory")
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        if path not in _in_use:
-            _in_use[path] = os.open(f"{path}.used", os.O_RDWR | os.O_CREAT, 0o600)
-            fcntl.flock(_in_use[path], fcntl.LOCK_SH)
-        if _is_right(path):
+        if path not in _usage_locks:
+            _usage_locks[path] = os.open(f"{path}.used", os.O_RDWR | os.O_CREAT, 0o600)
+            fcntl.flock(_usage_locks[path], fcntl.LOCK_SH)
+        if _passes_self_test(path):
             return
         with open(f"{path}.lock", "w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)  # another node may be compiling it
-            if not _is_right(path):
-                if failure := _run("node.scripts.engine", str(path)):
+            if not _passes_self_test(path):
+                if failure := _run_module("node.scripts.engine", str(path)):
                     detail = f"Python cannot be compiled for scripts: {failure}"
-                    raise Problem(_CANNOT, detail, remedy=_describe_remedy(python.NAME))
-                _check_answers(python.NAME)
+                    raise Problem(_PROBLEM_TYPE, detail, remedy=_describe_remedy(python.NAME))
+                _require_self_test(python.NAME)
                 _remove_unused(path.parent)
     except OSError as error:
         raise Problem(
-            _CANNOT,
+            _PROBLEM_TYPE,
             "the compiled Python interpreter, which runs scripts, cannot be saved in the cache:"
             f" {error.strerror}",
             where=str(path.parent),
@@ -151,7 +153,7 @@ def compile_python() -> None:
 
 def _check_modules() -> None:
     _check_wasmtime()
-    _check_answers(wasm.NAME)
+    _require_self_test(wasm.NAME)
 
 
 def _check_wasmtime() -> None:
@@ -159,21 +161,21 @@ def _check_wasmtime() -> None:
     check_extra("wasmtime", "scripts")
 
 
-def _is_right(path: Path) -> bool:
-    return path.exists() and not _run("node.scripts.known", python.NAME)
+def _passes_self_test(path: Path) -> bool:
+    return path.exists() and not _run_module("node.scripts.known", python.NAME)
 
 
-def _check_answers(name: str) -> None:
-    if failure := _run("node.scripts.known", name):
+def _require_self_test(name: str) -> None:
+    if failure := _run_module("node.scripts.known", name):
         detail = f"this machine does not give the known answers of `{name}`: {failure}"
-        raise Problem(_CANNOT, detail, remedy=_describe_remedy(name))
+        raise Problem(_PROBLEM_TYPE, detail, remedy=_describe_remedy(name))
 
 
 def _describe_remedy(name: str) -> str:
     return f"take the capability `{name}` out of config.toml, or install Econode anew"
 
 
-def _run(module: str, argument: str) -> str:
+def _run_module(module: str, argument: str) -> str:
     """Run one of Econode's modules in a subprocess. Returns its error, or "" on success."""
     environment = os.environ | {
         "PYTHONPATH": str(Path(__file__).parents[2])

@@ -12,7 +12,7 @@ _CURRENT = {
     wasm.TARGET: (wasm.NAME, wasm.VERSION, wasm.SPECIFICATION),
     native.TARGET: (native.NAME, native.VERSION, native.SPECIFICATION),
 }
-_FORMS = {native.NAME: "a list of files"}
+_INPUT_FORMS = {native.NAME: "a list of files"}
 
 
 def renew_promise(target: object, version: str, specification: str) -> tuple[str, str]:
@@ -27,6 +27,6 @@ def renew_promise(target: object, version: str, specification: str) -> tuple[str
     if not isinstance(target, str) or target not in _CURRENT:
         return version, specification
     name, current_version, current = _CURRENT[target]
-    if specification.startswith(f"{name} {version}. Input: {_FORMS.get(name, 'JSON')}"):
+    if specification.startswith(f"{name} {version}. Input: {_INPUT_FORMS.get(name, 'JSON')}"):
         return current_version, current
     return version, f"{specification}\n{current}"

@@ -22,7 +22,7 @@ from node.scripts.host import Ended, Host
 from node.scripts.python import CALL_FUEL, ENDED_BY_SANDBOX, OUT_OF_FUEL, OUTPUT_BYTES_MAX
 from node.scripts.wasm import TRAPPED
 
-FULL = f"all files may have {DISK_BYTES_MAX >> 20} MiB and {NAMES_MAX} names"
+DISK_LIMITS = f"all files may have {DISK_BYTES_MAX >> 20} MiB and {NAMES_MAX} names"
 
 
 class Refused(Exception):
@@ -45,18 +45,18 @@ class Run(abc.ABC):
         self.disk = Disk()
         self._folder = folder
         self._subject = subject
-        self.fuel = self._left = min(max(request.fuel, 1), fuel_max)
-        self._given: dict[str, bytes] = {}
+        self.fuel = self._fuel_left = min(max(request.fuel, 1), fuel_max)
+        self._input_digests: dict[str, bytes] = {}
         for name in list(request.files):
             try:
-                self.give(name, read_content(request.files.pop(name)))
+                self.add_input_file(name, read_content(request.files.pop(name)))
             except Denied as denied:
-                reason = FULL if denied.errno is Errno.NOSPC else f"E{denied}"
+                reason = DISK_LIMITS if denied.errno is Errno.NOSPC else f"E{denied}"
                 message = f"the file {name[:100]!a} cannot be given to a {subject}: {reason}"
                 raise Refused(message) from None
         self._input = read_content(request.input)
         request.input = ""
-        files = {path: digest.hex() for path, digest in self._given.items()}
+        files = {path: digest.hex() for path, digest in self._input_digests.items()}
         digests = [_digest(code).hex(), _digest(self._input).hex()]
         # Derive the seed from the request, so that different requests get different random numbers.
         # The amount of fuel is left out, so that it does not change the result.
@@ -64,14 +64,14 @@ class Run(abc.ABC):
             json.dumps([digests, request.arguments, files], sort_keys=True).encode()
         )
 
-    def give(self, name: str, data: bytes) -> None:
+    def add_input_file(self, name: str, data: bytes) -> None:
         """Put a file on the disk.
 
         It is part of the result only if the run changes it. Raises Denied.
         """
         path = posixpath.join(self._folder, name)
         self.disk.put(path, data)
-        self._given[posixpath.normpath(path.lstrip("/"))] = _digest(data)
+        self._input_digests[posixpath.normpath(path.lstrip("/"))] = _digest(data)
 
     def take_input(self) -> bytes:
         data = self._input
@@ -94,15 +94,15 @@ class Run(abc.ABC):
         try:
             with wasmtime.Store(engine) as self.store:
                 self.store.set_fuel(self.fuel)
-                code, reason = self._end()
-                return self._spell(code, reason, self.fuel - self.store.get_fuel())
+                code, reason = self._run_to_exit()
+                return self._encode_result(code, reason, self.fuel - self.store.get_fuel())
         finally:
             # Drop all references now. A worker process lacks the memory for two runs, and the
             # host's view of the guest's memory must not outlive the wasmtime store.
             vars(self.host).clear()
             vars(self).clear()
 
-    def _end(self) -> tuple[int, str]:
+    def _run_to_exit(self) -> tuple[int, str]:
         """Execute the code; return its exit code, and the reason unless it exited by itself."""
         try:
             return self.execute(), ""
@@ -110,39 +110,39 @@ class Run(abc.ABC):
             traceback.clear_frames(end.__traceback__)  # frames hold files in a reference cycle
             if isinstance(end, Ended):
                 return (end.code, end.why)
-            return self._explain(end.trap_code)
+            return self._explain_trap(end.trap_code)
 
     @contextlib.contextmanager
     def calling(self) -> Iterator[None]:
         """Wrap one system call: charge its base fuel, and let the call charge more with `burn`."""
-        self._left = self.store.get_fuel()
+        self._fuel_left = self.store.get_fuel()
         try:
             self.burn(CALL_FUEL)
             yield
         finally:
-            self.store.set_fuel(max(self._left, 0))
+            self.store.set_fuel(max(self._fuel_left, 0))
 
     def call_back(self, function: wasmtime.Func, *values: int) -> int:
         """Call a function of the guest during a system call (inside `calling`), and meter it."""
-        self.store.set_fuel(self._left)
+        self.store.set_fuel(self._fuel_left)
         try:
             result = function(self.store, *values)
         finally:
-            self._left = self.store.get_fuel()
+            self._fuel_left = self.store.get_fuel()
         assert isinstance(result, int)
         return result
 
     def burn(self, fuel: int) -> None:
-        self._left -= fuel
-        if self._left < 0:
-            raise Ended(*self._explain(TrapCode.OUT_OF_FUEL))
+        self._fuel_left -= fuel
+        if self._fuel_left < 0:
+            raise Ended(*self._explain_trap(TrapCode.OUT_OF_FUEL))
 
-    def show_memory(self, memory: wasmtime.Memory) -> None:
+    def expose_memory(self, memory: wasmtime.Memory) -> None:
         """Lets the host see all of the guest's memory, which grows but never moves."""
         if memory.data_len(self.store) != len(self.host.memory):
             self.host.memory = memoryview(memory.get_buffer_ptr(self.store)).cast("B")
 
-    def _explain(self, trap: TrapCode | None) -> tuple[int, str]:
+    def _explain_trap(self, trap: TrapCode | None) -> tuple[int, str]:
         if trap is TrapCode.OUT_OF_FUEL:
             return OUT_OF_FUEL, f"the {self._subject} used up its fuel of {self.fuel}"
         reason = trap.name.lower().replace("_", " ") if trap else "an unknown trap"
@@ -150,11 +150,12 @@ class Run(abc.ABC):
             raise RuntimeError(f"{ENDED_BY_SANDBOX} the {self._subject}: {reason}")
         return TRAPPED, f"the {self._subject} was stopped: {reason}"
 
-    def _spell(self, code: int, reason: str, fuel_used: int) -> bytes:
+    def _encode_result(self, code: int, reason: str, fuel_used: int) -> bytes:
         files = {
             name: file.data
             for path, file in self.disk.root.list_files()
-            if (name := self.name_file(path)) and self._given.get(path) != _digest(file.data)
+            if (name := self.name_file(path))
+            and self._input_digests.get(path) != _digest(file.data)
         }
         output = self.host.output.data
         errors = self.host.errors.data

@@ -11,12 +11,12 @@ from collections.abc import Sequence
 import wasmtime
 
 from node.scripts import python
-from node.scripts.disk import Denied, Device, need_folder
+from node.scripts.disk import Denied, Device, require_folder
 from node.scripts.engine import load_python
 from node.scripts.forms import NO_REQUEST, ScriptRequest, read_request, refuse
 from node.scripts.host import Ended
 from node.scripts.prepare import get_compiled_path
-from node.scripts.runs import FULL, Refused, Run
+from node.scripts.runs import DISK_LIMITS, Refused, Run
 from node.scripts.wasi2 import System
 
 MS_PER_S = 1_000
@@ -76,16 +76,18 @@ class _Run(Run):
         disk = self.disk
         try:
             if not has_script_file:
-                self.give(NAME, self._source)
+                self.add_input_file(NAME, self._source)
             for name in (TEMPORARY, DEVICES):
                 disk.locate(disk.root, f"{name}/.", make_folders=True)
         except Denied as denied:
-            raise Refused(f"the files leave no place for the script: E{denied}; {FULL}") from None
+            raise Refused(
+                f"the files leave no place for the script: E{denied}; {DISK_LIMITS}"
+            ) from None
         arguments = (NAME, *request.arguments)
         host = self.host = System(
             arguments, ENVIRONMENT, self.take_input(), disk, self.burn, self._allocate, self.seed
         )
-        devices = need_folder(disk.root.get(DEVICES))
+        devices = require_folder(disk.root.get(DEVICES))
         devices.entries.update(
             null=Device(0), stdin=host.input, stdout=host.output, stderr=host.errors
         )
@@ -115,18 +117,18 @@ class _Run(Run):
         self._memory = memory
         self._realloc = realloc
         with self.calling():
-            source = self.host.give(self._source)
+            source = self.host.copy_to_guest(self._source)
         start(store, *source)
         raise Ended(1, "Python ended without an exit code")
 
     def _call(self, interface: str, name: str, bits: Sequence[int], *values: int) -> int | None:
         with self.calling():
-            self.show_memory(self._memory)
+            self.expose_memory(self._memory)
             unsigned = [value % (1 << size) for value, size in zip(values, bits, strict=True)]
             return self.host.serve(interface, name, unsigned)
 
     def _allocate(self, size: int) -> int:
         self.burn(python.CALL_FUEL)
         address = self.call_back(self._realloc, 0, 0, ALIGNMENT, size) if size else ALIGNMENT
-        self.show_memory(self._memory)
+        self.expose_memory(self._memory)
         return address % (1 << 32)

@@ -22,8 +22,8 @@ from node.scripts.disk import (
     Errno,
     File,
     Folder,
-    need_file,
-    need_folder,
+    require_file,
+    require_folder,
 )
 from node.scripts.disk import CREATE as CREATE
 from node.scripts.disk import DIRECTORY as DIRECTORY
@@ -100,7 +100,7 @@ class System(Host):
     @call("ii")
     def args_get(self, list_out: int, out: int) -> None:
         for number, argument in enumerate(self._arguments):
-            self._put(out, argument)
+            self._write_memory(out, argument)
             self._pack(list_out + 4 * number, "I", out)
             out += len(argument)
 
@@ -126,7 +126,7 @@ class System(Host):
         if size > RANDOM_BYTES_MAX:
             raise Denied(Errno.INVAL)
         buffer = self._view(out, size)
-        buffer[:] = self._draw(size)
+        buffer[:] = self._random_bytes(size)
 
     @call("ii")
     def clock_res_get(self, _clock: int, out: int) -> None:
@@ -158,14 +158,14 @@ class System(Host):
             for ns, userdata, kind in waits
             if ns == first_ns
         ]
-        self._put(out, b"".join(events))
+        self._write_memory(out, b"".join(events))
         self._pack(count_out, "I", len(events))
 
     # --- open files ---------------------------------------------------------------------------
 
     @call("iiii")
     def fd_read(self, fd: int, at: int, count: int, out: int) -> None:
-        opened = self._get(fd)
+        opened = self._get_open(fd)
         opened.position = self._read(fd, at, count, opened.position, out)
 
     @call("iiiIi")
@@ -174,7 +174,7 @@ class System(Host):
 
     @call("iiii")
     def fd_write(self, fd: int, at: int, count: int, out: int) -> None:
-        opened = self._get(fd)
+        opened = self._get_open(fd)
         file = self._get_file(fd, WRITE)
         position = len(file.data) if opened.flags & APPEND else opened.position
         opened.position = self._write(fd, at, count, position, out)
@@ -185,7 +185,7 @@ class System(Host):
 
     @call("iIii")
     def fd_seek(self, fd: int, offset: int, whence: int, out: int) -> None:
-        opened = self._get(fd)
+        opened = self._get_open(fd)
         starts = (0, opened.position, len(self._get_file(fd).data))
         if whence >= len(starts):
             raise Denied(Errno.INVAL)
@@ -198,41 +198,41 @@ class System(Host):
     @call("ii")
     def fd_tell(self, fd: int, out: int) -> None:
         self._get_file(fd)
-        self._pack(out, "Q", self._get(fd).position)
+        self._pack(out, "Q", self._get_open(fd).position)
 
     @call("i")
     def fd_close(self, fd: int) -> None:
-        self._disk.release(self._get(fd).entry)
+        self._disk.release(self._get_open(fd).entry)
         del self._open[fd]
 
     @call("ii")
     def fd_renumber(self, fd: int, to: int) -> None:
-        self._get(fd)
+        self._get_open(fd)
         if to != fd:
             self.fd_close(to)
             self._open[to] = self._open.pop(fd)
 
     @call("i")
     def fd_sync(self, fd: int) -> None:
-        self._get(fd)
+        self._get_open(fd)
 
     @call("i")
     def fd_datasync(self, fd: int) -> None:
-        self._get(fd)
+        self._get_open(fd)
 
     @call("ii")
     def fd_fdstat_get(self, fd: int, out: int) -> None:
-        opened = self._get(fd)
+        opened = self._get_open(fd)
         kind = FILE_TYPES[type(opened.entry)]
         self._pack(out, "BxH4xQQ", kind, opened.flags & 0x1F, opened.rights, opened.inherited)
 
     @call("ii")
     def fd_fdstat_set_flags(self, fd: int, flags: int) -> None:
-        self._get(fd).flags = flags
+        self._get_open(fd).flags = flags
 
     @call("iII")
     def fd_fdstat_set_rights(self, fd: int, rights: int, inherited: int) -> None:
-        opened = self._get(fd)
+        opened = self._get_open(fd)
         if rights & ~opened.rights or inherited & ~opened.inherited:
             raise Denied(Errno.NOTCAPABLE)
         opened.rights = rights
@@ -249,11 +249,11 @@ class System(Host):
 
     @call("iIIi")
     def fd_filestat_set_times(self, fd: int, *times: int) -> None:
-        self._set_times(self._get(fd).entry, *times)
+        self._set_times(self._get_open(fd).entry, *times)
 
     @call("ii")
     def fd_filestat_get(self, fd: int, out: int) -> None:
-        self._describe(self._get(fd).entry, out)
+        self._write_filestat(self._get_open(fd).entry, out)
 
     @call("iI")
     def fd_filestat_set_size(self, fd: int, size: int) -> None:
@@ -269,7 +269,7 @@ class System(Host):
         self._check_root(fd)
         if not size:
             raise Denied(Errno.NAMETOOLONG)
-        self._put(out, b"/")
+        self._write_memory(out, b"/")
 
     @call("iiiIi")
     def fd_readdir(self, fd: int, out: int, size: int, after: int, size_out: int) -> None:
@@ -286,7 +286,7 @@ class System(Host):
                 text = name.encode()
                 kind = FILE_TYPES[type(entry)]
                 listed += struct.pack("<QQIB3x", cookie, entry.number, len(text), kind) + text
-        self._put(out, listed[:size])
+        self._write_memory(out, listed[:size])
         self._pack(size_out, "I", min(size, len(listed)))
 
     # --- paths --------------------------------------------------------------------------------
@@ -296,7 +296,7 @@ class System(Host):
         fd, _, at, size, open_flags, rights, inherited, flags, out = given
         if len(self._open) >= OPEN_MAX:
             raise Denied(Errno.MFILE)
-        if open_flags & TRUNCATE and not self._get(fd).rights & PATH_SET_SIZE:
+        if open_flags & TRUNCATE and not self._get_open(fd).rights & PATH_SET_SIZE:
             self._get_folder(fd)
             raise Denied(Errno.NOTCAPABLE)
         # Some libraries request all rights on anything they open, even the right to write a folder.
@@ -310,7 +310,7 @@ class System(Host):
 
     @call("iiiii")
     def path_filestat_get(self, fd: int, _flags: int, at: int, size: int, out: int) -> None:
-        self._describe(self._disk.find(*self._name(fd, at, size)), out)
+        self._write_filestat(self._disk.find(*self._name(fd, at, size)), out)
 
     @call("iiiiIIi")
     def path_filestat_set_times(self, fd: int, _flags: int, at: int, size: int, *to: int) -> None:
@@ -350,7 +350,7 @@ class System(Host):
         position = start
         for address, size in self._list_buffers(at, count):
             with memoryview(data)[position : position + size] as piece:
-                self._put(address, piece)
+                self._write_memory(address, piece)
                 position += len(piece)
         self._pack(out, "I", position - start)
         return position
@@ -360,7 +360,7 @@ class System(Host):
         position = start
         pieces = [self._view(*buffer) for buffer in self._list_buffers(at, count)]
         for piece in pieces:
-            self._store(file, position, piece)
+            self._write_file(file, position, piece)
             position += len(piece)
         self._pack(out, "I", position - start)
         return position
@@ -368,7 +368,7 @@ class System(Host):
     def _read_clock(self, clock: int) -> int:
         return self._disk.passed_ns + (0 if clock else BEGIN_NS)
 
-    def _describe(self, entry: File | Folder, out: int) -> None:
+    def _write_filestat(self, entry: File | Folder, out: int) -> None:
         size = len(entry.data) if isinstance(entry, File) else 0
         counts = (entry.is_named, size, entry.accessed_ns, entry.modified_ns, entry.modified_ns)
         self._pack(out, "8xQB7x5Q", entry.number, FILE_TYPES[type(entry)], *counts)
@@ -385,21 +385,21 @@ class System(Host):
             entry.modified_ns = now if modify_flags == TIME_NOW else modified
 
     def _check_root(self, fd: int) -> None:
-        if fd != ROOT_FD or self._get(fd).entry is not self._disk.root:
+        if fd != ROOT_FD or self._get_open(fd).entry is not self._disk.root:
             raise Denied(Errno.BADF)
 
-    def _get(self, fd: int) -> Opened:
+    def _get_open(self, fd: int) -> Opened:
         if fd not in self._open:
             raise Denied(Errno.BADF)
         return self._open[fd]
 
     def _get_file(self, fd: int, right: int = 0) -> File:
-        if right & ~self._get(fd).rights:
+        if right & ~self._get_open(fd).rights:
             raise Denied(Errno.BADF)
-        return need_file(self._get(fd).entry)
+        return require_file(self._get_open(fd).entry)
 
     def _get_folder(self, fd: int) -> Folder:
-        return need_folder(self._get(fd).entry)
+        return require_folder(self._get_open(fd).entry)
 
     def _name(self, fd: int, at: int, size: int) -> tuple[Folder, str]:
         """Read a path from the guest's memory; return its base folder and the path."""

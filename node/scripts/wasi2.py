@@ -19,12 +19,12 @@ from node.scripts.disk import (
     Errno,
     File,
     Folder,
-    need_file,
-    need_folder,
+    require_file,
+    require_folder,
 )
 from node.scripts.host import Ended, Host
 from node.scripts.python import BYTE_FUEL, PIECE_FUEL
-from node.scripts.runs import FULL
+from node.scripts.runs import DISK_LIMITS
 from node.scripts.wasm import TRAPPED
 
 OPEN_MAX = 1_024
@@ -112,7 +112,7 @@ class Stream:
 @dataclass(slots=True)
 class Listing:
     folder: Folder
-    left: list[str]
+    remaining: list[str]
 
 
 @dataclass(slots=True)
@@ -143,8 +143,8 @@ class System(Host):
         self._environment = environment
         self._allocate = allocate
         self._handles: dict[int, Descriptor | Stream | Listing | Pollable] = {}
-        self._numbers = itertools.count(1)
-        self._opened = 0
+        self._handle_numbers = itertools.count(1)
+        self._descriptor_count = 0
 
     def serve(self, interface: str, name: str, values: Sequence[int]) -> int | None:
         """Dispatch one system call of the guest. Raises Ended."""
@@ -156,12 +156,14 @@ class System(Host):
         try:
             if function.layout is None:
                 return function.method(self, *values)
-            self._answer(function, function.layout, values[:-1], values[-1])
+            self._call_and_store(function, function.layout, values[:-1], values[-1])
         except Denied as denied:  # only a guest that has damaged its own memory gets here
             raise Ended(TRAPPED, f"the script was stopped: E{denied} in {name}") from None
         return None
 
-    def _answer(self, function: Call, layout: str, arguments: Sequence[int], out: int) -> None:
+    def _call_and_store(
+        self, function: Call, layout: str, arguments: Sequence[int], out: int
+    ) -> None:
         if not function.error_at:
             self._pack(out, layout, *function.method(self, *arguments))
             return
@@ -177,22 +179,22 @@ class System(Host):
         else:
             self._pack(out, tag + layout, DONE, *values)
 
-    def give(self, data: bytes | bytearray | memoryview) -> tuple[int, int]:
+    def copy_to_guest(self, data: bytes | bytearray | memoryview) -> tuple[int, int]:
         """Copy bytes into the guest, which frees them later. Returns their address and size."""
         address = self._allocate(len(data))
-        self._put(address, data)
+        self._write_memory(address, data)
         return address, len(data)
 
     # --- the process --------------------------------------------------------------------------
 
     @call("wasi:cli/environment", "get-arguments", returns="2I")
     def get_arguments(self) -> tuple[int, int]:
-        return self._give_texts(self._arguments), len(self._arguments)
+        return self._copy_texts_to_guest(self._arguments), len(self._arguments)
 
     @call("wasi:cli/environment", "get-environment", returns="2I")
     def get_environment(self) -> tuple[int, int]:
         texts = [text for pair in self._environment.items() for text in pair]
-        return self._give_texts(texts), len(self._environment)
+        return self._copy_texts_to_guest(texts), len(self._environment)
 
     @call("wasi:cli/exit", "exit")
     @call("$root", "end")
@@ -204,7 +206,7 @@ class System(Host):
         if size > len(self.memory):
             raise Denied(Errno.FAULT)
         self._burn(BYTE_FUEL * size)
-        return self.give(self._draw(size))
+        return self.copy_to_guest(self._random_bytes(size))
 
     @call("wasi:clocks/wall-clock", "now", returns="QI")
     def read_date(self) -> tuple[int, int]:
@@ -225,11 +227,11 @@ class System(Host):
 
     @call("wasi:clocks/monotonic-clock", "subscribe-instant")
     def subscribe_instant(self, ns: int) -> int:
-        return self._add(Pollable(ns))
+        return self._add_handle(Pollable(ns))
 
     @call("wasi:clocks/monotonic-clock", "subscribe-duration")
     def subscribe_duration(self, ns: int) -> int:
-        return self._add(Pollable(self._disk.passed_ns + ns))
+        return self._add_handle(Pollable(self._disk.passed_ns + ns))
 
     @call("wasi:io/poll", "[method]pollable.block")
     def block(self, handle: int) -> None:
@@ -243,21 +245,21 @@ class System(Host):
         times = [self._get(handle, Pollable).ready_ns for handle in handles]
         now = self._disk.passed_ns = max(self._disk.passed_ns, min(times, default=0))
         ready = [number for number, ns in enumerate(times) if ns <= now]
-        return self.give(struct.pack(f"<{len(ready)}I", *ready))[0], len(ready)
+        return self.copy_to_guest(struct.pack(f"<{len(ready)}I", *ready))[0], len(ready)
 
     # --- streams ------------------------------------------------------------------------------
 
     @call("wasi:cli/stdin", "get-stdin")
     def get_stdin(self) -> int:
-        return self._add(Stream(self.input, 0))
+        return self._add_handle(Stream(self.input, 0))
 
     @call("wasi:cli/stdout", "get-stdout")
     def get_stdout(self) -> int:
-        return self._add(Stream(self.output, None))
+        return self._add_handle(Stream(self.output, None))
 
     @call("wasi:cli/stderr", "get-stderr")
     def get_stderr(self) -> int:
-        return self._add(Stream(self.errors, None))
+        return self._add_handle(Stream(self.errors, None))
 
     @call("wasi:cli/terminal-stdin", "get-terminal-stdin", returns="B")
     @call("wasi:cli/terminal-stdout", "get-terminal-stdout", returns="B")
@@ -268,7 +270,7 @@ class System(Host):
 
     @call("wasi:io/streams", "[method]input-stream.subscribe", "[method]output-stream.subscribe")
     def subscribe(self, _handle: int) -> int:
-        return self._add(Pollable(0))
+        return self._add_handle(Pollable(0))
 
     @call("wasi:io/streams", "[method]input-stream.read", returns="2I", error_at=4)
     def read_stream(self, handle: int, size: int) -> tuple[int, int]:
@@ -293,9 +295,9 @@ class System(Host):
         piece = self._view(address, size)
         start = len(stream.entry.data) if stream.position is None else stream.position
         try:
-            self._store(stream.entry, start, piece)
+            self._write_file(stream.entry, start, piece)
         except Denied:  # the C library would report any error of a stream as EIO
-            raise Ended(1, f"the script's disk is full: {FULL}") from None
+            raise Ended(1, f"the script's disk is full: {DISK_LIMITS}") from None
         if stream.position is not None:
             stream.position += size
 
@@ -307,16 +309,16 @@ class System(Host):
 
     @call("wasi:filesystem/preopens", "get-directories", returns="2I")
     def get_directories(self) -> tuple[int, int]:
-        root = self._add(Descriptor(self._disk.root, READ | WRITE | CHANGE_FOLDER))
-        return self.give(struct.pack("<3I", root, *self.give(b"/")))[0], 1
+        root = self._add_handle(Descriptor(self._disk.root, READ | WRITE | CHANGE_FOLDER))
+        return self.copy_to_guest(struct.pack("<3I", root, *self.copy_to_guest(b"/")))[0], 1
 
     @on_file("read-via-stream", returns="I", error_at=4)
     def read_via_stream(self, handle: int, position: int) -> tuple[int]:
-        return (self._add(Stream(self._get_file(handle, READ), position)),)
+        return (self._add_handle(Stream(self._get_file(handle, READ), position)),)
 
     @on_file("write-via-stream", "append-via-stream", returns="I", error_at=4)
     def write_via_stream(self, handle: int, position: int | None = None) -> tuple[int]:
-        return (self._add(Stream(self._get_file(handle, WRITE), position)),)
+        return (self._add_handle(Stream(self._get_file(handle, WRITE), position)),)
 
     @on_file("read", returns="2I?", error_at=4)
     def read(self, handle: int, size: int, start: int) -> tuple[int, int, bool]:
@@ -326,7 +328,7 @@ class System(Host):
     @on_file("write", returns="Q", error_at=8)
     def write(self, handle: int, at: int, size: int, start: int) -> tuple[int]:
         """Write the guest's bytes from the address `at` into a file, at the offset `start`."""
-        self._store(self._get_file(handle, WRITE), start, self._view(at, size))
+        self._write_file(self._get_file(handle, WRITE), start, self._view(at, size))
         return (size,)
 
     @on_file("advise", "sync", "sync-data")
@@ -368,9 +370,9 @@ class System(Host):
     @on_file("read-directory", returns="I", error_at=4)
     def list_folder(self, handle: int) -> tuple[int]:
         """Open a listing of a folder, sorted by name."""
-        folder = need_folder(self._find(handle))
+        folder = require_folder(self._find(handle))
         self._burn(PIECE_FUEL * len(folder.entries))
-        return (self._add(Listing(folder, sorted(folder.entries, reverse=True))),)
+        return (self._add_handle(Listing(folder, sorted(folder.entries, reverse=True))),)
 
     @call(
         "wasi:filesystem/types",
@@ -380,9 +382,9 @@ class System(Host):
     )
     def read_entry(self, handle: int) -> tuple[int, ...]:
         listing = self._get(handle, Listing)
-        while listing.left:
-            if entry := listing.folder.entries.get(name := listing.left.pop()):
-                return 1, FILE_TYPES[type(entry)], *self.give(name.encode())
+        while listing.remaining:
+            if entry := listing.folder.entries.get(name := listing.remaining.pop()):
+                return 1, FILE_TYPES[type(entry)], *self.copy_to_guest(name.encode())
         return 0, 0, 0, 0
 
     # --- paths --------------------------------------------------------------------------------
@@ -390,12 +392,12 @@ class System(Host):
     @on_file("open-at", returns="I", error_at=4)
     def open(self, *arguments: int) -> tuple[int]:
         handle, _, address, size, mode, flags = arguments
-        if self._opened >= OPEN_MAX:
+        if self._descriptor_count >= OPEN_MAX:
             raise Denied(Errno.MFILE)
         entry = self._disk.open(
             *self._name(handle, address, size), mode, to_write=bool(flags & WRITE)
         )
-        return (self._add(Descriptor(entry, flags & 0xFF)),)
+        return (self._add_handle(Descriptor(entry, flags & 0xFF)),)
 
     @on_file("create-directory-at")
     def make_folder(self, *arguments: int) -> None:
@@ -425,12 +427,12 @@ class System(Host):
 
     # --- helpers ------------------------------------------------------------------------------
 
-    def _add(self, resource: Descriptor | Stream | Listing | Pollable) -> int:
+    def _add_handle(self, resource: Descriptor | Stream | Listing | Pollable) -> int:
         if isinstance(resource, Descriptor | Stream):
             self._disk.hold(resource.entry)
         if isinstance(resource, Descriptor):
-            self._opened += 1
-        handle = next(self._numbers)
+            self._descriptor_count += 1
+        handle = next(self._handle_numbers)
         self._handles[handle] = resource
         return handle
 
@@ -439,7 +441,7 @@ class System(Host):
         if isinstance(resource, Descriptor | Stream):
             self._disk.release(resource.entry)
         if isinstance(resource, Descriptor):
-            self._opened -= 1
+            self._descriptor_count -= 1
 
     def _get(self, handle: int, kind: type[T]) -> T:
         if not isinstance(resource := self._handles.get(handle), kind):
@@ -448,14 +450,14 @@ class System(Host):
 
     def _get_file(self, handle: int, flag: int) -> File:
         opened = self._get(handle, Descriptor)
-        file = need_file(opened.entry)
+        file = require_file(opened.entry)
         if not opened.flags & flag:
             raise Denied(Errno.BADF)
         return file
 
     def _name(self, handle: int, address: int, size: int) -> tuple[Folder, str]:
         """Read a path from the guest's memory; return its base folder and the path."""
-        return need_folder(self._find(handle)), self._read_path(address, size)
+        return require_folder(self._find(handle)), self._read_path(address, size)
 
     def _find(self, handle: int, _flags: int = 0, *path: int) -> File | Folder:
         """The open file or folder, or the one that a path from there leads to."""
@@ -465,8 +467,8 @@ class System(Host):
 
     def _read(self, file: File, start: int, size: int) -> tuple[int, int]:
         with memoryview(file.data)[start : start + size] as piece:
-            return self.give(piece)
+            return self.copy_to_guest(piece)
 
-    def _give_texts(self, texts: Sequence[str]) -> int:
-        pointers = [struct.pack("<2I", *self.give(text.encode())) for text in texts]
-        return self.give(b"".join(pointers))[0]
+    def _copy_texts_to_guest(self, texts: Sequence[str]) -> int:
+        pointers = [struct.pack("<2I", *self.copy_to_guest(text.encode())) for text in texts]
+        return self.copy_to_guest(b"".join(pointers))[0]

@@ -32,11 +32,11 @@ SPARE_SECONDS, SPARE_BYTES_PER_SECOND = 10.0, 5 << 20
 """A member is expected to fetch the files within SPARE_SECONDS plus their transfer time at this
 rate. Whenever that much time passes without success, one more member is asked.
 """
-TRIES, _AGAIN_SECONDS = 4, 5.0
+TRIES, _RETRY_SECONDS = 4, 5.0
 """How often a member that does not answer is asked (it may be restarting), and the pause between
 the attempts.
 """
-ASKED_MAX = 32
+QUEUED_REQUESTS_MAX = 32
 """The most requests for receipts that a member queues for one seller."""
 
 
@@ -56,9 +56,9 @@ class Deliveries:
     def __init__(self, place: Place) -> None:
         self._place = place
         self._files = place.services[Files]
-        self._asked: dict[bytes, deque[bytes]] = {}
+        self._requests: dict[bytes, deque[bytes]] = {}
         self._nursery: trio.Nursery | None = None
-        place.receipts.on_delivery = self._note_asked
+        place.receipts.on_delivery = self._queue_request
 
     async def run(self) -> None:
         async with trio.open_nursery() as self._nursery:
@@ -73,21 +73,21 @@ class Deliveries:
 
     # --- as a member --------------------------------------------------------------------------
 
-    def _note_asked(self, peer: bytes, output: bytes) -> None:
+    def _queue_request(self, peer: bytes, output: bytes) -> None:
         if self._nursery is not None:
-            if peer not in self._asked:
-                self._nursery.start_soon(self._answer, peer)
-            self._asked.setdefault(peer, deque(maxlen=ASKED_MAX)).append(output)
+            if peer not in self._requests:
+                self._nursery.start_soon(self._answer_requests, peer)
+            self._requests.setdefault(peer, deque(maxlen=QUEUED_REQUESTS_MAX)).append(output)
 
-    async def _answer(self, peer: bytes) -> None:
+    async def _answer_requests(self, peer: bytes) -> None:
         try:
-            while self._asked[peer]:
-                output = self._asked[peer].popleft()
+            while self._requests[peer]:
+                output = self._requests[peer].popleft()
                 with suppress(BlobAbsent):
                     if all(map(self._holds, await self._read(output))):
                         self._place.receipts.give(peer, (output, name_with_files(output)))
         finally:
-            del self._asked[peer]
+            del self._requests[peer]
 
     def _holds(self, file: FileRef) -> bool:
         store = self._files.store
@@ -190,7 +190,7 @@ class Deliveries:
             answer = await self._files.transfers.offer(file, member, SPARE_SECONDS)
             if answer is None:
                 unanswered += 1
-                await trio.sleep(_AGAIN_SECONDS)
+                await trio.sleep(_RETRY_SECONDS)
             elif answer is not False:  # True, or a refusal with its free bytes
                 return answer is True
         return None

@@ -4,7 +4,7 @@ from node.place import Place
 from node.services.trading import describe_trading
 
 
-def is_committee_away(place: Place) -> bool:
+def is_committee_unavailable(place: Place) -> bool:
     """Whether this node cannot expect the committee to record offers and bonds now."""
     trading = describe_trading(place)
     return not trading.works and trading.code != "no-credits"
@@ -22,4 +22,4 @@ def may_sell_directly(place: Place, account: bytes) -> bool:
     missing = state.parameters.bond_min - state.get_standing_bond(account)
     if missing <= 0 or account in place.node.own_machines:
         return True
-    return state.stake.get(account, "free") >= missing and is_committee_away(place)
+    return state.stake.get(account, "free") >= missing and is_committee_unavailable(place)

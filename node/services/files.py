@@ -29,7 +29,7 @@ from protocols.bounded import put_newest
 from protocols.files.tree import rank_holders
 from protocols.step import Executed
 
-LOOK_SECONDS = 5.0
+POLL_SECONDS = 5.0
 HELD_SECONDS = 60.0
 """For this long after a member has confirmed that it holds a file, it is not asked again."""
 SMALL_BYTES, SMALL_SECONDS = 4 << 20, 2.0
@@ -60,7 +60,7 @@ class Files:
             self.store, node.transport, partial(is_member, me), node.config.network.swap_chunks
         )
         self.transfers.on_co_seller = self._dial
-        self.used: dict[bytes, set[FileRef]] = {}
+        self.used_by_task: dict[bytes, set[FileRef]] = {}
         """For each open task, the files that must be kept for it: those that its runs returned, and
         the decrypted copies that they read.
         """
@@ -68,8 +68,8 @@ class Files:
         """The owner's uploaded files, each under a name ("mark") that the client chose for that
         version of the file. A client can then ask by mark whether it must upload the file again.
         """
-        self._held: dict[tuple[bytes, FileRef], float] = {}
-        self._opening = trio.Lock()
+        self._confirmed_until: dict[tuple[bytes, FileRef], float] = {}
+        self._decrypt_lock = trio.Lock()
 
     async def load(self) -> None:
         await trio.to_thread.run_sync(self.store.load)
@@ -81,11 +81,11 @@ class Files:
                 nursery.start_soon(self.transfers.run)
                 nursery.start_soon(self._expire)
                 while True:
-                    await trio.sleep(LOOK_SECONDS)
-                    self._release()
+                    await trio.sleep(POLL_SECONDS)
+                    self._release_ended_tasks()
                     self._dial()
         finally:  # a stopped node keeps no decrypted copy
-            self._remove_copies(set().union(*self.used.values()))
+            self._remove_copies(set().union(*self.used_by_task.values()))
 
     def _dial(self) -> None:
         self._node.dial("files", self.transfers.list_awaited() + self.transfers.list_co_sellers())
@@ -97,7 +97,7 @@ class Files:
 
     def list_needed(self) -> dict[FileRef, bytes]:
         """The files of open tasks, each with a buyer that needs it."""
-        needed = {file: b"" for files in self.used.values() for file in files}
+        needed = {file: b"" for files in self.used_by_task.values() for file in files}
         for place in self._node.places.values():
             for task in place.chain.state.books.tasks.values():
                 needed |= dict.fromkeys(task.terms.files or (), task.requester)
@@ -145,8 +145,8 @@ class Files:
         """The path of a decrypted copy of a stored file, which stays while the task is open. Raises
         InvalidSeal, NoRoom or OSError."""
         copy = FileRef(sha256(file.root + key).digest(), file_sealing.compute_plain_size(file.size))
-        self.used.setdefault(task, set()).add(copy)
-        async with self._opening:
+        self.used_by_task.setdefault(task, set()).add(copy)
+        async with self._decrypt_lock:
             if self.store.find(copy) is None or not self.store.entries[copy].is_private:
                 self.store.remove(copy)
                 with self.store.draft(copy.size, b"") as name:
@@ -185,7 +185,7 @@ class Files:
 
         async def spread_remaining() -> None:
             for file in remaining:
-                if self._held.get((place.id, file), 0) <= trio.current_time():
+                if self._confirmed_until.get((place.id, file), 0) <= trio.current_time():
                     with self.store.pin(file):
                         try:
                             await self._spread(place, file, wait_s)
@@ -219,8 +219,10 @@ class Files:
             free_bytes = [answer for answer in answers if answer is not None]
             reason = f"the most room is {max(free_bytes)} bytes" if free_bytes else "none answers"
             raise FileUnavailable(f"no member holds a file of {file.size} bytes: {reason}")
-        seconds = HELD_SECONDS if all(acceptances) else LOOK_SECONDS
-        put_newest(self._held, (place.id, file), trio.current_time() + seconds, REMEMBERED_MAX)
+        seconds = HELD_SECONDS if all(acceptances) else POLL_SECONDS
+        put_newest(
+            self._confirmed_until, (place.id, file), trio.current_time() + seconds, REMEMBERED_MAX
+        )
 
     async def _expire(self) -> None:
         while hours := self._node.config.storage.file_retention_hours:
@@ -228,11 +230,13 @@ class Files:
             for _ in self.store.expire(3_600 * hours):
                 await trio.lowlevel.checkpoint()
 
-    def _release(self) -> None:
+    def _release_ended_tasks(self) -> None:
         places = self._node.places.values()
-        for task in list(self.used):
+        for task in list(self.used_by_task):
             if not any(task in place.chain.state.books.tasks for place in places):
-                self._remove_copies(self.used.pop(task).difference(*self.used.values()))
+                self._remove_copies(
+                    self.used_by_task.pop(task).difference(*self.used_by_task.values())
+                )
 
     def _remove_copies(self, files: set[FileRef]) -> None:
         for file in files:
@@ -274,7 +278,7 @@ class Spreader(Woken):
         me = self._place.node.key.public
         async with trio.open_nursery() as nursery:
             while True:
-                with trio.move_on_after(LOOK_SECONDS):
+                with trio.move_on_after(POLL_SECONDS):
                     await self._news.wait()
                 self._news = trio.Event()
                 due = self._due

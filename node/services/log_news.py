@@ -19,7 +19,7 @@ class LogNews:
         self._recent: deque[Executed] = deque(maxlen=RECENT_BATCHES_MAX)
         self._executed = trio.Event()
         self._certified = trio.Event()
-        self._proven = place.seat.core.heads.certified
+        self._certified_position = place.seat.core.heads.certified
         place.node.driver.add_listener(place.id, self)
 
     @property
@@ -38,19 +38,19 @@ class LogNews:
 
     def on_executed(self, executed: Executed) -> None:
         self._recent.append(executed)
-        self._announce()
+        self._wake_waiters()
 
     def on_transferred(self, _: object) -> None:
         self._recent.clear()
-        self._announce()
+        self._wake_waiters()
 
-    def _announce(self) -> None:
+    def _wake_waiters(self) -> None:
         self._executed.set()
         self._executed = trio.Event()
         self._place.views.announce()
 
     def on_certified(self, certified: Certified) -> None:
-        self._proven = certified.position
+        self._certified_position = certified.position
         self._certified.set()
         self._certified = trio.Event()
 
@@ -80,7 +80,9 @@ class LogNews:
         of none until a peer sends one.
         """
         ledger = self._place.node.ledger
-        if self._proven < position and not await ledger.find_certificate(self._place.id, position):
-            while self._proven < position:
+        if self._certified_position < position and not await ledger.find_certificate(
+            self._place.id, position
+        ):
+            while self._certified_position < position:
                 await self._certified.wait()
         await ledger.flush()

@@ -56,13 +56,13 @@ class Asked:
         self.begun = begun
         self.key = key
         self.is_known = begun is None
-        self._note = note
+        self._save = note
 
     async def note(self, place: Place, ordered: Ordered, index: int = 0) -> None:
         """Store the signed operation durably under the request's key. It may be sent after that."""
         self.begun = Begun(place.id, place.chain.get_position(), ordered.request.data, index)
         self.is_known = True
-        await self._note(self.begun)
+        await self._save(self.begun)
 
 
 ASKED: ContextVar[Asked | None] = ContextVar("asked", default=None)
@@ -73,23 +73,25 @@ async def submit(place: Place, body: AnyBody, keep: purse.Keep | None = None) ->
     """Sign and submit an operation. For a repeated API request, return the operation of its earlier
     attempt instead. `keep` is awaited with a newly signed operation before it is sent.
     """
-    savers = [save for save in (_find_keep(place), keep) if save]
+    savers = [save for save in (_find_saver(place), keep) if save]
 
     async def save_all(ordered: Ordered) -> None:
         for save in savers:
             await save(ordered)
 
-    if earlier := await _recall_asked(place):
+    if earlier := await _recall_earlier_attempt(place):
         return earlier
     return await purse.submit(place, body, save_all if savers else None)
 
 
 async def pay(place: Place, transfer: Transfer) -> Ordered:
     """`submit` for a transfer, which shares one operation with other waiting transfers."""
-    return await _recall_asked(place) or await place.payer.pay(transfer, _find_keep(place))
+    return await _recall_earlier_attempt(place) or await place.payer.pay(
+        transfer, _find_saver(place)
+    )
 
 
-async def _recall_asked(place: Place) -> Ordered | None:
+async def _recall_earlier_attempt(place: Place) -> Ordered | None:
     api_request = ASKED.get()
     if (
         api_request is None
@@ -113,7 +115,7 @@ async def forget_lost(place: Place) -> None:
         api_request.is_known = True
 
 
-def _find_keep(place: Place) -> Callable[..., Awaitable[None]] | None:
+def _find_saver(place: Place) -> Callable[..., Awaitable[None]] | None:
     api_request = ASKED.get()
     return None if api_request is None else partial(api_request.note, place)
 
@@ -174,7 +176,7 @@ async def recall(place: Place, begun: Begun) -> Ordered | None:
     ):
         await trio.sleep(PAUSE_SECONDS)
     await place.flush()
-    position = await _find(place, request.signer, begun)
+    position = await _find_position(place, request.signer, begun)
     if position is None:
         return None
     ledger = place.node.ledger
@@ -185,7 +187,7 @@ async def recall(place: Place, begun: Begun) -> Ordered | None:
     return ordered
 
 
-async def _find(place: Place, account: bytes, begun: Begun) -> int | None:
+async def _find_position(place: Place, account: bytes, begun: Begun) -> int | None:
     """The log position of the operation, or None. Raises Problem if the log has a gap there."""
     ledger = place.node.ledger
     since = begun.position

@@ -38,7 +38,7 @@ async def order(
 
     `is_last` says that the API request does nothing after this but respond.
     """
-    await _check_open(place)
+    await _check_can_sign(place)
     ordered = await once.submit(place, body, keep)
     # The last step of a request with an idempotency key needs no flush: storing its response
     # flushes the ledger anyway.
@@ -53,11 +53,11 @@ async def order_transfer(place: Place, transfer: Transfer) -> Ordered:
     """
     if not place.committee.rules.joint_transfers or ASKER.get() is not None:
         return await order(place, transfer)
-    await _check_open(place)
+    await _check_can_sign(place)
     return await finish(place, await once.pay(place, transfer))
 
 
-async def _check_open(place: Place) -> None:
+async def _check_can_sign(place: Place) -> None:
     """Raise Problem if this node cannot sign operations now.
 
     A node that was restored from a backup does not know its account's next nonce until it has

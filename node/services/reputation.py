@@ -21,9 +21,9 @@ FACTS_READ_MAX = 20_000
 """The most facts that one explanation may read. It reads the settlements, punishments and newly
 created credits of all accounts.
 """
-_KINDS = ("minted", "settled", "slashed")
+_SCORE_FACT_KINDS = ("minted", "settled", "slashed")
 
-_Place = tuple[int, int]
+_Location = tuple[int, int]
 """A fact's log position, and its index in that entry."""
 
 
@@ -57,7 +57,7 @@ class Explainer:
                 remedy="ask a node that has the whole log, or try again after the next snapshot",
                 status=409,
             )
-        after: _Place = (-1, 0)
+        after: _Location = (-1, 0)
         baseline: Snapshot | None = None
         if not is_from_genesis:
             after, baseline = newest.pop(0)
@@ -69,12 +69,12 @@ class Explainer:
 
     async def _read_snapshots(
         self, agent: bytes, start: int, end: int, count: int
-    ) -> list[tuple[_Place, Snapshot]]:
+    ) -> list[tuple[_Location, Snapshot]]:
         """The newest `count` snapshots from position `start` to `end`, oldest first.
 
         Each is reduced to the score of `agent`.
         """
-        snapshots: list[tuple[_Place, Snapshot]] = []
+        snapshots: list[tuple[_Location, Snapshot]] = []
         after = (end + 1, 0)
         while len(snapshots) < count:
             rows = await self._ledger.read_facts(
@@ -98,15 +98,17 @@ class Explainer:
                 break
         return snapshots[::-1]
 
-    async def _read_facts(self, after: _Place, end: int) -> AsyncIterator[tuple[_Place, Fact]]:
+    async def _read_facts(
+        self, after: _Location, end: int
+    ) -> AsyncIterator[tuple[_Location, Fact]]:
         """The facts from `after` up to position `end` that affect any account's score.
 
         Other sellers' facts are needed, too: an account that rates sellers has limited influence,
         which is divided among all the sellers that it rates.
         """
         count = 0
-        for kind in _KINDS:
-            location: _Place | None = after
+        for kind in _SCORE_FACT_KINDS:
+            location: _Location | None = after
             while location is not None:
                 rows = await self._ledger.read_facts(
                     self._committee, count_max=FACTS_PER_READ, after=location, kind=kind

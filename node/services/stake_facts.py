@@ -61,7 +61,7 @@ class StakeFactsReader:
         proofs = await self._ledger.prove_facts(self._committee, position, items)
         if proofs is None:
             raise LedgerError(f"the entry at {position} is not in the ledger")
-        headers, certified = await self._link(proofs[0].header, certificates)
+        headers, certified = await self._link_to_certificate(proofs[0].header, certificates)
         described = tuple(map(_describe_header, headers))
         return [
             StakeFact(
@@ -77,7 +77,7 @@ class StakeFactsReader:
             for row, proof in zip(rows, proofs, strict=True)
         ]
 
-    async def _link(
+    async def _link_to_certificate(
         self, header: log.Header, certificates: dict[str, str]
     ) -> tuple[list[log.Header], int | None]:
         """The headers from a fact's entry to the next certified entry, and that entry's position.

@@ -18,8 +18,10 @@ STALLED_SECONDS = 30.0
 DIALLING_MS = 15_000
 """For this long after a start or a change of members, missing connections are no alarm."""
 _NAMED_MAX = 4
-_NEW_ADDRESS = ". If a router has a new address, ask for a new line, and run `econode join LINE`"
-_WAY_OUT = (
+_NEW_ADDRESS_ADVICE = (
+    ". If a router has a new address, ask for a new line, and run `econode join LINE`"
+)
+_LOST_QUORUM_ADVICE = (
     ". If the quorum is gone for good, agree with the other owners on a new network: one runs"
     " `econode successor found`, and the others `econode successor follow`"
 )
@@ -110,7 +112,7 @@ def _find_delay(place: Place) -> Problem | None:
 
 def _is_far_behind(place: Place) -> bool:
     """Whether the node lags by more than a checkpoint interval. A batch or two is normal."""
-    return place.seat.catch_up.count_lacking() > place.seat.core.checkpoints.interval
+    return place.seat.catch_up.count_missing_batches() > place.seat.core.checkpoints.interval
 
 
 def _find_missing_members(place: Place, now_ms: int) -> Problem | None:
@@ -135,9 +137,9 @@ def _find_missing_members(place: Place, now_ms: int) -> Problem | None:
             f"committee {place.name} needs {committee.q} of its {committee.n} members, and these"
             f" are not connected: {_name(absent)}"
         )
-    advice = _WAY_OUT if place.id == node.main_id else ""
+    advice = _LOST_QUORUM_ADVICE if place.id == node.main_id else ""
     if node.observed_address and not node.transport.reach.addresses:
-        advice = _NEW_ADDRESS + advice
+        advice = _NEW_ADDRESS_ADVICE + advice
     return Problem(
         "members-away",
         detail,

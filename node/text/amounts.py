@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 
-def tell_range(amounts: Sequence[int]) -> str | None:
+def format_range(amounts: Sequence[int]) -> str | None:
     """Format the range of the amounts, such as "10 to 12"; None if there are no amounts."""
     if not amounts:
         return None

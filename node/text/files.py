@@ -15,11 +15,11 @@ from node.problem import Problem
 
 _QUOTES = "\u2018\u2019\u201a\u201c\u201d\u201e\u201f\u00ab\u00bb"
 _TYPESET = {"\u00a0": "a no-break space"} | dict.fromkeys(_QUOTES, "a typographic quote")
-_DAMAGED = "\ufffd".encode()
+_REPLACEMENT_CHARACTER = "\ufffd".encode()
 LOOKED_AT_BYTES = 4096
-_NO_ENCODING = "cbor: "
+_CBOR_ERROR_PREFIX = "cbor: "
 """Marks the message of an error about invalid CBOR (`identity.errors.InvalidCbor`)."""
-_ENDS_MIN = 4
+_LINE_ENDS_MIN = 4
 """A binary file with at least this many line ends, all CR LF, must have been converted as text."""
 
 
@@ -73,12 +73,12 @@ def explain_binary(data: bytes, message: str) -> str:
     """
     has_bom = any(data.startswith(mark) for mark, _ in MARKS)
     line_ends = data.count(b"\n")
-    has_only_crlf = line_ends >= _ENDS_MIN and data.count(b"\r\n") == line_ends
-    if has_bom or has_only_crlf or _DAMAGED in data[:LOOKED_AT_BYTES]:
+    has_only_crlf = line_ends >= _LINE_ENDS_MIN and data.count(b"\r\n") == line_ends
+    if has_bom or has_only_crlf or _REPLACEMENT_CHARACTER in data[:LOOKED_AT_BYTES]:
         return "the file was opened and saved as text, which corrupts it: copy the original file"
     if not data:
         return "the file is empty"
-    return explain_change(message) if _NO_ENCODING in message else message
+    return explain_change(message) if _CBOR_ERROR_PREFIX in message else message
 
 
 def explain_change(message: str) -> str:

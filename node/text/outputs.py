@@ -16,7 +16,7 @@ from typing import BinaryIO
 from node.machine.files import PUBLIC_MODE, open_atomic
 from node.problem import Problem
 
-_HELD = ("/dev/", "/proc/")
+_OPEN_ELSEWHERE_FOLDERS = ("/dev/", "/proc/")
 """Paths below these folders refer to files that are open elsewhere, such as /dev/stdout."""
 
 
@@ -36,10 +36,10 @@ def open_output(path: Path) -> Iterator[BinaryIO]:
             mode = PUBLIC_MODE if former is None else stat.S_IMODE(former.st_mode)
             with open_atomic(target, mode=mode) as file:
                 if former is not None:
-                    _keep(file.fileno(), former)
+                    _copy_owner_and_mode(file.fileno(), former)
                 yield file
         else:
-            flags = os.O_WRONLY | (os.O_APPEND if _is_held(path) else os.O_TRUNC)
+            flags = os.O_WRONLY | (os.O_APPEND if _is_open_elsewhere(path) else os.O_TRUNC)
             with open(os.open(path, flags), "wb") as file:
                 yield file
     except BrokenPipeError:
@@ -124,16 +124,16 @@ def is_replaced(path: Path) -> bool:
     return (
         stat.S_ISREG(status.st_mode)
         and status.st_nlink == 1
-        and not _is_held(path)
+        and not _is_open_elsewhere(path)
         and os.access(path.resolve().parent, os.W_OK)
     )
 
 
-def _is_held(path: Path) -> bool:
-    return str(path.absolute()).startswith(_HELD)
+def _is_open_elsewhere(path: Path) -> bool:
+    return str(path.absolute()).startswith(_OPEN_ELSEWHERE_FOLDERS)
 
 
-def _keep(descriptor: int, former: os.stat_result) -> None:
+def _copy_owner_and_mode(descriptor: int, former: os.stat_result) -> None:
     """Give the open file the mode and the owner of `former`, as far as this user may."""
     with contextlib.suppress(PermissionError):
         os.fchown(descriptor, former.st_uid, former.st_gid)

@@ -15,20 +15,20 @@ _GROUPED = re.compile(r"[1-9][0-9]{0,2}([ '.,])[0-9]{3}(?:\1[0-9]{3})*")
 _UNDERSCORES = re.compile(r"[0-9]+(?:_[0-9]+)*")
 _CENTS = re.compile(r"(.*[0-9])([.,])0{1,2}")
 """Matches a spreadsheet's 250.00: one or two zeros cannot be a group of thousands."""
-_UNCLEAR = re.compile(r"([1-9][0-9]{0,2})[.,]([0-9]{3})")
-_UNSEEN = " \u200b\u200e\u200f\u202a\u202b\u202c\u2060\u2066\u2067\u2068\u2069\ufeff"
+_AMBIGUOUS = re.compile(r"([1-9][0-9]{0,2})[.,]([0-9]{3})")
+_INVISIBLE = " \u200b\u200e\u200f\u202a\u202b\u202c\u2060\u2066\u2067\u2068\u2069\ufeff"
 """Invisible characters that are stripped from the ends of copied text.
 
 In the middle of a text they are kept, so the text is refused. Characters that would reverse the
 order of the digits are never stripped.
 """
-_PLAIN = (
+_TO_ASCII = (
     {code: code - 0xFEE0 for code in range(0xFF01, 0xFF5F)}  # full-width forms of ASCII
     | dict.fromkeys(map(ord, "\u2010\u2011\u2012\u2013\u2212"), "-")
     | dict.fromkeys(map(ord, "\u2019\u02bc"), "'")
 )
 
-_MS = {
+_MS_BY_UNIT = {
     ("ms", "millisecond", "milliseconds"): 1,
     ("s", "sec", "secs", "second", "seconds"): 1_000,
     ("m", "min", "mins", "minute", "minutes"): 60_000,
@@ -36,7 +36,7 @@ _MS = {
     ("d", "day", "days"): DAY_MS,
     ("w", "week", "weeks"): 7 * DAY_MS,
 }
-_BYTES = {
+_BYTES_BY_UNIT = {
     ("B", "byte", "bytes"): 1,
     ("kB", "KB", "kb"): 10**3,
     ("MB", "mb"): 10**6,
@@ -59,7 +59,9 @@ def tidy(text: str) -> str:
     full-width or typographic digits, blanks and signs to ASCII.
     """
     blanks = "".join(" " if c.isspace() else c for c in text)
-    return "".join(str(unicodedata.decimal(c, c)) for c in blanks.translate(_PLAIN)).strip(_UNSEEN)
+    return "".join(str(unicodedata.decimal(c, c)) for c in blanks.translate(_TO_ASCII)).strip(
+        _INVISIBLE
+    )
 
 
 def read_whole(text: str, least: int = 0, most: int = WHOLE_MAX) -> int:
@@ -78,7 +80,7 @@ def _read_digits(cleaned: str, text: str) -> int:
         raise Unclear("the value is empty: give a whole number such as 250")
     if len(cleaned) > _TEXT_CHARS_MAX:
         raise Unclear(f"{_quote(text)} is too long for a number")
-    if ambiguous := _UNCLEAR.fullmatch(cleaned):
+    if ambiguous := _AMBIGUOUS.fullmatch(cleaned):
         whole, rest = ambiguous.groups()
         raise Unclear(
             f"{_quote(text)} could mean {whole}{rest} or {_join(whole, rest)}: write {whole}{rest}"
@@ -113,7 +115,7 @@ def _suggest(cleaned: str) -> str:
 
 def read_duration(text: str, least_ms: int = 1, most_ms: int = 30 * DAY_MS) -> int:
     """Milliseconds of `500ms`, `90 s`, `1h30m`, `1.5h` or `1d`. Raises Unclear."""
-    value = _read_parts(text, _MS, "a duration such as 500ms, 60s, 5m, 1h30m or 1d")
+    value = _read_parts(text, _MS_BY_UNIT, "a duration such as 500ms, 60s, 5m, 1h30m or 1d")
     if not least_ms <= value <= most_ms:
         bound = f"at least {render_duration(least_ms)}"
         if value > most_ms:
@@ -137,7 +139,7 @@ def read_size(text: str) -> int:
         raise Unclear(
             f"{_quote(text)} could mean {number}{unit}B or {number}{unit}iB: write one of them"
         )
-    return _read_parts(text, _BYTES, "a size such as 500kB, 10MB or 10MiB")
+    return _read_parts(text, _BYTES_BY_UNIT, "a size such as 500kB, 10MB or 10MiB")
 
 
 def _read_parts(text: str, units: Mapping[tuple[str, ...], int], example: str) -> int:
@@ -164,7 +166,7 @@ def _read_parts(text: str, units: Mapping[tuple[str, ...], int], example: str) -
 
 def _multiply(number: str, unit: str, factor: int, text: str) -> int:
     """Multiply `number`, which may have decimal places, by its unit's `factor`. Raises Unclear."""
-    if ambiguous := _UNCLEAR.fullmatch(number):
+    if ambiguous := _AMBIGUOUS.fullmatch(number):
         whole, rest = ambiguous.groups()
         raise Unclear(
             f"{_quote(text)} could mean {whole}{rest} {unit} or {_join(whole, rest)} {unit}: write"
@@ -185,7 +187,7 @@ def _multiply(number: str, unit: str, factor: int, text: str) -> int:
 def render_duration(value_ms: int) -> str:
     """Format a duration in the fewest parts, such as 1h30m, as `read_duration` reads it."""
     text = ""
-    for names, factor in sorted(_MS.items(), key=lambda item: -item[1]):
+    for names, factor in sorted(_MS_BY_UNIT.items(), key=lambda item: -item[1]):
         count, value_ms = divmod(value_ms, factor)
         text += f"{count}{names[0]}" if count else ""
     return text or "0s"

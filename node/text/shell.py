@@ -46,18 +46,18 @@ def render_command(
     return " ".join(words)
 
 
-_typed: list[str] = []
+_typed_arguments: list[str] = []
 
 
 def remember_command(arguments: Sequence[str]) -> None:
     """Store the arguments that the user typed after `econode`, for the functions below."""
-    _typed[:] = arguments
+    _typed_arguments[:] = arguments
 
 
 def find_option(name: str) -> str | None:
     """The value that the user typed for the option `name`; the last one if it was repeated."""
     last_value = None
-    for argument, value in zip(_typed, [*_typed, ""][1:], strict=True):
+    for argument, value in zip(_typed_arguments, [*_typed_arguments, ""][1:], strict=True):
         if argument == name:
             last_value = value
         elif argument.startswith(f"{name}="):
@@ -67,7 +67,7 @@ def find_option(name: str) -> str | None:
 
 def find_name(value: str) -> str | None:
     """The first option that was typed with this value, in quotes as usage errors name it."""
-    for argument, following in zip(_typed, [*_typed, ""][1:], strict=True):
+    for argument, following in zip(_typed_arguments, [*_typed_arguments, ""][1:], strict=True):
         name, _, inline_value = argument.partition("=")
         if name.startswith("--") and value in (following, inline_value):
             return repr(name)
@@ -77,7 +77,7 @@ def find_name(value: str) -> str | None:
 def repeat_command(option: str, value: object) -> str:
     """The command that the user typed, with `option` set to `value`."""
     other_arguments: list[str] = []
-    arguments = iter(_typed)
+    arguments = iter(_typed_arguments)
     for argument in arguments:
         if argument == option:
             next(arguments, None)

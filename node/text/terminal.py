@@ -22,24 +22,26 @@ class TerminalFilter:
     def __init__(self, is_plain: bool = False) -> None:
         self._decoder = codecs.getincrementaldecoder("utf-8")("replace")
         self._is_plain = is_plain
-        self._held = ""
-        self._line = 0
+        self._unfinished_sequence = ""
+        self._cursor_line = 0
 
     def feed(self, data: bytes) -> str:
-        text = self._held + self._decoder.decode(data)
+        text = self._unfinished_sequence + self._decoder.decode(data)
         unfinished = _UNFINISHED.search(text, max(0, len(text) - 70))
         end = unfinished.start() if unfinished else len(text)
-        self._held = text[end:]
-        return _UP_OR_LINE.sub(self._move, _SEQUENCE.sub(self._judge, text[:end]))
+        self._unfinished_sequence = text[end:]
+        return _UP_OR_LINE.sub(
+            self._limit_movement, _SEQUENCE.sub(self._filter_sequence, text[:end])
+        )
 
-    def _judge(self, match: re.Match[str]) -> str:
+    def _filter_sequence(self, match: re.Match[str]) -> str:
         is_allowed = _ALLOWED.fullmatch(match[0]) or _UP_OR_LINE.fullmatch(match[0])
         return match[0] if is_allowed and not self._is_plain else ""
 
-    def _move(self, match: re.Match[str]) -> str:
+    def _limit_movement(self, match: re.Match[str]) -> str:
         if match[0] == "\n":
-            self._line += 1
+            self._cursor_line += 1
             return "\n"
-        lines = min(self._line, int(match[1] or 1))
-        self._line -= lines
+        lines = min(self._cursor_line, int(match[1] or 1))
+        self._cursor_line -= lines
         return f"\x1b[{lines}A" if lines else ""

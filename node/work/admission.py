@@ -10,7 +10,7 @@ from msgspec import UnsetType
 from crdt.facts.resources import Amounts, Needs, Resources, is_within, subtract
 from econode.machine.machine_size import count_cores, read_memory_bytes
 from node.home.config import Config
-from node.machine.gpus import GIVEN_GPUS, list_gpus
+from node.machine.gpus import ASSIGNED_GPUS, list_gpus
 from node.work.context import RunContext
 from node.work.limits import read_limits
 
@@ -93,7 +93,8 @@ class Admission:
 
     @asynccontextmanager
     async def hold(self, needs: Needs | UnsetType) -> AsyncIterator[None]:
-        """Hold the resources for an admitted run during the block. `GIVEN_GPUS` names its GPUs."""
+        """Hold the resources for an admitted run during the block. `ASSIGNED_GPUS` names its
+        GPUs."""
         # A run that exceeds the machine's resources is admitted only if it `is_owed`. It would wait
         # for ever, so it starts at once.
         if not needs or not self.resources.meets(needs):
@@ -104,11 +105,11 @@ class Admission:
         try:
             self._grant()
             await claim.granted.wait()
-            token = GIVEN_GPUS.set(claim.gpus)
+            token = ASSIGNED_GPUS.set(claim.gpus)
             try:
                 yield
             finally:
-                GIVEN_GPUS.reset(token)
+                ASSIGNED_GPUS.reset(token)
         finally:
             self._claims.remove(claim)
             self._grant()

@@ -11,7 +11,7 @@ from urllib.parse import unquote, urlsplit
 import trio
 
 from econode.selling.call_line import LENGTH_BYTES, PATH, PROTOCOL, make_frame
-from econode.selling.calling import RunFailed, fail_in_output
+from econode.selling.calling import RunFailed, make_output_failure
 from node.text.causes import name_cause
 from node.work.context import Emit
 from node.work.services import read_reply
@@ -53,14 +53,14 @@ class _Line:
         while True:
             size = int.from_bytes(await self._read(LENGTH_BYTES))
             if size > bytes_max + _FAILURE_BYTES_MAX:
-                raise fail_in_output(None, bytes_max)
+                raise make_output_failure(None, bytes_max)
             reply = await self._read(size)
             if reply[:1] != b"p":  # the final reply, rather than a piece of output
                 rest = read_reply(reply, bytes_max)
                 return b"".join((output, rest)) if isinstance(rest, bytes) else rest
             output += reply[1:]
             if len(output) > bytes_max:
-                raise fail_in_output(None, bytes_max)
+                raise make_output_failure(None, bytes_max)
             await emit(reply[1:])
 
     async def _read(self, size: int) -> bytes:
@@ -82,7 +82,7 @@ class CallLines:
     def __init__(self, url: str) -> None:
         self.url = url
         self._idle: list[_Line] = []
-        self._has_lines = True
+        self._supports_lines = True
         self._is_closed = False
 
     async def call(self, data: bytes, bytes_max: int, emit: Emit) -> bytes | None:
@@ -118,7 +118,7 @@ class CallLines:
         return None
 
     async def _open(self) -> _Line | None:
-        if not self._has_lines:
+        if not self._supports_lines:
             return None
         url = urlsplit(self.url)
         line = None
@@ -127,7 +127,7 @@ class CallLines:
             line = _Line(await trio.open_tcp_stream(url.hostname or "", url.port or 80))
             credentials, _, _ = url.netloc.rpartition("@")
             is_open = await line.upgrade(unquote(credentials))
-            self._has_lines = is_open
+            self._supports_lines = is_open
         except (OSError, trio.BrokenResourceError) as error:
             raise RunFailed("unreachable", name_cause(error), True) from None
         finally:

@@ -68,10 +68,12 @@ def _compare_texts(reference: str, other: str, tolerance: float) -> str | None:
     """Compare texts. Consecutive floats on a line are compared together, like a list's."""
     row: list[float] = []
     other_row: list[float] = []
-    pairs = zip_longest(_split(reference), _split(other), fillvalue=("", "", False))
+    pairs = zip_longest(
+        _split_at_numbers(reference), _split_at_numbers(other), fillvalue=("", "", False)
+    )
     for (text, number, is_float), (other_text, other_number, is_other_float) in pairs:
         if text != other_text:
-            return _show_texts(text, other_text)
+            return _describe_mismatch(text, other_text)
         if not _BETWEEN_NUMBERS.fullmatch(text):
             if difference := values.compare_numbers(row, other_row, tolerance):
                 return difference
@@ -81,11 +83,11 @@ def _compare_texts(reference: str, other: str, tolerance: float) -> str | None:
             row.append(float(number))
             other_row.append(float(other_number))
         elif number != other_number:
-            return _show_texts(number, other_number)
+            return _describe_mismatch(number, other_number)
     return values.compare_numbers(row, other_row, tolerance)
 
 
-def _split(text: str) -> Iterator[tuple[str, str, bool]]:
+def _split_at_numbers(text: str) -> Iterator[tuple[str, str, bool]]:
     """Each number with the text before it and whether it is a float; then the rest of the text."""
     end = 0
     for match in _NUMBER.finditer(text):
@@ -94,7 +96,7 @@ def _split(text: str) -> Iterator[tuple[str, str, bool]]:
     yield text[end:], "", False
 
 
-def _show_texts(first: str, second: str) -> str:
+def _describe_mismatch(first: str, second: str) -> str:
     pairs = enumerate(zip(first, second, strict=False))
     index = next((index for index, (a, b) in pairs if a != b), min(len(first), len(second)))
     shown = slice(max(0, index - _SHOWN_CHARS // 2), index + _SHOWN_CHARS // 2)

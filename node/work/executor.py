@@ -21,7 +21,7 @@ import trio
 
 from crdt.facts.resources import Needs
 from econode.selling import worker
-from econode.selling.calling import RunFailed, fail_at_limit, fail_in_time
+from econode.selling.calling import RunFailed, make_limit_failure, make_timeout_failure
 from identity.errors import EconodeError
 from node.home.capability import CapabilitySpec, InvalidCapability
 from node.home.config import Config, Storage
@@ -31,14 +31,14 @@ from node.work.admission import Admission
 from node.work.context import NO_TASK, RunContext
 from node.work.guests import Guests, Visit
 from node.work.health import Health
-from node.work.items import ItemsRun, Ran, run_items
+from node.work.items import ItemsRun, RunResult, run_items
 from node.work.limits import Limits as Limits
 from node.work.limits import count_workers
 from node.work.limits import read_limits as read_limits
-from node.work.pace import Pace
+from node.work.pace import RunTracker
 from node.work.run_logs import RunLogs
 from node.work.runners import RUNNERS
-from node.work.runners.base import Run, Runner, Shop
+from node.work.runners.base import Run, Runner, RunnerContext
 from node.work.runners.services import HTTP_CONNECT_S_MAX as HTTP_CONNECT_S_MAX
 from node.work.worker_process import remove_tree
 from protocols.agents.workload import Load
@@ -101,7 +101,7 @@ class Failed:
 class TurnRun:
     """The outcomes of the items that one turn has run: at least the first one."""
 
-    ran: list[Ran]
+    results: list[RunResult]
     run_us: int = 0
 
 
@@ -134,24 +134,24 @@ class Executor:
             self._specs[spec.id] = spec
         self._limits = limits
         self._slots = trio.CapacityLimiter(workers)
-        self._gathering = trio.StrictFIFOLock()
+        self._multi_slot_lock = trio.StrictFIFOLock()
         self._lent_slots: dict[bytes, trio.CapacityLimiter] = {}
         """The concurrency limit of each lent capability; such calls use none of our workers."""
         self._lent_limits: dict[bytes, Limits] = {}
         self.logs = RunLogs()
         folder = (folder or Path.cwd()).absolute()
         self.guests = Guests(self._slots)
-        self._shop = Shop(
+        self._runner_context = RunnerContext(
             folder, scratch.absolute(), limits, workers, environment_bytes_max, self.guests
         )
-        self._shop.runners += (
-            resolve_name(f"node.work.runners.{name}")(self._shop) for name in RUNNERS
+        self._runner_context.runners += (
+            resolve_name(f"node.work.runners.{name}")(self._runner_context) for name in RUNNERS
         )
         self.health = Health(self._specs.values(), folder)
-        self._pace = Pace()
+        self._pace = RunTracker()
         self.admission = Admission()
-        self._named: dict[bytes | None, Run] = {}
-        self._calls: set[trio.CancelScope] = set()
+        self._runs_by_name: dict[bytes | None, Run] = {}
+        self._call_scopes: set[trio.CancelScope] = set()
         self._last_call_ended = trio.Event()
         self._is_running = False
         self._nursery: trio.Nursery | None = None
@@ -162,8 +162,12 @@ class Executor:
         started = []
         try:
             async with trio.open_nursery() as nursery:
-                for runner in self._shop.runners:
-                    specs = [spec for spec in self.list_specs() if self._shop.find(spec) is runner]
+                for runner in self._runner_context.runners:
+                    specs = [
+                        spec
+                        for spec in self.list_specs()
+                        if self._runner_context.find(spec) is runner
+                    ]
                     await runner.start(specs, nursery)
                     started.append(runner)
                 nursery.start_soon(self.guests.run)
@@ -179,15 +183,15 @@ class Executor:
                     await runner.close()
 
     async def _end_calls(self) -> None:
-        for scope in self._calls:
+        for scope in self._call_scopes:
             scope.cancel()
-        if self._calls:
+        if self._call_scopes:
             self._last_call_ended = trio.Event()
             await self._last_call_ended.wait()
 
     def _clear_scratch(self) -> None:
-        self._shop.scratch.mkdir(mode=0o700, parents=True, exist_ok=True)
-        for leftover in self._shop.scratch.iterdir():
+        self._runner_context.scratch.mkdir(mode=0o700, parents=True, exist_ok=True)
+        for leftover in self._runner_context.scratch.iterdir():
             remove_tree(leftover)
 
     def lend(self, spec: CapabilitySpec, jobs: int, limits: Limits | None = None) -> None:
@@ -210,26 +214,26 @@ class Executor:
 
     async def prepare_for(self, spec: CapabilitySpec) -> None:
         """Start the capability's runner, unless it runs others of that kind already."""
-        runner = self._shop.find(spec)
+        runner = self._runner_context.find(spec)
         if self._nursery and not any(
-            self._shop.find(other) is runner for other in self.list_specs()
+            self._runner_context.find(other) is runner for other in self.list_specs()
         ):
             await runner.start([spec], self._nursery)
 
     async def resize(self, settings: Config) -> None:
         """Apply new settings for cores, memory and priority to runs that start from now on."""
-        self._limits = self._shop.limits = read_limits(settings)
-        self._shop.workers = count_workers(settings)
-        self._shop.generation += 1
+        self._limits = self._runner_context.limits = read_limits(settings)
+        self._runner_context.workers = count_workers(settings)
+        self._runner_context.generation += 1
         self.guests.configure(settings)
         await self.end_idle_processes()
 
     async def end_idle_processes(self) -> None:
-        for runner in self._shop.runners:
+        for runner in self._runner_context.runners:
             await runner.end_idle()
 
     def list_runners(self) -> list[Runner]:
-        return list(self._shop.runners)
+        return list(self._runner_context.runners)
 
     def list_specs(self) -> list[CapabilitySpec]:
         """The node's own capabilities, and those that are lent."""
@@ -244,7 +248,7 @@ class Executor:
             self._pace.forget(capability_id)
 
     def _forget(self, capability_id: bytes) -> None:
-        for runner in self._shop.runners:
+        for runner in self._runner_context.runners:
             runner.forget(capability_id)
 
     def get_load(self, capability_id: bytes) -> Load:
@@ -261,7 +265,9 @@ class Executor:
         """Hold these resources, and one worker for each core, during the block."""
         with ExitStack() as stack:
             async with self.admission.hold(needs):
-                async with self._gathering:  # else two runs could each hold half of what they need
+                async with (
+                    self._multi_slot_lock
+                ):  # else two runs could each hold half of what they need
                     for borrower in (object() for _ in range(needs.cores)):
                         await self._slots.acquire_on_behalf_of(borrower)
                         stack.callback(self._slots.release_on_behalf_of, borrower)
@@ -273,7 +279,7 @@ class Executor:
 
     def keep_workers(self, count: int) -> None:
         """Keep `count` idle workers alive, because work for them is expected."""
-        self._shop.kept = max(1, count)
+        self._runner_context.kept = max(1, count)
 
     def get_limits(self, capability_id: bytes) -> Limits:
         """The limits that hold for a run of this capability."""
@@ -281,7 +287,7 @@ class Executor:
 
     def read_progress(self, name: bytes) -> int:
         """The progress that the named run reports, in ppm; 0 if it reports nothing readable."""
-        folder = run.folder if (run := self._named.get(name)) else None
+        folder = run.folder if (run := self._runs_by_name.get(name)) else None
         if folder is None:
             log = self.logs.get(name)
             return 0 if log is None else log.progress_ppm
@@ -318,17 +324,19 @@ class Executor:
         """
 
         async def work(runner: Runner, run: Run) -> Outcome:
-            if (result := _refuse(runner, run, data)) is not None:  # without waiting for a worker
+            if (
+                result := _find_refusal(runner, run, data)
+            ) is not None:  # without waiting for a worker
                 return _make_outcome(result)
 
             async def call() -> Outcome:
                 return _make_outcome(await self._call(runner, run, data))
 
-            self._named[name] = run
+            self._runs_by_name[name] = run
             try:
                 return await self._hold_worker(run, call)
             finally:
-                self._named.pop(name, None)
+                self._runs_by_name.pop(name, None)
 
         return await self._open_run(capability_id, name, lease_ms, context, work)
 
@@ -359,7 +367,7 @@ class Executor:
         async def call(runner: Runner, run: Run) -> TurnRun:
             assert context.turn is not None
             context.turn.on_worker()
-            if (refusal := _refuse(runner, run, items[0])) is not None:
+            if (refusal := _find_refusal(runner, run, items[0])) is not None:
                 return TurnRun([refusal])
             results = await runner.call_several(run, items)
             return TurnRun(results or [await self._call(runner, run, items[0])])
@@ -386,13 +394,13 @@ class Executor:
                 limits = self.get_limits(id_)
                 visit = Visit(context, id_)
                 run = Run(spec, limits, name, lease_ms, context, log, is_lent, visit)
-                outcome = await work(self._shop.find(spec), run)
+                outcome = await work(self._runner_context.find(spec), run)
             if isinstance(outcome, Failed):
                 log.failure = outcome.detail
                 log.limit = outcome.limit or ""
             return outcome
 
-    async def _call(self, runner: Runner, run: Run, data: bytes) -> Ran:
+    async def _call(self, runner: Runner, run: Run, data: bytes) -> RunResult:
         result = None
         wall_s = runner.get_wall_s(run)
         with trio.move_on_after(wall_s) as run.timer:
@@ -404,21 +412,21 @@ class Executor:
             # UnicodeError: the service's host name is invalid.
             except (OSError, UnicodeError) as error:
                 result = RunFailed("unreachable", f"cannot start the task's program: {error}", True)
-        result = fail_in_time(wall_s) if result is None else result
+        result = make_timeout_failure(wall_s) if result is None else result
         self._note_health(runner, run, result)
         return result
 
     async def _call_items(
         self, runner: Runner, run: Run, items: Sequence[bytes]
     ) -> ItemsRun | Failed:
-        async def run_one(data: bytes) -> Ran:
-            refusal = _refuse(runner, run, data)
+        async def run_one(data: bytes) -> RunResult:
+            refusal = _find_refusal(runner, run, data)
             if refusal is None:
                 return await self._call(runner, run, data)
             return refusal
 
-        async def run_some(batch: Sequence[bytes]) -> list[Ran]:
-            results: list[Ran] | None = []
+        async def run_some(batch: Sequence[bytes]) -> list[RunResult]:
+            results: list[RunResult] | None = []
             with trio.move_on_after(runner.get_wall_s(run)) as run.timer, suppress(OSError):
                 results = await runner.call_several(run, batch)
             if results:
@@ -430,7 +438,7 @@ class Executor:
         except RunFailed as failed:
             return convert_failure(failed)
 
-    def _note_health(self, runner: Runner, run: Run, result: Ran) -> None:
+    def _note_health(self, runner: Runner, run: Run, result: RunResult) -> None:
         if runner.shows_health(result):
             self.health.note(
                 run.spec.id, None if isinstance(result, bytes) else convert_failure(result)
@@ -452,7 +460,7 @@ class Executor:
         if not self._is_running:
             raise ExecutorClosed("this node's task runner is not running")
         scope = trio.CancelScope()
-        self._calls.add(scope)
+        self._call_scopes.add(scope)
         try:
             with (
                 scope,
@@ -470,22 +478,22 @@ class Executor:
                     run_us = round(1e6 * (trio.current_time() - paced.began_s - run.visit.held_s))
                     return replace(outcome, run_us=max(1, run_us))
         finally:
-            self._calls.remove(scope)
-            if not self._calls:
+            self._call_scopes.remove(scope)
+            if not self._call_scopes:
                 self._last_call_ended.set()
         if run.visit.ended_by and not scope.cancel_called:
             return Failed(Reason.UNREACHABLE, run.visit.ended_by, is_handed_back=True)
         raise ExecutorClosed("this node's task runner stopped during the run")
 
 
-def _refuse(runner: Runner, run: Run, data: bytes) -> Ran | None:
+def _find_refusal(runner: Runner, run: Run, data: bytes) -> RunResult | None:
     if len(data) > run.limits.input_bytes_max:
         cause = f"its input is too large: {len(data)} bytes"
-        return fail_at_limit("refused", cause, "input_bytes_max", run.limits)
+        return make_limit_failure("refused", cause, "input_bytes_max", run.limits)
     return runner.refuse(run, data)
 
 
-def _make_outcome(result: Ran) -> Outcome:
+def _make_outcome(result: RunResult) -> Outcome:
     if isinstance(result, bytes):
         return Completed(result)
     return convert_failure(result)

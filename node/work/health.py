@@ -48,14 +48,14 @@ class _State:
     """The health of one capability.
 
     `obstacle` says why it cannot run, and `since` from when (trio's clock). It is not checked again
-    before `until`. `passing` counts consecutive transient failures, `failures` all consecutive
-    ones, and `pauses` the pauses since it last worked.
+    before `until`. `transient_failures` counts consecutive transient failures, `failures` all
+    consecutive ones, and `pauses` the pauses since it last worked.
     """
 
     obstacle: str = ""
     since: float = float("-inf")
     until: float = float("-inf")
-    passing: int = 0
+    transient_failures: int = 0
     failures: int = 0
     pauses: int = 0
 
@@ -73,13 +73,13 @@ class Health:
             if obstacle:
                 self._states[id_].obstacle = obstacle
                 if spec.kind != "http":
-                    self._tell(id_)
+                    self._log_state(id_)
 
     def add(self, spec: "CapabilitySpec") -> None:
         """Add a capability, which counts as able to run."""
         self._specs[spec.id] = spec
         self._states[spec.id] = _State()
-        self._changed(spec.id)
+        self._report_change(spec.id)
 
     def remove(self, capability: bytes) -> None:
         del self._specs[capability], self._states[capability]
@@ -116,20 +116,22 @@ class Health:
             was_unavailable = bool(state.obstacle)
             self._states[capability] = _State()
             if was_unavailable:
-                self._changed(capability)
+                self._report_change(capability)
             return
         if failed.rejection or failed.limit or failed.reason == NO_FILE:
-            state.passing = 0
+            state.transient_failures = 0
             return
         state.failures += 1
-        state.passing = state.passing + 1 if failed.is_passing else 0
-        if not state.obstacle and (state.passing >= PASSING_MAX or state.failures >= FAILURES_MAX):
+        state.transient_failures = state.transient_failures + 1 if failed.is_passing else 0
+        if not state.obstacle and (
+            state.transient_failures >= PASSING_MAX or state.failures >= FAILURES_MAX
+        ):
             state.obstacle = f"it keeps failing: {failed.reason}: {failed.detail}"
             pause_s = min(PAUSE_SECONDS_MIN * 2**state.pauses, PAUSE_SECONDS_MAX)
             state.until = trio.current_time() + pause_s
             state.pauses = min(state.pauses + 1, 16)
             state.since = trio.current_time()
-            self._changed(capability)
+            self._report_change(capability)
 
     async def run(self) -> None:
         """Check all capabilities periodically, until cancelled."""
@@ -152,7 +154,7 @@ class Health:
             if not state.obstacle:
                 state.since = trio.current_time()
             state.obstacle = obstacle or ""
-            self._changed(id_)
+            self._report_change(id_)
 
     def _find_flaw(self, spec: "CapabilitySpec") -> str | None:
         """Why the capability's program is unusable, or None.
@@ -164,8 +166,8 @@ class Health:
             return find_flaw(spec.target, self._folder)
         return find_flaw((spec.interpreter.executable,), self._folder)
 
-    def _changed(self, id_: bytes) -> None:
-        self._tell(id_)
+    def _report_change(self, id_: bytes) -> None:
+        self._log_state(id_)
         self.tell_change()
 
     def tell_change(self) -> None:
@@ -173,7 +175,7 @@ class Health:
         for callback in self.on_change:
             callback()
 
-    def _tell(self, id_: bytes) -> None:
+    def _log_state(self, id_: bytes) -> None:
         name = self._specs[id_].name
         obstacle = self._states[id_].obstacle
         if obstacle:

@@ -26,9 +26,9 @@ runs take time and are not paid.
 _DETAIL_CHARS_MAX = 300
 _PPM = 1_000_000
 
-Ran = bytes | RunFailed
-RunOne = Callable[[bytes], Awaitable[Ran]]
-RunSome = Callable[[Sequence[bytes]], Awaitable[list[Ran]]]
+RunResult = bytes | RunFailed
+RunOne = Callable[[bytes], Awaitable[RunResult]]
+RunSome = Callable[[Sequence[bytes]], Awaitable[list[RunResult]]]
 """Runs a prefix of the items in one call. Returns [] if it cannot tell which item failed."""
 
 
@@ -69,7 +69,7 @@ async def run_items(
             result = (
                 (OUTPUT, outcome)
                 if isinstance(outcome, bytes)
-                else _note(pack_run, number, outcome, log)
+                else _record_failure(pack_run, number, outcome, log)
             )
             status, data = result
             bytes_left -= len(data)
@@ -83,7 +83,7 @@ async def run_items(
     return pack_run
 
 
-def _note(pack_run: ItemsRun, number: int, failed: RunFailed, log: RunLog) -> ItemResult:
+def _record_failure(pack_run: ItemsRun, number: int, failed: RunFailed, log: RunLog) -> ItemResult:
     """Record a failed item, and return its entry for the pack's result. The error's text goes only
     to the log, because it differs between machines.
     """

@@ -16,7 +16,7 @@ RUN_KEPT_SECONDS = 600.0
 
 
 @dataclass(slots=True, eq=False)
-class Run:
+class TrackedRun:
     """A run that waits for a worker of `pool`, or has had one since `began_s` (trio's clock)."""
 
     capability: bytes
@@ -24,25 +24,25 @@ class Run:
     began_s: float | None = None
 
 
-class Pace:
+class RunTracker:
     """Tracks the current runs and recent run times of one executor."""
 
     def __init__(self) -> None:
-        self._runs: set[Run] = set()
+        self._runs: set[TrackedRun] = set()
         self._times: dict[bytes, deque[tuple[float, int]]] = {}
         """By capability: when each run ended, and its milliseconds."""
 
     @contextmanager
-    def hold(self, capability: bytes, pool: trio.CapacityLimiter) -> Iterator[Run]:
+    def hold(self, capability: bytes, pool: trio.CapacityLimiter) -> Iterator[TrackedRun]:
         """Count a run in the backlog during the block, including its wait for a worker."""
-        run = Run(capability, pool)
+        run = TrackedRun(capability, pool)
         self._runs.add(run)
         try:
             yield run
         finally:
             self._runs.remove(run)
 
-    def note_result(self, run: Run) -> None:
+    def note_result(self, run: TrackedRun) -> None:
         """Record the time of a successful run. Failures are not timed: most come at once."""
         assert run.began_s is not None
         now = trio.current_time()

@@ -99,7 +99,7 @@ def compute_left_s(state: EconomyState, duty: Duty) -> float:
     return (task.result_due_ms - max(now_ms, state.time_ms)) / 1000
 
 
-def compute_patience_s(state: EconomyState, duty: Duty) -> float:
+def compute_retry_window_s(state: EconomyState, duty: Duty) -> float:
     """How many seconds to keep retrying an unreachable service.
 
     If the buyer itself set the lease (the time allowed for the work), only the deadline limits the

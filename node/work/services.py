@@ -14,8 +14,8 @@ from econode.selling.calling import (
     DETAIL_CHARS_MAX,
     REJECTING_STATUSES,
     RunFailed,
-    fail_in_output,
     make_code,
+    make_output_failure,
 )
 from econode.selling.runs import TAIL_BYTES_MAX
 from econode.selling.serving import (
@@ -40,14 +40,14 @@ LOG_SECONDS = 0.5
 LOG_SECONDS_MAX = 2.0
 """The timeout of one such request."""
 
-_PASSING_STATUSES = (429, 502, 503, 504)
-_LIMITS = frozenset(field.name for field in fields(Limits))
+_TRANSIENT_STATUSES = (429, 502, 503, 504)
+_LIMIT_NAMES = frozenset(field.name for field in fields(Limits))
 _REPLY_BYTES = 32
 _Failure = tuple[str, str, bool, str | None, str | None]
-_PLAIN = {"accept-encoding": "identity"}
+_NO_COMPRESSION = {"accept-encoding": "identity"}
 
 
-class _Follower:
+class _LogFollower:
     """Copies the standard error and the progress of a hosted program's run into a log."""
 
     def __init__(self, client: httpx.AsyncClient, url: str, name: bytes, log: RunLog) -> None:
@@ -65,7 +65,7 @@ class _Follower:
 
     async def fetch(self) -> bool:
         """Fetch the new part of the log. Returns False if the program serves no log."""
-        headers = _PLAIN | {TASK_HEADER: self._name.hex(), LOG_HEADER: str(self.offset)}
+        headers = _NO_COMPRESSION | {TASK_HEADER: self._name.hex(), LOG_HEADER: str(self.offset)}
         with trio.move_on_after(LOG_SECONDS_MAX), suppress(httpx.HTTPError):
             async with self._client.stream("GET", self._url, headers=headers) as response:
                 if LOG_HEADER not in response.headers:
@@ -93,7 +93,7 @@ async def call_hosted(
     """`call_service` for a hosted program, whose standard error is copied into the run's log."""
     url = str(run.spec.target)
     name = run.name or b""
-    follower = _Follower(client, url, name, run.log)
+    follower = _LogFollower(client, url, name, run.log)
     outcome: bytes | Exception
     async with trio.open_nursery() as nursery:
         nursery.start_soon(follower.follow)
@@ -138,10 +138,12 @@ def read_reply(reply: bytes, bytes_max: int) -> bytes | RunFailed:
     if reply[:1] == b"o":
         if len(reply) <= bytes_max + 1:
             return reply[1:]
-        return fail_in_output(None, bytes_max)
+        return make_output_failure(None, bytes_max)
     reason, detail, is_transient, code, limit = msgspec.json.decode(reply[1:], type=_Failure)
     rejection = make_code(code) if code else None
-    return RunFailed(reason, detail, is_transient, rejection, limit if limit in _LIMITS else None)
+    return RunFailed(
+        reason, detail, is_transient, rejection, limit if limit in _LIMIT_NAMES else None
+    )
 
 
 async def call_service(
@@ -159,7 +161,7 @@ async def call_service(
     `response_headers` receives the response's headers, and `emit` the body's pieces as they arrive.
     If `items` is not 0, `data` holds that many inputs.
     """
-    headers = _PLAIN | {"content-type": "application/octet-stream"}
+    headers = _NO_COMPRESSION | {"content-type": "application/octet-stream"}
     if name:
         headers[TASK_HEADER] = name.hex()
     if items:
@@ -171,7 +173,7 @@ async def call_service(
                 response_headers.update(response.headers)
             is_uncompressed = response.headers.get("content-encoding", "identity") == "identity"
             if not response.is_success:
-                may_forward = is_uncompressed and _explains(response)
+                may_forward = is_uncompressed and _is_meant_for_buyer(response)
                 body = await _read_body(response, DETAIL_CHARS_MAX) if may_forward else b""
                 raise _read_refusal(response, body[:DETAIL_CHARS_MAX].decode(errors="replace"))
             if not is_uncompressed:
@@ -186,7 +188,7 @@ async def call_service(
             raise RunFailed("crashed", "the program failed in the middle of its output") from None
         raise RunFailed("unreachable", name_cause(error), True) from None
     if len(output) > output_bytes_max:
-        raise fail_in_output(None, output_bytes_max)
+        raise make_output_failure(None, output_bytes_max)
     return output
 
 
@@ -205,7 +207,7 @@ async def _read_body(response: httpx.Response, size_max: int, emit: Emit | None 
     return bytes(body)
 
 
-def _explains(response: httpx.Response) -> bool:
+def _is_meant_for_buyer(response: httpx.Response) -> bool:
     """Whether an error response's body is meant for the buyer, and may be passed on. Other error
     pages may contain the owner's secrets.
     """
@@ -219,7 +221,7 @@ def _read_refusal(response: httpx.Response, body: str) -> RunFailed:
     headers = response.headers
     status = response.status_code
     status_text = f"the service answered {status}"
-    is_transient = status in _PASSING_STATUSES
+    is_transient = status in _TRANSIENT_STATUSES
     if FAILURE_HEADER not in headers:
         rejection = f"http {status}" if status in REJECTING_STATUSES else None
         return RunFailed(
@@ -232,5 +234,5 @@ def _read_refusal(response: httpx.Response, body: str) -> RunFailed:
         body or status_text,
         is_transient,
         make_code(code) if code else None,
-        limit if limit in _LIMITS else None,
+        limit if limit in _LIMIT_NAMES else None,
     )

@@ -129,7 +129,7 @@ class WorkerProcess:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._follow_errors, listen)
             try:
-                reply = await self._ask(target, data, output_bytes_max)
+                reply = await self._exchange(target, data, output_bytes_max)
             except WorkerEnded as error:
                 reply = error
             nursery.cancel_scope.cancel()
@@ -147,8 +147,8 @@ class WorkerProcess:
         """
         data = worker.COUNT.pack(len(items)) + encode_items(items)
         last_max = worker.REPLY.size + max(output_bytes_max, worker.DETAIL_BYTES_MAX)
-        size_max = worker.SEVERAL_BYTES + last_max
-        status, payload = await self.call(worker.SEVERAL + target, data, size_max, listen)
+        size_max = worker.BATCH_BYTES + last_max
+        status, payload = await self.call(worker.BATCH_PREFIX + target, data, size_max, listen)
         replies: list[tuple[bytes, bytes]] = []
         end = 0
         while status == worker.STATUS_OUTPUT and end + worker.REPLY.size <= len(payload):
@@ -174,7 +174,9 @@ class WorkerProcess:
         listen(data)
         return bool(data)
 
-    async def _ask(self, target: str, data: bytes, output_bytes_max: int) -> tuple[bytes, bytes]:
+    async def _exchange(
+        self, target: str, data: bytes, output_bytes_max: int
+    ) -> tuple[bytes, bytes]:
         head = worker.make_head(target, len(data))
         try:
             parts = (head + data,) if len(data) < _READ_BYTES else (head, data)
@@ -182,7 +184,7 @@ class WorkerProcess:
                 if rest := self.send_now(part):
                     await self.send(rest)
         except trio.BrokenResourceError:
-            raise WorkerEnded(await self._ended()) from None
+            raise WorkerEnded(await self._read_exit_report()) from None
         status, size = worker.REPLY.unpack(await self._read_exactly(worker.REPLY.size))
         if size > max(output_bytes_max, worker.DETAIL_BYTES_MAX):
             raise WorkerEnded(Ended(None))
@@ -222,7 +224,7 @@ class WorkerProcess:
                     break
         if is_flooded:
             raise OutputFlood(f"more than {output_bytes_max} bytes")
-        return bytes(output), stderr_tail.decode(errors="replace"), await self._ended()
+        return bytes(output), stderr_tail.decode(errors="replace"), await self._read_exit_report()
 
     def send_now(self, data: bytes) -> bytes:
         """Write as much as the pipe takes without waiting. Returns the rest, for `send`."""
@@ -240,7 +242,7 @@ class WorkerProcess:
         await trio.lowlevel.wait_readable(self._stdout_pipe)
         if data := os.read(self._stdout_pipe.fileno(), _READ_BYTES):
             return data
-        raise WorkerEnded(await self._ended())
+        raise WorkerEnded(await self._read_exit_report())
 
     async def _read_exactly(self, size: int) -> bytes:
         """Read exactly `size` bytes of output. Raises WorkerEnded."""
@@ -250,7 +252,7 @@ class WorkerProcess:
         del self._unread[:size]
         return data
 
-    async def _ended(self) -> Ended:
+    async def _read_exit_report(self) -> Ended:
         """The supervisor's report, once its child has ended."""
         try:
             return read_report(await self._control.receive_some(REPORT_BYTES_MAX))
@@ -275,9 +277,9 @@ class WorkerProcess:
         must then be replaced.
         """
         with trio.CancelScope(shield=True):
-            if _entries(self.folder):
+            if _list_entries(self.folder):
                 await trio.to_thread.run_sync(_empty, self.folder)
-        return self.folder.is_dir() and not _entries(self.folder)
+        return self.folder.is_dir() and not _list_entries(self.folder)
 
 
 def environment(folder: Path) -> dict[str, str]:
@@ -305,7 +307,7 @@ def remove_tree(folder: Path) -> None:
         folder.rmdir()
 
 
-def _entries(folder: Path) -> list[Path]:
+def _list_entries(folder: Path) -> list[Path]:
     try:
         return list(folder.iterdir())
     except OSError:
@@ -313,7 +315,7 @@ def _entries(folder: Path) -> list[Path]:
 
 
 def _empty(folder: Path) -> None:
-    for entry in _entries(folder):
+    for entry in _list_entries(folder):
         try:
             if entry.is_dir() and not entry.is_symlink():
                 shutil.rmtree(entry, onerror=_make_removable)

@@ -28,7 +28,7 @@ class Attendance:
         """When each absent member or applicant was first missed. Unlike `silent_since`, this is
         cleared whenever this node sleeps or is cut off.
         """
-        self._broken_ms: dict[bytes, int] = {}
+        self._last_long_absence_ms: dict[bytes, int] = {}
         """The last moment of each account's last long absence."""
         self._outage_since_ms: int | None = None
 
@@ -46,10 +46,12 @@ class Attendance:
         """
         self._discount_outage(now_ms)
         watched = {*members, *applicants}
-        self._broken_ms = {
-            key: min(ms, now_ms) for key, ms in self._broken_ms.items() if key in watched
+        self._last_long_absence_ms = {
+            key: min(ms, now_ms) for key, ms in self._last_long_absence_ms.items() if key in watched
         }
-        self._broken_ms |= {key: now_ms for key in watched if self._is_long_absent(key, now_ms)}
+        self._last_long_absence_ms |= {
+            key: now_ms for key in watched if self._is_long_absent(key, now_ms)
+        }
         absent = (key for key in watched if key not in connected)
         self._missed_since = {
             key: min(self._missed_since.get(key, now_ms), now_ms) for key in absent
@@ -81,7 +83,7 @@ class Attendance:
 
     def is_steady(self, applicant: bytes, applied_ms: int, now_ms: int) -> bool:
         """Whether this node has seen no long absence of the applicant for a day."""
-        return now_ms - max(applied_ms, self._broken_ms.get(applicant, 0)) >= STEADY_MS
+        return now_ms - max(applied_ms, self._last_long_absence_ms.get(applicant, 0)) >= STEADY_MS
 
     def list_silent(self, now_ms: int) -> list[bytes]:
         """The members that have not been seen for days, ascending."""

@@ -40,16 +40,20 @@ def decode_ballot(voter: bytes, data: bytes) -> Ballot | None:
     return Ballot(voter, data[0], data[1:]) if is_ballot else None
 
 
-def _measure_turn(opened_ms: int, ends_ms: int) -> int:
+def _compute_turn_ms(opened_ms: int, ends_ms: int) -> int:
     return max(TURN_MS_MIN, (ends_ms - opened_ms) // TURNS)
 
 
 def find_turn(poll: Poll, now_ms: int) -> int | None:
     """The number of the present turn; None where voters carry their own ballots."""
-    if len(poll.choices) <= FEW_VOTERS or not poll.is_whole or now_ms >= poll.ends_ms - OWN_MS:
+    if (
+        len(poll.choices) <= FEW_VOTERS
+        or not poll.has_all_voters
+        or now_ms >= poll.ends_ms - OWN_MS
+    ):
         return None
     closing_ms = max(0, now_ms - (poll.ends_ms - CLOSING_MS))
-    turn_ms = _measure_turn(poll.opened_ms, poll.ends_ms)
+    turn_ms = _compute_turn_ms(poll.opened_ms, poll.ends_ms)
     long_turns = (now_ms - closing_ms - poll.opened_ms) // turn_ms
     return long_turns + closing_ms // TURN_MS_MIN
 
@@ -65,7 +69,7 @@ def choose_own_ms(opened_ms: int, ends_ms: int, voters: int, cast_ms: int) -> in
     """
     if voters <= FEW_VOTERS:
         return cast_ms
-    timeout_at_ms = cast_ms + TURNS_MISSED * _measure_turn(opened_ms, ends_ms)
+    timeout_at_ms = cast_ms + TURNS_MISSED * _compute_turn_ms(opened_ms, ends_ms)
     return max(cast_ms, min(timeout_at_ms, ends_ms - OWN_MS + TURN_MS_MIN))
 
 

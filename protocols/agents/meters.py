@@ -15,13 +15,13 @@ from crdt.facts import TaskTerms
 from crdt.facts.tasks import Meter
 from identity.schema import U63_MAX
 from protocols.agents.quotes import (
+    RequestedTerms,
     Seller,
     Supply,
-    Wanted,
     add_check_fee,
     choose_budget,
     compute_ceiling,
-    compute_most,
+    compute_max_cost,
 )
 from protocols.agents.strategies import Cost
 from protocols.economy.operations.operation import TaskSpec
@@ -51,7 +51,9 @@ def add_stated_time(state: EconomyState, supply: Supply, terms: TaskTerms) -> Ta
     return replace(terms, run_us=min(times)) if times else terms
 
 
-def add_meter(state: EconomyState, supply: Supply, wanted: Wanted, terms: TaskTerms) -> TaskTerms:
+def add_meter(
+    state: EconomyState, supply: Supply, wanted: RequestedTerms, terms: TaskTerms
+) -> TaskTerms:
     """Add the highest prices per second to the quoted `terms`, without a reserve yet. They are
     chosen like the budget and check fee. A budget or fee that the buyer named stays the only limit.
     """
@@ -87,7 +89,7 @@ def add_reserves(
 
     The tasks share the account's `spare` credits, within the spending `limit` of a job or a token.
     """
-    base_cost = sum(compute_most(state, spec.terms, spec.budget) for spec in specs)
+    base_cost = sum(compute_max_cost(state, spec.terms, spec.budget) for spec in specs)
     count = len(specs)
     share = min(
         (spare - base_cost) // (count + LATER_TASKS),
@@ -115,9 +117,10 @@ def _add_reserve(state: EconomyState, buyer: bytes, spec: TaskSpec, share: int) 
         limits = replace(meter, price_max=spec.budget + price, fee_max=fee + check_fee)
         return replace(spec.terms, meter=limits)
 
-    base_cost = compute_most(state, spec.terms, spec.budget)
+    base_cost = compute_max_cost(state, spec.terms, spec.budget)
     while (
-        extra_cost := compute_most(state, extend(extra_price, extra_fee), spec.budget) - base_cost
+        extra_cost := compute_max_cost(state, extend(extra_price, extra_fee), spec.budget)
+        - base_cost
     ) > share:
         extra_price = extra_price * share // extra_cost
         extra_fee = extra_fee * share // extra_cost

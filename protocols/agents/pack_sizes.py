@@ -61,7 +61,7 @@ UNSURE_RUN_US for each input, because a first run may be mostly start-up time.
 
 
 @dataclass(slots=True)
-class Measured:
+class MeasuredTask:
     """An earlier task of the job: its opening, the time until its deadline, and the run time and
     output size that its seller (`executor`) reported.
     """
@@ -92,7 +92,7 @@ class PackSize:
 
 
 def choose_pack_size(
-    state: EconomyState, earlier: Sequence[Measured], inputs_left: int | None, credits: int
+    state: EconomyState, earlier: Sequence[MeasuredTask], inputs_left: int | None, credits: int
 ) -> PackSize:
     """Size the job's next task. `earlier` are its earlier tasks, at least one. `inputs_left` are
     still to be submitted, if that is known. The job may reserve `credits`.
@@ -147,7 +147,7 @@ def choose_pack_size(
 
 
 def _list_bounds(
-    timed: Sequence[Measured],
+    timed: Sequence[MeasuredTask],
     inputs_left: int | None,
     slots: int,
     items_min: int,
@@ -188,13 +188,13 @@ def _list_bounds(
     return bounds
 
 
-def choose_run_us(earlier: Sequence[Measured]) -> int:
+def choose_run_us(earlier: Sequence[MeasuredTask]) -> int:
     """The run time to state for each further input of a job; 0 if none is known. It is the lower
     median over the sellers, so that one of several cannot raise it by being slow.
     """
     timed = [task for task in earlier if task.run_us]
     packs = [task for task in timed if task.items > 1]
-    by_executor: dict[bytes, list[Measured]] = {}
+    by_executor: dict[bytes, list[MeasuredTask]] = {}
     for task in packs or timed:
         by_executor.setdefault(task.executor, []).append(task)
     run_us = max(1, median_low(map(_estimate_us, by_executor.values()))) if timed else 0
@@ -203,7 +203,7 @@ def choose_run_us(earlier: Sequence[Measured]) -> int:
     return min(run_us, UNSURE_RUN_US)
 
 
-def _estimate_us(timed: Sequence[Measured]) -> int:
+def _estimate_us(timed: Sequence[MeasuredTask]) -> int:
     """The run time of one item: the mean over packs if there are any, else the median of single
     runs, which may include the start of a worker process.
     """
@@ -213,7 +213,7 @@ def _estimate_us(timed: Sequence[Measured]) -> int:
     return sorted(task.run_us for task in timed)[len(timed) // 2]
 
 
-def _estimate_mean_us(timed: Sequence[Measured]) -> int:
+def _estimate_mean_us(timed: Sequence[MeasuredTask]) -> int:
     """The mean run time of one item, for sizing packs. If a few items take most of the time, the
     median makes packs too long, and workers idle while the last packs end."""
     usual_us = _estimate_us(timed)

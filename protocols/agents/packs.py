@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from econode.formats.pack_format import ItemResult, encode_results, make_leaf
 from protocols.agents.plan import Output
-from protocols.economy.tasks.packs import sum_up
+from protocols.economy.tasks.packs import summarize_leaves
 
 
 def list_leaves(items: Sequence[bytes], results: Sequence[ItemResult]) -> list[bytes]:
@@ -18,5 +18,5 @@ def list_leaves(items: Sequence[bytes], results: Sequence[ItemResult]) -> list[b
 def finish_pack(items: Sequence[bytes], results: Sequence[ItemResult]) -> tuple[bytes, Output]:
     """The bytes of a pack's result, and their digest and root."""
     data = encode_results(results)
-    root = sum_up(list_leaves(items, results))
+    root = summarize_leaves(list_leaves(items, results))
     return data, Output(hashlib.sha256(data).digest(), len(data), root)

@@ -23,7 +23,13 @@ from crdt.facts.tasks import PackRoot
 from identity.schema import U63_MAX
 from protocols.agents import inventories, spot
 from protocols.agents.answering import seal_answers, select_offerable
-from protocols.agents.said import ANSWERS, SAID_AS, list_executable, list_said, list_said_in
+from protocols.agents.said import (
+    ANSWERS,
+    SAID_AS,
+    list_executable,
+    list_fulfilled,
+    list_fulfilled_by_bodies,
+)
 from protocols.agents.said import Said as Said
 from protocols.agents.strategies import (
     Costs,
@@ -34,7 +40,7 @@ from protocols.agents.strategies import (
     make_offered_quote,
     view_duty,
 )
-from protocols.agents.workload import Fit, Load, assess, limit_slots, narrow
+from protocols.agents.workload import Fit, Load, adjust_for_needs, assess, limit_slots
 from protocols.auction.commit_reveal import (
     compute_bid_commitment,
     compute_pack_digest,
@@ -188,7 +194,7 @@ class Planner:
         executed yet: its inventories are taken from them. Work without an outcome is left out: the
         caller runs it (`list_work`) and plans again.
         """
-        submitted = set(list_said(pending))
+        submitted = set(list_fulfilled(pending))
         duties = state.duties(self.me)
         due = [
             duty
@@ -198,7 +204,7 @@ class Planner:
         bid_openings = _drop_none(self._open_bid(duty) for duty in due)
         work_openings = _drop_none(self._open_work(duty, outcomes) for duty in due)
         work_commitments = _drop_none(
-            self._refuse(state, duty) or self._seal_work(duty, outcomes) for duty in due
+            self._make_refusal(state, duty) or self._seal_work(duty, outcomes) for duty in due
         )
         work_commitments += _drop_none(self._seal_score(duty, findings) for duty in due)
         work_commitments += _drop_none(self._seal_sample(state, duty, findings) for duty in due)
@@ -208,10 +214,12 @@ class Planner:
         commits = [CommitWork(part) for part in _split(work_commitments)]
         deliveries = [
             RevealWork((opening,), findings.receipts[opening.task])
-            for opening in _drop_none(self._deliver(duty, outcomes, findings) for duty in due)
+            for opening in _drop_none(
+                self._open_delivered_work(duty, outcomes, findings) for duty in due
+            )
         ]
         work_reveals = [*(RevealWork(part) for part in _split(work_openings)), *deliveries]
-        done = submitted.union(list_said_in((*votes, *commits, *work_reveals)))
+        done = submitted.union(list_fulfilled_by_bodies((*votes, *commits, *work_reveals)))
         beats = _drop_none(_plan_beat(duty, done, findings) for duty in due)
         bids = self._seal_bids(state, duties, submitted, findings)
         held = list(held)
@@ -304,7 +312,7 @@ class Planner:
             return "underpaid"
         return None
 
-    def _refuse(self, state: EconomyState, duty: Duty) -> WorkCommitment | None:
+    def _make_refusal(self, state: EconomyState, duty: Duty) -> WorkCommitment | None:
         reason = self.find_refusal(state, duty) if duty.kind in ("work", "sample") else None
         if reason is None:
             return None
@@ -332,7 +340,7 @@ class Planner:
             fit: Fit = "fits" if self.is_willing(state, duty) else "never"
             if load is not None and fit == "fits":
                 needs = state.books.tasks[duty.task].terms.needs
-                fit = assess(narrow(load, needs), duty, open_bids[duty.capability])
+                fit = assess(adjust_for_needs(load, needs), duty, open_bids[duty.capability])
             if fit != "never" and duty.deposit > free:
                 # The agent is only busy if it has open bids: their deposits will be returned.
                 fit = "busy" if duty.rules.waiting_for_room and open_bids.total() else "never"
@@ -396,7 +404,9 @@ class Planner:
             return self._open(duty, outcome)
         return None
 
-    def _deliver(self, duty: Duty, outcomes: Outcomes, findings: Findings) -> WorkOpening | None:
+    def _open_delivered_work(
+        self, duty: Duty, outcomes: Outcomes, findings: Findings
+    ) -> WorkOpening | None:
         outcome = outcomes.get(duty.task)
         has_receipts = duty.kind == "deliver" and duty.task in findings.receipts
         if has_receipts and isinstance(outcome, Output):
@@ -570,7 +580,7 @@ class Planner:
             return []
         signers_by_duty: dict[Said, list[bytes]] = {}
         for signer, operation in list_executable(state, held):
-            for duty_key in list_said((operation,)):
+            for duty_key in list_fulfilled((operation,)):
                 signers_by_duty.setdefault(duty_key, []).append(signer)
         items = []
         for duty in inventory_duties:

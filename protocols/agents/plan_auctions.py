@@ -99,8 +99,8 @@ class Trader:
             response for operation in pending if (response := find_word(operation)) is not None
         }
         plan = Plan()
-        plan.acts += self._open_seals(state, sealed, submitted)
-        self._bid(state, dict(left), reserved or {}, now_ms, submitted, plan)
+        plan.acts += self._plan_reveals(state, sealed, submitted)
+        self._plan_bids(state, dict(left), reserved or {}, now_ms, submitted, plan)
         return plan
 
     def compute_seal(self, auction: bytes, bundles: Bundles) -> bytes:
@@ -118,7 +118,7 @@ class Trader:
 
     # --- revealing sealed bids ------------------------------------------------------------------
 
-    def _open_seals(
+    def _plan_reveals(
         self, state: EconomyState, sealed: SealedBids, submitted: set[Said]
     ) -> Iterator[Act]:
         for duty in state.auction_duties(self.me):
@@ -132,7 +132,7 @@ class Trader:
 
     # --- bidding --------------------------------------------------------------------------------
 
-    def _bid(
+    def _plan_bids(
         self,
         state: EconomyState,
         units_left: dict[str, int],
@@ -160,14 +160,14 @@ class Trader:
                 name: units + reserved.get((auction_view.auction, name), 0)
                 for name, units in units_left.items()
             }
-            act = self._answer(state, auction_view, available, now_ms, free - fee, plan)
+            act = self._choose_bid_or_pass(state, auction_view, available, now_ms, free - fee, plan)
             if act is not None:
                 free -= act.deposit
                 plan.acts.append(act)
                 if act.want is not None:
-                    _take_room(units_left, act.want, act.bundles)
+                    _reserve_units(units_left, act.want, act.bundles)
 
-    def _answer(
+    def _choose_bid_or_pass(
         self,
         state: EconomyState,
         auction_view: AuctionView,
@@ -244,7 +244,7 @@ class Trader:
             return Act(auction, CommitAuctionBid(auction, seal), bundles, want, deposit)
         if auction_view.stage == "auction_bid":
             return Act(auction, PlaceBid(auction, price), bundles, want, deposit)
-        due_ms = self._find_time(state, auction_view, price, now_ms)
+        due_ms = self._find_acceptance_time(state, auction_view, price, now_ms)
         if due_ms is None:
             return None
         if due_ms <= now_ms:
@@ -253,7 +253,7 @@ class Trader:
         plan.wake_ms = due_ms if plan.wake_ms is None else min(plan.wake_ms, due_ms)
         return None
 
-    def _find_time(
+    def _find_acceptance_time(
         self, state: EconomyState, auction_view: AuctionView, limit: int, now_ms: int
     ) -> int | None:
         """The earliest time at which a dutch auction's price is `limit` or better for this account;
@@ -299,5 +299,5 @@ def count_units(bundles: Bundles) -> int:
     return max((len(bundle.lots) for bundle in bundles), default=0)
 
 
-def _take_room(units_left: dict[str, int], want: Want, bundles: Bundles) -> None:
+def _reserve_units(units_left: dict[str, int], want: Want, bundles: Bundles) -> None:
     units_left[want.name] = units_left.get(want.name, want.units_max) - count_units(bundles)

@@ -22,7 +22,7 @@ from identity.errors import EconodeError
 from identity.schema import U63_MAX
 from protocols.agents import leases
 from protocols.agents.keys import compute_key_fees
-from protocols.agents.strategies import Cost, compute_ask, fix_cost
+from protocols.agents.strategies import Cost, compute_ask, flatten_cost
 from protocols.economy.checking import WAYS, read_checking
 from protocols.economy.model import compute_share
 from protocols.economy.sampling import compute_spot_fine
@@ -75,7 +75,7 @@ class Supply:
     def has_time_prices(self) -> bool:
         return any(seller.cost and seller.cost.second_price for seller in self.sellers)
 
-    def fix(self, input_bytes: int, terms: TaskTerms) -> "Supply":
+    def with_flat_prices(self, input_bytes: int, terms: TaskTerms) -> "Supply":
         """A copy in which each seller has one flat price: its price for a whole task with these
         terms and inputs of this size.
         """
@@ -84,7 +84,7 @@ class Supply:
 
         def flatten(seller: Seller) -> Seller:
             if (cost := seller.cost) and run_us and cost.second_price:
-                cost = fix_cost(cost, input_bytes, run_us, items)
+                cost = flatten_cost(cost, input_bytes, run_us, items)
             elif cost:
                 cost = Cost(items * compute_ask(cost, input_bytes, terms.lease_ms))
             return Seller(seller.key, seller.is_member, cost, items * seller.hint)
@@ -101,7 +101,7 @@ class Supply:
         is_known = all(seller.cost is not None for seller in self.sellers)
         return is_known and any(seller.is_member for seller in self.sellers)
 
-    def get_usual(self) -> int | None:
+    def get_median_price(self) -> int | None:
         """The median price of the recent auctions; None if there were none."""
         if self.recent:
             return sorted(self.recent)[len(self.recent) // 2]
@@ -109,7 +109,7 @@ class Supply:
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class RequestedTerms:
     """The terms that a buyer asked for. The node chooses each field that is None. `terms.mechanism`
     is ignored in favour of `mechanism`.
     """
@@ -131,7 +131,7 @@ class Quote:
     asks: tuple[int, ...]
 
 
-class TooDear(EconodeError):
+class TooExpensive(EconodeError):
     """A run costs `asked` credits, but the node spends at most `ceiling` without approval."""
 
     def __init__(self, asked: int, ceiling: int) -> None:
@@ -143,12 +143,12 @@ class TooDear(EconodeError):
         self.ceiling = ceiling
 
 
-def make_quote(state: EconomyState, supply: Supply, wanted: Wanted) -> Quote:
+def make_quote(state: EconomyState, supply: Supply, wanted: RequestedTerms) -> Quote:
     """Choose the terms that the buyer left open."""
     rules = state.parameters
     semantics = state.committee.semantics
     terms = wanted.terms
-    supply = supply.fix(wanted.input_bytes, terms)
+    supply = supply.with_flat_prices(wanted.input_bytes, terms)
     asks = supply.list_asks(wanted.input_bytes, terms.lease_ms)
     budget = wanted.budget or choose_budget(supply, wanted.input_bytes, terms)
     if terms.checks and not read_checking(terms).admits_any_pair:
@@ -161,7 +161,9 @@ def make_quote(state: EconomyState, supply: Supply, wanted: Wanted) -> Quote:
     return Quote(budget, duration_ms, terms, tuple(asks))
 
 
-def cut_budget(state: EconomyState, payer: bytes | None, supply: Supply, wanted: Wanted) -> Quote:
+def cut_budget(
+    state: EconomyState, payer: bytes | None, supply: Supply, wanted: RequestedTerms
+) -> Quote:
     """Like `make_quote`, but lowers a budget that is so high that the task would fail.
 
     That happens if `payer` has too few credits for the escrow. Before version 5 of the rules it
@@ -176,14 +178,14 @@ def cut_budget(state: EconomyState, payer: bytes | None, supply: Supply, wanted:
         _count_owned(state, seller.key, "locked") for seller in supply.sellers
     )[-2:]
     has_deposits = not state.committee.rules.deposits_by_price and not quote.terms.votes
-    is_too_large = compute_most(state, quote.terms, quote.budget) > owned
+    is_too_large = compute_max_cost(state, quote.terms, quote.budget) > owned
     if not quote.asks:
         return quote
     sellers_lack_deposits = has_deposits and deposits > top_two_balances[0]
     if not is_too_large and not sellers_lack_deposits:
         return quote
     sellers_paid = count_paid(quote.terms)
-    supply = supply.fix(wanted.input_bytes, wanted.terms)
+    supply = supply.with_flat_prices(wanted.input_bytes, wanted.terms)
     enough = max(
         quote.asks[-1] * sellers_paid, choose_budget(supply, wanted.input_bytes, wanted.terms)
     )
@@ -203,7 +205,7 @@ def multiply_quote(quote: Quote, items: int) -> Quote:
 
 
 def quote_pack(
-    state: EconomyState, supply: Supply, wanted: Wanted, quote: Quote, items: int
+    state: EconomyState, supply: Supply, wanted: RequestedTerms, quote: Quote, items: int
 ) -> Quote:
     """Like `multiply_quote`, but a price by time is rounded up once for the whole pack, instead of
     once for each item.
@@ -213,7 +215,7 @@ def quote_pack(
         return multiplied
     size = wanted.input_bytes
     terms = multiplied.terms
-    supply = supply.fix(size, terms)
+    supply = supply.with_flat_prices(size, terms)
     if wanted.terms.check_fee is UNSET and terms.check_fee is not UNSET:
         pack_terms = add_check_fee(
             state, supply, size, replace(terms, check_fee=UNSET), state.committee.f
@@ -252,9 +254,11 @@ def choose_budget(supply: Supply, input_bytes: int, terms: TaskTerms) -> int:
     asks = supply.list_asks(input_bytes, terms.lease_ms)
     if terms.votes:
         seats = terms.votes.seats_max
-        return min(seats * _cover(supply, asks, seats, input_bytes, terms), U63_MAX)
+        return min(
+            seats * _choose_acceptable_price(supply, asks, seats, input_bytes, terms), U63_MAX
+        )
     if not asks:
-        return _guess(supply, asks, input_bytes, terms)
+        return _guess_ask(supply, asks, input_bytes, terms)
     # Prices by time may rise while the task waits, so even a lone seller's ask gets a margin. That
     # costs nothing, since a lone seller is paid only its bid.
     if terms.run_us:
@@ -298,7 +302,9 @@ def add_check_fee(
     only_members = WAYS[terms.verification].reruns and (members >= needed or not allows_non_members)
     checkers = [seller for seller in supply.sellers if seller.is_member or not only_members]
     asks = supply.list_asks(input_bytes, terms.lease_ms, only_members=only_members)
-    fee = _cover(Supply(checkers, supply.recent), asks, needed, input_bytes, terms)
+    fee = _choose_acceptable_price(
+        Supply(checkers, supply.recent), asks, needed, input_bytes, terms
+    )
     spare = [_add_tenth(ask) for ask in asks[needed : needed + spares]] if only_members else []
     fee = max([fee, *(price for price in spare if price <= SPARE_FACTOR_MAX * fee)])
     return replace(terms, check_fee=fee)
@@ -312,14 +318,14 @@ def compute_ceiling(state: EconomyState, buyer: bytes, budget: int | None) -> in
     return max(CEILING_MIN, owned // CEILING_SHARE, _add_tenth(budget or 0))
 
 
-def check_ceiling(state: EconomyState, buyer: bytes, wanted: Wanted, quote: Quote) -> None:
+def check_ceiling(state: EconomyState, buyer: bytes, wanted: RequestedTerms, quote: Quote) -> None:
     """Raises TooDear if the node chose a budget or a fee that the buyer should agree to first."""
     ceiling = compute_ceiling(state, buyer, wanted.budget)
     chosen = [] if wanted.budget else [quote.budget // count_paid(quote.terms)]
     if wanted.terms.check_fee is UNSET:
         chosen.append(quote.terms.check_fee or 0)
     if max(chosen, default=0) > ceiling:
-        raise TooDear(max(chosen), ceiling)
+        raise TooExpensive(max(chosen), ceiling)
 
 
 def count_paid(terms: TaskTerms) -> int:
@@ -327,7 +333,7 @@ def count_paid(terms: TaskTerms) -> int:
     return terms.votes.seats_max if terms.votes else 1
 
 
-def compute_most(state: EconomyState, terms: TaskTerms, budget: int) -> int:
+def compute_max_cost(state: EconomyState, terms: TaskTerms, budget: int) -> int:
     """The free credits that one task needs: its escrow, and the fees of opening it and of giving
     its keys."""
     fees = state.parameters.operation_fee + compute_key_fees(state, terms)
@@ -336,7 +342,7 @@ def compute_most(state: EconomyState, terms: TaskTerms, budget: int) -> int:
 
 def fit_budget(state: EconomyState, terms: TaskTerms, total: int) -> int:
     """The largest budget of a task that cannot cost more than `total` in all, perhaps 0."""
-    return bisect_right(range(1, total + 1), total, key=lambda n: compute_most(state, terms, n))
+    return bisect_right(range(1, total + 1), total, key=lambda n: compute_max_cost(state, terms, n))
 
 
 def _count_owned(state: EconomyState, key: bytes, bucket: Literal["escrow", "locked"]) -> int:
@@ -346,7 +352,7 @@ def _count_owned(state: EconomyState, key: bytes, bucket: Literal["escrow", "loc
     return min(state.stake.get(key, "free") + state.stake.get(key, bucket), U63_MAX)
 
 
-def _cover(
+def _choose_acceptable_price(
     supply: Supply, asks: Sequence[int], needed: int, input_bytes: int, terms: TaskTerms
 ) -> int:
     """A price that `needed` sellers accept: 10 % above the `needed`th lowest ask, or above the
@@ -354,11 +360,11 @@ def _cover(
     """
     needed = max(1, min(needed, len(supply.sellers)))
     if len(asks) < needed:
-        return _add_tenth(_guess(supply, asks, input_bytes, terms))
+        return _add_tenth(_guess_ask(supply, asks, input_bytes, terms))
     return _add_tenth(max(asks[needed - 1], asks[len(asks) // 2]))
 
 
-def _guess(supply: Supply, asks: Sequence[int], input_bytes: int, terms: TaskTerms) -> int:
+def _guess_ask(supply: Supply, asks: Sequence[int], input_bytes: int, terms: TaskTerms) -> int:
     """A generous guess at the ask of a seller that publishes no price list. By default such sellers
     charge one credit for each KiB of input.
     """
@@ -368,7 +374,7 @@ def _guess(supply: Supply, asks: Sequence[int], input_bytes: int, terms: TaskTer
         if seller.cost is None and seller.hint
     )
     by_others = 2 * asks[-1] if asks else UNKNOWN_ASK
-    return min(max(by_others, supply.get_usual() or 0, min(by_cards, default=0)), U63_MAX)
+    return min(max(by_others, supply.get_median_price() or 0, min(by_cards, default=0)), U63_MAX)
 
 
 def _add_tenth(amount: int) -> int:

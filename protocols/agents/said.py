@@ -58,11 +58,11 @@ ANSWERS: dict[Phase, tuple[str, ...]] = {
 """The kinds of response that each phase waits for."""
 
 
-def list_said(operations: Iterable[Operation]) -> Iterator[Said]:
-    return list_said_in(operation.body for operation in operations)
+def list_fulfilled(operations: Iterable[Operation]) -> Iterator[Said]:
+    return list_fulfilled_by_bodies(operation.body for operation in operations)
 
 
-def list_said_in(bodies: Iterable[AnyBody]) -> Iterator[Said]:
+def list_fulfilled_by_bodies(bodies: Iterable[AnyBody]) -> Iterator[Said]:
     for body in bodies:
         match body:
             case CommitBids(bids):

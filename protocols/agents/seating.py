@@ -134,7 +134,7 @@ def _choose_consent(books: Books, observer: Observer, applicant: Applicant) -> b
         return True
     is_backed = bool(applicant.consents) and not applicant.is_admitted
     if observer.has_standing_consent and is_backed and observer.is_steady(applicant):
-        return True if _keeps_balance(books, observer, [applicant], ()) else None
+        return True if _is_within_sponsor_limit(books, observer, [applicant], ()) else None
     return None
 
 
@@ -192,12 +192,12 @@ def _find_group(
         is_connected = all(
             one == other or other in observer.reports[one].linked for one in keys for other in keys
         )
-        if is_connected and _keeps_balance(books, observer, group, replaced):
+        if is_connected and _is_within_sponsor_limit(books, observer, group, replaced):
             return keys
     return ()
 
 
-def _keeps_balance(
+def _is_within_sponsor_limit(
     books: Books, observer: Observer, group: Sequence[Applicant], replaced: Sequence[bytes]
 ) -> bool:
     """Whether seating `group` leaves each of its sponsors with at most SPONSORED_MAX seats.

@@ -30,7 +30,7 @@ from protocols.economy.operations.samples import (
     SampleOpening,
 )
 from protocols.economy.operations.tasks import AcceptWork
-from protocols.economy.tasks.packs import sum_up
+from protocols.economy.tasks.packs import summarize_leaves
 from protocols.economy.tasks.spot import list_disputes, make_claimed_leaf
 from protocols.genesis import PPM
 
@@ -91,7 +91,7 @@ def find_form_leaf(task: Task, claimed: Sequence[bytes]) -> bytes:
     """
     result = get_result(task)
     assert result is not None
-    pack = sum_up(claimed) if claimed else None
+    pack = summarize_leaves(claimed) if claimed else None
     return sampling.make_form_leaf(task.input, result[0], pack)
 
 

@@ -44,7 +44,9 @@ def choose_consent(
     for amendment in dict.fromkeys(undecided):
         limits = ((ranges.get(setting.name), setting.value) for setting in amendment.values)
         fits = all(bounds and bounds[0] <= value <= bounds[1] for bounds, value in limits)
-        if fits and (not amendment.allowances or _is_within(books, [*own, amendment], daily_max)):
+        if fits and (
+            not amendment.allowances or _is_within_daily_limit(books, [*own, amendment], daily_max)
+        ):
             with suppress(Refused):
                 body = ConsentAmendment(amendment, True)
                 check_consent(books, me, body)
@@ -52,7 +54,7 @@ def choose_consent(
     return None
 
 
-def _is_within(books: Books, amendments: Sequence[Amendment], daily_max: int) -> bool:
+def _is_within_daily_limit(books: Books, amendments: Sequence[Amendment], daily_max: int) -> bool:
     """Whether the treasury's daily payments stay within `daily_max`. Any of the `amendments` may
     pass, so each account counts with its highest allowance. An allowance that is paid less than
     daily counts as daily, since its first payment comes at once.

@@ -185,7 +185,7 @@ def compute_cost(cost: Cost, input_bytes: int, lease_ms: int = 0) -> int:
     return cost.base + by_size + by_time
 
 
-def fix_cost(cost: Cost, input_bytes: int, run_us: int, items: int = 1) -> Cost:
+def flatten_cost(cost: Cost, input_bytes: int, run_us: int, items: int = 1) -> Cost:
     """The flat cost of a whole task of `items` inputs that states its run time.
 
     `cost` is returned unchanged if it has no price by time, or no run time is stated.
@@ -230,7 +230,7 @@ def view_duty(duty: Duty, cost: Cost) -> View:
     is_charged = cost.sells_fuel or not duty.is_lease_chosen
     size = compute_item_bytes(duty.input_bytes, duty.items)
     run_cost = compute_cost(
-        fix_cost(cost, size, duty.run_us, duty.items), size, duty.lease_ms if is_charged else 0
+        flatten_cost(cost, size, duty.run_us, duty.items), size, duty.lease_ms if is_charged else 0
     )
     return View(
         kind="vickrey",

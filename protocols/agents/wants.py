@@ -56,22 +56,22 @@ def _list_worth(want: Want, terms: AuctionTerms, units_left: int) -> Iterator[Wo
                 yield Worth(bytes((index,)), want.amount, terms.lots[index].limit)
         return
     if len(want.lots) == 1:
-        yield from _combine(want, terms, units_left)
-    elif (chosen := _choose_each(want, terms)) is not None and len(chosen) <= units_left:
-        yield Worth(bytes(chosen), want.amount, _add_limits(terms, chosen))
+        yield from _list_combinations(want, terms, units_left)
+    elif (chosen := _choose_lot_per_pattern(want, terms)) is not None and len(chosen) <= units_left:
+        yield Worth(bytes(chosen), want.amount, _sum_limits(terms, chosen))
 
 
-def _combine(want: Want, terms: AuctionTerms, units_left: int) -> Iterator[Worth]:
+def _list_combinations(want: Want, terms: AuctionTerms, units_left: int) -> Iterator[Worth]:
     """Yield a bundle for every set of up to `units_left` matching lots, the smallest first. Each
     set needs a bundle of its own, because a bidder wins at most one bundle.
     """
     matching = list(_match(want.lots[0], terms, range(len(terms.lots))))
     for count in range(1, min(len(matching), units_left) + 1):
         for lots in combinations(matching, count):
-            yield Worth(bytes(lots), want.amount * count, _add_limits(terms, lots))
+            yield Worth(bytes(lots), want.amount * count, _sum_limits(terms, lots))
 
 
-def _choose_each(want: Want, terms: AuctionTerms) -> list[int] | None:
+def _choose_lot_per_pattern(want: Want, terms: AuctionTerms) -> list[int] | None:
     """The first matching lot for each pattern, each lot used once; None if a pattern finds none."""
     chosen: list[int] = []
     for pattern in want.lots:
@@ -87,5 +87,5 @@ def _match(pattern: str, terms: AuctionTerms, indexes: Iterator[int] | range) ->
     return (index for index in indexes if fnmatchcase(terms.lots[index].name, pattern))
 
 
-def _add_limits(terms: AuctionTerms, lots: Sequence[int]) -> int:
+def _sum_limits(terms: AuctionTerms, lots: Sequence[int]) -> int:
     return sum(terms.lots[index].limit for index in lots)

@@ -74,7 +74,7 @@ def limit_slots(load: Load, rules: Parameters) -> int:
     return min(load.slots, 2 * max(rules.awards_active_max, load.workers))
 
 
-def narrow(load: Load, needs: Needs | UnsetType) -> Load:
+def adjust_for_needs(load: Load, needs: Needs | UnsetType) -> Load:
     """Adjust `load` for a task with these hardware needs: the machine's memory, cores or GPUs may
     allow fewer such runs at once than there are worker processes.
     """

@@ -105,8 +105,8 @@ class _Task:
     """A task under way, as far as the rules need it."""
 
     capability: bytes
-    sealed: set[bytes]
-    opened: set[bytes]
+    committed_bidders: set[bytes]
+    revealed_bidders: set[bytes]
     executor: bytes = b""
     awarded_ms: int = 0
     outputs: dict[bytes, bytes] | None = None
@@ -123,22 +123,22 @@ class Watch:
 
     def __init__(self) -> None:
         self._tasks: dict[bytes, _Task] = {}
-        self._sealed: dict[bytes, set[bytes]] = {}
+        self._auction_bidders: dict[bytes, set[bytes]] = {}
         self._failures = Rates()
         self._withheld = Rates()
         self._verdicts = Rates()
-        self._answers = Rates()
+        self._low_payments = Rates()
         self._votes = Rates()
         self._views = Rates()
         self._times: dict[tuple[bytes, bytes], deque[tuple[int, int]]] = {}
         """By (capability, seller): when each result was committed, and how long after the award."""
         self._prices: dict[bytes, deque[tuple[int, int]]] = {}
-        self._net: dict[bytes, int] = {}
-        self._most: dict[bytes, tuple[int, int]] = {}
-        """`_net` is each account's net gain since it was first seen; `_most` its peak, with the
-        time.
+        self._net_gains: dict[bytes, int] = {}
+        self._peak_gains: dict[bytes, tuple[int, int]] = {}
+        """`_net_gains` is each account's net gain since it was first seen; `_peak_gains` its peak,
+        with the time.
         """
-        self._passing: dict[bytes, bool] = {}
+        self._pass_through: dict[bytes, bool] = {}
         """Accounts that only pass a sum on, as the temporary account of an invitation does: they
         first appeared as a payee, and have paid only new accounts, but for one last payment. The
         value is whether they have made that payment.
@@ -156,15 +156,15 @@ class Watch:
                 self._tasks.pop(fact.task, None)
             case WorkAnswered() if not fact.silent:
                 is_little = 2 * fact.paid_ppm < PPM
-                self._answers.note(fact.requester, time_ms, is_little)
+                self._low_payments.note(fact.requester, time_ms, is_little)
             case AuctionBidCommitted() if fact.commitment is not None:
-                if fact.auction not in self._sealed:
-                    put_newest(self._sealed, fact.auction, set(), OPEN_MAX)
-                self._sealed[fact.auction].add(fact.bidder)
+                if fact.auction not in self._auction_bidders:
+                    put_newest(self._auction_bidders, fact.auction, set(), OPEN_MAX)
+                self._auction_bidders[fact.auction].add(fact.bidder)
             case AuctionCancelled():
-                self._sealed.pop(fact.auction, None)
+                self._auction_bidders.pop(fact.auction, None)
             case AuctionEnded():
-                for bidder in self._sealed.pop(fact.auction, ()):
+                for bidder in self._auction_bidders.pop(fact.auction, ()):
                     self._withheld.note(bidder, time_ms, bidder in fact.silent)
         task = self._tasks.get(get_task(fact) or b"")
         if task is not None:
@@ -202,14 +202,14 @@ class Watch:
     def _count(self, task: _Task, fact: Fact, time_ms: int) -> None:
         match fact:
             case BiddingOpened():
-                task.sealed.clear()
-                task.opened.clear()
+                task.committed_bidders.clear()
+                task.revealed_bidders.clear()
                 task.executor = b""
                 task.outputs = None
             case BidCommitted() if fact.commitment is not None:
-                task.sealed.add(fact.bidder)
+                task.committed_bidders.add(fact.bidder)
             case BidRevealed():
-                task.opened.add(fact.bidder)
+                task.revealed_bidders.add(fact.bidder)
             case Awarded():
                 self._count_bids(task, time_ms)
                 task.executor = fact.winner
@@ -237,9 +237,9 @@ class Watch:
                 self._failures.note(fact.executor, time_ms, is_failure)
 
     def _count_bids(self, task: _Task, time_ms: int) -> None:
-        for bidder in sorted(task.sealed):
-            self._withheld.note(bidder, time_ms, bidder not in task.opened)
-        task.sealed.clear()
+        for bidder in sorted(task.committed_bidders):
+            self._withheld.note(bidder, time_ms, bidder not in task.revealed_bidders)
+        task.committed_bidders.clear()
 
     def _count_verdicts(self, task: _Task, time_ms: int) -> None:
         """Record for each checker whether its output differed from the seller's."""
@@ -258,23 +258,23 @@ class Watch:
                 if account == COMMON or is_transit_account(account):
                     continue
                 if move.target != COMMON:  # not a fee
-                    self._note_passing(account, fact)
-                net = self._net.get(account, 0) + gain
-                peak, peak_ms = self._most.get(account, (0, time_ms))
-                put_newest(self._net, account, net, ACCOUNTS_MAX)
+                    self._track_pass_through(account, fact)
+                net = self._net_gains.get(account, 0) + gain
+                peak, peak_ms = self._peak_gains.get(account, (0, time_ms))
+                put_newest(self._net_gains, account, net, ACCOUNTS_MAX)
                 if net >= peak:
                     peak = net
                     peak_ms = time_ms
-                put_newest(self._most, account, (peak, peak_ms), ACCOUNTS_MAX)
+                put_newest(self._peak_gains, account, (peak, peak_ms), ACCOUNTS_MAX)
 
-    def _note_passing(self, account: bytes, fact: Fact) -> None:
-        has_paid = self._passing.pop(account, True)
+    def _track_pass_through(self, account: bytes, fact: Fact) -> None:
+        has_paid = self._pass_through.pop(account, True)
         if isinstance(fact, Paid):
             is_payer = account == fact.account
             if is_payer and not has_paid:
-                put_newest(self._passing, account, fact.to in self._net, ACCOUNTS_MAX)
-            elif not is_payer and account not in self._net:
-                put_newest(self._passing, account, False, ACCOUNTS_MAX)
+                put_newest(self._pass_through, account, fact.to in self._net_gains, ACCOUNTS_MAX)
+            elif not is_payer and account not in self._net_gains:
+                put_newest(self._pass_through, account, False, ACCOUNTS_MAX)
 
     # --- reporting ---------------------------------------------------------------------------
 
@@ -282,17 +282,17 @@ class Watch:
         high: tuple[tuple[Kind, Rates, int, int], ...] = (
             ("fails_often", self._failures, AGREEMENTS_MIN, FAIL_FLOOR_PPM),
             ("withholds_bids", self._withheld, BIDS_MIN, WITHHOLD_FLOOR_PPM),
-            ("pays_little", self._answers, ANSWERS_MIN, PAYS_LITTLE_FLOOR_PPM),
+            ("pays_little", self._low_payments, ANSWERS_MIN, PAYS_LITTLE_FLOOR_PPM),
             ("view_changes", self._views, PROOFS_MIN, VIEW_FLOOR_PPM),
         )
         for kind, rates, trials_min, floor_ppm in high:
             for unusual in rates.find_high(trials_min=trials_min, floor_ppm=floor_ppm):
-                yield _make(kind, unusual, is_high=True)
+                yield _make_rate_anomaly(kind, unusual, is_high=True)
         for unusual in self._verdicts.find_low(trials_min=VERDICTS_MIN):
             if unusual.hits == 0:
-                yield _make("never_disagrees", unusual, is_high=False)
+                yield _make_rate_anomaly("never_disagrees", unusual, is_high=False)
         for unusual in self._votes.find_low(trials_min=PROOFS_MIN, share_ppm=VOTES_SHARE_PPM):
-            yield _make("seldom_votes", unusual, is_high=False)
+            yield _make_rate_anomaly("seldom_votes", unusual, is_high=False)
 
     def _list_times(self) -> Iterator[Anomaly]:
         by_capability: dict[bytes, dict[bytes, int]] = {}
@@ -337,11 +337,11 @@ class Watch:
                 yield Anomaly("price_jump", b"", capability, "credits", *figures)
 
     def _list_drains(self, balances: Mapping[bytes, int]) -> Iterator[Anomaly]:
-        for account, (peak_gain, at_ms) in self._most.items():
+        for account, (peak_gain, at_ms) in self._peak_gains.items():
             owned = balances.get(account, 0)
-            if account in self._passing and owned == self._net[account]:
+            if account in self._pass_through and owned == self._net_gains[account]:
                 continue  # the account only passed on a sum that it was given
-            peak = owned + peak_gain - self._net[account]
+            peak = owned + peak_gain - self._net_gains[account]
             low = peak * DRAINED_PPM // PPM
             if peak >= DRAIN_MIN and owned < low:
                 yield Anomaly("drains", account, None, "credits", owned, low, None, 1, at_ms)
@@ -356,7 +356,7 @@ def count_owned(balances: Iterable[tuple[bytes, str, int]]) -> dict[bytes, int]:
     return owned
 
 
-def _make(kind: Kind, unusual: Unusual, *, is_high: bool) -> Anomaly:
+def _make_rate_anomaly(kind: Kind, unusual: Unusual, *, is_high: bool) -> Anomaly:
     observed = unusual.hits * PPM // unusual.trials
     low, high = (None, unusual.usual_ppm) if is_high else (unusual.usual_ppm, None)
     bounds = (observed, low, high, unusual.trials, unusual.since_ms)

@@ -20,7 +20,7 @@ from protocols.agents.quotes import (
     add_check_fee,
     choose_budget,
     choose_mechanism,
-    compute_most,
+    compute_max_cost,
     count_paid,
 )
 from protocols.agents.quotes import fit_budget as fit_budget
@@ -180,7 +180,7 @@ def _follow(rule: Rule, request: Request, way: Way, ways: Sequence[Way]) -> Choi
         raise Unfit(_explain_refusal(state, terms, refused.reason)) from None
     if way.supply and (asks := supply.list_asks(request.input_bytes)):
         price = expect_award(asks, terms, budget)
-    most = compute_most(state, terms, budget)
+    most = compute_max_cost(state, terms, budget)
     expected = _expect_cost(state, terms, budget, price)
     return Choice(rule, way, terms, budget, most, expected, (bad, known))
 
@@ -223,7 +223,7 @@ def _choose_size(
     if budget < least:
         have = f"the budget is {request.budget}" if request.budget == total else f"{free} are free"
         raise Unfit(
-            f"it needs {compute_most(state, terms, least)} credits, likely more, and {have}"
+            f"it needs {compute_max_cost(state, terms, least)} credits, likely more, and {have}"
         )
     return terms, budget
 

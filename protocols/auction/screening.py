@@ -72,7 +72,7 @@ class Evidence:
 
 
 @dataclass(slots=True)
-class _English:
+class _EnglishAuction:
     """An english auction under way: its standing bid, and each bidder's record in it."""
 
     opener: bytes
@@ -87,12 +87,12 @@ class Screening:
     """Collects the statistics. Pass facts to `apply` in log order, and call `list_evidence`."""
 
     def __init__(self) -> None:
-        self._tasks: dict[bytes, bytes] = {}
-        self._english: dict[bytes, _English] = {}
+        self._task_capabilities: dict[bytes, bytes] = {}
+        self._english: dict[bytes, _EnglishAuction] = {}
         self._spreads: dict[tuple[bytes, bytes], deque[Spread]] = {}
         self._winners: dict[tuple[bytes, tuple[bytes, ...]], deque[bytes]] = {}
         self._shills: dict[tuple[bytes, bytes], Shill] = {}
-        self._held: dict[bytes, int] = {}
+        self._auctions_by_opener: dict[bytes, int] = {}
         """The number of english auctions that each account has held."""
         self._edges: dict[tuple[bytes, bytes], Payments] = {}
 
@@ -100,16 +100,18 @@ class Screening:
         """Count a fact that came true at agreed time `time_ms`."""
         match fact:
             case TaskOpened():
-                put_newest(self._tasks, fact.task, fact.capability, OPEN_MAX)
+                put_newest(self._task_capabilities, fact.task, fact.capability, OPEN_MAX)
             case TaskEnded():
-                self._tasks.pop(fact.task, None)
+                self._task_capabilities.pop(fact.task, None)
             case Awarded():
                 prices = {bid.bidder: bid.price for bid in fact.bids}
-                market = self._tasks.get(fact.task)
+                market = self._task_capabilities.get(fact.task)
                 if market is not None:
                     self._count_result(market, fact.winner, prices, forward=False)
             case AuctionBegan() if fact.terms.kind == "english":
-                put_newest(self._english, fact.auction, _English(fact.opener, fact.terms), OPEN_MAX)
+                put_newest(
+                    self._english, fact.auction, _EnglishAuction(fact.opener, fact.terms), OPEN_MAX
+                )
             case BidPlaced():
                 self._count_bid(fact, time_ms)
             case AuctionCancelled():
@@ -176,8 +178,8 @@ class Screening:
         winners = {award.winner for award in fact.awards}
         auction = self._english.pop(fact.auction, None)
         if auction is not None:
-            auction_count = self._held.get(fact.opener, 0) + 1
-            put_newest(self._held, fact.opener, auction_count, PAIRS_MAX)
+            auction_count = self._auctions_by_opener.get(fact.opener, 0) + 1
+            put_newest(self._auctions_by_opener, fact.opener, auction_count, PAIRS_MAX)
         bidders = auction.bidders if auction and auction.bidders else {}
         for bidder, record in bidders.items():
             key = (fact.opener, bidder)
@@ -230,10 +232,10 @@ class Screening:
         auctions_by_bidder: dict[bytes, int] = {}
         for (_, bidder), record in self._shills.items():
             auctions_by_bidder[bidder] = auctions_by_bidder.get(bidder, 0) + record.auctions
-        auction_count = sum(self._held.values())
+        auction_count = sum(self._auctions_by_opener.values())
         evidence = []
         for (seller, bidder), record in sorted(self._shills.items()):
-            offered = auction_count - self._held.get(seller, 0)
+            offered = auction_count - self._auctions_by_opener.get(seller, 0)
             shill = replace(
                 record, others=auctions_by_bidder[bidder] - record.auctions, offered=offered
             )

@@ -113,8 +113,8 @@ def judge(
         return None
     ties = compute_ties(problem, *place)
     better = former is None or order_key(problem, ties, winners) > order_key(problem, ties, former)
-    bound = _bound(problem, candidate.proof)
-    former_bound = _bound(problem, standing.proof)
+    bound = _compute_proven_bound(problem, candidate.proof)
+    former_bound = _compute_proven_bound(problem, standing.proof)
     is_tighter = bound is not None and (former_bound is None or bound < former_bound)
     return Verdict(better, is_tighter)
 
@@ -146,7 +146,7 @@ def resolve(
             problem, ties, winners
         ):
             winners = submitted_winners
-        proven_bound = _bound(problem, submitted.proof)
+        proven_bound = _compute_proven_bound(problem, submitted.proof)
         bound = bound if proven_bound is None else min(bound, proven_bound)
     payments = clearing.price(winners, terms.pricing, Work(work_max))
     awards = []
@@ -158,7 +158,7 @@ def resolve(
     return tuple(awards), compute_gap_ppm(problem.sum_gains(winners), bound)
 
 
-def _bound(problem: Problem, proof: SolutionProof | None) -> int | None:
+def _compute_proven_bound(problem: Problem, proof: SolutionProof | None) -> int | None:
     if proof is None:
         return None
     lots = tuple((priced.lot, priced.price) for priced in proof.lots)

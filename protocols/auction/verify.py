@@ -60,7 +60,7 @@ def verify_auction(fact: AuctionEnded) -> Outcome:
     assert isinstance(outcome, Outcome)  # nothing is left to be submitted
     if outcome != Outcome(fact.awards, fact.gap_ppm):
         raise InvalidResult("other winners or payments follow from these bids")
-    if terms.kind == "dutch" and outcome.awards and fact.bids != _name_price(fact, outcome):
+    if terms.kind == "dutch" and outcome.awards and fact.bids != _make_expected_bids(fact, outcome):
         raise InvalidResult("the price at that time was another one")
     return outcome
 
@@ -82,7 +82,7 @@ def verify_award(fact: Awarded) -> mechanisms.Award:
     return result[0]
 
 
-def _name_price(fact: AuctionEnded, outcome: Outcome) -> tuple[AuctionBid, ...]:
+def _make_expected_bids(fact: AuctionEnded, outcome: Outcome) -> tuple[AuctionBid, ...]:
     """The bids that a dutch auction should have recorded: one, at the price in `outcome`."""
     single = bundles.make_single(outcome.awards[0].price)
     return (msgspec.structs.replace(fact.bids[0], bundles=single),)

@@ -18,8 +18,8 @@ from protocols.briefs.content import (
     TOTAL_BUCKETS,
     Brief,
     BriefedEntry,
-    cut_account,
-    cut_later,
+    extract_account,
+    extract_later_fields,
     list_parties,
 )
 from protocols.briefs.messages import Kind, Subscribed, WantBriefs, split
@@ -41,7 +41,7 @@ WHOLE_POSITIONS, WHOLES_LATER = 16, 2
 same log position when asked. So each member sends a whole brief again at the next WHOLES_LATER
 positions that are multiples of WHOLE_POSITIONS.
 """
-_WORDS = frozenset({BidCommitted, BidRevealed, Progressed})
+_SINGLE_PARTY_FACTS = frozenset({BidCommitted, BidRevealed, Progressed})
 """The log records (facts) that note one party's action, and give other parties nothing new to do.
 """
 
@@ -49,13 +49,13 @@ _WORDS = frozenset({BidCommitted, BidRevealed, Progressed})
 @dataclass(slots=True)
 class _Subscriber:
     after: int
-    heard_ms: int
-    wholes: int = 0
+    renewed_ms: int
+    whole_briefs_left: int = 0
     whole_due_ms: int = 0
 
 
 @dataclass(slots=True)
-class _News:
+class _AccountChanges:
     """What one batch changed for one account."""
 
     operations: list[bytes] = field(default_factory=list)
@@ -72,9 +72,9 @@ class Briefer:
         self._me = me
         self._position = state.position
         self._subscribers: dict[bytes, _Subscriber] = {}
-        self._seekers: set[bytes] = set()
+        self._awaiting_whole: set[bytes] = set()
         """Subscribers that are owed a whole brief."""
-        self._holders: dict[bytes, set[bytes]] = {}
+        self._subscribers_by_task: dict[bytes, set[bytes]] = {}
         """By open task, the subscribers that it concerns."""
         self._buyers: dict[bytes, bytes] = {}
         """By open task, its buyer if that is a subscriber."""
@@ -101,25 +101,25 @@ class Briefer:
         if subscriber is None:
             subscriber = self._subscribers[peer] = _Subscriber(self._position, now_ms)
             for task in self._state.books.tasks.values():
-                self._hold(task.id, {peer}.intersection(list_parties(task)))
-        subscriber.heard_ms = now_ms
+                self._track_task(task.id, {peer}.intersection(list_parties(task)))
+        subscriber.renewed_ms = now_ms
         reply = Subscribed(committee.epoch, subscriber.after, clock_ms, committee=committee.id)
         sends = [Send(peer, reply)]
         if not want.whole:
-            self._seekers.discard(peer)
+            self._awaiting_whole.discard(peer)
         elif now_ms >= subscriber.whole_due_ms:
-            tasks = self._list_held({peer})[peer]
+            tasks = self._list_tasks_by_peer({peer})[peer]
             subscriber.whole_due_ms = now_ms + WHOLE_PAUSE_MS + TASK_PAUSE_MS * len(tasks)
-            subscriber.wholes = WHOLES_LATER
-            self._seekers.add(peer)
-            sends += self._tell(peer, "whole", 0, self._make_brief(peer, head, tasks))
+            subscriber.whole_briefs_left = WHOLES_LATER
+            self._awaiting_whole.add(peer)
+            sends += self._make_sends(peer, "whole", 0, self._make_brief(peer, head, tasks))
         return sends
 
     def expire(self, now_ms: int) -> None:
         for peer, subscriber in list(self._subscribers.items()):
-            if now_ms >= subscriber.heard_ms + SUBSCRIPTION_MS:
+            if now_ms >= subscriber.renewed_ms + SUBSCRIPTION_MS:
                 del self._subscribers[peer]
-                self._seekers.discard(peer)
+                self._awaiting_whole.discard(peer)
 
     def note_batch(
         self, digest: bytes, requests: Sequence[Request], entry: Entry, facts: Sequence[Fact]
@@ -132,19 +132,19 @@ class Briefer:
         self._encoded.clear()
         sends = []
         head = header.hash()
-        for peer, changes in self._collect(requests, entry, facts).items():
+        for peer, changes in self._collect_changes(requests, entry, facts).items():
             part = BriefedEntry(header, digest, tuple(changes.operations), tuple(changes.facts))
             brief = self._make_brief(peer, head, changes.tasks, tuple(sorted(changes.gone)), part)
             subscriber = self._subscribers[peer]
-            sends += self._tell(peer, "brief", subscriber.after, brief)
+            sends += self._make_sends(peer, "brief", subscriber.after, brief)
             subscriber.after = header.position
-        if not self._seekers or header.position % WHOLE_POSITIONS != 0:
+        if not self._awaiting_whole or header.position % WHOLE_POSITIONS != 0:
             return sends
-        for peer, tasks in self._list_held(self._seekers).items():
-            sends += self._tell(peer, "whole", 0, self._make_brief(peer, head, tasks))
-            self._subscribers[peer].wholes -= 1
-            if not self._subscribers[peer].wholes:
-                self._seekers.remove(peer)
+        for peer, tasks in self._list_tasks_by_peer(self._awaiting_whole).items():
+            sends += self._make_sends(peer, "whole", 0, self._make_brief(peer, head, tasks))
+            self._subscribers[peer].whole_briefs_left -= 1
+            if not self._subscribers[peer].whole_briefs_left:
+                self._awaiting_whole.remove(peer)
         return sends
 
     def _move_to(self, position: int, expected: int) -> None:
@@ -152,40 +152,42 @@ class Briefer:
         if position != expected or not self._subscribers:
             for table in (
                 self._subscribers,
-                self._holders,
+                self._subscribers_by_task,
                 self._buyers,
                 self._stages,
                 self._encoded,
             ):
                 table.clear()
-            self._seekers.clear()
+            self._awaiting_whole.clear()
         self._position = position
 
-    def _collect(
+    def _collect_changes(
         self, requests: Sequence[Request], entry: Entry, facts: Sequence[Fact]
-    ) -> dict[bytes, _News]:
+    ) -> dict[bytes, _AccountChanges]:
         books = self._state.books
         subscribers = self._subscribers
-        changes: defaultdict[bytes, _News] = defaultdict(_News)
+        changes: defaultdict[bytes, _AccountChanges] = defaultdict(_AccountChanges)
         subjects = [fact.subject if fact.topic == "task" else None for fact in facts]
         changed_tasks = {
             id_
             for id_, fact in zip(subjects, facts, strict=True)
-            if id_ and type(fact) not in _WORDS
+            if id_ and type(fact) not in _SINGLE_PARTY_FACTS
         }
         for id_, stage in self._stages.items():
             if id_ in books.tasks and books.tasks[id_].stage != stage:
                 changed_tasks.add(id_)
         if any(isinstance(fact, DeadlinesPostponed | TimeCorrected) for fact in facts):
-            changed_tasks.update(self._holders)
-            changes.update((peer, _News()) for peer in subscribers)  # their tabs have moved, too
+            changed_tasks.update(self._subscribers_by_task)
+            changes.update(
+                (peer, _AccountChanges()) for peer in subscribers
+            )  # their tabs have moved, too
         ended = []
         for id_ in changed_tasks:
-            former = self._holders.pop(id_, set())
+            former = self._subscribers_by_task.pop(id_, set())
             task = books.tasks.get(id_)
             self._stages.pop(id_, None)
             parties = subscribers.keys() & list_parties(task) if task else set()
-            self._hold(id_, parties)
+            self._track_task(id_, parties)
             for peer in parties:
                 changes[peer].tasks.add(id_)
             for peer in subscribers.keys() & (former - parties):
@@ -198,7 +200,7 @@ class Briefer:
             concerned = {*list_accounts(fact), self._buyers.get(subject or b"")}
             for peer in subscribers.keys() & concerned:
                 changes[peer].facts.append(item)
-                if subject and peer in self._holders.get(subject, ()):
+                if subject and peer in self._subscribers_by_task.get(subject, ()):
                     changes[peer].tasks.add(subject)
         for id_ in ended:
             self._buyers.pop(id_, None)
@@ -211,20 +213,20 @@ class Briefer:
                 )
         return changes
 
-    def _hold(self, id_: bytes, peers: set[bytes]) -> None:
+    def _track_task(self, id_: bytes, peers: set[bytes]) -> None:
         if not peers:
             return
         task = self._state.books.tasks[id_]
-        self._holders.setdefault(id_, set()).update(peers)
+        self._subscribers_by_task.setdefault(id_, set()).update(peers)
         if task.requester in peers:
             self._buyers[id_] = task.requester
         if task.checking.is_voted:
             self._stages[id_] = task.stage
 
-    def _list_held(self, peers: set[bytes]) -> dict[bytes, list[bytes]]:
+    def _list_tasks_by_peer(self, peers: set[bytes]) -> dict[bytes, list[bytes]]:
         """The tasks that concern each of these subscribers, in one pass for all."""
         tasks_by_peer: dict[bytes, list[bytes]] = {peer: [] for peer in peers}
-        for id_, holders in self._holders.items():
+        for id_, holders in self._subscribers_by_task.items():
             for peer in holders & peers:
                 tasks_by_peer[peer].append(id_)
         return tasks_by_peer
@@ -247,15 +249,15 @@ class Briefer:
             books.position,
             books.time_ms,
             head,
-            cut_account(books, peer),
+            extract_account(books, peer),
             totals=(transit, treasury, burned, minted),
             tasks=tuple((id_, encoded[id_]) for id_ in sorted(tasks)),
             gone=gone,
             entry=entry,
-            later=cut_later(books, peer),
+            later=extract_later_fields(books, peer),
         )
 
-    def _tell(self, peer: bytes, kind: Kind, after: int, brief: Brief) -> list[Send]:
+    def _make_sends(self, peer: bytes, kind: Kind, after: int, brief: Brief) -> list[Send]:
         committee = self._state.committee
         data = brief.encode()
         parts = split(committee.id, kind, committee.epoch, brief.position, after, data)

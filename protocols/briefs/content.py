@@ -123,13 +123,13 @@ class MemberAnswer(_Row, frozen=True):
     items: tuple[bytes, ...]
 
 
-def cut_account(books: Books, key: bytes) -> BriefedAccount:
+def extract_account(books: Books, key: bytes) -> BriefedAccount:
     free, bonded, locked, escrow = (books.stake.get(key, bucket) for bucket in OWN_BUCKETS)
     return BriefedAccount(
         key,
         (free, bonded, locked, escrow),
         books.reputation.score_ppm(key),
-        _cut_agent(books, key),
+        _extract_agent(books, key),
         books.nonces.get(key, 0),
         tuple(books.unbondings.list_of(key)),
         tuple(strike for strike in books.strikes.values() if strike.account == key),
@@ -137,14 +137,14 @@ def cut_account(books: Books, key: bytes) -> BriefedAccount:
     )
 
 
-def cut_later(books: Books, key: bytes) -> BriefedLater:
+def extract_later_fields(books: Books, key: bytes) -> BriefedLater:
     allowances = tuple(allowance for pair, allowance in books.allowances.items() if key in pair)
     return BriefedLater(
         books.rates, books.delegates.get(key), allowances, tuple(books.tabs.list_of(key))
     )
 
 
-def cut_market(books: Books) -> list[BriefedAccount]:
+def extract_market(books: Books) -> list[BriefedAccount]:
     """The accounts of the members and of each capability's largest sellers, sorted by key.
 
     Of an account's balances only its bond (locked credits) is included. The others change with each
@@ -175,7 +175,7 @@ def cut_market(books: Books) -> list[BriefedAccount]:
             key,
             (0, books.get_standing_bond(key), 0, 0),
             books.reputation.score_ppm(key),
-            _cut_agent(books, key),
+            _extract_agent(books, key),
         )
         for key in sorted(chosen.union(books.committee.members))
     ]
@@ -194,7 +194,7 @@ def list_parties(task: Task) -> Iterable[bytes]:
     return (task.requester, *filter(None, [task.executor]), *willing)
 
 
-def _cut_agent(books: Books, key: bytes) -> BriefedAgent | None:
+def _extract_agent(books: Books, key: bytes) -> BriefedAgent | None:
     agent = books.agents.get(key)
     if agent is None:
         return None

@@ -20,10 +20,10 @@ from identity.errors import InvalidSchema
 from protocols import light
 from protocols.briefs.content import Brief, BriefedEntry, HistoryPage, MemberAnswer
 from protocols.briefs.messages import (
-    TOLD_BYTES_MAX,
+    PAYLOAD_BYTES_MAX,
     AskMember,
-    Joiner,
     Question,
+    Reassembler,
     Subscribed,
     TellLight,
     ToLight,
@@ -40,14 +40,14 @@ RETRY_MS = 1_000
 """A light node repeats its request after this time. It also waits this long for other members to
 confirm a brief before it asks them.
 """
-WAITING_BYTES_MAX = 2 * TOLD_BYTES_MAX
+WAITING_BYTES_MAX = 2 * PAYLOAD_BYTES_MAX
 """The most bytes of one member's briefs that are kept until other members confirm them. Beyond
 that, the oldest are dropped.
 """
 WHOLES_KEPT_MAX = 3
 MISSED_BYTES_MAX = 64 * 1024 * 1024
 """The most bytes of missed log entries to fetch. Beyond that, the node's history has a gap."""
-_BRIEF_BYTES_LEAST = 256
+_BRIEF_OVERHEAD_BYTES = 256
 
 
 class Update(NamedTuple):
@@ -64,7 +64,7 @@ class Update(NamedTuple):
         return self.brief.entry is None
 
 
-class _Told(NamedTuple):
+class _ReceivedBrief(NamedTuple):
     after: int
     epoch: int
     position: int
@@ -73,21 +73,23 @@ class _Told(NamedTuple):
 
 @dataclass(slots=True)
 class _Peer:
-    joiner: Joiner = field(default_factory=Joiner)
-    briefs: deque[_Told] = field(default_factory=deque)
+    joiner: Reassembler = field(default_factory=Reassembler)
+    briefs: deque[_ReceivedBrief] = field(default_factory=deque)
     size: int = 0
-    wholes: deque[_Told] = field(default_factory=lambda: deque(maxlen=WHOLES_KEPT_MAX))
+    whole_briefs: deque[_ReceivedBrief] = field(
+        default_factory=lambda: deque(maxlen=WHOLES_KEPT_MAX)
+    )
     after: int = 0
     ends_due_ms: int = 0
 
-    def put(self, received: _Told) -> None:
+    def put(self, received: _ReceivedBrief) -> None:
         self.briefs.append(received)
-        self.size += _BRIEF_BYTES_LEAST + len(received.data)
+        self.size += _BRIEF_OVERHEAD_BYTES + len(received.data)
         while self.size > WAITING_BYTES_MAX:
-            self.drop()
+            self.drop_oldest()
 
-    def drop(self) -> None:
-        self.size -= _BRIEF_BYTES_LEAST + len(self.briefs.popleft().data)
+    def drop_oldest(self) -> None:
+        self.size -= _BRIEF_OVERHEAD_BYTES + len(self.briefs.popleft().data)
 
 
 @dataclass(slots=True)
@@ -127,7 +129,7 @@ class Follower:
         self._polls: dict[int, Poll] = {}
         self._ends_asked: set[int] = set()
         self._fetch: _Fetch | None = None
-        self._number = self._renew_ms = 0
+        self._query_number = self._renew_ms = 0
         self._ahead_since_ms: int | None = None
 
     def list_members(self) -> list[bytes]:
@@ -142,7 +144,7 @@ class Follower:
         if is_up:
             self._peers[peer] = _Peer()
         elif len(self.list_members()) <= self.committee.f:
-            self._seek(now_ms)
+            self._start_seeking(now_ms)
         self._renew(now_ms)
 
     def on_timer(self, now_ms: int) -> None:
@@ -154,7 +156,7 @@ class Follower:
                 del self._polls[number]
                 self._ends_asked.discard(number)
         if self._fetch is not None:
-            self._go_on_fetching(self._fetch, now_ms)
+            self._continue_fetch(self._fetch, now_ms)
         if self.is_following:
             self._watch(now_ms)
         if now_ms >= self._renew_ms:
@@ -168,11 +170,11 @@ class Follower:
         if message.epoch > self.committee.epoch and now_ms >= peer.ends_due_ms:
             peer.ends_due_ms = now_ms + RETRY_MS
             self.ask("ends", now_ms, after=self.committee.epoch, peer=key)
-            self._ends_asked.add(self._number)
+            self._ends_asked.add(self._query_number)
         if isinstance(message, Subscribed):
             peer.after = message.after
         elif (data := peer.joiner.add(message)) is not None:
-            self._take(key, message, data, now_ms)
+            self._handle_assembled(key, message, data, now_ms)
 
     def ask(
         self,
@@ -186,38 +188,38 @@ class Follower:
         """Send a query to the connected members, of whom f+1 must agree. With `peer`, ask only that
         peer; this is for answers that carry their own proof.
         """
-        self._number += 1
+        self._query_number += 1
         asked = [peer] if peer else self.list_members()
         needed = 1 if peer else self.committee.f + 1
-        poll = self._polls[self._number] = Poll(asked, needed, now_ms + ANSWER_MS_MAX)
+        poll = self._polls[self._query_number] = Poll(asked, needed, now_ms + ANSWER_MS_MAX)
         if len(asked) < needed:
             poll.close()
             return poll
-        fields = (self._number, question, subject, after, until)
+        fields = (self._query_number, question, subject, after, until)
         self.sends += [Send(key, AskMember(*fields, committee=self.committee.id)) for key in asked]
         return poll
 
-    def _take(self, key: bytes, message: TellLight, data: bytes, now_ms: int) -> None:
-        received = _Told(message.after, message.epoch, message.number, data)
+    def _handle_assembled(self, key: bytes, message: TellLight, data: bytes, now_ms: int) -> None:
+        received = _ReceivedBrief(message.after, message.epoch, message.number, data)
         if message.kind == "answer":
-            self._take_answer(key, message.number, data, now_ms)
+            self._handle_answer(key, message.number, data, now_ms)
         elif message.kind == "brief":
             self._peers[key].put(received)
             self._advance()
         elif not self.is_following and self._fetch is None:
-            self._peers[key].wholes.append(received)
-            self._find_whole(received, now_ms)
+            self._peers[key].whole_briefs.append(received)
+            self._check_whole_quorum(received, now_ms)
 
-    def _take_answer(self, key: bytes, number: int, data: bytes, now_ms: int) -> None:
+    def _handle_answer(self, key: bytes, number: int, data: bytes, now_ms: int) -> None:
         poll = self._polls.get(number)
         if poll is None or poll.is_over or key not in poll.asked:
             return
-        items = schema.decode(data, MemberAnswer, size_max=TOLD_BYTES_MAX).items
+        items = schema.decode(data, MemberAnswer, size_max=PAYLOAD_BYTES_MAX).items
         poll.hear(key, items)
         if number in self._ends_asked:
             self._follow_ends(items, now_ms)
         elif self._fetch is not None and poll is self._fetch.poll and poll.items is not None:
-            self._go_on_fetching(self._fetch, now_ms)
+            self._continue_fetch(self._fetch, now_ms)
 
     def _follow_ends(self, items: Iterable[bytes], now_ms: int) -> None:
         for item in items:
@@ -227,10 +229,10 @@ class Follower:
                 self.ends.append(end)
                 self._renew_ms = now_ms
                 if not self.is_following or self.committee.semantics > SUPPORTED:
-                    self._seek(now_ms)
+                    self._start_seeking(now_ms)
         self._advance()  # remaining members kept sending briefs, so continue with those
 
-    def _seek(self, now_ms: int) -> None:
+    def _start_seeking(self, now_ms: int) -> None:
         self.is_following = False
         self._fetch = None
         self._renew_ms = now_ms
@@ -246,17 +248,20 @@ class Follower:
             want = WantBriefs(is_seeking, self.position, self.head, committee=self.committee.id)
             self.sends += [Send(peer, want) for peer in chosen]
 
-    def _find_whole(self, received: _Told, now_ms: int) -> None:
+    def _check_whole_quorum(self, received: _ReceivedBrief, now_ms: int) -> None:
         members = [self._peers[key] for key in self.list_members()]
         is_new = received.epoch == self.committee.epoch and received.position >= self.position
-        if is_new and sum(received in member.wholes for member in members) >= self.committee.q:
+        if (
+            is_new
+            and sum(received in member.whole_briefs for member in members) >= self.committee.q
+        ):
             self._fetch = _Fetch(self._decode(received), self.position)
             for peer in self._peers.values():
-                peer.wholes.clear()
+                peer.whole_briefs.clear()
             self._renew(now_ms)
-            self._go_on_fetching(self._fetch, now_ms)
+            self._continue_fetch(self._fetch, now_ms)
 
-    def _go_on_fetching(self, fetch: _Fetch, now_ms: int) -> None:
+    def _continue_fetch(self, fetch: _Fetch, now_ms: int) -> None:
         """Fetch the next page of missed entries, or begin to follow once all have arrived. A new
         node fetches no history, so it starts at once however long the log is.
         """
@@ -265,7 +270,7 @@ class Follower:
         if poll is not None and not poll.is_over:
             return
         if poll is not None and poll.items:
-            page = schema.decode(poll.items[0], HistoryPage, size_max=TOLD_BYTES_MAX)
+            page = schema.decode(poll.items[0], HistoryPage, size_max=PAYLOAD_BYTES_MAX)
             fetch.entries += page.entries
             facts = (decode_fact(item) for entry in page.entries for item in entry.facts)
             self._tasks.update(fact.task for fact in facts if isinstance(fact, TaskOpened))
@@ -278,7 +283,7 @@ class Follower:
             return
         gap = (self.position + 1, target) if fetch.until < target else None
         self._tasks.clear()
-        self._believe(Update(fetch.brief, () if gap else tuple(fetch.entries), gap))
+        self._accept_update(Update(fetch.brief, () if gap else tuple(fetch.entries), gap))
         self.is_following = True
         self._fetch = None
         self._advance()
@@ -287,10 +292,10 @@ class Follower:
         """Accept each next brief on which f+1 members agree, if they skipped none before it."""
         members = [self._peers[key] for key in self.list_members()]
         while self.is_following:
-            votes: Counter[_Told] = Counter()
+            votes: Counter[_ReceivedBrief] = Counter()
             for member in members:
                 while member.briefs and member.briefs[0].position <= self.position:
-                    member.drop()
+                    member.drop_oldest()
                 if member.briefs and member.briefs[0].after <= self.position:
                     votes[member.briefs[0]._replace(after=0)] += 1
             agreed = next(
@@ -299,15 +304,15 @@ class Follower:
             if agreed is None or agreed.epoch != self.committee.epoch:
                 return
             brief = self._decode(agreed)
-            self._believe(Update(brief, (brief.entry,) if brief.entry else ()))
+            self._accept_update(Update(brief, (brief.entry,) if brief.entry else ()))
 
-    def _decode(self, received: _Told) -> Brief:
-        brief = schema.decode(received.data, Brief, size_max=TOLD_BYTES_MAX)
+    def _decode(self, received: _ReceivedBrief) -> Brief:
+        brief = schema.decode(received.data, Brief, size_max=PAYLOAD_BYTES_MAX)
         if (brief.position, brief.account.key) != (received.position, self._me):
             raise InvalidSchema("a brief of another position or account")
         return brief
 
-    def _believe(self, update: Update) -> None:
+    def _accept_update(self, update: Update) -> None:
         brief = update.brief
         self.position = brief.position
         self.head = brief.head
@@ -330,4 +335,4 @@ class Follower:
             self._ahead_since_ms = now_ms
             self._renew_ms = now_ms
             if len(ahead) > self.committee.f:
-                self._seek(now_ms)
+                self._start_seeking(now_ms)

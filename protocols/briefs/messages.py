@@ -16,7 +16,7 @@ FEATURE = "briefs"
 """The last part of the protocol id by which a peer shows that it takes these messages."""
 PART_BYTES_MAX = 256 * 1024
 PARTS_MAX = 60
-TOLD_BYTES_MAX = PARTS_MAX * PART_BYTES_MAX
+PAYLOAD_BYTES_MAX = PARTS_MAX * PART_BYTES_MAX
 SUBJECT_BYTES_MAX = 512 * 1024
 
 Question = Literal["ends", "history", "market", "account", "checked", "proof", "polls"]
@@ -83,7 +83,7 @@ ToLight = Subscribed | TellLight
 def split(
     committee: bytes, kind: Kind, epoch: int, number: int, after: int, data: bytes
 ) -> Iterator[TellLight]:
-    """The messages that carry `data`; none if it is longer than TOLD_BYTES_MAX."""
+    """The messages that carry `data`; none if it is longer than PAYLOAD_BYTES_MAX."""
     count = max(1, -(-len(data) // PART_BYTES_MAX))
     if count > PARTS_MAX:
         return
@@ -93,7 +93,7 @@ def split(
         yield TellLight(kind, epoch, number, after, part, left, piece, committee=committee)
 
 
-class Joiner:
+class Reassembler:
     """Reassembles one peer's messages. Incomplete ones are dropped: frames may get lost."""
 
     def __init__(self) -> None:

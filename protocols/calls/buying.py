@@ -32,7 +32,7 @@ class Tab:
         self.has_answered = False
         """Whether the seller has sent any output yet. Until then, only one call is prepaid."""
         self._reserved: dict[int, int] = {}
-        self._reserved_sum = self._next = 0
+        self._reserved_sum = self._last_call_number = 0
 
     @property
     def unspent(self) -> int:
@@ -96,10 +96,10 @@ class Tab:
 
     def open(self, price_max: int) -> int:
         """Reserve `price_max` for a call that `covers` has allowed, and return its number."""
-        self._next += 1
-        self._reserved[self._next] = price_max
+        self._last_call_number += 1
+        self._reserved[self._last_call_number] = price_max
         self._reserved_sum += price_max
-        return self._next
+        return self._last_call_number
 
     def resize(self, call: int, price_max: int) -> None:
         """Change a call's reservation to `price_max`."""
@@ -125,7 +125,7 @@ def check_bill(bill: Bill, rates: Rates, meter: ByteMeter, paid: int = 0) -> int
     if meter.limit(*units) != units:
         raise InvalidSchema(f"it billed {units}, and the bytes allow {meter.limit(*units)}")
     charged = bill.charged or 0
-    _check_not_twice(charged, paid)
+    _check_not_billed_twice(charged, paid)
     return max(0, rates.compute_price(*units) - (bill.discount or 0) - charged)
 
 
@@ -134,14 +134,14 @@ def check_charge(charge: Charge, rates: Rates, meter: ByteMeter, paid: int) -> N
     inputs, run_ms = meter.limit(meter.inputs_max, charge.run_ms)
     if not meter.is_timed or run_ms != charge.run_ms:
         raise InvalidSchema(f"it billed {charge.run_ms} ms, and the clock allows {run_ms}")
-    _check_not_twice(charge.charged, paid)
+    _check_not_billed_twice(charge.charged, paid)
     if charge.price > max(0, rates.compute_price(inputs, run_ms) - charge.charged):
         raise InvalidSchema(f"it billed more than the price of {run_ms} ms")
 
 
 def check_answer_charge(charge: Charge, rates: Rates, meter: ByteMeter, paid: int) -> None:
     """Raise InvalidBytes if a charge bills more of a model's output than has arrived."""
-    _check_not_twice(charge.charged, paid)
+    _check_not_billed_twice(charge.charged, paid)
     outputs = meter.limit(0, meter.outputs_max)[1] if _is_streamed(meter) else 0
     if paid + charge.price > rates.per_output * outputs:
         raise InvalidSchema(f"it billed more than the price of {outputs} tokens")
@@ -159,6 +159,6 @@ def _is_streamed(meter: ByteMeter) -> bool:
     return isinstance(meter, TokenMeter) and meter.is_streamed
 
 
-def _check_not_twice(charged: int, paid: int) -> None:
+def _check_not_billed_twice(charged: int, paid: int) -> None:
     if charged < paid:
         raise InvalidSchema(f"it deducted {charged} for earlier bills, and {paid} were paid")

@@ -16,7 +16,7 @@ _FORGIVEN_PARTS = 10
 _BUYERS_MAX = 4_096
 
 
-def find_least(meter: TokenMeter, context: int) -> Limits:
+def find_lowest_limits(meter: TokenMeter, context: int) -> Limits:
     """The lowest limits that a call may have. `context` is the model's context length, or 0."""
     if meter.path == "tokenize":  # it is free
         return Limits(0, 0)
@@ -26,22 +26,22 @@ def find_least(meter: TokenMeter, context: int) -> Limits:
 
 def fit_limits(meter: TokenMeter, rates: Rates, context: int, budget: int) -> Limits:
     """The token limits for a call: as many tokens as the call could use, or fewer if `budget` (in
-    millionths of a credit) does not pay for them. Never less than `find_least`.
+    millionths of a credit) does not pay for them. Never less than `find_lowest_limits`.
     """
     inputs_max = min(meter.bound_inputs(context), meter.inputs_max)
     outputs_max = meter.outputs_max
     if context:
         longest = max(context, OUTPUT_TOKENS_USUAL)
         outputs_max = min(outputs_max, longest * meter.asked.count_choices())
-    minimum = find_least(meter, context)
+    minimum = find_lowest_limits(meter, context)
     spare = budget - rates.compute_price(minimum.inputs, minimum.outputs)
     if spare < 0:
         return minimum
     # Input and output each get half of the spare credits, plus what the other does not need.
     for_outputs = min(spare // 2, rates.per_output * (outputs_max - minimum.outputs))
-    inputs = _raise(minimum.inputs, inputs_max, spare - for_outputs, rates.per_input)
+    inputs = _raise_limit(minimum.inputs, inputs_max, spare - for_outputs, rates.per_input)
     spare -= rates.per_input * (inputs - minimum.inputs)
-    return Limits(inputs, _raise(minimum.outputs, outputs_max, spare, rates.per_output))
+    return Limits(inputs, _raise_limit(minimum.outputs, outputs_max, spare, rates.per_output))
 
 
 def plan_ahead(outputs: int, outputs_max: int) -> int:
@@ -54,12 +54,12 @@ def plan_growth(meter: TokenMeter, rates: Rates, context: int, budget: int) -> t
     """The limits and the first ceiling of an answer whose payment grows. The limits hold all that
     the request allows. The ceiling pays for the likely input and the beginning of the output."""
     limits = Limits(meter.bound_inputs(context), meter.asked.bound_outputs())
-    minimum = find_least(meter, context)
+    minimum = find_lowest_limits(meter, context)
     wanted = rates.compute_price(minimum.inputs, plan_ahead(0, limits.outputs))
     return limits, max(min(wanted, budget), rates.compute_price(minimum.inputs, minimum.outputs))
 
 
-def _raise(minimum: int, maximum: int, spare: int, rate: int) -> int:
+def _raise_limit(minimum: int, maximum: int, spare: int, rate: int) -> int:
     return min(maximum, minimum + spare // rate) if rate else maximum
 
 

@@ -94,9 +94,9 @@ class ByteMeter:
         self.size += len(piece)
         if self.size > BODY_BYTES_MAX:
             raise InvalidSchema(f"expected at most {BODY_BYTES_MAX} bytes of output, got more")
-        return self._take(piece)
+        return self._count_output(piece)
 
-    def _take(self, piece: bytes) -> list[bytes]:
+    def _count_output(self, piece: bytes) -> list[bytes]:
         self.outputs_seen = self.size
         return [piece]
 
@@ -181,10 +181,10 @@ class _Event(msgspec.Struct, frozen=True):
     choices: list[Choice] | None = None
 
 
-_ASKED = msgspec.json.Decoder(Asked)
-_EVENT = msgspec.json.Decoder(_Event)
-_MESSAGE_LINE = msgspec.json.Decoder(MessageLine)
-_RANKED = msgspec.json.Decoder(_Ranked)
+_REQUEST_DECODER = msgspec.json.Decoder(Asked)
+_EVENT_DECODER = msgspec.json.Decoder(_Event)
+_MESSAGE_LINE_DECODER = msgspec.json.Decoder(MessageLine)
+_RERANK_DECODER = msgspec.json.Decoder(_Ranked)
 
 
 def join_request(path: Path, body: bytes) -> bytes:
@@ -203,24 +203,24 @@ class TokenMeter(ByteMeter):
         if not paths:
             raise InvalidSchema(f"expected one of {', '.join(PATHS)} on the first line")
         self.path = paths[0]
-        self.asked: Asked = decode_request(_ASKED, self.body)
+        self.asked: Asked = decode_request(_REQUEST_DECODER, self.body)
         if 0 in (self.asked.max_tokens, self.asked.max_completion_tokens):
             raise InvalidSchema("expected a limit of at least 1 token, got 0")
         choices = self.asked.count_choices() if self.path in _ANSWERED_PATHS else 0
         self.is_streamed = bool(self.asked.stream and choices)
         sizes = (match.end() - match.start() for match in PICTURE.finditer(self.body))
         uncounted = sum(max(0, size - PICTURE_TOKENS) for size in sizes)
-        self._repeated = 0
+        self._rerank_bytes = 0
         """The extra input of a rerank request: its query and template, once for each document."""
         if self.path == "rerank":
-            ranked: _Ranked = decode_request(_RANKED, self.body)
-            self._repeated = len(ranked.documents) * (len(ranked.query) + 2 * TEMPLATE_TOKENS)
-        self.inputs_possible = len(self.body) - uncounted + self._repeated + TEMPLATE_TOKENS
+            ranked: _Ranked = decode_request(_RERANK_DECODER, self.body)
+            self._rerank_bytes = len(ranked.documents) * (len(ranked.query) + 2 * TEMPLATE_TOKENS)
+        self.inputs_possible = len(self.body) - uncounted + self._rerank_bytes + TEMPLATE_TOKENS
         """The most tokens that the request's bytes can have, whatever the buyer's limits."""
         self.inputs_max = 0 if self.path == "tokenize" else self.inputs_possible
         self.outputs_max = choices * (self.asked.get_limit() or OUTPUT_TOKENS_USUAL)
-        self._frames = FRAME_TOKENS * choices
-        self._begun: list[bytes] = []
+        self._frame_tokens = FRAME_TOKENS * choices
+        self._partial_line: list[bytes] = []
         self._has_line = False
         self.finished = 0
         """The number of answers that have ended. A server may give fewer than were asked for."""
@@ -233,14 +233,14 @@ class TokenMeter(ByteMeter):
 
     def estimate_inputs(self, context: int = 0) -> int:
         """Estimate the input's tokens. `context` is the model's context length, or 0 if unknown."""
-        text = len(self.body) - sum(self._media_sizes) + self._repeated
+        text = len(self.body) - sum(self._media_sizes) + self._rerank_bytes
         likely = text // BYTES_PER_TOKEN + MEDIA_TOKENS * len(self._media_sizes)
         return min(likely, self.bound_inputs(context))
 
     def bound_inputs(self, context: int) -> int:
         """The most tokens that an honest server counts in the input. A file has far fewer tokens
         than bytes, and a prompt has no more than the context."""
-        bound = len(self.body) + self._repeated + TEMPLATE_TOKENS
+        bound = len(self.body) + self._rerank_bytes + TEMPLATE_TOKENS
         for size in self._media_sizes:
             bound -= max(0, size - PICTURE_TOKENS - size // _MEDIA_BYTES_PER_TOKEN)
         if context and self.path in _ANSWERED_PATHS:
@@ -263,15 +263,15 @@ class TokenMeter(ByteMeter):
     def limit(self, inputs: int, outputs: int) -> tuple[int, int]:
         return super().limit(inputs if self._has_line else 0, outputs)
 
-    def _take(self, piece: bytes) -> list[bytes]:
+    def _count_output(self, piece: bytes) -> list[bytes]:
         *lines, rest = piece.split(b"\n")
         if not self.is_streamed and len(lines) + self._has_line > 1:
             raise InvalidSchema("expected one line, since the answer is not streamed")
         if lines:
-            lines[0] = b"".join([*self._begun, lines[0]])
-            self._begun = []
+            lines[0] = b"".join([*self._partial_line, lines[0]])
+            self._partial_line = []
             self._has_line = True
-        self._begun.append(rest)
+        self._partial_line.append(rest)
         for line in lines:
             if b"\r" in line:
                 raise InvalidSchema("expected lines without a carriage return")
@@ -286,7 +286,7 @@ class TokenMeter(ByteMeter):
                 self.finished += message.is_last
                 size = measure_message_line(message)
             if size:
-                self.outputs_seen += size + (0 if self.texts else self._frames)
+                self.outputs_seen += size + (0 if self.texts else self._frame_tokens)
                 self.texts += 1
         return lines
 
@@ -300,12 +300,12 @@ def decode_request(decoder: "msgspec.json.Decoder[Any]", body: bytes) -> Any:
 
 def read_choices(line: bytes) -> list[Choice]:
     """The choices in one line of a model's output. Raises InvalidSchema."""
-    return _decode(_EVENT, line, 4 * BRACKETS_MAX).choices or []
+    return _decode(_EVENT_DECODER, line, 4 * BRACKETS_MAX).choices or []
 
 
 def read_message_line(line: bytes) -> MessageLine:
     """Read one line of the answer to a request of Anthropic's API. Raises InvalidSchema."""
-    message: MessageLine = _decode(_MESSAGE_LINE, line, 4 * BRACKETS_MAX)
+    message: MessageLine = _decode(_MESSAGE_LINE_DECODER, line, 4 * BRACKETS_MAX)
     return message
 
 

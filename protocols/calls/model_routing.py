@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from crdt.reputation import PPM
 from protocols.calls.messages import ModelLoad
-from protocols.calls.routing import MEMORY_MS, SPREAD_FACTOR, Record
+from protocols.calls.routing import MEMORY_MS, SPREAD_FACTOR, SellerRecord
 
 OVERHEAD_TOKENS = 256
 """A server's fixed time for a request counts as that of so many tokens of input."""
@@ -27,7 +27,7 @@ _PREFERENCE = 2
 class Candidate:
     """A server that could take the request. The owner's has no `price`."""
 
-    record: Record
+    record: SellerRecord
     load: ModelLoad
     price: int | None
     earlier: int = 0
@@ -48,10 +48,10 @@ class Demand:
     inputs: int
     outputs: int
     waited_ms: int = 0
-    familiar: bytes | None = None
+    previous_server: bytes | None = None
 
 
-def read_load(record: Record, inputs: int, now_ms: int) -> ModelLoad:
+def read_load(record: SellerRecord, inputs: int, now_ms: int) -> ModelLoad:
     """A seller's load. Earlier releases state none, so the buyer's own measurement stands in."""
     if record.quote is not None and record.quote.load:
         return record.quote.load
@@ -70,7 +70,7 @@ def list_unpaused(candidates: Sequence[Candidate], now_ms: int) -> list[Candidat
 
 def choose_server(
     candidates: Sequence[Candidate], demand: Demand, now_ms: int
-) -> tuple[Record, bool]:
+) -> tuple[SellerRecord, bool]:
     """The best server, and whether the request goes there now or waits for a change of load."""
     available = list_unpaused(candidates, now_ms)
     best = min(available, key=lambda server: _rank(server, available, demand, now_ms))
@@ -81,25 +81,27 @@ def choose_server(
     is_overdue = demand.waited_ms >= wait_ms_max and all(
         server.count_ahead() for server in available
     )
-    is_unrivalled = all(server is best or _is_far_dearer(server, best) for server in available)
+    is_unrivalled = all(server is best or _costs_far_more(server, best) for server in available)
     may_queue = (is_overdue or is_unrivalled) and not best.earlier
     return best.record, may_queue or not best.count_ahead()
 
 
-def _is_far_dearer(one: Candidate, other: Candidate) -> bool:
+def _costs_far_more(one: Candidate, other: Candidate) -> bool:
     return other.price is not None and (one.price or 0) > SPREAD_FACTOR * other.price
 
 
 def _rank(candidate: Candidate, rivals: Sequence[Candidate], demand: Demand, now_ms: int) -> int:
     """The expected finish, weighted by price; lower is better."""
-    is_cached = candidate.record.seller == demand.familiar
+    is_cached = candidate.record.seller == demand.previous_server
     markup_ppm = _compute_markup(candidate, rivals, now_ms)
     if is_cached and markup_ppm <= SPREAD_FACTOR * PPM:
         markup_ppm = min(markup_ppm, PPM) // _PREFERENCE
     inputs = demand.inputs // _UNCACHED_PARTS if is_cached else demand.inputs
     # An unmeasured server counts as the fastest, so that it gets measured.
-    input_us = candidate.load.input_us or _find_least([server.load.input_us for server in rivals])
-    output_us = candidate.load.output_us or _find_least(
+    input_us = candidate.load.input_us or _find_lowest_measured(
+        [server.load.input_us for server in rivals]
+    )
+    output_us = candidate.load.output_us or _find_lowest_measured(
         [server.load.output_us for server in rivals]
     )
     outputs = min(demand.outputs, _estimate_outputs(rivals))
@@ -126,5 +128,5 @@ def _compute_markup(candidate: Candidate, rivals: Sequence[Candidate], now_ms: i
     return PPM * candidate.record.weigh(candidate.price, now_ms) // lowest
 
 
-def _find_least(measured: Sequence[int]) -> int:
+def _find_lowest_measured(measured: Sequence[int]) -> int:
     return min(filter(None, measured), default=0)

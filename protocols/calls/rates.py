@@ -34,7 +34,7 @@ class Rates(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=
         )
 
 
-def compute_most(rates: Rates, meter: ByteMeter) -> int:
+def compute_max_price(rates: Rates, meter: ByteMeter) -> int:
     """The highest price of a call."""
     return rates.compute_price(meter.inputs_max, meter.outputs_max)
 

@@ -27,7 +27,7 @@ FEES_MIN = 20
 """Except for a renewal, a payment is at least this many times the fee of an operation."""
 
 
-class Held(NamedTuple):
+class TabBalance(NamedTuple):
     """One of the buyer's tabs: its unspent credits, and the time that is left of its term."""
 
     unspent: int
@@ -43,7 +43,7 @@ class Funds(NamedTuple):
 
 
 def plan_reserves(
-    recent: Sequence[bytes], tabs: Mapping[bytes, Held], funds: Funds
+    recent: Sequence[bytes], tabs: Mapping[bytes, TabBalance], funds: Funds
 ) -> dict[bytes, int]:
     """The credits to add now to each seller's tab.
 
@@ -75,7 +75,7 @@ def plan_reserves(
     return plan
 
 
-def _choose_credits(tab: Held | None, share: int, available: int, payment_min: int) -> int:
+def _choose_credits(tab: TabBalance | None, share: int, available: int, payment_min: int) -> int:
     """The credits to add to one tab, or 0.
 
     Cover cannot be taken out of a tab. So a tab that holds much more than its share is not renewed:

@@ -27,7 +27,7 @@ score is lower than a new key's, so dropping a key gains nothing."""
 
 
 @dataclass(slots=True)
-class Record:
+class SellerRecord:
     """A buyer's experience with one seller of one capability or model."""
 
     seller: bytes
@@ -124,8 +124,8 @@ def limit_second_price(first: int) -> int:
 
 
 def choose(
-    priced: Sequence[tuple[Record, int]], now_ms: int, familiar: bytes | None = None
-) -> Record | None:
+    priced: Sequence[tuple[SellerRecord, int]], now_ms: int, familiar: bytes | None = None
+) -> SellerRecord | None:
     """Choose the seller for a call from (record, price) pairs. None means that no suitable seller
     is free, and the caller should wait for a call to end.
 
@@ -146,7 +146,7 @@ def choose(
         default=0,
     )
 
-    def rank(record: Record, price: int) -> int:
+    def rank(record: SellerRecord, price: int) -> int:
         is_known = record.under_way or now_ms < record.measured_ms + MEMORY_MS
         latency_us = record.first_byte_us if is_known and record.first_byte_us else fastest
         return record.rank(price, now_ms) * (FIRST_BYTE_US_FLOOR + latency_us)

@@ -48,7 +48,7 @@ from protocols.economy.seat_model import Seating
 from protocols.economy.sellers import Seller, Sellers, Status, make_seller
 from protocols.economy.stages import Stages
 from protocols.economy.tabs.store import HeldTabs
-from protocols.economy.task_terms import compute_lease_ms, widen
+from protocols.economy.task_terms import compute_lease_ms, drop_seller_filters
 from protocols.economy.unbondings import Unbondings
 from protocols.genesis import Founding, Parameters
 from protocols.named_rules import Rules, get_rules
@@ -149,10 +149,10 @@ class Books(Stages):
         self.variables: dict[bytes, Variable] = {}
         """The coordination variables by id, in the order they were opened; see `variables.py`."""
         self.tabs = HeldTabs()
-        self._begin_decisions()
-        self._begin_indexes()
+        self._init_governance()
+        self._init_indexes()
 
-    def _begin_decisions(self) -> None:
+    def _init_governance(self) -> None:
         self.polls: dict[bytes, Poll] = {}
         """The open polls by id, in the order they were opened."""
         self.delegates: dict[bytes, bytes] = {}
@@ -167,7 +167,7 @@ class Books(Stages):
         self.excuses: dict[bytes, int] = {}
         """For each account, how many refused answers are free; see `lateness.py`."""
 
-    def _begin_indexes(self) -> None:
+    def _init_indexes(self) -> None:
         """Set up the indexes, which derive from sellers and tasks and are not encoded."""
         self.facts: list[Fact] = []
         self._fee: Move | None = None
@@ -178,7 +178,7 @@ class Books(Stages):
         self._unsorted: set[bytes] = set()
         """Capabilities whose entry in `_offering` is not in the order of its keys."""
         self._sellers, self._ascending = Sellers(), Ascending()
-        self._shelved: dict[bytes, list[tuple[Seller, Status]]] = {}
+        self._index_entries: dict[bytes, list[tuple[Seller, Status]]] = {}
         """Each seller's entries in `_sellers`."""
         self.roll = Roll()
         """A delayed copy of the index of sellers, from which bidders are drawn (`roll.py`). It is
@@ -186,7 +186,7 @@ class Books(Stages):
         is part of the encoded state, as differences from the present sellers."""
         self._invited: dict[bytes, dict[int, Task]] = {}
         """By seller, the open auctions that invited it."""
-        self._auctioned: dict[int, tuple[tuple[bytes, ...], tuple[bytes, ...]]] = {}
+        self._auction_sellers: dict[int, tuple[tuple[bytes, ...], tuple[bytes, ...]]] = {}
         """By open auction's number: the invited sellers, and those whose capacity it reserves."""
         self._claims: dict[bytes, dict[bytes, int]] = {}
         """By seller and capability, the reserved capacity in `CLAIM_PARTS`."""
@@ -237,7 +237,7 @@ class Books(Stages):
             if committee.rules.compact_state and not self.rules.compact_state:
                 self.reputation.forget_counted()
                 for key in self.agents:  # the roll treats all sellers as new
-                    self._unshelve(key)
+                    self._unindex_seller(key)
                 self._changed.update(self.agents)
         self.committee = committee
         self.epochs = [*self.epochs, committee][-EPOCHS_KEPT_MAX:]
@@ -317,7 +317,7 @@ class Books(Stages):
         for capability in agent.capabilities:
             self._offering.setdefault(capability.id, {})[key] = capability.verification
             self._unsorted.add(capability.id)
-        self._unshelve(key)
+        self._unindex_seller(key)
         self.note_change(key)
 
     def list_agents(self) -> list[bytes]:
@@ -334,38 +334,38 @@ class Books(Stages):
     def get_sellers(self) -> Sellers:
         """The index of eligible sellers, brought up to date."""
         while self._changed:
-            self._shelve(self._changed.pop())
+            self._reindex_seller(self._changed.pop())
         return self._sellers
 
     def find_free(self, key: bytes, capability: bytes) -> Seller | None:
         """The seller's present offer of the capability, if it has unreserved capacity for it."""
         self.get_sellers()
-        for seller, status in self._shelved.get(key, ()):
+        for seller, status in self._index_entries.get(key, ()):
             if status == "free" and seller.offered.id == capability:
                 return seller
         return None
 
-    def _shelve(self, key: bytes) -> None:
+    def _reindex_seller(self, key: bytes) -> None:
         agent = self.agents.get(key)
         bond = self.get_standing_bond(key)
         if agent is None or agent.banned or bond < self.parameters.bond_min:
-            self._unshelve(key)
+            self._unindex_seller(key)
             if agent is not None:
-                self._enrol(key)
+                self._update_roll(key)
             return
-        entries = self._shelved.get(key, [])
+        entries = self._index_entries.get(key, [])
         indexed_bond = next((seller.bond for seller, _ in entries), None)
         if indexed_bond != bond:
-            self._unshelve(key)
+            self._unindex_seller(key)
             quotes = {quote.capability: quote for quote in agent.quotes}
-            entries = self._shelved[key] = []
+            entries = self._index_entries[key] = []
             for offered in agent.capabilities:
                 stated = (quotes.get(offered.id), agent.resources, agent.list_buyers(offered.id))
                 entries.append(
                     (make_seller(key, bond, offered, *stated), self._rate(key, offered.id))
                 )
                 self._sellers.add(*entries[-1])
-            self._enrol(key)
+            self._update_roll(key)
             return
         for index, (seller, former) in enumerate(entries):
             if (status := self._rate(key, seller.offered.id)) != former:
@@ -373,12 +373,12 @@ class Books(Stages):
                 self._sellers.add(seller, status)
                 entries[index] = (seller, status)
 
-    def _enrol(self, key: bytes) -> None:
+    def _update_roll(self, key: bytes) -> None:
         if self.rules.drawn_bidders:
-            self.roll.note(key, tuple(seller for seller, _ in self._shelved.get(key, ())))
+            self.roll.note(key, tuple(seller for seller, _ in self._index_entries.get(key, ())))
 
-    def _unshelve(self, key: bytes) -> None:
-        for seller, status in self._shelved.pop(key, ()):
+    def _unindex_seller(self, key: bytes) -> None:
+        for seller, status in self._index_entries.pop(key, ()):
             self._sellers.remove(seller, status)
 
     def _rate(self, key: bytes, capability: bytes) -> Status:
@@ -479,7 +479,7 @@ class Books(Stages):
         `agreeing_min` members must remain in addition to the f members that the buyer may control.
         """
         members = self.list_eligible_members(capability, requester, terms.verification)
-        unrestricted = self.select_able(members, capability, widen(terms))
+        unrestricted = self.select_able(members, capability, drop_seller_filters(terms))
         required = self.agreeing_min
         if len(self.select_able(unrestricted, capability, terms)) < len(unrestricted):
             required += max(0, self.committee.f - self.committee.is_member(requester))
@@ -570,7 +570,7 @@ class Books(Stages):
         self.bidding[task.number] = task
         invited = tuple(task.invited)
         claimed = (task.stalled_by or invited) if task.rules.waiting_for_room else ()
-        self._auctioned[task.number] = (invited, claimed)
+        self._auction_sellers[task.number] = (invited, claimed)
         for key in invited:
             self._invited.setdefault(key, {})[task.number] = task
         for key in claimed:
@@ -580,7 +580,7 @@ class Books(Stages):
 
     def _end_bidding(self, task: Task) -> None:
         del self.bidding[task.number]
-        invited, claimed = self._auctioned.pop(task.number)
+        invited, claimed = self._auction_sellers.pop(task.number)
         for key in invited:
             del self._invited[key][task.number]
         for key in claimed:

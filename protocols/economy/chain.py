@@ -43,8 +43,8 @@ class Chain:
         )
         self._last_facts: Sequence[Fact] = ()
         self._head = self.genesis_entry.header.hash()
-        self._digest: tuple[int, bytes] | None = None
-        self._deadline: tuple[int, int | None] | None = None
+        self._cached_digest: tuple[int, bytes] | None = None
+        self._cached_deadline: tuple[int, int | None] | None = None
         self.after_batch: AfterBatch | None = None
         """Called after each batch, before the next one changes the state; it must not raise."""
 
@@ -65,9 +65,9 @@ class Chain:
         return self.state.next_nonce(account)
 
     def get_next_deadline_ms(self) -> int | None:
-        if self._deadline is None or self._deadline[0] != self.state.position:
-            self._deadline = (self.state.position, self.state.next_deadline_ms())
-        return self._deadline[1]
+        if self._cached_deadline is None or self._cached_deadline[0] != self.state.position:
+            self._cached_deadline = (self.state.position, self.state.next_deadline_ms())
+        return self._cached_deadline[1]
 
     def get_time_ms(self) -> int:
         return self.state.time_ms
@@ -108,13 +108,13 @@ class Chain:
     def load_state(self, data: bytes, position: int, head: bytes) -> None:
         self.state.restore(data, position)
         self._head = head
-        self._digest = self._deadline = None
+        self._cached_digest = self._cached_deadline = None
 
     def load_books(self, books: Books, head: bytes) -> None:
         """Replace the state by a light node's partial copy; no batch can be executed on that."""
         self.state.books = books
         self._head = head
-        self._digest = self._deadline = None
+        self._cached_digest = self._cached_deadline = None
 
     def list_balances(self) -> tuple[tuple[bytes, Bucket, int], ...]:
         return self.state.stake.list_balances()
@@ -133,6 +133,6 @@ class Chain:
 
     def compute_state_digest(self) -> bytes:
         """The digest that a checkpoint at this position certifies."""
-        if self._digest is None or self._digest[0] != self.state.position:
-            self._digest = (self.state.position, digest_state(self.state.dump()))
-        return self._digest[1]
+        if self._cached_digest is None or self._cached_digest[0] != self.state.position:
+            self._cached_digest = (self.state.position, digest_state(self.state.dump()))
+        return self._cached_digest[1]

@@ -116,7 +116,7 @@ _BETWEEN_COMMITTEES = (
     AccuseCommittee,
     ReopenBorder,
 )
-_WITH_ITEMS: dict[type[Body], tuple[str, Callable[[Books, bytes, Any], None]]] = {
+_ITEM_HANDLERS: dict[type[Body], tuple[str, Callable[[Books, bytes, Any], None]]] = {
     CommitBids: ("bids", bidding.commit_bid),
     RevealBids: ("bids", bidding.reveal_bid),
     CommitWork: ("works", verification.commit_work),
@@ -150,16 +150,16 @@ def execute(books: Books, ordered: OrderedOperation) -> list[tuple[int, str]]:  
         case Unbond() as body:
             bonds.unbond(books, ordered, body)
         case body if isinstance(body, _BETWEEN_COMMITTEES):
-            _cross(books, ordered)
+            _execute_cross_committee(books, ordered)
         case body if isinstance(body, EPOCH_CHANGES):
             _change_epoch(books, ordered)
         case Offer() as body:
             accounts.offer(books, ordered, body)
         case OpenTasks() as body:
             return task_votes.open_tasks(books, ordered, body)
-        case body if type(body) in _WITH_ITEMS:
-            name, handle = _WITH_ITEMS[type(body)]
-            return _each(books, ordered, getattr(body, name), handle)
+        case body if type(body) in _ITEM_HANDLERS:
+            name, handle = _ITEM_HANDLERS[type(body)]
+            return _execute_items(books, ordered, getattr(body, name), handle)
         case RevealWork() as body:
             return verification.reveal_works(books, ordered, body)
         case OpenVariable() as body:
@@ -189,7 +189,7 @@ def execute(books: Books, ordered: OrderedOperation) -> list[tuple[int, str]]:  
     return []
 
 
-def _cross(books: Books, ordered: OrderedOperation) -> None:
+def _execute_cross_committee(books: Books, ordered: OrderedOperation) -> None:
     match ordered.operation.body:
         case FormCommittee() as body:
             committees.propose(books, ordered, body)
@@ -231,7 +231,7 @@ def _change_epoch(books: Books, ordered: OrderedOperation) -> None:
             clocks.report(books, ordered.signer, body)
 
 
-def _each(
+def _execute_items(
     books: Books,
     ordered: OrderedOperation,
     items: Sequence[T],

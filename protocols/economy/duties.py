@@ -11,7 +11,7 @@ from protocols.economy.task_terms import (
 )
 from protocols.genesis import Parameters
 
-_DUTIES: dict[Stage, DutyKind] = {
+_DUTY_BY_STAGE: dict[Stage, DutyKind] = {
     "bid_commit": "bid",
     "bid_reveal": "reveal_bid",
     "lease": "work",
@@ -23,19 +23,19 @@ _DUTIES: dict[Stage, DutyKind] = {
     "acceptance": "accept",
     "asking": "ask",
 }
-_READING: tuple[DutyKind, ...] = ("work", "judge", "sample")
+_NEEDING_INPUT: tuple[DutyKind, ...] = ("work", "judge", "sample")
 """The duties that need the task's input, and so the key if the input is encrypted."""
 
 
 def list_kinds(task: Task, party: bytes) -> list[DutyKind]:
     """The duties of a party that the task waits for."""
-    kind = _DUTIES[task.stage]
+    kind = _DUTY_BY_STAGE[task.stage]
     if kind == "reveal_work":
         kind = task.checking.opening
     elif kind == "work" and task.stage != "lease":
         kind = task.checking.sealing
     can_read = not task.terms.sealed or party in task.keys
-    kinds = [kind] if can_read or kind not in _READING else []
+    kinds = [kind] if can_read or kind not in _NEEDING_INPUT else []
     if task.rules.heartbeats:
         needs_heartbeats = can_read and task.needs_beats
     else:

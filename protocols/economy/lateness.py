@@ -23,7 +23,7 @@ def excuse(books: Books, accounts: Iterable[bytes]) -> None:
             books.excuses[account] = min(count, EXCUSES_MAX)
 
 
-def take_excuse(books: Books, account: bytes) -> bool:
+def use_excuse(books: Books, account: bytes) -> bool:
     """Use up one of the account's fee waivers; False if it has none."""
     count = books.excuses.pop(account, 0)
     if count > 1:
@@ -38,7 +38,7 @@ def get_silence_slash_ppm(books: Books, task: Task) -> int:
     return books.parameters.timeout_slash_ppm
 
 
-def deserves_patience(books: Books, task: Task) -> bool:
+def needs_full_grace_period(books: Books, task: Task) -> bool:
     """Whether an overdue stage stays open for all of `inventory_phase_ms`, because closing it would
     fine somebody. An auction does so only if the task has time for that.
 

@@ -106,14 +106,14 @@ def record_inventories(
     rejected = []
     for index, inventory in enumerate(body.held):
         task = books.find_staged(inventory.task)
-        if task is None or not _is_asked(task, inventory):
+        if task is None or not _matches_overdue_stage(task, inventory):
             rejected.append((index, "not_overdue"))
             continue
         if books.rules.free_answers and ordered.signer in task.inventories:
             rejected.append((index, "already_told"))  # repeats would be free and unlimited
             continue
         parties = tuple(
-            sorted(key for key in set(inventory.parties) if _may_speak(books, task, key))
+            sorted(key for key in set(inventory.parties) if _may_respond(books, task, key))
         )
         task.inventories[ordered.signer] = parties
         books.touch(task)
@@ -163,7 +163,7 @@ def _look_at_queued(books: Books, task: Task) -> None:
         books.schedule(task, task.stage_deadline_ms)
         return
     was_deserted = task.is_deserted
-    task.is_deserted = not room.is_anybody_there(books, task)
+    task.is_deserted = not room.has_seller_and_checkers(books, task)
     if was_deserted and task.is_deserted and room.is_underpaid(books, task):
         bidding.fail_underpaid(books, task)
     elif was_deserted and task.is_deserted:
@@ -172,18 +172,18 @@ def _look_at_queued(books: Books, task: Task) -> None:
         books.schedule(task, min(books.time_ms + LOOK_MS, task.stage_deadline_ms))
 
 
-def _is_asked(task: Staged, inventory: Held) -> bool:
+def _matches_overdue_stage(task: Staged, inventory: Held) -> bool:
     return task.overdue and task.round == inventory.round and task.stage == inventory.phase
 
 
-def _may_speak(books: Books, task: Staged, party: bytes) -> bool:
+def _may_respond(books: Books, task: Staged, party: bytes) -> bool:
     if isinstance(task, Auction):
         return books.stake.has(party) and task.may_speak(party)
     return party in task.waiting
 
 
 def _may_close(books: Books, task: Task) -> bool:
-    if lateness.deserves_patience(books, task):
+    if lateness.needs_full_grace_period(books, task):
         return False
     committee = books.committee
     inventories = {

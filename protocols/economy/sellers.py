@@ -162,12 +162,12 @@ def _find_hit(spans: list[_Span], point: int) -> tuple[int, int] | None:
 
 
 _ShelfName = tuple[int, bytes]
-_Racks = dict[tuple[bytes, Status, bytes], dict[_ShelfName, _Shelf]]
+_Index = dict[tuple[bytes, Status, bytes], dict[_ShelfName, _Shelf]]
 """Shelves by capability, status and buyer. Sellers that serve everybody are under the buyer b""."""
 
 
-def _put(
-    index: _Racks, name: _ShelfName, seller: Seller, status: Status, sorts_by_memory: bool
+def _add_to_index(
+    index: _Index, name: _ShelfName, seller: Seller, status: Status, sorts_by_memory: bool
 ) -> None:
     for buyer in seller.buyers or (b"",):
         shelves = index.setdefault((seller.offered.id, status, buyer), {})
@@ -180,7 +180,7 @@ def _put(
             insort(shelf.by_memory, (seller.memory_bytes, seller))
 
 
-def _take(index: _Racks, name: _ShelfName, seller: Seller, status: Status) -> None:
+def _remove_from_index(index: _Index, name: _ShelfName, seller: Seller, status: Status) -> None:
     for buyer in seller.buyers or (b"",):
         shelves = index[seller.offered.id, status, buyer]
         shelf = shelves[name]
@@ -194,7 +194,7 @@ def _take(index: _Racks, name: _ShelfName, seller: Seller, status: Status) -> No
             del index[seller.offered.id, status, buyer]
 
 
-def _name_sized_shelf(seller: Seller) -> _ShelfName:
+def _name_hardware_shelf(seller: Seller) -> _ShelfName:
     assert seller.resources is not None
     magnitude = seller.memory_bytes.bit_length()
     hardware_class = replace(seller.resources, memory_bytes=magnitude, memory_total_bytes=0)
@@ -210,33 +210,33 @@ class Sellers:
     """
 
     def __init__(self) -> None:
-        self._racks: _Racks = {}
+        self._index: _Index = {}
         self._counts: dict[tuple[bytes, Status], int] = {}
-        self._sized: _Racks = {}
+        self._hardware_index: _Index = {}
         """The second index, of the sellers that state their hardware. It is updated only when a
         task with hardware needs queries it."""
-        self._placed: dict[tuple[bytes, bytes], tuple[_ShelfName, Seller, Status]] = {}
-        """The sellers in `_sized`, by seller and capability."""
-        self._due: dict[tuple[bytes, bytes], tuple[Seller, Status] | None] = {}
-        """The changes not yet applied to `_sized`; None is a removal."""
+        self._hardware_entries: dict[tuple[bytes, bytes], tuple[_ShelfName, Seller, Status]] = {}
+        """The sellers in `_hardware_index`, by seller and capability."""
+        self._pending_changes: dict[tuple[bytes, bytes], tuple[Seller, Status] | None] = {}
+        """The changes not yet applied to `_hardware_index`; None is a removal."""
 
     def add(self, seller: Seller, status: Status) -> None:
-        _put(self._racks, seller.shelf, seller, status, False)
+        _add_to_index(self._index, seller.shelf, seller, status, False)
         count_key = (seller.offered.id, status)
         self._counts[count_key] = self._counts.get(count_key, 0) + 1
         if seller.resources is not None:
-            self._due[seller.key, seller.offered.id] = (seller, status)
+            self._pending_changes[seller.key, seller.offered.id] = (seller, status)
 
     def remove(self, seller: Seller, status: Status) -> None:
-        _take(self._racks, seller.shelf, seller, status)
+        _remove_from_index(self._index, seller.shelf, seller, status)
         count_key = (seller.offered.id, status)
         offer = (seller.key, seller.offered.id)
         if remaining := self._counts.pop(count_key) - 1:
             self._counts[count_key] = remaining
-        if offer in self._placed:
-            self._due[offer] = None
+        if offer in self._hardware_entries:
+            self._pending_changes[offer] = None
         else:
-            self._due.pop(offer, None)
+            self._pending_changes.pop(offer, None)
 
     def count(self, capability: bytes, statuses: Iterable[Status]) -> int:
         """The number of sellers of the capability with these statuses, whichever buyers they
@@ -317,7 +317,7 @@ class Sellers:
         buyer: bytes,
         needs: Needs | UnsetType,
     ) -> Iterator[_Span]:
-        index = self._update_sized() if needs else self._racks
+        index = self._update_hardware_index() if needs else self._index
         buyers = (b"", buyer) if buyer else (b"",)
         for status in statuses:
             for served in buyers:
@@ -329,12 +329,15 @@ class Sellers:
                     if fits(shelf.by_price[0], largest_bond):
                         yield _Span(shelf, fits, needs.memory_bytes if needs else 0)
 
-    def _update_sized(self) -> _Racks:
-        while self._due:
-            offer, present = self._due.popitem()
-            if (former := self._placed.pop(offer, None)) is not None:
-                _take(self._sized, *former)
+    def _update_hardware_index(self) -> _Index:
+        while self._pending_changes:
+            offer, present = self._pending_changes.popitem()
+            if (former := self._hardware_entries.pop(offer, None)) is not None:
+                _remove_from_index(self._hardware_index, *former)
             if present is not None:
-                placed = self._placed[offer] = (_name_sized_shelf(present[0]), *present)
-                _put(self._sized, *placed, True)
-        return self._sized
+                placed = self._hardware_entries[offer] = (
+                    _name_hardware_shelf(present[0]),
+                    *present,
+                )
+                _add_to_index(self._hardware_index, *placed, True)
+        return self._hardware_index

@@ -24,9 +24,9 @@ class Stages:
     def __init__(self) -> None:
         self.tasks: dict[bytes, Task] = {}
         self.auctions: dict[bytes, Auction] = {}
-        self._todo: dict[bytes, dict[int, Staged]] = {}
+        self._awaiting_by_party: dict[bytes, dict[int, Staged]] = {}
         self._overdue: dict[int, Staged] = {}
-        self._due: list[tuple[int, int, bytes]] = []
+        self._deadline_heap: list[tuple[int, int, bytes]] = []
         self._touched: dict[int, Staged] = {}
         self._touched_numbers: list[int] = []
         self._runs: dict[tuple[bytes, bytes], set[int]] = {}
@@ -39,12 +39,12 @@ class Stages:
 
     def await_parties(self, staged: Staged, parties: Iterable[bytes]) -> None:
         staged.waiting = dict.fromkeys(sorted(parties))
-        self._note_todo(staged)
+        self._index_awaited(staged)
 
     def forget_parties(self, staged: Staged) -> None:
         """The stage is over: wait for nobody."""
         for party in staged.waiting:
-            self._forget_todo(party, staged)
+            self._unindex_awaited(party, staged)
         staged.waiting = {}
         self.clear_overdue(staged)
 
@@ -52,7 +52,7 @@ class Stages:
         """Stop waiting for `party`: it has answered, or its answer no longer counts."""
         if party in staged.waiting:
             del staged.waiting[party]
-            self._forget_todo(party, staged)
+            self._unindex_awaited(party, staged)
             self.touch(staged)
 
     def mark_overdue(self, staged: Staged) -> None:
@@ -81,19 +81,21 @@ class Stages:
 
     def schedule(self, staged: Staged, due_ms: int) -> None:
         staged.due_ms = due_ms
-        if len(self._due) > 2 * (len(self.tasks) + len(self.auctions)) + _STALE_MAX:
-            self._due = [(other.due_ms, other.number, other.id) for other in self._list_staged()]
-            heapq.heapify(self._due)
-        heapq.heappush(self._due, (due_ms, staged.number, staged.id))
+        if len(self._deadline_heap) > 2 * (len(self.tasks) + len(self.auctions)) + _STALE_MAX:
+            self._deadline_heap = [
+                (other.due_ms, other.number, other.id) for other in self._list_staged()
+            ]
+            heapq.heapify(self._deadline_heap)
+        heapq.heappush(self._deadline_heap, (due_ms, staged.number, staged.id))
 
     def next_staged_ms(self) -> int | None:
         """When the next task or auction falls due; None when none is under way."""
-        while self._due:
-            due_ms, _, id_ = self._due[0]
+        while self._deadline_heap:
+            due_ms, _, id_ = self._deadline_heap[0]
             staged = self.find_staged(id_)
             if staged is not None and staged.due_ms == due_ms:
                 return due_ms
-            heapq.heappop(self._due)
+            heapq.heappop(self._deadline_heap)
         return None
 
     def pop_due(self, time_ms: int) -> Staged | None:
@@ -101,12 +103,12 @@ class Stages:
         due_ms = self.next_staged_ms()
         if due_ms is None or due_ms > time_ms:
             return None
-        _, _, id_ = heapq.heappop(self._due)
+        _, _, id_ = heapq.heappop(self._deadline_heap)
         return self.find_staged(id_)
 
     def list_todo(self, party: bytes) -> list[Staged]:
         """The tasks and auctions that wait for `party`, in the order they were opened."""
-        return [staged for _, staged in sorted(self._todo.get(party, {}).items())]
+        return [staged for _, staged in sorted(self._awaiting_by_party.get(party, {}).items())]
 
     def count_runs(self, party: bytes, capability: bytes) -> int:
         """How many runs of the capability wait for `party`, checks included."""
@@ -119,7 +121,7 @@ class Stages:
         """Rebuild the indexes from the tasks and auctions."""
         for staged in self._list_staged():
             self.schedule(staged, staged.due_ms)
-            self._note_todo(staged)
+            self._index_awaited(staged)
             if staged.overdue:
                 self._overdue[staged.number] = staged
 
@@ -127,18 +129,18 @@ class Stages:
         yield from self.tasks.values()
         yield from self.auctions.values()
 
-    def _note_todo(self, staged: Staged) -> None:
+    def _index_awaited(self, staged: Staged) -> None:
         for party in staged.waiting:
-            self._todo.setdefault(party, {})[staged.number] = staged
+            self._awaiting_by_party.setdefault(party, {})[staged.number] = staged
             if isinstance(staged, Task) and staged.stage in COMMIT_STAGES:
                 self._runs.setdefault((party, staged.capability), set()).add(staged.number)
                 self._changed.add(party)
 
-    def _forget_todo(self, party: bytes, staged: Staged) -> None:
-        awaiting = self._todo[party]
+    def _unindex_awaited(self, party: bytes, staged: Staged) -> None:
+        awaiting = self._awaiting_by_party[party]
         del awaiting[staged.number]
         if not awaiting:
-            del self._todo[party]
+            del self._awaiting_by_party[party]
         if isinstance(staged, Task) and staged.stage in COMMIT_STAGES:
             runs = self._runs[party, staged.capability]
             runs.remove(staged.number)

@@ -455,7 +455,7 @@ def _load_members(record: StateRecord, books: Books) -> None:
 def _load_pacing(record: StateRecord, books: Books) -> None:
     """The inverse of `_add_pacing`. Raises KeyError."""
     for pacing in record.pacings:
-        _pace_task(books.tasks[pacing.task], pacing)
+        _load_task_pacing(books.tasks[pacing.task], pacing)
     for id_, credits in record.key_fees:
         books.tasks[id_].key_fees = credits
     for id_, readings in record.readings:
@@ -469,7 +469,7 @@ def _load_pacing(record: StateRecord, books: Books) -> None:
     books.strikes = {(strike.account, strike.capability): strike for strike in record.strikes}
 
 
-def _pace_task(task: Task, record: PacingRecord) -> None:
+def _load_task_pacing(task: Task, record: PacingRecord) -> None:
     """Set a task's fields of version 5 from `record`. Raises KeyError."""
     task.semantics = record.semantics
     task.checks_ms = record.checks_ms
@@ -518,7 +518,7 @@ def load_task(data: bytes) -> Task:
     task.answers = _load_answers(record.answers)
     task.key_fees = record.key_fees
     try:
-        _pace_task(task, record.pacing)
+        _load_task_pacing(task, record.pacing)
     except KeyError as error:
         raise InvalidSchema(f"a task names {error}, which it does not hold") from None
     return task

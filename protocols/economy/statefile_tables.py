@@ -80,8 +80,8 @@ def dump_changes(changed: Mapping[bytes, Entry]) -> Changes:
     entries = list(map(changed.__getitem__, keys))
     offers = [tuple(map(_get_offer, entry)) for entry in entries]
     indexes = {offer: index for index, offer in enumerate(dict.fromkeys(offers))}
-    bonds = _pack([entry[0].bond if entry else 0 for entry in entries])
-    offer_indexes = _pack(map(indexes.__getitem__, offers))
+    bonds = _pack_column([entry[0].bond if entry else 0 for entry in entries])
+    offer_indexes = _pack_column(map(indexes.__getitem__, offers))
     return Changes(agents=(b"".join(keys), bonds, offer_indexes), offers=tuple(indexes))
 
 
@@ -101,16 +101,19 @@ def load_changes(changes: Changes) -> dict[bytes, Entry]:
 def dump_tables(books: Books) -> Tables:
     accounts = list(books.stake.accounts())
     agents = books.list_agents()
-    free, bonded = (_pack(books.stake.list_held(accounts, bucket)) for bucket in COLUMN_BUCKETS)
-    nonces = _pack(map(books.nonces.get, accounts, repeat(0)))
+    free, bonded = (
+        _pack_column(books.stake.list_bucket_balances(accounts, bucket))
+        for bucket in COLUMN_BUCKETS
+    )
+    nonces = _pack_column(map(books.nonces.get, accounts, repeat(0)))
     profiles = _list_profiles(books, agents)
     indexes = {profile: index for index, profile in enumerate(dict.fromkeys(profiles))}
     rated, good, bad, scores = books.reputation.list_columns()
     return Tables(
         accounts=(b"".join(accounts), free, bonded, nonces),
-        agents=(b"".join(agents), _pack(map(indexes.__getitem__, profiles))),
+        agents=(b"".join(agents), _pack_column(map(indexes.__getitem__, profiles))),
         profiles=tuple(indexes),
-        scores=(b"".join(rated), _pack(good), _pack(bad), _pack(scores)),
+        scores=(b"".join(rated), _pack_column(good), _pack_column(bad), _pack_column(scores)),
         ratings=books.reputation.pack_uncounted(),
     )
 
@@ -167,7 +170,7 @@ def _list_profiles(books: Books, keys: list[bytes]) -> list[bytes]:
 _encode_profile = lru_cache(PROFILES_CACHED_MAX)(schema.encode)
 
 
-def _pack(numbers: Iterable[int]) -> bytes:
+def _pack_column(numbers: Iterable[int]) -> bytes:
     values = tuple(numbers)
     return struct.pack(f">{len(values)}q", *values)
 

@@ -21,7 +21,7 @@ BID_DEPOSITS_PER_BOND = 100
 DEFAULT_TERMS = TaskTerms()
 
 
-def widen(terms: TaskTerms) -> TaskTerms:
+def drop_seller_filters(terms: TaskTerms) -> TaskTerms:
     """The terms without `needs` and `avoid`, by which a buyer rules out sellers."""
     return msgspec.structs.replace(terms, needs=msgspec.UNSET, avoid=msgspec.UNSET)
 

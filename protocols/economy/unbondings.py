@@ -28,13 +28,13 @@ class Unbondings:
     """All unbondings of a committee, in the order they fall due. Iterates over them."""
 
     def __init__(self, waiting: Iterable[Unbonding] = ()) -> None:
-        self._waiting: list[Unbonding] = []
+        self._by_due_time: list[Unbonding] = []
         self._of: dict[bytes, list[Unbonding]] = {}
         for unbonding in sorted(waiting):
             self.add(unbonding)
 
     def __iter__(self) -> Iterator[Unbonding]:
-        return iter(self._waiting)
+        return iter(self._by_due_time)
 
     def get_amount(self, account: bytes) -> int:
         """How much of the account's bond is being taken back."""
@@ -48,19 +48,19 @@ class Unbondings:
         return list(self._of.get(account, ()))
 
     def next_due_ms(self) -> int | None:
-        return self._waiting[0].due_ms if self._waiting else None
+        return self._by_due_time[0].due_ms if self._by_due_time else None
 
     def add(self, unbonding: Unbonding) -> None:
-        insort(self._waiting, unbonding)
+        insort(self._by_due_time, unbonding)
         insort(self._of.setdefault(unbonding.account, []), unbonding)
 
     def list_due(self, time_ms: int) -> list[Unbonding]:
         """All that are due at `time_ms`."""
-        end = bisect_right(self._waiting, time_ms, key=lambda unbonding: unbonding.due_ms)
-        return self._waiting[:end]
+        end = bisect_right(self._by_due_time, time_ms, key=lambda unbonding: unbonding.due_ms)
+        return self._by_due_time[:end]
 
     def remove(self, unbonding: Unbonding) -> None:
-        del self._waiting[bisect_left(self._waiting, unbonding)]
+        del self._by_due_time[bisect_left(self._by_due_time, unbonding)]
         of_account = self._of[unbonding.account]
         of_account.remove(unbonding)
         if not of_account:

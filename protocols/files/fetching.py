@@ -73,19 +73,19 @@ class _Fetch:
     file: FileRef
     have: bytearray
     """One flag for each chunk: 1 if it has been received."""
-    left: int
+    missing_count: int
     progress_ms: int
     deadline_ms: int
     ask_ms: int
     pause_ms: int = ASK_MS_MIN
     is_patient: bool = False
     was_found: bool = False
-    first: int = 0
+    first_missing: int = 0
     """No chunk below this index is missing."""
     holders: dict[bytes, int] = field(default_factory=dict)
     """By peer, how many leading chunks it says that it has."""
     liars: set[bytes] = field(default_factory=set)
-    overdue: dict[bytes, int] = field(default_factory=dict)
+    timeouts: dict[bytes, int] = field(default_factory=dict)
     """How often each holder's requests have timed out since the last chunk arrived."""
     asked: dict[int, dict[bytes, int]] = field(default_factory=dict)
     """By index and peer, when the chunk was asked for."""
@@ -97,36 +97,38 @@ class _Fetch:
 
     def is_withheld(self) -> bool:
         """Whether every peer with a missing chunk keeps timing out. Other files then go first."""
-        offering = (peer for peer, available in self.holders.items() if available > self.first)
-        return bool(self.overdue) and all(map(self.is_overdue, offering))
+        offering = (
+            peer for peer, available in self.holders.items() if available > self.first_missing
+        )
+        return bool(self.timeouts) and all(map(self.is_overdue, offering))
 
     def is_overdue(self, peer: bytes) -> bool:
         """Whether the peer has timed out more than once; once may be a network hiccup."""
-        return self.overdue.get(peer, 0) > 1
+        return self.timeouts.get(peer, 0) > 1
 
 
 @dataclass(slots=True)
-class _Line:
+class _FlowControl:
     """Flow control for one peer, over all files."""
 
     window: int = 2
-    owed: int = 0
-    least_ms: int = CHUNK_MS_MAX
-    latest_ms: int = 0
+    in_flight: int = 0
+    min_delay_ms: int = CHUNK_MS_MAX
+    last_delay_ms: int = 0
     shrunk_ms: int = 0
     chunk_ms: int = 0
     """When the last verified chunk from this peer arrived."""
 
     def note_delay(self, asked_ms: int, now_ms: int) -> None:
         delay_ms = now_ms - asked_ms
-        self.latest_ms = delay_ms
-        self.least_ms = min(self.least_ms, delay_ms)
-        allowed_queue_ms = min(max(_QUEUE_MS_MIN, self.least_ms), QUEUE_MS_MAX)
-        if delay_ms <= self.least_ms + allowed_queue_ms:
+        self.last_delay_ms = delay_ms
+        self.min_delay_ms = min(self.min_delay_ms, delay_ms)
+        allowed_queue_ms = min(max(_QUEUE_MS_MIN, self.min_delay_ms), QUEUE_MS_MAX)
+        if delay_ms <= self.min_delay_ms + allowed_queue_ms:
             self.window = min(self.window + 1, WINDOW_CHUNKS_MAX)
         elif asked_ms >= self.shrunk_ms:  # one lost packet delays a whole window of chunks
             self.shrunk_ms = now_ms
-            window_min = 1 if self.least_ms > SLOW_MS else 2
+            window_min = 1 if self.min_delay_ms > SLOW_MS else 2
             self.window = max(self.window * 3 // 4, window_min)
 
 
@@ -136,14 +138,14 @@ class Fetches:
 
     def __init__(self) -> None:
         self._fetches: dict[FileRef, _Fetch] = {}
-        self._lines: dict[bytes, _Line] = {}
+        self._flows: dict[bytes, _FlowControl] = {}
 
     def __len__(self) -> int:
         return len(self._fetches)
 
-    def is_owing(self, peer: bytes) -> bool:
+    def has_chunks_in_flight(self, peer: bytes) -> bool:
         """Whether the peer was asked for chunks that have not come."""
-        return peer in self._lines and self._lines[peer].owed > 0
+        return peer in self._flows and self._flows[peer].in_flight > 0
 
     def begin(self, file: FileRef, have: Iterable[int], now_ms: int) -> None:
         """Begin to fetch a file. `have` lists the chunks that this node has; some must be
@@ -155,11 +157,11 @@ class Fetches:
         self._fetches[file] = _Fetch(
             file,
             have=flags,
-            left=flags.count(0),
+            missing_count=flags.count(0),
             progress_ms=now_ms,
             deadline_ms=now_ms + SEARCH_MS_MAX,
             ask_ms=now_ms + ASK_MS_MIN,
-            first=flags.index(0),
+            first_missing=flags.index(0),
         )
 
     def add_holders(
@@ -181,10 +183,10 @@ class Fetches:
                 fetch.swap.held.pop(peer, None)  # a co-seller becomes an ordinary holder
             is_known = peer in fetch.holders or peer in fetch.liars
             if not is_known and len(fetch.holders) + len(fetch.liars) < HOLDERS_MAX:
-                fetch.holders[peer] = 0 if fetch.holders else fetch.first + 1
+                fetch.holders[peer] = 0 if fetch.holders else fetch.first_missing + 1
                 fetch.deadline_ms = max(fetch.deadline_ms, now_ms + SEARCH_MS_MAX)
                 actions.append(Send(peer, FileAsk(file)))
-        return actions + self._fill(now_ms)
+        return actions + self._request_chunks(now_ms)
 
     def join_group(self, file: FileRef, group: SwapGroup) -> list[Action]:
         """Swap chunks with the co-sellers that the file's buyer has named."""
@@ -215,31 +217,31 @@ class Fetches:
         fetch = self._fetches.pop(file, None)
         if fetch is not None:
             for peer in fetch.holders:
-                self._take_back(fetch, peer)
+                self._drop_requests(fetch, peer)
         if not self._fetches:
-            self._lines.clear()
+            self._flows.clear()
 
     def on_have(self, peer: bytes, have: FileHave, now_ms: int) -> list[Action]:
         fetch = self._fetches.get(have.file)
         if fetch is None or peer not in fetch.holders:
             return []
         if fetch.swap is not None and fetch.is_co_seller(peer):
-            fetch.swap.note_report(peer, have, fetch.first, now_ms)
-            return self._fill(now_ms)
-        self._take_back(fetch, peer, have.chunks)
-        if have.chunks > fetch.first and not fetch.was_found:
+            fetch.swap.note_report(peer, have, fetch.first_missing, now_ms)
+            return self._request_chunks(now_ms)
+        self._drop_requests(fetch, peer, have.chunks)
+        if have.chunks > fetch.first_missing and not fetch.was_found:
             fetch.was_found = True
             fetch.deadline_ms = now_ms + STALL_MS_MAX
         if have.coming and fetch.is_patient:
             # while a member delivers other files, this one may be queued
-            flow = self._lines.get(peer)
+            flow = self._flows.get(peer)
             fetch.progress_ms = max(fetch.progress_ms, flow.chunk_ms if flow else 0)
             until_ms = min(now_ms + SEARCH_MS_MAX, fetch.progress_ms + COMING_MS_MAX)
             fetch.deadline_ms = max(fetch.deadline_ms, until_ms)
         if have.coming and have.chunks > fetch.holders[peer]:
             fetch.pause_ms = ASK_MS_MIN
         fetch.holders[peer] = have.chunks
-        return self._fill(now_ms)
+        return self._request_chunks(now_ms)
 
     def on_chunk(self, peer: bytes, chunk: FileChunk, now_ms: int) -> list[Action]:
         fetch = self._fetches.get(chunk.file)
@@ -249,45 +251,45 @@ class Fetches:
         if fetch.have[index]:
             return []
         if not is_chunk(fetch.file, index, chunk.data, chunk.path):
-            self._take_back(fetch, peer)
+            self._drop_requests(fetch, peer)
             del fetch.holders[peer]
             fetch.liars.add(peer)
-            return [Lied(peer, fetch.file), *self._fill(now_ms)]
+            return [Lied(peer, fetch.file), *self._request_chunks(now_ms)]
         for asked_peer, asked_ms in fetch.asked.pop(index, {}).items():
-            self._lines[asked_peer].owed -= 1
+            self._flows[asked_peer].in_flight -= 1
             # Another peer was faster. Ask this one for no more chunks until it reports again.
             if asked_peer != peer:
                 self._suspend(fetch, asked_peer)
             elif len(chunk.data) == CHUNK_BYTES:
-                self._lines[peer].note_delay(asked_ms, now_ms)
-        self._excuse_waiting(peer, now_ms)
+                self._flows[peer].note_delay(asked_ms, now_ms)
+        self._extend_queued_deadlines(peer, now_ms)
         fetch.have[index] = 1
-        fetch.left -= 1
+        fetch.missing_count -= 1
         if fetch.swap is not None:  # while chunks flow, reports soon go stale
             fetch.swap.note_received(index)
             fetch.pause_ms = ASK_MS_MIN
             fetch.ask_ms = min(fetch.ask_ms, now_ms + ASK_MS_MIN)
-        fetch.overdue.clear()
+        fetch.timeouts.clear()
         fetch.was_found = True
         fetch.progress_ms = now_ms
         fetch.deadline_ms = now_ms + STALL_MS_MAX
-        if fetch.left:
-            fetch.first = fetch.have.index(0, fetch.first)
+        if fetch.missing_count:
+            fetch.first_missing = fetch.have.index(0, fetch.first_missing)
         else:
             self.cancel(fetch.file)
-        return [Write(chunk), *self._fill(now_ms)]
+        return [Write(chunk), *self._request_chunks(now_ms)]
 
-    def on_away(self, peer: bytes, now_ms: int) -> list[Action]:
+    def on_unreachable(self, peer: bytes, now_ms: int) -> list[Action]:
         """Note that a peer is unreachable. Its outstanding requests go to others, and it is asked
         again later how much it has.
         """
         for fetch in self._fetches.values():
             if peer in fetch.holders:
                 self._suspend(fetch, peer)
-        self._lines.pop(peer, None)
-        return self._fill(now_ms)
+        self._flows.pop(peer, None)
+        return self._request_chunks(now_ms)
 
-    def excuse(self, file: FileRef, now_ms: int) -> int:
+    def restart_timeout(self, file: FileRef, now_ms: int) -> int:
         """Restart a fetch's timeout because of an outage. Returns the milliseconds gained."""
         fetch = self._fetches.get(file)
         if fetch is None:
@@ -295,7 +297,7 @@ class Fetches:
         timeout_ms = STALL_MS_MAX if fetch.was_found else SEARCH_MS_MAX
         gained_ms = max(0, now_ms + timeout_ms - fetch.deadline_ms)
         fetch.deadline_ms += gained_ms
-        fetch.overdue.clear()
+        fetch.timeouts.clear()
         return gained_ms
 
     def on_timer(self, now_ms: int) -> list[Action]:
@@ -303,12 +305,12 @@ class Fetches:
         for fetch in list(self._fetches.values()):
             if now_ms >= fetch.deadline_ms:
                 self.cancel(fetch.file)
-                actions.append(Failed(fetch.file, _explain(fetch)))
+                actions.append(Failed(fetch.file, _explain_failure(fetch)))
                 continue
             requests = (request for peers in fetch.asked.values() for request in peers.items())
             timed_out = {peer for peer, asked_ms in requests if now_ms - asked_ms >= CHUNK_MS_MAX}
             for peer in sorted(timed_out):
-                fetch.overdue[peer] = fetch.overdue.get(peer, 0) + 1
+                fetch.timeouts[peer] = fetch.timeouts.get(peer, 0) + 1
                 self._suspend(fetch, peer)
             if now_ms >= fetch.ask_ms:
                 fetch.pause_ms = min(2 * fetch.pause_ms, ASK_MS_MAX)
@@ -317,65 +319,67 @@ class Fetches:
                     peer for peer, available in fetch.holders.items() if available < len(fetch.have)
                 )
                 actions += (Send(peer, FileAsk(fetch.file)) for peer in lacking)
-        return actions + self._fill(now_ms)
+        return actions + self._request_chunks(now_ms)
 
-    def _excuse_waiting(self, peer: bytes, now_ms: int) -> None:
+    def _extend_queued_deadlines(self, peer: bytes, now_ms: int) -> None:
         """After `peer` delivered a chunk, extend the deadlines of other files queued for it."""
-        if (flow := self._lines.get(peer)) is None:
+        if (flow := self._flows.get(peer)) is None:
             return
         flow.chunk_ms = now_ms
         for fetch in self._fetches.values():
-            is_waiting = not fetch.asked and fetch.holders.get(peer, 0) > fetch.first
+            is_waiting = not fetch.asked and fetch.holders.get(peer, 0) > fetch.first_missing
             if is_waiting and fetch.was_found and not fetch.is_overdue(peer):
                 fetch.deadline_ms = now_ms + STALL_MS_MAX
 
-    def _fill(self, now_ms: int) -> list[Action]:
+    def _request_chunks(self, now_ms: int) -> list[Action]:
         """Request as many chunks as each holder's window allows, beginning with the file that has
         the fewest missing. A file of one chunk is requested even if the window is full.
         """
         actions: list[Action] = []
         for fetch in sorted(
-            self._fetches.values(), key=lambda fetch: (fetch.is_withheld(), fetch.left)
+            self._fetches.values(), key=lambda fetch: (fetch.is_withheld(), fetch.missing_count)
         ):
             for peer, available in fetch.holders.items():
-                if available <= fetch.first and not fetch.is_co_seller(peer):
+                if available <= fetch.first_missing and not fetch.is_co_seller(peer):
                     continue
-                flow = self._lines.get(peer) or self._lines.setdefault(peer, _Line())
-                while flow.owed < flow.window or len(fetch.have) == 1:
+                flow = self._flows.get(peer) or self._flows.setdefault(peer, _FlowControl())
+                while flow.in_flight < flow.window or len(fetch.have) == 1:
                     index = _choose(fetch, peer, flow, now_ms)
                     if index is None:
                         break
                     fetch.asked.setdefault(index, {})[peer] = now_ms
-                    flow.owed += 1
+                    flow.in_flight += 1
                     actions.append(Send(peer, FileWant(fetch.file, index)))
         return actions
 
     def _suspend(self, fetch: _Fetch, peer: bytes) -> None:
         """Ask a peer for no chunks until it reports again."""
-        self._take_back(fetch, peer)
+        self._drop_requests(fetch, peer)
         fetch.holders[peer] = 0
         if fetch.swap is not None:
             fetch.swap.forget_offers(peer)
 
-    def _take_back(self, fetch: _Fetch, peer: bytes, start: int = 0) -> None:
+    def _drop_requests(self, fetch: _Fetch, peer: bytes, start: int = 0) -> None:
         """Forget the requests to this peer for the chunks from `start` on."""
         for index, peers in list(fetch.asked.items()):
             if index >= start and peers.pop(peer, None) is not None:
-                self._lines[peer].owed -= 1
+                self._flows[peer].in_flight -= 1
                 if not peers:
                     del fetch.asked[index]
 
 
-def _choose(fetch: _Fetch, peer: bytes, flow: _Line, now_ms: int) -> int | None:
+def _choose(fetch: _Fetch, peer: bytes, flow: _FlowControl, now_ms: int) -> int | None:
     """The next chunk to ask this holder for: an unrequested one, or else one that is late."""
     available = fetch.holders[peer]
-    late_ms = LATE_MS + 2 * flow.latest_ms
+    late_ms = LATE_MS + 2 * flow.last_delay_ms
     if fetch.swap is None:
         chosen = _find_unrequested(fetch, available)
     elif fetch.is_co_seller(peer):
         chosen = fetch.swap.choose_for_seller(peer, fetch.asked)
     else:
-        chosen = fetch.swap.choose_for_buyer(fetch.first, available, fetch.asked, now_ms - late_ms)
+        chosen = fetch.swap.choose_for_buyer(
+            fetch.first_missing, available, fetch.asked, now_ms - late_ms
+        )
     if chosen is not None:
         return chosen
     for index, peers in fetch.asked.items():
@@ -385,13 +389,13 @@ def _choose(fetch: _Fetch, peer: bytes, flow: _Line, now_ms: int) -> int | None:
 
 
 def _find_unrequested(fetch: _Fetch, available: int) -> int | None:
-    index = fetch.have.find(0, fetch.first, available)
+    index = fetch.have.find(0, fetch.first_missing, available)
     while index in fetch.asked:
         index = fetch.have.find(0, index + 1, available)
     return index if index >= 0 else None
 
 
-def _explain(fetch: _Fetch) -> str:
+def _explain_failure(fetch: _Fetch) -> str:
     if fetch.liars and not any(fetch.holders.values()):
         return "its holders sent chunks that are not the file's"
     if fetch.was_found:

@@ -23,7 +23,7 @@ MISSING, COMING, HELD = range(3)
 
 @dataclass(slots=True)
 class _Sellers:
-    named: dict[bytes, int] = field(default_factory=dict)
+    chunks_due: dict[bytes, int] = field(default_factory=dict)
     """For each seller, the number of chunks that it has yet to get of one copy."""
     swapping: list[bytes] = field(default_factory=list)
 
@@ -38,22 +38,22 @@ class Recipients:
         if file.size >= SWAPPED_BYTES_MIN:
             sellers = self._files.get(file) or _Sellers()
             put_newest(self._files, file, sellers, FILES_MAX)
-            if len(sellers.named) < RECIPIENTS_MAX:
-                sellers.named.setdefault(seller, count_chunks(file.size))
+            if len(sellers.chunks_due) < RECIPIENTS_MAX:
+                sellers.chunks_due.setdefault(seller, count_chunks(file.size))
 
-    def _has(self, file: FileRef, peer: bytes) -> bool:
-        return file in self._files and peer in self._files[file].named
+    def _is_recipient(self, file: FileRef, peer: bytes) -> bool:
+        return file in self._files and peer in self._files[file].chunks_due
 
     def take_due_chunk(self, file: FileRef, peer: bytes) -> bool:
         """Count a chunk for a peer. Returns whether it is part of a recipient's first copy."""
-        if not (self._has(file, peer) and self._files[file].named[peer]):
+        if not (self._is_recipient(file, peer) and self._files[file].chunks_due[peer]):
             return False
-        self._files[file].named[peer] -= 1
+        self._files[file].chunks_due[peer] -= 1
         return True
 
     def introduce(self, file: FileRef, seller: bytes) -> dict[bytes, SwapGroup]:
         """Add a recipient that offers to swap to a group. Returns the news for each member."""
-        if not self._has(file, seller):
+        if not self._is_recipient(file, seller):
             return {}
         swapping = self._files[file].swapping
         is_new = seller not in swapping

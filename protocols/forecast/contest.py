@@ -16,7 +16,7 @@ class Contest:
         self._errors = dict[str, float]()
         self._count = 0
 
-    def note(self, errors: Mapping[str, float]) -> None:
+    def record_errors(self, errors: Mapping[str, float]) -> None:
         """Record each forecaster's latest error. A new forecaster starts with the worst score."""
         worst = max(self._errors.values(), default=0.0)
         self._errors = {

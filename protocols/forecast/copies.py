@@ -13,7 +13,7 @@ from protocols.economy.tasks.room import can_be_checked
 
 ONE_IN, SAVED_MAX = 10, 5
 """One task in ONE_IN may be copied, and up to SAVED_MAX unused copies are saved up."""
-_UNSEALED = ("queued", "bid_commit", "bid_reveal", "lease")
+_STAGES_BEFORE_RESULT = ("queued", "bid_commit", "bid_reveal", "lease")
 
 
 @dataclass(slots=True)
@@ -64,14 +64,16 @@ def plan_copy(task: Task, run_ms: int, usual_ms: float | None, now_ms: int) -> T
     )
 
 
-def choose_needless(first: Task | None, copy: Task | None, *, has_copy_won: bool) -> Task | None:
+def choose_task_to_cancel(
+    first: Task | None, copy: Task | None, *, has_copy_won: bool
+) -> Task | None:
     """Choose whether to cancel the `first` task or its `copy` now; None if neither.
 
     An argument is None if that task has ended. A task with a committed result cannot be cancelled.
     A task is not cancelled during its auction either, because bids that arrived afterwards would
     cost their sellers a fee.
     """
-    has_first_committed = first is None or first.stage not in _UNSEALED
+    has_first_committed = first is None or first.stage not in _STAGES_BEFORE_RESULT
     if has_first_committed:
         loser = copy
     elif has_copy_won:

@@ -27,30 +27,32 @@ class Demand:
         }
         self._values: deque[float] = deque(maxlen=7 * intervals_per_day + 1)
         self._means: dict[int, float] = {}
-        self._said: deque[tuple[dict[str, float], list[float], float]] = deque(maxlen=AHEAD)
+        self._pending: deque[tuple[dict[str, float], list[float], float]] = deque(maxlen=AHEAD)
         """The forecasts that await their outcome, each with the net's inputs and their scale."""
         self._net = Net(inputs=6, quantile=0.5)
         self.contest = Contest(f"the mean of {_SPANS[0]} intervals")
         self.forecast = 0.0
 
-    def note(self, value: float) -> None:
+    def record(self, value: float) -> None:
         """Record the demand of the interval that has just ended, and update `forecast`."""
-        if len(self._said) == AHEAD:
-            forecasts, inputs, scale = self._said[0]
-            self.contest.note({name: abs(forecast - value) for name, forecast in forecasts.items()})
+        if len(self._pending) == AHEAD:
+            forecasts, inputs, scale = self._pending[0]
+            self.contest.record_errors(
+                {name: abs(forecast - value) for name, forecast in forecasts.items()}
+            )
             self._net.learn(inputs, value / scale - 1)
         self._values.append(value)
         self._means = {n: (self._means.get(n, value) * (n - 1) + value) / n for n in _SPANS}
-        forecasts = self._ask_plain()
+        forecasts = self._make_simple_forecasts()
         scale = self._means[_SPANS[-1]] + 1
         inputs = [min(3.0, forecast / scale - 1) for forecast in forecasts.values()]
         latest = [self._values[-n] for n in range(1, min(len(self._values), _SPANS[-1]) + 1)]
         forecasts["the median of the latest intervals"] = median(latest)
         forecasts["a small neural net"] = max(0.0, scale * (1 + self._net.predict(inputs)))
-        self._said.append((forecasts, inputs, scale))
+        self._pending.append((forecasts, inputs, scale))
         self.forecast = forecasts[self.contest.best]
 
-    def _ask_plain(self) -> dict[str, float]:
+    def _make_simple_forecasts(self) -> dict[str, float]:
         values = self._values
         forecasts = {LAST: values[-1]} | {
             f"the mean of {span} intervals": mean for span, mean in self._means.items()

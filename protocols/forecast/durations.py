@@ -7,11 +7,11 @@ from math import exp, log, log2
 from protocols.forecast.contest import Contest
 from protocols.forecast.net import Net
 
-KEPT, ENOUGH = 100, 20
+KEPT, SAMPLES_MIN = 100, 20
 """KEPT recent durations are kept in all, and for each power of two of the input size. A forecast
-needs at least ENOUGH of them.
+needs at least SAMPLES_MIN of them.
 """
-JUDGED = 200
+OUTCOMES_MAX = 200
 ALL = "the latest tasks"
 BY_SIZE = "the latest tasks of this size"
 NET = "a small neural net"
@@ -23,48 +23,48 @@ class Durations:
     def __init__(self, quantile: float) -> None:
         self._quantile = quantile
         self._net = Net(1, quantile)
-        self._size = 0.0
+        self._mean_log_size = 0.0
         self._all: deque[float] = deque(maxlen=KEPT)
         self._by_size: dict[int, deque[float]] = {}
         self.contest = Contest(ALL)
-        self.held = deque[bool](maxlen=JUDGED)
+        self.held = deque[bool](maxlen=OUTCOMES_MAX)
 
     def forecast(self, size: int) -> float | None:
         return self.list_forecasts(size).get(self.contest.best)
 
     def list_forecasts(self, size: int) -> dict[str, float]:
         """Each forecaster's time for an input of this size; empty while too few tasks are known."""
-        if len(self._all) < ENOUGH:
+        if len(self._all) < SAMPLES_MIN:
             return {}
-        overall = self._pick(self._all)
+        overall = self._compute_quantile(self._all)
         same_size = self._by_size.get(size.bit_length(), ())
-        by_size = self._pick(same_size) if len(same_size) >= ENOUGH else overall
+        by_size = self._compute_quantile(same_size) if len(same_size) >= SAMPLES_MIN else overall
         return {
             ALL: overall,
             BY_SIZE: by_size,
-            NET: by_size * exp(self._net.predict(self._scale(size))),
+            NET: by_size * exp(self._net.predict(self._make_net_inputs(size))),
         }
 
-    def note(self, size: int, duration_ms: float) -> None:
+    def record(self, size: int, duration_ms: float) -> None:
         duration_ms = max(duration_ms, 1)
         if forecasts := self.list_forecasts(size):
             self.held.append(duration_ms <= forecasts[self.contest.best])
-            self.contest.note(
+            self.contest.record_errors(
                 {
                     name: compute_loss(self._quantile, forecast, duration_ms)
                     for name, forecast in forecasts.items()
                 }
             )
-            self._net.learn(self._scale(size), log(duration_ms / forecasts[BY_SIZE]))
+            self._net.learn(self._make_net_inputs(size), log(duration_ms / forecasts[BY_SIZE]))
         else:
-            self._size += log2(size + 1) / ENOUGH
+            self._mean_log_size += log2(size + 1) / SAMPLES_MIN
         self._all.append(duration_ms)
         self._by_size.setdefault(size.bit_length(), deque(maxlen=KEPT)).append(duration_ms)
 
-    def _scale(self, size: int) -> list[float]:
-        return [max(-3.0, min(3.0, log2(size + 1) - self._size))]
+    def _make_net_inputs(self, size: int) -> list[float]:
+        return [max(-3.0, min(3.0, log2(size + 1) - self._mean_log_size))]
 
-    def _pick(self, values: Collection[float]) -> float:
+    def _compute_quantile(self, values: Collection[float]) -> float:
         return sorted(values)[int(self._quantile * len(values))]
 
 

@@ -12,7 +12,7 @@ from crdt.facts import Awarded, Fact, TaskEnded, TaskOpened, WorkCommitted
 from econode.formats.pack_format import compute_item_bytes
 from protocols.bounded import put_newest
 from protocols.forecast.demand import Demand
-from protocols.forecast.durations import JUDGED, KEPT, Durations
+from protocols.forecast.durations import KEPT, OUTCOMES_MAX, Durations
 from protocols.pbft.clock import STALE_MS_MAX
 
 CAPABILITIES_MAX = 128
@@ -23,21 +23,21 @@ GAP_MAX = 48
 SHARE, SHARE_MS = 25, 3_600_000
 """One buyer may supply at most SHARE of the latest KEPT samples within any SHARE_MS."""
 RUNS_MIN = 3
-_LATER = (Awarded, WorkCommitted, TaskEnded)
-KINDS = (TaskOpened, *_LATER)
+_PROGRESS_FACTS = (Awarded, WorkCommitted, TaskEnded)
+KINDS = (TaskOpened, *_PROGRESS_FACTS)
 
 
-def believe_run_us(committed: WorkCommitted, passed_ms: int) -> int:
+def cap_reported_run_us(committed: WorkCommitted, passed_ms: int) -> int:
     """The run time that a seller reports, capped at the time that has passed plus the usual lag."""
     return min(committed.run_us or 0, 1_000 * (passed_ms + 2 * STALE_MS_MAX))
 
 
 @dataclass(slots=True)
-class _Open:
+class _OpenTask:
     opened: TaskOpened
-    first_ms: int = 0
+    first_award_ms: int = 0
     awarded_ms: int = 0
-    sealed_ms: int = 0
+    committed_ms: int = 0
     executor: bytes = b""
     run_us: int = 0
 
@@ -49,26 +49,26 @@ class Track:
     """
 
     def __init__(self) -> None:
-        self.half = Durations(0.5)
-        self.most = Durations(0.9)
+        self.median = Durations(0.5)
+        self.p90 = Durations(0.9)
         self.run = Durations(0.9)
         """Forecasts the time from the first award until the seller commits to its result."""
-        self.failed: deque[bool] = deque(maxlen=JUDGED)
+        self.failed: deque[bool] = deque(maxlen=OUTCOMES_MAX)
         self._runs: dict[int | None, deque[tuple[int, int]]] = {}
 
-    def note(self, task: _Open, outcome: str, now_ms: int) -> None:
+    def record(self, task: _OpenTask, outcome: str, now_ms: int) -> None:
         items = task.opened.terms.items or 1
         size = compute_item_bytes(task.opened.input_bytes, items)
-        took_ms = max(now_ms, task.sealed_ms) - task.first_ms
+        took_ms = max(now_ms, task.committed_ms) - task.first_award_ms
         if outcome != "cancelled":
             self.failed.append(outcome == "failed")
         # A task that ended without a result counts only if it took unusually long: an early failure
         # does not show that the work is quick.
-        is_informative = outcome == "settled" or took_ms > (self.most.forecast(size) or took_ms)
-        if task.first_ms and items == 1 and is_informative:
-            self.half.note(size, took_ms)
-            self.most.note(size, took_ms)
-            self.run.note(size, (task.sealed_ms or now_ms) - task.first_ms)
+        is_informative = outcome == "settled" or took_ms > (self.p90.forecast(size) or took_ms)
+        if task.first_award_ms and items == 1 and is_informative:
+            self.median.record(size, took_ms)
+            self.p90.record(size, took_ms)
+            self.run.record(size, (task.committed_ms or now_ms) - task.first_award_ms)
         if outcome == "settled" and task.run_us:
             for group in (None, size.bit_length()):
                 self._runs.setdefault(group, deque(maxlen=KEPT)).append((task.run_us, items))
@@ -84,7 +84,7 @@ class Track:
 
 
 @dataclass(slots=True)
-class Known:
+class CapabilityStats:
     """The statistics of one capability: of this node's `own` tasks, and of all buyers' (`public`).
     `demand` forecasts the number of inputs in an interval, and `count` is their number so far in
     the current interval.
@@ -97,7 +97,7 @@ class Known:
     count: int = 0
 
     def choose_track(self) -> Track:
-        has_own = self.own.most.forecast(0) or len(self.own.failed) >= len(self.public.failed)
+        has_own = self.own.p90.forecast(0) or len(self.own.failed) >= len(self.public.failed)
         return self.own if has_own else self.public
 
 
@@ -107,19 +107,19 @@ class History:
     def __init__(self, me: bytes) -> None:
         self._me = me
         self._interval = 0
-        self._open: dict[bytes, _Open] = {}
-        self.known: dict[bytes, Known] = {}
+        self._open: dict[bytes, _OpenTask] = {}
+        self.stats: dict[bytes, CapabilityStats] = {}
 
     def pass_time(self, now_ms: int) -> None:
         if (intervals := now_ms // INTERVAL_MS - self._interval) > 0:
             self._interval += intervals
-            for stats in self.known.values():
+            for stats in self.stats.values():
                 if intervals > GAP_MAX:
                     stats.demand = Demand(INTERVAL_MS)
                     stats.count = 0
                     continue
                 for _ in range(intervals):
-                    stats.demand.note(stats.count)
+                    stats.demand.record(stats.count)
                     stats.count = 0
 
     def apply(self, facts: Iterable[Fact], now_ms: int) -> None:
@@ -127,33 +127,35 @@ class History:
         self.pass_time(now_ms)
         for fact in facts:
             if isinstance(fact, TaskOpened):
-                stats = self.known.get(fact.capability) or Known()
+                stats = self.stats.get(fact.capability) or CapabilityStats()
                 stats.count += fact.terms.items or 1
-                put_newest(self.known, fact.capability, stats, CAPABILITIES_MAX)
-                put_newest(self._open, fact.task, _Open(fact), OPEN_MAX)
-            elif not isinstance(fact, _LATER) or (task := self._open.get(fact.task)) is None:
+                put_newest(self.stats, fact.capability, stats, CAPABILITIES_MAX)
+                put_newest(self._open, fact.task, _OpenTask(fact), OPEN_MAX)
+            elif (
+                not isinstance(fact, _PROGRESS_FACTS) or (task := self._open.get(fact.task)) is None
+            ):
                 continue
             elif isinstance(fact, Awarded):
-                task.first_ms = task.first_ms or now_ms
+                task.first_award_ms = task.first_award_ms or now_ms
                 task.awarded_ms = now_ms
                 task.executor = fact.winner
                 task.run_us = 0
             elif isinstance(fact, TaskEnded):
                 self._end(self._open.pop(fact.task), fact.outcome, now_ms)
             elif fact.party == task.executor:
-                task.run_us = believe_run_us(fact, now_ms - task.awarded_ms)
-                task.sealed_ms = max(now_ms, task.awarded_ms + task.run_us // 1_000)
+                task.run_us = cap_reported_run_us(fact, now_ms - task.awarded_ms)
+                task.committed_ms = max(now_ms, task.awarded_ms + task.run_us // 1_000)
 
-    def _end(self, task: _Open, outcome: str, now_ms: int) -> None:
+    def _end(self, task: _OpenTask, outcome: str, now_ms: int) -> None:
         requester = task.opened.requester
-        stats = self.known.get(task.opened.capability)
+        stats = self.stats.get(task.opened.capability)
         if stats is None:
             return
         if requester == self._me:
-            stats.own.note(task, outcome, now_ms)
+            stats.own.record(task, outcome, now_ms)
         recent_buyers = [
             buyer for buyer, time_ms in stats.requesters if time_ms > now_ms - SHARE_MS
         ]
         if recent_buyers.count(requester) < SHARE:
             stats.requesters.append((requester, now_ms))
-            stats.public.note(task, outcome, now_ms)
+            stats.public.record(task, outcome, now_ms)

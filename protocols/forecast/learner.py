@@ -18,9 +18,9 @@ from crdt.facts import Awarded, TaskTerms
 
 SPEED_MAX = 4.0
 """The speed stays between 1/SPEED_MAX and SPEED_MAX, whatever buyers state."""
-FADING, LOG_RUNS, OWN_RUNS = 0.01, 2, 20
+FADING, PRIOR_RUNS, AVERAGED_RUNS = 0.01, 2, 20
 """Each lost auction moves the speed towards 1 by the fraction FADING. The initial speed of 1 weighs
-as much as LOG_RUNS runs; later the speed is an average over about OWN_RUNS runs.
+as much as PRIOR_RUNS runs; later the speed is an average over about AVERAGED_RUNS runs.
 """
 ERRORS_MIN = 3
 """The price follows the speed only once that has moved by this many standard errors. Run times
@@ -47,7 +47,7 @@ have been auctioned.
 
 
 @dataclass(frozen=True, slots=True)
-class _Contested:
+class _PastAuction:
     """A past auction: the task's stated seconds, the lowest rival bid, and whether the winner was
     paid its own bid (first price).
     """
@@ -67,11 +67,11 @@ class Learner:
         self.rate = rate
         self.posted = rate
         self.speed = 1.0
-        self._runs = float(LOG_RUNS)
+        self._runs = float(PRIOR_RUNS)
         self._usual_us = 0.0
         self._priced_speed = 1.0
         self._variance = 0.0
-        self._awards: deque[_Contested] = deque(maxlen=AWARDS)
+        self._awards: deque[_PastAuction] = deque(maxlen=AWARDS)
         self._turnover = self._raised_ms = 0
 
     def note_run(self, terms: TaskTerms, run_us: int) -> None:
@@ -81,16 +81,16 @@ class Learner:
             ratio = min(max(run_us / stated_us, 1 / SPEED_MAX), SPEED_MAX)
             usual_us = self._usual_us or stated_us
             share = min(1, stated_us / usual_us)
-            self._usual_us = usual_us + share * (stated_us - usual_us) / OWN_RUNS
+            self._usual_us = usual_us + share * (stated_us - usual_us) / AVERAGED_RUNS
             weight = min(1, TINY_PARTS * share)
-            self._runs = min(self._runs + weight, OWN_RUNS)
+            self._runs = min(self._runs + weight, AVERAGED_RUNS)
             step = weight / self._runs
             deviation = ratio - self.speed
             self.speed += step * deviation
             self._variance = (1 - step) * (self._variance + step * deviation**2)
-            self._settle_speed()
+            self._update_priced_speed()
 
-    def _settle_speed(self) -> None:
+    def _update_priced_speed(self) -> None:
         """Use the measured speed for pricing once it differs significantly from the speed
         in use.
         """
@@ -105,19 +105,21 @@ class Learner:
         self._turnover += award.price
         if award.winner != self._me:
             self.speed += FADING * (1 - self.speed)
-            self._settle_speed()
+            self._update_priced_speed()
         # Skip auctions without a rival bid: they would only teach the seller to ask the buyer's
         # whole budget.
         if rivals := [bid.price for bid in award.bids if bid.bidder != self._me]:
             seconds = terms.run_us * (terms.items or 1) / 1e6
-            self._awards.append(_Contested(seconds, min(rivals), terms.mechanism == "first_price"))
+            self._awards.append(
+                _PastAuction(seconds, min(rivals), terms.mechanism == "first_price")
+            )
         elif self._awards:
             self._awards.popleft()
 
     def choose_markup(self) -> float:
         rate = self.rate * self._priced_speed / 1e6
 
-        def compute_profit(auction: _Contested, markup: float) -> float:
+        def compute_profit(auction: _PastAuction, markup: float) -> float:
             pay = markup * rate * auction.seconds if auction.at_bid else auction.rival
             return pay - rate * auction.seconds
 

@@ -16,31 +16,36 @@ class Net:
         self._quantile = quantile
         self._steps = 0
         # The initial weights need only differ from each other. Fixed ones make runs repeatable.
-        self._hidden = [
+        self._hidden_weights = [
             [sin(7 * (i + 1) * (j + 2)) for j in range(inputs + 1)] for i in range(HIDDEN)
         ]
-        self._out = [0.0] * (HIDDEN + inputs + 1)
+        self._output_weights = [0.0] * (HIDDEN + inputs + 1)
 
     def predict(self, inputs: Sequence[float]) -> float:
-        return float(sum(map(mul, self._out, self._activate(inputs))))
+        return float(sum(map(mul, self._output_weights, self._activate(inputs))))
 
     def learn(self, inputs: Sequence[float], target: float) -> None:
         """Take one gradient step on the pinball loss, where outliers weigh no more than others."""
         activations = self._activate(inputs)
         self._steps = self._steps + 1
-        is_above = sum(map(mul, self._out, activations)) > target
+        is_above = sum(map(mul, self._output_weights, activations)) > target
         slope = self._quantile - 1 if is_above else self._quantile
         learning_rate = max(_RATE_MIN, _RATE / sqrt(1 + self._steps / 20))
         step = slope * learning_rate
         for weights, output_weight, value in zip(
-            self._hidden, self._out, activations, strict=False
+            self._hidden_weights, self._output_weights, activations, strict=False
         ):
             hidden_step = step * output_weight * (1 - value * value)
             weights[:] = [
                 w + hidden_step * x for w, x in zip(weights, activations[HIDDEN:], strict=True)
             ]
-        self._out = [w + step * x for w, x in zip(self._out, activations, strict=True)]
+        self._output_weights = [
+            w + step * x for w, x in zip(self._output_weights, activations, strict=True)
+        ]
 
     def _activate(self, inputs: Sequence[float]) -> list[float]:
         with_bias = [*inputs, 1.0]
-        return [*(tanh(sum(map(mul, weights, with_bias))) for weights in self._hidden), *with_bias]
+        return [
+            *(tanh(sum(map(mul, weights, with_bias))) for weights in self._hidden_weights),
+            *with_bias,
+        ]

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from crdt.facts import TaskTerms, Verification
 from protocols.economy.state import EconomyState
-from protocols.growth.consent import Consent, compute_reserve, count_held, has_settled
+from protocols.growth.consent import Consent, compute_reserve, count_held, has_joined
 from protocols.growth.load import count_waiting
 
 SUM_TASKS = 128
@@ -80,17 +80,17 @@ def count_spendable(consent: Consent, grown: EconomyState) -> int:
     operation's fee and, if it also sells there, the credits that it keeps for selling.
     """
     reserve = 0
-    if has_settled(consent.me, grown):
+    if has_joined(consent.me, grown):
         _bond, reserve = consent.compute_share(grown.parameters)
     return max(0, grown.stake.get(consent.me, "free") - reserve - grown.parameters.operation_fee)
 
 
-def is_low(consent: Consent, grown: EconomyState, queue: Queue, cost_max: int) -> bool:
+def needs_top_up(consent: Consent, grown: EconomyState, queue: Queue, cost_max: int) -> bool:
     """Whether a buyer of tasks that cost up to `cost_max` each should send a further sum."""
     return count_spendable(consent, grown) < _count_sum_tasks(queue) * cost_max // LOW_PARTS
 
 
-def compute_sum(
+def compute_lump_sum(
     consent: Consent,
     main: EconomyState,
     grown: EconomyState,

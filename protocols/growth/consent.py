@@ -16,7 +16,7 @@ from protocols.genesis import Parameters
 
 GROWN_MAX = 15
 """The most grown committees of one group of peers. A buyer must follow the logs of them all."""
-FEES_KEPT = 20
+RESERVED_FEES = 20
 """An account keeps credits for this many operations' fees, and transfers no smaller sum."""
 _NAME = re.compile(r"grown-[0-9]+")
 
@@ -45,7 +45,7 @@ class Consent:
 
 def compute_reserve(rules: Parameters) -> int:
     """The free credits that an account keeps for fees."""
-    return max(1, FEES_KEPT * rules.operation_fee)
+    return max(1, RESERVED_FEES * rules.operation_fee)
 
 
 def can_spare(consent: Consent, main: EconomyState, allowance: int, amount: int) -> bool:
@@ -96,6 +96,6 @@ def compute_allowance(
     return max(0, consent.credits_max - held - promised - in_transit)
 
 
-def has_settled(me: bytes, state: EconomyState) -> bool:
+def has_joined(me: bytes, state: EconomyState) -> bool:
     """Whether the account has a bond in this committee, or has ever offered work there."""
     return state.stake.get(me, "bonded") > 0 or state.get_agent(me) is not None

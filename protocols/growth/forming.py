@@ -46,7 +46,7 @@ class Founder:
     consent: Consent
     pressure_ms: int = 0
     _failures: int = 0
-    _standing: int = 0
+    _grown_count: int = 0
     _watched: Proposal | None = None
     _misses: Counter[bytes] = field(default_factory=Counter)
     """For each peer, the number of proposals that expired without its consent."""
@@ -59,7 +59,7 @@ class Founder:
         """
         consent = self.consent
         pending = self._list_pending(main)
-        self._note_ends(main, pending)
+        self._track_outcomes(main, pending)
         seated = _list_seated(main)
         if consent.me in seated or main.is_banned(consent.me) or not can_export(main.committee):
             return None
@@ -106,7 +106,7 @@ class Founder:
             and peers.issuperset(proposal.members)
         ]
 
-    def _note_ends(self, main: EconomyState, pending: list[Proposal]) -> None:
+    def _track_outcomes(self, main: EconomyState, pending: list[Proposal]) -> None:
         watched = self._watched
         books = main.books
         if watched and not (
@@ -116,8 +116,8 @@ class Founder:
                 self._failures += 1
             self._misses.update(set(watched.members).difference(watched.consented))
         self._watched = pending[0] if pending else None
-        if (grown_count := len(list_grown(self.consent, main))) != self._standing:
-            self._standing = grown_count
+        if (grown_count := len(list_grown(self.consent, main))) != self._grown_count:
+            self._grown_count = grown_count
             self._failures = 0
             self.pressure_ms = 0
 

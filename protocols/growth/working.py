@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from protocols.economy.model import Formed
 from protocols.economy.operations.operation import Bond, Export
 from protocols.economy.state import EconomyState
-from protocols.growth.consent import Consent, can_spare, has_settled, list_grown
+from protocols.growth.consent import Consent, can_spare, has_joined, list_grown
 from protocols.growth.load import Report, count_workers
 
 WORKER_MS, FILL_MS_MAX = 4_000, 120_000
@@ -32,12 +32,12 @@ class Mover:
     consent: Consent
     _waited_ms: dict[bytes, int] = field(default_factory=dict)
     """By committee, for how long it has had room."""
-    _due: dict[bytes, tuple[int, int]] = field(default_factory=dict)
+    _joinable: dict[bytes, tuple[int, int]] = field(default_factory=dict)
     """For each committee that this worker may join now: its number of workers, and the time since
     this worker's turn came.
     """
 
-    def look(
+    def list_joinable(
         self,
         main: EconomyState,
         reports: Mapping[bytes, Report],
@@ -55,7 +55,7 @@ class Mover:
         grown = list_grown(self.consent, main)
         waited_before = self._waited_ms
         self._waited_ms = {}
-        self._due = {}
+        self._joinable = {}
         candidates = [
             formed
             for formed in grown
@@ -76,17 +76,17 @@ class Mover:
                 draw = int.from_bytes(hashlib.sha256(id_ + consent.me).digest())
                 turn_ms = len(joined) * round_ms + draw % round_ms
                 if waited_ms >= turn_ms:
-                    self._due[id_] = (reports[id_].workers, waited_ms - turn_ms)
-        return [formed for formed in candidates if formed.committee in self._due]
+                    self._joinable[id_] = (reports[id_].workers, waited_ms - turn_ms)
+        return [formed for formed in candidates if formed.committee in self._joinable]
 
     def choose(self, round_trips_ms: Mapping[bytes, int]) -> bytes | None:
-        """Choose among the committees that `look` returned, preferring few workers and a short
-        round trip. A committee that is missing from `round_trips_ms` is unreachable, and is not
-        chosen.
+        """Choose among the committees that `list_joinable` returned, preferring few workers and a
+        short round trip. A committee that is missing from `round_trips_ms` is unreachable, and is
+        not chosen.
         """
         ranked = [
             ((workers + 1) * (round_trips_ms[id_] + NEAR_MS), id_)
-            for id_, (workers, late_ms) in self._due.items()
+            for id_, (workers, late_ms) in self._joinable.items()
             if id_ in round_trips_ms and late_ms >= DISTANCE_FACTOR * round_trips_ms[id_]
         ]
         return min(ranked)[1] if ranked else None
@@ -100,7 +100,7 @@ def plan_move(
     First comes an `Export`, submitted to the founding committee, which transfers the credits. Then
     comes a `Bond`, submitted in `target`. A bond that was fined or withdrawn is never topped up.
     """
-    if in_transit or has_settled(consent.me, target):
+    if in_transit or has_joined(consent.me, target):
         return None
     bond, free = consent.compute_share(target.parameters)
     missing = bond + free - target.stake.get(consent.me, "free")

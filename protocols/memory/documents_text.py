@@ -21,7 +21,7 @@ from protocols.memory.notes import OPERATION_BYTES_MAX, Label
 
 ANCHORS_MAX = 4
 _BLOCK_PIECES = 256
-_STEPS_A_SPLICE = 8
+_STEPS_PER_SPLICE = 8
 """This many steps down the tree cost about as much as placing one splice when the text is rebuilt.
 """
 
@@ -99,7 +99,7 @@ class Text:
         self._splices: list[Spliced] = []
         self._texts: dict[bytes, str] = {}
         self._authors: dict[bytes, bytes] = {}
-        self._missed: set[bytes] = set()
+        self._missing_ids: set[bytes] = set()
         """The ids of insertions that some splice refers to, but that have not arrived."""
         self._children: dict[Anchor | None, list[tuple[bool, bytes]]] = {}
         """The insertions at each anchor (None is the start of the text), sorted. Each is a pair:
@@ -123,7 +123,7 @@ class Text:
         it. It is also rebuilt if walking deep branches of the tree would cost more than that.
         """
         self._steps = 0
-        if any(id_ in self._missed for id_, _, _ in splices):
+        if any(id_ in self._missing_ids for id_, _, _ in splices):
             splices = [*self._splices, *splices]
             self._clear()
         self._splices += splices
@@ -142,7 +142,7 @@ class Text:
             for is_first_choice, id_, anchor in sorted(waiting.pop(parent, ())):
                 self._place(id_, anchor, is_first_choice)
                 parents.append(id_)
-                if self._steps > _STEPS_A_SPLICE * len(self._splices):
+                if self._steps > _STEPS_PER_SPLICE * len(self._splices):
                     everything = self._splices
                     self._clear()
                     self.add(everything)
@@ -151,7 +151,7 @@ class Text:
 
     def _exists(self, anchor: Anchor) -> bool:
         if anchor.id not in self._texts:
-            self._missed.add(anchor.id)
+            self._missing_ids.add(anchor.id)
         return anchor.offset < len(self._texts.get(anchor.id, ""))
 
     def _place(self, id_: bytes, anchor: Anchor | None, is_first_choice: bool) -> None:
@@ -167,9 +167,9 @@ class Text:
             is_after = False
         elif anchor:
             if anchor.is_after:
-                piece_index = self._cut(anchor.id, anchor.offset + 1) - 1
+                piece_index = self._split_at(anchor.id, anchor.offset + 1) - 1
             else:
-                piece_index = self._cut(anchor.id, anchor.offset)
+                piece_index = self._split_at(anchor.id, anchor.offset)
             neighbour = self._pieces[anchor.id][piece_index]
             is_after = anchor.is_after
         else:
@@ -194,7 +194,7 @@ class Text:
             _, id_ = children[side]
             self._steps += 1
 
-    def _cut(self, id_: bytes, offset: int) -> int:
+    def _split_at(self, id_: bytes, offset: int) -> int:
         """Split the insertion so that a piece begins at `offset`; return that piece's index."""
         pieces = self._pieces[id_]
         index = bisect_right(pieces, offset - 1, key=attrgetter("start"))
@@ -237,10 +237,12 @@ class Text:
         ):
             first = max(start, reached.get(id_, 0))  # overlapping stretches cost nothing more
             if id_ not in self._texts:
-                self._missed.add(id_)
+                self._missing_ids.add(id_)
             elif id_ in self._pieces and first < end:
                 reached[id_] = end
-                for piece in self._pieces[id_][self._cut(id_, first) : self._cut(id_, end)]:
+                for piece in self._pieces[id_][
+                    self._split_at(id_, first) : self._split_at(id_, end)
+                ]:
                     if piece.is_shown:
                         piece.is_shown = False
                         self._resize(piece.block, piece.start - piece.end)
@@ -253,11 +255,11 @@ class Text:
                 f"expected positions up to {self.size}, got {start} to {start + length}"
             )
         deleted = tuple(
-            Stretch(piece.id, *span) for piece, *span in self._list_shown(start, length)
+            Stretch(piece.id, *span) for piece, *span in self._iterate_visible(start, length)
         )
-        return Splice(self._field, deleted, self._anchor(start) if text else (), text)
+        return Splice(self._field, deleted, self._make_anchors(start) if text else (), text)
 
-    def _list_shown(self, start: int, length: int) -> Iterator[tuple[_Piece, int, int]]:
+    def _iterate_visible(self, start: int, length: int) -> Iterator[tuple[_Piece, int, int]]:
         """Yield (piece, start offset, end offset) for the `length` visible characters at
         `start`.
         """
@@ -274,7 +276,7 @@ class Text:
                     length -= taken
                 start = max(start - size, 0)
 
-    def _anchor(self, position: int) -> tuple[Anchor, ...]:
+    def _make_anchors(self, position: int) -> tuple[Anchor, ...]:
         """The anchors for text inserted at `position`: the exact spot first, and then fallbacks in
         the nearest preceding text of other authors.
         """
@@ -282,7 +284,7 @@ class Text:
             return tuple(
                 Anchor(piece.id, piece.start, False) for piece in self._blocks[0].pieces[:1]
             )
-        piece, offset, _ = next(self._list_shown(position - 1, 1))
+        piece, offset, _ = next(self._iterate_visible(position - 1, 1))
         block_index = self._blocks.index(piece.block)
         index = piece.block.pieces.index(piece)
         after = Anchor(piece.id, offset, True)

@@ -29,7 +29,7 @@ from protocols.messages import (
     compute_batch_digest,
 )
 from protocols.pbft.core import Core, Load
-from protocols.pbft.followers import FOLLOWERS_MAX, HEARD_MS, Followers
+from protocols.pbft.followers import FOLLOWERS_MAX, STATUS_VALID_MS, Followers
 from protocols.pbft.proof import check_commit_proof
 from protocols.pbft.repeats import Turns, stretch
 from protocols.pbft.state_server import StateServer
@@ -59,14 +59,14 @@ class CatchUp:
         self._progress: tuple[int, ...] = ()
         self._next_status_ms = 0
         self._stuck_after_ms = 0
-        self._complained: int | None = None
+        self._complaint_view: int | None = None
         self._resend_after_ms: dict[bytes, int] = {}
         self._turns = Turns(core.committee, core.me)
         self._followers = Followers(core.committee, core.me)
         self._shunned_until_ms: dict[bytes, int] = {}
         self._fetch: tuple[bytes, int] | None = None
         """The outstanding request for batches: the peer that was asked, and its deadline."""
-        self._late: dict[bytes, None] = {}
+        self._timed_out_peers: dict[bytes, None] = {}
         """Peers whose answer to a fetch has timed out, but is still accepted."""
         self._claims: dict[bytes, int] = {}
         self._ahead: tuple[bytes, int] | None = None
@@ -75,7 +75,7 @@ class CatchUp:
         """Members whose last `Status` was of this epoch, so that this node can verify their
         states."""
         self._claims_until_ms: int | None = None
-        self._lacking: set[bytes] = set()
+        self._failed_sources: set[bytes] = set()
         """Members that did not give the batch that comes next."""
         self._paused_until_ms: dict[bytes, int] = {}
         """For each member, the time until which its last report of being paused is believed."""
@@ -101,7 +101,7 @@ class CatchUp:
         """The other members that say that they order nothing for now."""
         return [peer for peer, until_ms in self._paused_until_ms.items() if now_ms < until_ms]
 
-    def count_lacking(self) -> int:
+    def count_missing_batches(self) -> int:
         """The batches that this node lacks, by the claims of f+1 members."""
         return max(0, self._get_lead(self._claims))
 
@@ -119,16 +119,16 @@ class CatchUp:
             self._same_epoch.clear()
             self.transfer = StateTransfer(core)
         core.memory.end_wait(now_ms, step)
-        self.tell_resumed(now_ms, step)
+        self.announce_resumed(now_ms, step)
         return step
 
-    def tell_resumed(self, now_ms: int, step: Step) -> None:
+    def announce_resumed(self, now_ms: int, step: Step) -> None:
         """Send this node's `Status` without delay, since its peers still report it as paused."""
-        self.tell_followers(now_ms, step)
+        self.notify_followers(now_ms, step)
         self._next_status_ms = now_ms
         step.wake(now_ms)
 
-    def tell_paused(self, now_ms: int, peer: bytes | None = None) -> Step:
+    def announce_paused(self, now_ms: int, peer: bytes | None = None) -> Step:
         """While paused, keep sending this node's `Status`, to `peer` or to all members and
         followers, so that they can compare their history with this node's."""
         step = Step()
@@ -136,10 +136,10 @@ class CatchUp:
             step.wake(now_ms + STATUS_IDLE_MS)
             if now_ms >= self._next_status_ms:
                 self._next_status_ms = now_ms + STATUS_IDLE_MS
-                step.sends.append(Send(None, self._get_status(False, now_ms)))
-                self.tell_followers(now_ms, step)
+                step.sends.append(Send(None, self._make_status(False, now_ms)))
+                self.notify_followers(now_ms, step)
         elif not self._core.committee.is_member(peer):
-            step.sends.append(Send(peer, self._get_status(False, now_ms)))
+            step.sends.append(Send(peer, self._make_status(False, now_ms)))
         return step
 
     def has_heard(self) -> bool:
@@ -159,14 +159,14 @@ class CatchUp:
         if self._fetch is not None:
             source, fetch_deadline_ms = self._fetch
             if now_ms >= fetch_deadline_ms:
-                self._give_up(source, now_ms)
-                put_newest(self._late, source, None, FOLLOWERS_MAX)
+                self._give_up_on(source, now_ms)
+                put_newest(self._timed_out_peers, source, None, FOLLOWERS_MAX)
                 self._fetch = None
         self._seek_state(now_ms, step)
         executed_before = core.executed
         self.transfer.on_timer(now_ms, step)
         self.transfer.ask_certificate(now_ms, step)
-        self._go_on_after(executed_before, now_ms, step)
+        self._fetch_after_transfer(executed_before, now_ms, step)
         progress = (core.executed, core.heads.certified, core.checkpoints.low)
         is_stuck = (
             self._is_waiting() and progress == self._progress and now_ms >= self._stuck_after_ms
@@ -174,12 +174,12 @@ class CatchUp:
         if is_stuck or progress != self._progress:
             self._stuck_after_ms = now_ms + stretch(STATUS_STUCK_MS, core.committee)
         complaint_view = core.view if core.suspicion.has_reason(now_ms) else None
-        if is_stuck or now_ms >= self._next_status_ms or complaint_view != self._complained:
-            status = self._get_status(is_stuck, now_ms)
+        if is_stuck or now_ms >= self._next_status_ms or complaint_view != self._complaint_view:
+            status = self._make_status(is_stuck, now_ms)
             step.sends += [Send(peer, status) for peer in (None, *sorted(self.guides))]
             self._next_status_ms = now_ms + STATUS_IDLE_MS
         self._progress = progress
-        self._complained = complaint_view
+        self._complaint_view = complaint_view
         core.memory.on_timer(now_ms, step)
         if not self.is_behind():
             core.on_timer(now_ms, step)
@@ -198,21 +198,21 @@ class CatchUp:
         if {*self._core.committee.members} - {self._core.me} != {peer}:
             return
         if self._fetch is not None and self._fetch[0] == peer:
-            put_newest(self._late, peer, None, FOLLOWERS_MAX)
+            put_newest(self._timed_out_peers, peer, None, FOLLOWERS_MAX)
             self._fetch = None
-        elif peer in self._late:
+        elif peer in self._timed_out_peers:
             self._shunned_until_ms.pop(peer, None)
-            self._lacking.discard(peer)
+            self._failed_sources.discard(peer)
 
     def on_status(self, peer: bytes, status: Status, now_ms: int) -> Step:
         step = Step()
         core = self._core
         if core.committee.is_member(peer):
             self._claims[peer] = status.executed
-            self._paused_until_ms[peer] = now_ms + HEARD_MS if status.paused else 0
+            self._paused_until_ms[peer] = now_ms + STATUS_VALID_MS if status.paused else 0
             core.clock.compare(peer, status.clock_ms, now_ms)
         else:
-            self._followers.note(peer, now_ms)
+            self._followers.record_status(peer, now_ms)
             self._note_follower_ahead(peer, status)
             if peer in self.guides:
                 self._note_guide(peer, status.executed)
@@ -233,7 +233,7 @@ class CatchUp:
             return step
         put_newest(self._resend_after_ms, peer, now_ms + RESEND_MS, FOLLOWERS_MAX)
         if self._must_answer(peer, status):
-            step.sends.append(Send(peer, self._get_status(False, now_ms)))
+            step.sends.append(Send(peer, self._make_status(False, now_ms)))
         if core.committee.is_member(peer) and status.epoch == epoch and status.waiting:
             self._resend(peer, status, step)
         return step
@@ -260,17 +260,17 @@ class CatchUp:
         if self._core.memory.is_waiting_alone() and status.executed > self._core.executed:
             put_newest(self._claims, peer, status.executed, FOLLOWERS_MAX)
             self._same_epoch.intersection_update(self._claims)
-            self._lacking.intersection_update(self._claims)
+            self._failed_sources.intersection_update(self._claims)
 
     def _note_guide(self, peer: bytes, executed: int) -> None:
         claims = self._guide_claims | {peer: executed}
-        self._lacking -= claims.keys() - self.guides - self._claims.keys()
+        self._failed_sources -= claims.keys() - self.guides - self._claims.keys()
         self._guide_claims = {key: claim for key, claim in claims.items() if key in self.guides}
 
-    def tell_followers(self, now_ms: int, step: Step) -> None:
+    def notify_followers(self, now_ms: int, step: Step) -> None:
         """Send this member's `Status` to its followers, after a batch, a pause or its end."""
         if followers := self._followers.list_present(now_ms):
-            status = self._get_status(False, now_ms)
+            status = self._make_status(False, now_ms)
             step.sends += [Send(peer, status) for peer in followers]
 
     def _lacks_certificate(self, status: Status) -> bool:
@@ -292,7 +292,7 @@ class CatchUp:
             self._start_fetch(peer, now_ms, step)
         elif now_ms >= self._resend_after_ms.get(peer, 0):
             put_newest(self._resend_after_ms, peer, now_ms + RESEND_MS, FOLLOWERS_MAX)
-            step.sends.append(Send(peer, self._get_status(False, now_ms)))
+            step.sends.append(Send(peer, self._make_status(False, now_ms)))
         return step
 
     def follow(self, former: "CatchUp", now_ms: int, step: Step) -> None:
@@ -321,8 +321,8 @@ class CatchUp:
         is_awaited = self._fetch is not None and self._fetch[0] == peer
         if is_awaited:
             self._fetch = None
-        elif peer in self._late:
-            del self._late[peer]
+        elif peer in self._timed_out_peers:
+            del self._timed_out_peers[peer]
         else:
             return step
         if self._is_other_history(answer):
@@ -342,9 +342,9 @@ class CatchUp:
         except InvalidBytes as error:
             # The batches executed so far remain valid, and their step must reach the ledger.
             step.faults.append(Fault(peer, str(error)))
-            self._give_up(peer, now_ms)
+            self._give_up_on(peer, now_ms)
         if (core.executed, core.heads.certified) != before:
-            self._lacking.clear()
+            self._failed_sources.clear()
             if not step.faults and not is_awaited:
                 self._shunned_until_ms.pop(peer, None)
             core.execute_ready(now_ms, step)
@@ -353,7 +353,7 @@ class CatchUp:
             if core.end is None and core.executed < self._claims.get(peer, 0):
                 self._start_fetch(peer, now_ms, step)
         elif is_awaited:
-            self._give_up(peer, now_ms)
+            self._give_up_on(peer, now_ms)
             self._seek_state(now_ms, step)
         return step
 
@@ -369,7 +369,7 @@ class CatchUp:
         after it."""
         before = self._core.executed
         step = self.transfer.on_chunk(peer, given, now_ms)
-        self._go_on_after(before, now_ms, step)
+        self._fetch_after_transfer(before, now_ms, step)
         return step
 
     def on_offer(self, peer: bytes, offer: OfferState, now_ms: int) -> Step:
@@ -377,19 +377,19 @@ class CatchUp:
         invalid."""
         before = self._core.executed
         step = self.transfer.on_offer(peer, offer, now_ms)
-        self._go_on_after(before, now_ms, step)
+        self._fetch_after_transfer(before, now_ms, step)
         return step
 
-    def _go_on_after(self, executed_before: int, now_ms: int, step: Step) -> None:
+    def _fetch_after_transfer(self, executed_before: int, now_ms: int, step: Step) -> None:
         """Fetch batches at once if a loaded state has moved this node beyond `executed_before`."""
         if self._core.executed > executed_before:
-            self._lacking.clear()
+            self._failed_sources.clear()
             self._shunned_until_ms.clear()
             for member, claim in self._claims.items():
                 if claim > self._core.executed:
                     self._start_fetch(member, now_ms, step)
 
-    def _give_up(self, peer: bytes, now_ms: int) -> None:
+    def _give_up_on(self, peer: bytes, now_ms: int) -> None:
         """Stop asking a peer that did not send the next batch."""
         put_newest(self._shunned_until_ms, peer, now_ms + SHUN_MS, FOLLOWERS_MAX)
         if (
@@ -397,7 +397,7 @@ class CatchUp:
             or peer in self._claims
             or peer in self._guide_claims
         ):
-            self._lacking.add(peer)
+            self._failed_sources.add(peer)
 
     def _seek_state(self, now_ms: int, step: Step) -> None:
         """Start a state transfer if this node lacks too many batches, or if none of the members
@@ -416,7 +416,7 @@ class CatchUp:
         ahead = {peer for peer, claim in self._claims.items() if claim > core.executed}
         # Fewer than f+1 claims suffice from members in another epoch: few members of an old epoch
         # may be left, and their answers carry proofs anyway.
-        if (lead > 0 or ahead - self._same_epoch) and ahead <= self._lacking:
+        if (lead > 0 or ahead - self._same_epoch) and ahead <= self._failed_sources:
             self.transfer.followers = frozenset(ahead if is_alone else self.guides)
             self.transfer.seek(1, now_ms, step)
 
@@ -425,7 +425,7 @@ class CatchUp:
         core = self._core
         leads = {peer: self._guide_claims.get(peer, 0) - core.executed for peer in self.guides}
         ahead = {peer for peer, lead in leads.items() if lead > 0}
-        is_lacking = bool(ahead) and ahead <= self._lacking
+        is_lacking = bool(ahead) and ahead <= self._failed_sources
         if is_lacking or (core.end is None and max(leads.values()) > self.transfer_batches_min):
             self.transfer.followers = self.guides
             gain_min = 1 if is_lacking else min(core.checkpoints.window, self.transfer_batches_min)
@@ -477,7 +477,7 @@ class CatchUp:
             or self.is_behind()
         )
 
-    def _get_status(self, is_stuck: bool, now_ms: int) -> Status:
+    def _make_status(self, is_stuck: bool, now_ms: int) -> Status:
         core = self._core
         return Status(
             committee=core.committee.id,

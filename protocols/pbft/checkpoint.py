@@ -46,9 +46,9 @@ class Checkpoints:
         self._tallies: dict[int, Tally] = {}
         self._own: dict[int, Checkpoint] = {}
         self.window = WINDOW_CHECKPOINTS * interval
-        self._signed = 0
+        self._signed_position = 0
         self._states: dict[int, bytes] = {}
-        self._adopted: int | None = None
+        self._adopted_position: int | None = None
         self.low = core.committee.start
         self.certificate: Certificate | None = None
 
@@ -69,7 +69,7 @@ class Checkpoints:
         is_checkpoint = position % self.interval == 0 or position == core.end
         if not is_checkpoint or position <= self.low:
             return
-        self._note(Passed.make(core.application))
+        self._record_own(Passed.make(core.application))
         self._try_stabilise(position, step)
 
     def recall(self, passed: Iterable[Passed]) -> None:
@@ -77,9 +77,9 @@ class Checkpoints:
         so that this member votes on them again. Call this before `restore`."""
         for each in passed:
             if each.checkpoint.seq > self.low:
-                self._note(each)
+                self._record_own(each)
 
-    def _note(self, passed: Passed) -> None:
+    def _record_own(self, passed: Passed) -> None:
         position = passed.checkpoint.seq
         self._own[position] = passed.checkpoint
         if position % (self.snapshot_checkpoints * self.interval) == 0:
@@ -91,8 +91,10 @@ class Checkpoints:
         """Sign the checkpoints up to `durable`, the last position that the ledger has stored
         durably."""
         core = self._core
-        for position in [seq for seq in sorted(self._own) if self._signed < seq <= durable]:
-            self._signed = position
+        for position in [
+            seq for seq in sorted(self._own) if self._signed_position < seq <= durable
+        ]:
+            self._signed_position = position
             if core.is_member:
                 statement = core.sign(CHECKPOINT_KIND, self._own[position])
                 self._get_tally(position).add(
@@ -129,18 +131,18 @@ class Checkpoints:
         """
         self.certificate = certificate
         self.low = position
-        self._adopted = position
+        self._adopted_position = position
         self._forget(position)
 
     def on_durable(self, position: int, step: Step) -> None:
         """Note that the ledger is durable up to `position`. If that includes a state fetched from
         others, write that state's checkpoint to the vote log."""
-        if self._adopted is None or position < self._adopted:
+        if self._adopted_position is None or position < self._adopted_position:
             return
-        if self._adopted == self.low:
+        if self._adopted_position == self.low:
             assert self.certificate is not None
             self._persist(self.certificate, self.low, step)
-        self._adopted = None
+        self._adopted_position = None
 
     def get_statements(self) -> list[bytes]:
         """This member's votes for checkpoints that are not stable yet, and the q votes that prove

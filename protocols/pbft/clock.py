@@ -73,13 +73,13 @@ class ClockReadings:
     def __init__(self, committee: Committee) -> None:
         self._committee = committee
         self._newest: dict[bytes, tuple[Commit, Statement]] = {}
-        self._noted_ms = 0
+        self._last_reading_ms = 0
         self.own = OwnClock()
         self._ahead_ms: dict[bytes, int] = {}
 
     def note(self, statement: Statement, commit: Commit, now_ms: int) -> None:
         """Keep a verified COMMIT if it is its signer's newest."""
-        self._noted_ms = now_ms
+        self._last_reading_ms = now_ms
         newest = self._newest.get(statement.signer)
         if newest is None or commit.seq > newest[0].seq:
             self._newest[statement.signer] = (commit, statement)
@@ -132,7 +132,9 @@ class ClockReadings:
 
     def is_stale(self, oldest_position: int, now_ms: int) -> bool:
         """True when the readings at hand are too old, or too few, to propose a time from."""
-        return now_ms - self._noted_ms > STALE_MS_MAX or self.propose(oldest_position) is None
+        return (
+            now_ms - self._last_reading_ms > STALE_MS_MAX or self.propose(oldest_position) is None
+        )
 
     def estimate_ms(self, now_ms: int) -> int:
         """Estimate the agreed time now: the newest median plus the time since. A local clock that
@@ -142,7 +144,7 @@ class ClockReadings:
         if proposal is None:
             return self.own.read(now_ms)
         median_ms, _ = proposal
-        return median_ms + now_ms - self._noted_ms
+        return median_ms + now_ms - self._last_reading_ms
 
     def compare(self, member: bytes, wall_ms: int, now_ms: int) -> None:
         """Record how far a member's wall clock is ahead of this node's. Consensus does not use the

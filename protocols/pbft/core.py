@@ -306,7 +306,7 @@ class Core:
         assert slot.proposal is not None
         step.persist.append(self._row("accepted", message, schema.encode(slot.proposal.hop)))
         if not self.is_primary:
-            self._vote(self.vote_prepare(slot, message), step)
+            self._send_vote(self.vote_prepare(slot, message), step)
 
     def vote_prepare(self, slot: Slot, message: PrePrepare) -> Statement:
         """Sign this member's PREPARE for an accepted proposal, and count it in the slot."""
@@ -377,7 +377,7 @@ class Core:
         row = PreparedRow(proof, schema.encode(slot.proposal.hop), slot.own_commit.data)
         step.persist.append(self._row("prepared", message, schema.encode(row)))
         slot.commits.add(slot.own_commit, message.digest, is_verified=True, check=self.check)
-        self._vote(slot.own_commit, step)
+        self._send_vote(slot.own_commit, step)
 
     def _try_commit(self, slot: Slot, message: PrePrepare, now_ms: int) -> None:
         commits = slot.commits.collect(message.digest, self.committee.q, self.check)
@@ -518,7 +518,7 @@ class Core:
             if position > self.executed:
                 self._advance(self.slots[position], now_ms, step)
 
-    def _vote(self, statement: Statement, step: Step) -> None:
+    def _send_vote(self, statement: Statement, step: Step) -> None:
         step.votes.append((self.committee.id, statement.data))
 
     def _row(self, kind: str, vote: PrePrepare, data: bytes) -> Persist:

@@ -73,8 +73,8 @@ def check_equivocation(committee: Committee, first: bytes, second: bytes) -> Off
 def read_equivocation(first: bytes, second: bytes) -> Pair:
     """Parse two statements. Raises InvalidBytes unless they have the same signer, kind and slot,
     and contradict each other."""
-    one, slot, digest = _read(first)
-    other, other_slot, other_digest = _read(second)
+    one, slot, digest = _parse_vote(first)
+    other, other_slot, other_digest = _parse_vote(second)
     if (one.committee, one.epoch) != (other.committee, other.epoch):
         raise InvalidSchema("statements of different committees or epochs contradict nothing")
     if (one.signer, one.kind, slot) != (other.signer, other.kind, other_slot):
@@ -89,7 +89,7 @@ def read_epoch(data: bytes) -> int:
     return envelope.parse(data, size_max=EVIDENCE_BYTES_MAX).epoch
 
 
-def _read(data: bytes) -> tuple[envelope.Statement, tuple[int, ...], tuple[bytes, ...]]:
+def _parse_vote(data: bytes) -> tuple[envelope.Statement, tuple[int, ...], tuple[bytes, ...]]:
     """Parse a statement. Also return its slot, and the values that all of the signer's statements
     for that slot must share.
     """

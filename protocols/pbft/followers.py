@@ -9,9 +9,9 @@ notified by f+1 members, one more than may be faulty.
 from protocols.committee import Committee
 
 FOLLOWERS_MAX = 4_096
-HEARD_MS = 3_000
+STATUS_VALID_MS = 3_000
 """A `Status` that its sender repeats each second is believed for this long."""
-FOLLOWED_MS = 75_000
+FOLLOWER_TIMEOUT_MS = 75_000
 """A follower that is silent for this long is no longer notified. An idle one sends its `Status`
 seldom."""
 
@@ -28,22 +28,22 @@ class Followers:
     def __init__(self, committee: Committee, me: bytes) -> None:
         self._committee = committee
         self._me = me
-        self._heard_ms: dict[bytes, int] = {}
+        self._last_seen_ms: dict[bytes, int] = {}
 
-    def note(self, peer: bytes, now_ms: int) -> None:
+    def record_status(self, peer: bytes, now_ms: int) -> None:
         """Record a non-member's `Status`, if this member is one of the f+1 that notify that
         peer."""
         if self._me not in list_notifiers(self._committee, peer):
             return
-        self._heard_ms.pop(peer, None)
-        self._heard_ms[peer] = now_ms
-        if len(self._heard_ms) > FOLLOWERS_MAX:
-            del self._heard_ms[next(iter(self._heard_ms))]
+        self._last_seen_ms.pop(peer, None)
+        self._last_seen_ms[peer] = now_ms
+        if len(self._last_seen_ms) > FOLLOWERS_MAX:
+            del self._last_seen_ms[next(iter(self._last_seen_ms))]
 
     def list_present(self, now_ms: int) -> list[bytes]:
-        self._heard_ms = {
+        self._last_seen_ms = {
             key: seen_ms
-            for key, seen_ms in self._heard_ms.items()
-            if now_ms < seen_ms + FOLLOWED_MS
+            for key, seen_ms in self._last_seen_ms.items()
+            if now_ms < seen_ms + FOLLOWER_TIMEOUT_MS
         }
-        return list(self._heard_ms)
+        return list(self._last_seen_ms)

@@ -26,7 +26,7 @@ class Heads:
         self._core = core
         self._tallies: dict[int, Tally] = {}
         self._hashes: dict[int, bytes] = {}
-        self._newest: Statement | None = None
+        self._newest_vote: Statement | None = None
         self.certified = core.committee.start
         self.certificate: Certificate | None = None
 
@@ -46,11 +46,11 @@ class Heads:
         digest = self._hashes.get(position)
         if digest is None or not core.is_member:
             return
-        self._newest = core.sign(HEAD_KIND, Head(core.committee.id, position, digest))
+        self._newest_vote = core.sign(HEAD_KIND, Head(core.committee.id, position, digest))
         if position > self.certified:
             tally = self._get_tally(position)
-            tally.add(self._newest, digest, is_verified=True, check=core.check)
-        step.votes.append((core.committee.id, self._newest.data))
+            tally.add(self._newest_vote, digest, is_verified=True, check=core.check)
+        step.votes.append((core.committee.id, self._newest_vote.data))
         self._try_certify(position, step)
 
     def on_vote(self, statement: Statement, vote: Head, direct: bool, step: Step) -> None:
@@ -80,10 +80,10 @@ class Heads:
         if (certificate.context, certificate.payload) != (context, payload):
             raise InvalidCertificate("a certificate of another head")
         certificate.check(committee.members, committee.q)
-        self._set(position, certificate, step)
+        self._store_certificate(position, certificate, step)
 
     def get_newest(self) -> bytes | None:
-        return None if self._newest is None else self._newest.data
+        return None if self._newest_vote is None else self._newest_vote.data
 
     def _get_tally(self, position: int) -> Tally:
         return self._tallies.setdefault(position, Tally())
@@ -100,9 +100,9 @@ class Heads:
         )
         payload = schema.encode(Head(core.committee.id, position, digest))
         signatures = {signer: statement.signature for signer, statement in found.items()}
-        self._set(position, Certificate.collect(context, payload, signatures), step)
+        self._store_certificate(position, Certificate.collect(context, payload, signatures), step)
 
-    def _set(self, position: int, certificate: Certificate, step: Step) -> None:
+    def _store_certificate(self, position: int, certificate: Certificate, step: Step) -> None:
         core = self._core
         self.certified = position
         self.certificate = certificate

@@ -70,9 +70,9 @@ class Memory:
 
     def may_sign(self) -> bool:
         """True once nothing that this member signs can contradict what it has signed before."""
-        return not self._is_restored and self._has_passed()
+        return not self._is_restored and self._is_past_forgotten_votes()
 
-    def _has_passed(self) -> bool:
+    def _is_past_forgotten_votes(self) -> bool:
         return self.is_settled and self._core.base >= self._observe_until
 
     def is_observing(self) -> bool:
@@ -119,14 +119,14 @@ class Memory:
             self.mark_restored()
 
     def on_timer(self, now_ms: int, step: Step) -> None:
-        if self._is_restored and self._core.is_member and self._has_passed():
+        if self._is_restored and self._core.is_member and self._is_past_forgotten_votes():
             self._clear_restored_mark(step)
             self._core.speak(now_ms, step)
         pause_ms = stretch(ASK_MS, self._core.committee)
         if self.is_settled or (self._asked_ms is not None and now_ms < self._asked_ms + pause_ms):
             return
         self._asked_ms = now_ms
-        step.sends.append(Send(None, self._ask()))
+        step.sends.append(Send(None, self._make_query()))
         step.wake(now_ms + pause_ms)
 
     def on_ask(self, peer: bytes) -> Step:
@@ -155,7 +155,7 @@ class Memory:
         )
         step.sends.append(Send(peer, answer))
         if not self.is_settled and peer not in self._answers:
-            step.sends.append(Send(peer, self._ask()))
+            step.sends.append(Send(peer, self._make_query()))
         return step
 
     def on_answer(self, peer: bytes, answer: GiveMemory, now_ms: int) -> Step:
@@ -185,7 +185,7 @@ class Memory:
             core.speak(now_ms, step)
         return step
 
-    def _ask(self) -> AskMemory:
+    def _make_query(self) -> AskMemory:
         committee = self._core.committee
         return AskMemory(committee=committee.id, epoch=committee.epoch)
 

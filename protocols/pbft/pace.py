@@ -47,21 +47,21 @@ class Pace:
         self._rates: deque[int] = deque(maxlen=views)
         """The throughput under backlog, in operations per 1000 s, of each past view that had a
         backlog."""
-        self._open_account(0)
+        self._reset_measurements(0)
 
     def begin_view(self, now_ms: int) -> None:
         """Store the former primary's measurements, and start measuring the new primary."""
         if self._waited_ms >= MEASURED_MS_MIN:
-            self._gaps_ms.append(self._squares // self._waited_ms)
+            self._gaps_ms.append(self._squared_waits // self._waited_ms)
         if self._backlog_ms >= MEASURED_MS_MIN:
             self._rates.append(self._backlog_operations * PPM // self._backlog_ms)
-        self._open_account(now_ms)
+        self._reset_measurements(now_ms)
 
-    def _open_account(self, now_ms: int) -> None:
+    def _reset_measurements(self, now_ms: int) -> None:
         self._last_ms = now_ms
         self._debt_ms = 0
         self._share_ppm = SHARE_FIRST_PPM
-        self._waited_ms = self._squares = 0
+        self._waited_ms = self._squared_waits = 0
         self._backlog_ms = self._backlog_operations = 0
 
     def is_too_slow(self) -> bool:
@@ -86,7 +86,7 @@ class Pace:
             return
         wait_ms = now_ms - max(last_ms, since_ms)
         self._waited_ms += wait_ms
-        self._squares += wait_ms * wait_ms
+        self._squared_waits += wait_ms * wait_ms
         self._share_ppm = min(SHARE_MAX_PPM, self._share_ppm + SHARE_STEP_PPM)
         allowed_ms = self._compute_gap_allowed_ms()
         if left_since_ms is not None and now_ms - left_since_ms > GAP_MS_ALLOWED:

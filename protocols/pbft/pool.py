@@ -47,14 +47,14 @@ class Pool:
         self._proposed: dict[bytes, int] = {}
         self._by_digest: dict[bytes, Request] = {}
         self._turns: deque[bytes] = deque()
-        self._waiting: set[bytes] = set()
+        self._queued_accounts: set[bytes] = set()
         self._ready_ms: dict[bytes, int] = {}
         """For each account, the time since which its next request has been waiting; oldest
         first."""
-        self._first_ms = 0
+        self._wait_start_ms = 0
         """When the wait for the next batch began: the arrival of a request in the empty pool, or
         the execution of the last batch with operations."""
-        self._last: tuple[Request, ...] = ()
+        self._last_batch: tuple[Request, ...] = ()
         """The batch that was executed last."""
 
     def __len__(self) -> int:
@@ -78,13 +78,13 @@ class Pool:
         if len(self._by_digest) >= POOL_OPERATIONS_MAX or nonce in nonces:
             return False
         if not self._by_digest:
-            self._first_ms = now_ms
+            self._wait_start_ms = now_ms
         nonces[nonce] = request
         self._by_digest[request.digest] = request
         if nonce == self._get_nonce(request.signer):
             self._ready_ms.setdefault(request.signer, now_ms)
-        if request.signer not in self._waiting:
-            self._waiting.add(request.signer)
+        if request.signer not in self._queued_accounts:
+            self._queued_accounts.add(request.signer)
             self._turns.append(request.signer)
         return True
 
@@ -96,9 +96,9 @@ class Pool:
         requests = self._by_digest.values()
         if len(requests) > GATHER_OPERATIONS_MAX:
             return None
-        recent = (*self._last[:GATHER_OPERATIONS_MAX], *requests)
+        recent = (*self._last_batch[:GATHER_OPERATIONS_MAX], *requests)
         size = sum(max(0, len(request.data) - GATHER_BYTES_MIN) for request in recent)
-        until_ms = self._first_ms + min(GATHER_MS + size // GATHER_BYTES_PER_MS, GATHER_MS_MAX)
+        until_ms = self._wait_start_ms + min(GATHER_MS + size // GATHER_BYTES_PER_MS, GATHER_MS_MAX)
         if now_ms < until_ms and awaits_company(requests):
             return until_ms
         return None
@@ -111,7 +111,7 @@ class Pool:
         while self._turns and idle_turns < len(self._turns):
             account = self._turns.popleft()
             if account not in self._by_account:
-                self._waiting.discard(account)
+                self._queued_accounts.discard(account)
                 continue
             self._turns.append(account)
             idle_turns += 1
@@ -172,10 +172,10 @@ class Pool:
     def on_executed(self, requests: Iterable[Request], now_ms: int) -> None:
         """Drop the executed requests, and other requests of their signers whose nonces are now
         used."""
-        self._last = tuple(requests)
-        if self._last:
-            self._first_ms = now_ms
-        self._drop_executed({request.signer for request in self._last}, now_ms)
+        self._last_batch = tuple(requests)
+        if self._last_batch:
+            self._wait_start_ms = now_ms
+        self._drop_executed({request.signer for request in self._last_batch}, now_ms)
 
     def forget_executed(self, now_ms: int) -> None:
         """Drop every account's requests whose nonces are used. Called after a fetched state is

@@ -28,10 +28,12 @@ class Turns:
         self._members = committee.members
         self._me = me
         self._period = max(1, committee.f)
-        self._asked: Counter[bytes] = Counter()
+        self._request_counts: Counter[bytes] = Counter()
 
     def take(self, peer: bytes) -> bool:
         """Count a request of the member `peer`. True when it is this member's turn."""
-        self._asked[peer] += 1
+        self._request_counts[peer] += 1
         own_index = sum(member < self._me for member in self._members)
-        return (own_index + self._members.index(peer) + self._asked[peer]) % self._period == 0
+        return (
+            own_index + self._members.index(peer) + self._request_counts[peer]
+        ) % self._period == 0

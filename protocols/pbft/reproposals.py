@@ -21,31 +21,31 @@ class Reproposals:
 
     def __init__(self, core: "Core") -> None:
         self._core = core
-        self._wanted: dict[int, bytes] = {}
+        self._pending: dict[int, bytes] = {}
 
     def is_done(self) -> bool:
-        return not self._wanted
+        return not self._pending
 
     def begin(self) -> None:
         """List the batches that the present view announced and this primary has yet to propose."""
         core = self._core
-        self._wanted = {}
+        self._pending = {}
         if core.is_primary and core.views.is_active:
             low, high = core.checkpoints.low, core.checkpoints.high
             for position, digest in core.views.expected.items():
                 slot = core.slots.get(position)
                 if low < position <= high and (slot is None or slot.proposal is None):
-                    self._wanted[position] = digest
+                    self._pending[position] = digest
 
     def clear(self) -> None:
         """Drop the pending re-proposals, because this member has left the view."""
-        self._wanted = {}
+        self._pending = {}
 
     def forget(self, executed: int) -> None:
         """Drop the re-proposals up to position `executed`, which a certified state already
         covers."""
-        self._wanted = {
-            position: digest for position, digest in self._wanted.items() if position > executed
+        self._pending = {
+            position: digest for position, digest in self._pending.items() if position > executed
         }
 
     def go_on(self, now_ms: int, step: Step) -> None:
@@ -53,8 +53,8 @@ class Reproposals:
         core = self._core
         if not self._may_propose():
             return
-        for position, digest in sorted(self._wanted.items()):
-            body = self._find(position, digest)
+        for position, digest in sorted(self._pending.items()):
+            body = self._find_batch(position, digest)
             if body is None:
                 fetch = FetchBody(committee=core.committee.id, seq=position, digest=digest)
                 step.sends.append(Send(None, fetch))
@@ -79,7 +79,7 @@ class Reproposals:
     def on_give_body(self, answer: GiveBody, load: "Load", now_ms: int) -> Step:
         """Propose a batch that another member sent on request. Raises InvalidBytes."""
         step = Step()
-        digest = self._wanted.get(answer.seq)
+        digest = self._pending.get(answer.seq)
         if digest is None or not self._may_propose():
             return step
         requests = load(answer.operations)
@@ -93,7 +93,7 @@ class Reproposals:
         core = self._core
         return core.is_primary and core.views.is_active and core.memory.may_sign()
 
-    def _find(self, position: int, digest: bytes) -> tuple[int, tuple[Request, ...]] | None:
+    def _find_batch(self, position: int, digest: bytes) -> tuple[int, tuple[Request, ...]] | None:
         if digest == NULL_DIGEST:
             return 0, ()
         slot = self._core.slots.get(position)
@@ -104,6 +104,6 @@ class Reproposals:
     def _propose(
         self, position: int, time_ms: int, requests: tuple[Request, ...], now_ms: int, step: Step
     ) -> None:
-        del self._wanted[position]
+        del self._pending[position]
         self._core.pool.note_proposed(requests)
         self._core.propose_at(position, requests, time_ms, (), now_ms, step)

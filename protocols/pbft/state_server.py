@@ -26,7 +26,7 @@ class StateServer:
     def __init__(self, core: "Core") -> None:
         self._core = core
         self._offered_ms: dict[bytes, int] = {}
-        self._spent: dict[bytes, tuple[int, int]] = {}
+        self._buckets: dict[bytes, tuple[int, int]] = {}
         """A leaky bucket for each peer: its level in thousandths of chunks, and the time of that
         level.
         """
@@ -41,12 +41,12 @@ class StateServer:
     def on_fetch(self, peer: bytes, fetch: FetchState, now_ms: int) -> Step:
         step = Step()
         count = len(set(fetch.chunks))
-        level, updated_ms = self._spent.pop(peer, (0, now_ms))
+        level, updated_ms = self._buckets.pop(peer, (0, now_ms))
         level = max(0, level - (now_ms - updated_ms) * CHUNKS_PER_SECOND)
         is_served = level + count * 1_000 <= BURST_CHUNKS * 1_000
         if is_served:
             level += count * 1_000
-        _remember(self._spent, peer, (level, now_ms))
+        _put_bounded(self._buckets, peer, (level, now_ms))
         if is_served and fetch.position <= self._core.executed:
             chunks = tuple(sorted(set(fetch.chunks)))
             step.serve.append(ServeChunks(self._core.committee.id, peer, fetch.position, chunks))
@@ -57,11 +57,11 @@ class StateServer:
         if offered_ms is not None and now_ms < offered_ms + OFFER_PAUSE_MS:
             return False
         self._offered_ms.pop(peer, None)
-        _remember(self._offered_ms, peer, now_ms)
+        _put_bounded(self._offered_ms, peer, now_ms)
         return True
 
 
-def _remember(by_peer: dict[bytes, T], peer: bytes, value: T) -> None:
+def _put_bounded(by_peer: dict[bytes, T], peer: bytes, value: T) -> None:
     by_peer[peer] = value
     if len(by_peer) > PEERS_MAX:
         del by_peer[next(iter(by_peer))]

@@ -113,7 +113,7 @@ class StateTransfer:
         self._is_fetching = False
         self._late: set[bytes] = set()
         """Members that had not answered when the wait for offers ended without any."""
-        self._followed = Followed(core.committee)
+        self._proven_epochs = Followed(core.committee)
         self._asked_epoch = core.committee.epoch
         self.skipped: Entry | None = None
         """Set when a loaded state belongs to a later epoch than the core's: the proof that this
@@ -129,7 +129,7 @@ class StateTransfer:
         """The committee of the newest epoch that peers have proven. If this program does not
         support that committee's version of the rules, it accepts none of that committee's states.
         """
-        return self._followed.last
+        return self._proven_epochs.last
 
     def count_chunks(self) -> tuple[int, int]:
         """Return (chunks received, chunks in total), or (0, 0) while no state is being fetched."""
@@ -152,7 +152,7 @@ class StateTransfer:
         """Look for a certified state at least `gain_min` positions ahead."""
         if not self.is_active and now_ms >= self._idle_until_ms:
             self._gain_min = gain_min
-            self._ask(now_ms, step)
+            self._request_offers(now_ms, step)
 
     def on_timer(self, now_ms: int, step: Step) -> None:
         if not self.is_active or self._is_reached():
@@ -172,12 +172,12 @@ class StateTransfer:
         if self._target is None or self._target.checkpoint.seq > self._core.executed:
             return False
         self._target, self._chunks = None, {}
-        self._rest(0)
+        self._pause_until(0)
         return True
 
     # --- offers -------------------------------------------------------------------------------
 
-    def _ask(self, now_ms: int, step: Step) -> None:
+    def _request_offers(self, now_ms: int, step: Step) -> None:
         self._is_fetching = False
         self._asking_until_ms = now_ms + OFFER_WAIT_MS
         if len(self._sources) > FOLLOWERS_MAX:  # former `followers`, which change
@@ -186,7 +186,7 @@ class StateTransfer:
             source.target = None
             source.has_answered = False
             source.asked.clear()
-        self._asked_epoch = self._followed.last.epoch
+        self._asked_epoch = self._proven_epochs.last.epoch
         ask = AskState(
             committee=self._core.committee.id, after=self._core.executed, epoch=self._asked_epoch
         )
@@ -200,14 +200,14 @@ class StateTransfer:
         if not (core.committee.is_member(peer) or peer in self.followers) or peer == core.me:
             return step
         if not self.is_active:
-            self._take_certificate(offer, step)
+            self._accept_certificate(offer, step)
             if peer not in self._late:
                 return step
             self._late.remove(peer)
             self._asking_until_ms = now_ms + OFFER_WAIT_MS
             step.wake(self._asking_until_ms)
-        self._followed.take(offer.epochs)
-        self._take_end_certificate(step)
+        self._proven_epochs.take(offer.epochs)
+        self._accept_end_certificate(step)
         target = self._parse(offer.certificate, offer.size, offer.root)
         source = self._sources.setdefault(peer, _Source())
         source.target = target
@@ -234,7 +234,7 @@ class StateTransfer:
         ask = AskState(committee=core.committee.id, after=core.checkpoints.low)
         step.sends.append(Send(member, ask))
 
-    def _take_certificate(self, offer: OfferState, step: Step) -> None:
+    def _accept_certificate(self, offer: OfferState, step: Step) -> None:
         if self._core.checkpoints.awaits_certificate():
             target = self._parse(offer.certificate, offer.size, offer.root)
             if (
@@ -243,11 +243,11 @@ class StateTransfer:
             ):
                 self._core.checkpoints.accept(target.checkpoint, target.certificate, step)
 
-    def _take_end_certificate(self, step: Step) -> None:
+    def _accept_end_certificate(self, step: Step) -> None:
         """If this node has executed the last batch of its epoch, take that batch's head certificate
         from the epoch ends that peers have sent."""
         core = self._core
-        for end in self._followed.list_ends(core.committee.epoch + 1):
+        for end in self._proven_epochs.list_ends(core.committee.epoch + 1):
             if core.end is not None and end.entry.header.position == core.end:
                 core.heads.accept(end.certificate, step)
 
@@ -261,7 +261,7 @@ class StateTransfer:
         context = certificate.context
         if (context.kind, context.committee) != (CHECKPOINT_KIND, self._core.committee.id):
             raise InvalidCertificate("not the certificate of a checkpoint of this committee")
-        committee = self._followed.find(context.epoch)
+        committee = self._proven_epochs.find(context.epoch)
         if committee is None or committee.semantics > SUPPORTED:
             return None
         checkpoint = schema.decode(certificate.payload, Checkpoint, size_max=VOTE_BYTES_MAX)
@@ -284,11 +284,11 @@ class StateTransfer:
             and now_ms >= source.shunned_until_ms
         ]
         if not offered:
-            if self._followed.last.epoch > self._asked_epoch:
+            if self._proven_epochs.last.epoch > self._asked_epoch:
                 # Ask for the next epoch ends: one answer holds only a limited number.
-                self._ask(now_ms, step)
+                self._request_offers(now_ms, step)
             else:
-                self._rest(now_ms + SEEK_PAUSE_MS)
+                self._pause_until(now_ms + SEEK_PAUSE_MS)
                 heard = {peer for peer, source in self._sources.items() if source.has_answered}
                 self._late = {*self._core.committee.members, *self.followers} - heard
             return
@@ -311,7 +311,7 @@ class StateTransfer:
             )
         )
 
-    def _rest(self, until_ms: int) -> None:
+    def _pause_until(self, until_ms: int) -> None:
         """Stop fetching until `until_ms`. Chunks on disk are kept for later."""
         self._is_fetching = False
         self._asking_until_ms = None
@@ -351,7 +351,7 @@ class StateTransfer:
             if source.asked:
                 step.wake(source.deadline_ms)
         if not has_source:
-            self._ask(now_ms, step)
+            self._request_offers(now_ms, step)
 
     def on_chunk(self, peer: bytes, given: GiveState, now_ms: int) -> Step:
         step, source = Step(), self._sources.get(peer)
@@ -372,10 +372,10 @@ class StateTransfer:
             source.shunned_until_ms = now_ms + LIAR_SHUN_MS
             self._request(now_ms, step)
         else:
-            self._take(source, given, now_ms, step)
+            self._store_chunk(source, given, now_ms, step)
         return step
 
-    def _take(self, source: _Source, reply: GiveState, now_ms: int, step: Step) -> None:
+    def _store_chunk(self, source: _Source, reply: GiveState, now_ms: int, step: Step) -> None:
         """Store a verified chunk. A late one counts too, and clears its source's timeouts."""
         assert self._target is not None
         source.asked.discard(reply.chunk)
@@ -406,7 +406,7 @@ class StateTransfer:
             self._begin(target, step)  # chunks stored before the restart were damaged on disk
             self._request(now_ms, step)
             return
-        self._rest(0)
+        self._pause_until(0)
         self._target = None
         self._chunks = {}
         self._load(target, data, leaves, now_ms, step)
@@ -417,9 +417,9 @@ class StateTransfer:
         checkpoint = target.checkpoint
         position = checkpoint.seq
         application = core.application
-        committee = self._followed.find(target.certificate.context.epoch)
+        committee = self._proven_epochs.find(target.certificate.context.epoch)
         assert committee is not None
-        ends = self._followed.list_ends(committee.epoch)
+        ends = self._proven_epochs.list_ends(committee.epoch)
         try:
             application.load_state(data, position, checkpoint.head)
         except InvalidBytes as error:
@@ -447,14 +447,16 @@ class StateTransfer:
         core.again.forget(position)
         core.pool.forget_executed(now_ms)
         if ends:
-            self._skip(target, committee, ends[-1], now_ms)
+            self._skip_to_epoch(target, committee, ends[-1], now_ms)
             return
         core.checkpoints.adopt(target.certificate, position)
         note_end(core, position, now_ms)
         core.heads.note_executed(step)
         core.execute_ready(now_ms, step)
 
-    def _skip(self, target: Target, committee: Committee, end: EpochEnd, now_ms: int) -> None:
+    def _skip_to_epoch(
+        self, target: Target, committee: Committee, end: EpochEnd, now_ms: int
+    ) -> None:
         """Prepare to enter the later epoch of the loaded state, which happens once the state is
         durable. This member signs nothing for the skipped batches, since it did not execute them.
         """

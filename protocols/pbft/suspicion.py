@@ -52,9 +52,9 @@ class Suspicion:
         self.pace = Pace(core.committee.n)
         self._lost_ms: dict[bytes, int] = {}
         """Members whose link broke, and when."""
-        self._unwanted: dict[bytes, int] = {}
+        self._unwanted_views: dict[bytes, int] = {}
         """The last view that each member has left, or wants to leave."""
-        self._left_ms: deque[int] = deque(maxlen=max(1, core.committee.f))
+        self._early_changes_ms: deque[int] = deque(maxlen=max(1, core.committee.f))
         """The times at which the last few views were left early."""
         self._is_stopping = False
         self._standstill: _Standstill | None = None
@@ -88,7 +88,7 @@ class Suspicion:
         self._lost_ms = {
             peer: lost_ms for peer, lost_ms in former._lost_ms.items() if is_member(peer)
         }
-        self._left_ms.extend(former._left_ms)
+        self._early_changes_ms.extend(former._early_changes_ms)
         self._is_stopping = former._is_stopping
 
     def on_link(self, peer: bytes, is_up: bool, now_ms: int, step: Step) -> None:
@@ -149,17 +149,17 @@ class Suspicion:
         if not committee.is_member(peer):
             return
         if status.epoch != committee.epoch:
-            self._unwanted.pop(peer, None)
+            self._unwanted_views.pop(peer, None)
             return
-        former_view = self._unwanted.get(peer)
+        former_view = self._unwanted_views.get(peer)
         unwanted_view = status.view if status.complains else status.view - 1
-        self._unwanted[peer] = unwanted_view
+        self._unwanted_views[peer] = unwanted_view
         if unwanted_view != former_view and self._wants_to_leave(peer):
             step.wake(now_ms)
 
     def _wants_to_leave(self, peer: bytes) -> bool:
         """True when `peer` has left this member's view, or wants to."""
-        return self._unwanted.get(peer, -1) >= self._core.view
+        return self._unwanted_views.get(peer, -1) >= self._core.view
 
     def has_reason(self, now_ms: int) -> bool:
         """True while this member wants to replace the primary of its view."""
@@ -187,15 +187,17 @@ class Suspicion:
         primary = core.committee.get_primary(core.view)
         if primary == core.me or not self.has_reason(now_ms):
             return False
-        others = sum(self._wants_to_leave(peer) and peer != primary for peer in self._unwanted)
+        others = sum(
+            self._wants_to_leave(peer) and peer != primary for peer in self._unwanted_views
+        )
         is_within_rate_limit = (
             self.has_resigned()
-            or len(self._left_ms) < (self._left_ms.maxlen or 0)
-            or now_ms - self._left_ms[0] >= EARLY_PAUSE_MS
+            or len(self._early_changes_ms) < (self._early_changes_ms.maxlen or 0)
+            or now_ms - self._early_changes_ms[0] >= EARLY_PAUSE_MS
         )
         return others >= core.committee.q - 1 and is_within_rate_limit
 
     def on_left(self, now_ms: int) -> None:
         """Count an early view change towards the rate limit, unless the primary resigned."""
         if not self.has_resigned():
-            self._left_ms.append(now_ms)
+            self._early_changes_ms.append(now_ms)

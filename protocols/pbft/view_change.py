@@ -81,25 +81,25 @@ class ViewChanger:
         self.is_active = True
         self.expected: dict[int, bytes] = {}
         """Digests that the present view proposes again, by sequence number."""
-        self._known: dict[int, dict[bytes, tuple[Statement, ViewChange]]] = {}
+        self._view_changes: dict[int, dict[bytes, tuple[Statement, ViewChange]]] = {}
         """The verified VIEW-CHANGEs, by view and signer."""
-        self._wanted: tuple[int, frozenset[bytes]] = (-1, frozenset())
+        self._missing_support: tuple[int, frozenset[bytes]] = (-1, frozenset())
         """The view of a NEW-VIEW, and the VIEW-CHANGEs that it names but that are missing here."""
-        self._named: dict[bytes, tuple[Statement, ViewChange]] = {}
+        self._late_support: dict[bytes, tuple[Statement, ViewChange]] = {}
         """Wanted VIEW-CHANGEs that have since arrived, by signer. Each differs from the first
         VIEW-CHANGE that its signer sent to this node for that view."""
         self._own: Statement | None = None
         """This member's latest VIEW-CHANGE."""
         self._new_view: Statement | None = None
         self._support: tuple[Statement, ...] = ()
-        self._early: dict[bytes, deque[tuple[Statement, Prepare | Commit, bool]]] = {}
+        self._early_votes: dict[bytes, deque[tuple[Statement, Prepare | Commit, bool]]] = {}
         self._timeout_ms = TIMEOUT_MS
         self._deadline_ms: int | None = None
         self._entered_ms = 0
         self._progress = -1
         self._resend_after_ms = 0
         self._relay_after_ms = 0
-        self._heard_ms: dict[bytes, int] = {}
+        self._last_seen_ms: dict[bytes, int] = {}
         self._check = lru_cache(VERIFIED_MAX)(lambda statement: core.check(statement))
         """A cached signature check, since the members' VIEW-CHANGEs hold mostly the same votes."""
 
@@ -154,7 +154,7 @@ class ViewChanger:
         if not self.is_active:
             departed = {
                 signer
-                for view, signers in self._known.items()
+                for view, signers in self._view_changes.items()
                 if view >= core.view
                 for signer in signers
             }
@@ -164,11 +164,11 @@ class ViewChanger:
     def note_heard(self, peer: bytes, now_ms: int) -> None:
         """Note that a message came from `peer`, so that it counts as connected."""
         if self._core.committee.is_member(peer):
-            self._heard_ms[peer] = now_ms
+            self._last_seen_ms[peer] = now_ms
 
     def _is_connected(self, now_ms: int) -> bool:
         """True while at least q-1 other members have sent a message within HEARD_MS_MAX."""
-        connected = sum(now_ms - seen_ms <= HEARD_MS_MAX for seen_ms in self._heard_ms.values())
+        connected = sum(now_ms - seen_ms <= HEARD_MS_MAX for seen_ms in self._last_seen_ms.values())
         return connected >= self._core.committee.q - 1
 
     def _relay(self, now_ms: int, step: Step) -> None:
@@ -208,7 +208,7 @@ class ViewChanger:
         message = ViewChange(view, base, certificate, prepared)
         self._own = core.sign(VIEW_CHANGE_KIND, message)
         self._new_view, self._support, self.expected = None, (), {}
-        self._named = {}
+        self._late_support = {}
         self._persist(step)
         self._add(self._own, message)
         self._broadcast_own(step)
@@ -217,7 +217,7 @@ class ViewChanger:
 
     def _broadcast_own(self, step: Step, *, is_repeat: bool = False) -> None:
         if self._own is not None:
-            step.sends.append(Send(None, self._carry(self._own), is_repeat))
+            step.sends.append(Send(None, self._wrap_view_change(self._own), is_repeat))
 
     def on_view_change(self, statement: Statement, now_ms: int) -> Step:
         """A member's VIEW-CHANGE. Raises InvalidBytes."""
@@ -227,13 +227,13 @@ class ViewChanger:
         message = schema.decode(statement.payload, ViewChange, size_max=VIEW_CHANGE_BYTES_MAX)
         if message.view < core.view or (message.view == core.view and self.is_active):
             return step
-        known = self._known.get(message.view, {}).get(statement.signer)
+        known = self._view_changes.get(message.view, {}).get(statement.signer)
         if known is not None:
             if known[0].data != statement.data:
                 core.check(statement)
                 if known[0].payload != statement.payload:
                     step.evidence.append(Equivocation(known[0], statement))
-                self._take_named(statement, message)
+                self._keep_if_support(statement, message)
             return step
         core.check(statement)
         check_view_change(core.committee, message, core.checkpoints.window, self._check)
@@ -242,30 +242,32 @@ class ViewChanger:
         self._try_begin(now_ms, step)
         return step
 
-    def _take_named(self, statement: Statement, message: ViewChange) -> None:
+    def _keep_if_support(self, statement: Statement, message: ViewChange) -> None:
         """Keep a signer's second VIEW-CHANGE if the NEW-VIEW builds on it. Otherwise a liar that
         sends different ones to different members could keep some of them out of every view.
         """
-        view, digests = self._wanted
+        view, digests = self._missing_support
         if message.view == view and hashlib.sha256(statement.data).digest() in digests:
             core = self._core
             check_view_change(core.committee, message, core.checkpoints.window, self._check)
-            self._named[statement.signer] = (statement, message)
+            self._late_support[statement.signer] = (statement, message)
 
     def _add(self, statement: Statement, message: ViewChange) -> None:
-        self._known.setdefault(message.view, {})[statement.signer] = (statement, message)
-        views = sorted(v for v, signers in self._known.items() if statement.signer in signers)
+        self._view_changes.setdefault(message.view, {})[statement.signer] = (statement, message)
+        views = sorted(
+            v for v, signers in self._view_changes.items() if statement.signer in signers
+        )
         for view in views[:-VIEWS_KEPT_PER_SIGNER]:
-            del self._known[view][statement.signer]
-            if not self._known[view]:
-                del self._known[view]
+            del self._view_changes[view][statement.signer]
+            if not self._view_changes[view]:
+                del self._view_changes[view]
 
     def _join(self, now_ms: int, step: Step) -> None:
         """If f+1 members have left for later views, one of them is honest: follow them to the
         lowest of those views."""
         core = self._core
         highest: dict[bytes, int] = {}
-        for view, signers in self._known.items():
+        for view, signers in self._view_changes.items():
             for signer in signers:
                 if view > core.view:
                     highest[signer] = min(view, highest.get(signer, view))
@@ -281,7 +283,7 @@ class ViewChanger:
             return
         if not core.memory.may_sign():
             return
-        known = self._known.get(core.view, {})
+        known = self._view_changes.get(core.view, {})
         if len(known) < core.committee.q or core.me not in known:
             return
         chosen = sorted(known.items())
@@ -294,7 +296,7 @@ class ViewChanger:
         self._new_view = core.sign(NEW_VIEW_KIND, NewView(core.view, digests, proposals))
         self._support = statements
         self._enter([message for _, (_, message) in support], now_ms, step)
-        step.sends += [Send(None, hop) for hop in self._get_bundle()]
+        step.sends += [Send(None, hop) for hop in self._list_new_view_messages()]
         core.again.go_on(now_ms, step)
         core.propose(now_ms, step)
 
@@ -311,14 +313,14 @@ class ViewChanger:
         known = {
             hashlib.sha256(change.data).digest(): (change, body)
             for change, body in (
-                *self._known.get(message.view, {}).values(),
-                *self._named.values(),
+                *self._view_changes.get(message.view, {}).values(),
+                *self._late_support.values(),
             )
         }
         missing = frozenset(message.view_changes) - known.keys()
         if missing:  # they come with the next transmission
-            if not core.view <= self._wanted[0] < message.view:
-                self._wanted = (message.view, missing)
+            if not core.view <= self._missing_support[0] < message.view:
+                self._missing_support = (message.view, missing)
             return step
         support = [known[digest] for digest in message.view_changes]
         if len({change.signer for change, _ in support}) < core.committee.q:
@@ -353,16 +355,16 @@ class ViewChanger:
         self._entered_ms = now_ms
         core.suspicion.pace.begin_view(now_ms)
         self._deadline_ms = None
-        self._wanted = (-1, frozenset())
-        self._named = {}
+        self._missing_support = (-1, frozenset())
+        self._late_support = {}
         self._check.cache_clear()
         self._persist(step)
-        for view in [v for v in self._known if v < core.view]:
-            del self._known[view]
+        for view in [v for v in self._view_changes if v < core.view]:
+            del self._view_changes[view]
         last = max(self.expected, default=base)
         core.on_view_entered(base, last)
-        early = self._early
-        self._early = {}
+        early = self._early_votes
+        self._early_votes = {}
         for statement, vote, direct in chain.from_iterable(early.values()):
             try:
                 core.on_vote(statement, vote, step, direct=direct, now_ms=now_ms)
@@ -377,12 +379,12 @@ class ViewChanger:
         """
         if not direct:
             self._core.check(statement)
-        early_votes = self._early.setdefault(statement.signer, deque(maxlen=EARLY_VOTES_MAX))
+        early_votes = self._early_votes.setdefault(statement.signer, deque(maxlen=EARLY_VOTES_MAX))
         early_votes.append((statement, vote, direct))
 
     def get_newest(self, signer: bytes) -> Statement | None:
         """The VIEW-CHANGE of a member for the highest view, if one is here."""
-        for _, signers in sorted(self._known.items(), reverse=True):
+        for _, signers in sorted(self._view_changes.items(), reverse=True):
             if signer in signers:
                 return signers[signer][0]
         return next((change for change in self._support if change.signer == signer), None)
@@ -392,9 +394,11 @@ class ViewChanger:
         if view > self._core.view or (view == self._core.view and active):
             return
         if self.is_active:
-            step.sends += [Send(peer, hop, is_repeat=True) for hop in self._get_bundle()]
+            step.sends += [
+                Send(peer, hop, is_repeat=True) for hop in self._list_new_view_messages()
+            ]
         elif self._own is not None:
-            step.sends.append(Send(peer, self._carry(self._own), is_repeat=True))
+            step.sends.append(Send(peer, self._wrap_view_change(self._own), is_repeat=True))
 
     def restore(self, row: ViewRow) -> None:
         """Continue in the view that the vote log holds."""
@@ -414,14 +418,14 @@ class ViewChanger:
                 schema.decode(self._own.payload, ViewChange, size_max=VIEW_CHANGE_BYTES_MAX),
             )
 
-    def _get_bundle(self) -> list[CarryViewChange | CarryNewView]:
+    def _list_new_view_messages(self) -> list[CarryViewChange | CarryNewView]:
         if self._new_view is None:
             return []
         committee = self._core.committee.id
         new_view = CarryNewView(committee=committee, statement=self._new_view.data)
-        return [*(self._carry(statement) for statement in self._support), new_view]
+        return [*(self._wrap_view_change(statement) for statement in self._support), new_view]
 
-    def _carry(self, statement: Statement) -> CarryViewChange:
+    def _wrap_view_change(self, statement: Statement) -> CarryViewChange:
         return CarryViewChange(committee=self._core.committee.id, statement=statement.data)
 
     def _parse(self, data: bytes) -> Statement:

@@ -25,7 +25,7 @@ _PATH_BYTES_MAX = 3_000
 _NAME_BYTES_MAX = 255
 _KEY = struct.Struct(">20sI")
 KEY_BYTES = _KEY.size
-_NO_NAMES = frozenset({b"", b".", b".."})
+_FORBIDDEN_NAMES = frozenset({b"", b".", b".."})
 
 
 class Kind(IntEnum):
@@ -81,7 +81,7 @@ def is_valid_path(path: bytes) -> bool:
     parts = path.split(b"/")
     if len(path) > _PATH_BYTES_MAX or len(parts) > DEPTH_MAX or b"\0" in path:
         return False
-    return _NO_NAMES.isdisjoint(parts) and max(map(len, parts)) <= _NAME_BYTES_MAX
+    return _FORBIDDEN_NAMES.isdisjoint(parts) and max(map(len, parts)) <= _NAME_BYTES_MAX
 
 
 def check_size(recipe: bytes) -> None:

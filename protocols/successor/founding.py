@@ -26,7 +26,7 @@ from protocols.genesis import (
 )
 from protocols.predecessor import CarriedBond, CarriedCell, CarriedWriter, Predecessor
 
-_OWNED: tuple[Bucket, ...] = ("free", "bonded", "locked", "escrow")
+_OWNED_BUCKETS: tuple[Bucket, ...] = ("free", "bonded", "locked", "escrow")
 REVISION_GAP = 1 << 24
 """Cell revisions skip this many, since batches that the founder lacks may have given some out as
 fencing tokens."""
@@ -43,7 +43,7 @@ def count_holdings(books: Books) -> Counter[bytes]:
     holdings = Counter[bytes]()
     for account in books.stake.accounts():
         holdings[_find_heir(books, account)] += sum(
-            books.stake.get(account, bucket) for bucket in _OWNED
+            books.stake.get(account, bucket) for bucket in _OWNED_BUCKETS
         )
     return holdings
 
@@ -58,7 +58,7 @@ def make_successor(
         raise InvalidSuccessor(
             f"the founder {compute_peer_id(founder)} is banned or has no credits"
         )
-    carried = _carry(former, books, head, founder)
+    carried = _make_predecessor(former, books, head, founder)
     for bond in carried.bonds:
         free[bond.account] -= bond.amount
     for cell in carried.cells:
@@ -124,7 +124,7 @@ def is_same_inheritance(former: Genesis, own: Books, offered: Books) -> bool:
     """Whether two states give a successor the same genesis and debts, and have the same bans."""
 
     def summarize(books: Books) -> tuple[object, ...]:
-        carried = replace(_carry(former, books, b"", b""), position=0)
+        carried = replace(_make_predecessor(former, books, b"", b""), position=0)
         holdings = dict(count_holdings(books))
         tabs = {(tab.buyer, tab.seller): tab for tab in books.tabs}
         return carried, holdings, books.parameters, tabs, list_banned(books)
@@ -148,7 +148,7 @@ def _find_heir(books: Books, account: bytes) -> bytes:
     return account
 
 
-def _carry(former: Genesis, books: Books, head: bytes, founder: bytes) -> Predecessor:
+def _make_predecessor(former: Genesis, books: Books, head: bytes, founder: bytes) -> Predecessor:
     earlier = former.get_predecessor()
     others = (key for key in books.stake.accounts() if key != founder and key not in books.closed)
     bonds = ((key, books.get_standing_bond(key)) for key in others)

@@ -116,7 +116,7 @@ def judge_history(own: History, offered: History) -> Standing:
     shared = own.heads.keys() & offered.heads.keys()
     if any(
         own.heads[position] != offered.heads[position] for position in shared
-    ) or not _held_office(own, offered):
+    ) or not _signers_were_members(own, offered):
         return "conflicts"
     # Neither heads nor COMMITs cover the state, so true batches may follow a false snapshot.
     if shared and own.compute_digest(max(shared)) != offered.compute_digest(max(shared)):
@@ -130,7 +130,7 @@ def judge_history(own: History, offered: History) -> Standing:
     return "agrees"
 
 
-def _held_office(own: History, offered: History) -> bool:
+def _signers_were_members(own: History, offered: History) -> bool:
     """Whether the offer's signers were the members at its positions, as far as `own` knows."""
     shared_epochs = own.committees.keys() & offered.committees.keys()
     if any(own.committees[epoch] != offered.committees[epoch] for epoch in shared_epochs):

@@ -63,7 +63,7 @@ def parse_form(text: str) -> AnswerForm:
         return AnswerForm("number", tolerance=margin)
     if text == "text":
         return AnswerForm("text")
-    options = tuple(map(_tidy, text.split(",")))
+    options = tuple(map(_normalise, text.split(",")))
     lengths_fit = all(1 <= len(option) <= OPTION_CHARACTERS_MAX for option in options)
     if not (lengths_fit and 2 <= len(set(options)) == len(options) <= OPTIONS_MAX):
         raise InvalidAnswers(
@@ -76,7 +76,7 @@ def parse_form(text: str) -> AnswerForm:
 def write_form(form: AnswerForm) -> str:
     """The inverse of `parse_form`."""
     if form.kind == "number" and form.tolerance:
-        return f"number:{_write(form, form.tolerance)}"
+        return f"number:{_format_answer(form, form.tolerance)}"
     return ",".join(form.options) or form.kind
 
 
@@ -88,7 +88,7 @@ def find_fault(terms: VoteTerms) -> str | None:
         return "invalid_answer_form"
     if is_choice and (len(form.options) < 2 or len(set(form.options)) < len(form.options)):
         return "invalid_answer_form"
-    if any(_tidy(option) != option for option in form.options):
+    if any(_normalise(option) != option for option in form.options):
         return "invalid_answer_form"
     if terms.questions > QUESTIONS_MAX[form.kind]:
         return "too_many_questions"
@@ -107,7 +107,7 @@ def read_output(terms: VoteTerms, output: bytes) -> bytes:
         raise InvalidAnswers(
             f"{len(lines)} lines for {terms.questions} questions: write one answer a line"
         )
-    return pack(terms, [_read_line(terms.form, _tidy(line)) for line in lines])
+    return pack(terms, [_read_line(terms.form, _normalise(line)) for line in lines])
 
 
 def pack(terms: VoteTerms, answers: list[Answer]) -> bytes:
@@ -152,7 +152,7 @@ def unpack(terms: VoteTerms, packed: bytes) -> tuple[Answer, ...]:
 
 def write_text(form: AnswerForm, answers: tuple[Answer, ...]) -> str:
     """Format the answers as text, one on each line."""
-    return "\n".join(_write(form, answer) for answer in answers)
+    return "\n".join(_format_answer(form, answer) for answer in answers)
 
 
 def _read_line(form: AnswerForm, line: str) -> Answer:
@@ -179,7 +179,7 @@ def _read_number(line: str) -> int:
     return int((number * UNIT).to_integral_value())
 
 
-def _write(form: AnswerForm, answer: Answer) -> str:
+def _format_answer(form: AnswerForm, answer: Answer) -> str:
     if answer is None:
         return ""
     if form.kind == "choice":
@@ -191,7 +191,7 @@ def _write(form: AnswerForm, answer: Answer) -> str:
     return f"{sign}{whole}" + (f".{fraction:06}".rstrip("0") if fraction else "")
 
 
-def _tidy(line: str) -> str:
+def _normalise(line: str) -> str:
     """Normalise a line: Unicode NFC, and single spaces."""
     parts = _AFTER_UNICODE_14.split(line.replace("\0", " "))
     parts[::2] = [unicodedata.normalize("NFC", part) for part in parts[::2]]

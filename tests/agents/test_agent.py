@@ -27,5 +27,5 @@ async def test_no_offer_without_its_fee_holds_up_the_answers_behind_it(tmp_path,
     place = SimpleNamespace(node=node, chain=town, committee=town.committee, account=account)
     offers = Offers(node.config, executor, me, lambda: [town.state])
     offers.close()
-    Agent(place, offers, lambda *_: None)._offer()
+    Agent(place, offers, lambda *_: None)._submit_offer()
     assert submitted == sent

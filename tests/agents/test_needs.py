@@ -27,7 +27,7 @@ from node.work.admission import Admission, read_resources
 from node.work.context import NO_TASK, RunContext
 from node.work.executor import Completed, Executor, Limits, Reason
 from protocols.agents.plan import is_quoted, make_offer
-from protocols.agents.workload import Load, assess, narrow
+from protocols.agents.workload import Load, adjust_for_needs, assess
 from tests.agents.test_workload import make_duty
 from tests.economy.town import Town
 from tests.economy.world import CAPABILITY
@@ -94,9 +94,9 @@ def test_gpus_are_the_nvidia_devices_that_the_node_may_see(monkeypatch, tmp_path
     for name in ("nvidia0", "nvidia3", "nvidia12", "nvidiactl", "nvidia-uvm"):
         (tmp_path / name).touch()
     monkeypatch.setattr(gpus, "DEVICES", tmp_path)
-    monkeypatch.delenv(gpus.VISIBLE, raising=False)
+    monkeypatch.delenv(gpus.VISIBLE_DEVICES_VARIABLE, raising=False)
     if visible is not None:
-        monkeypatch.setenv(gpus.VISIBLE, visible)
+        monkeypatch.setenv(gpus.VISIBLE_DEVICES_VARIABLE, visible)
     assert gpus.list_gpus() == found
 
 
@@ -227,4 +227,7 @@ def test_resources_and_buyers_are_offered_from_version_5_on_and_again_when_they_
 def test_an_agent_whose_memory_is_taken_is_busy_although_workers_are_free(left, fit):
     load = Load(8, (60_000,), held=1, backlog_ms=60_000, whole=(12, 8, 0), left=(left, 8, 0))
     duty = make_duty(5)[1]
-    assert (assess(narrow(load, Needs(8)), duty, 0), assess(load, duty, 0)) == (fit, "fits")
+    assert (assess(adjust_for_needs(load, Needs(8)), duty, 0), assess(load, duty, 0)) == (
+        fit,
+        "fits",
+    )

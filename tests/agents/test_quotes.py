@@ -9,7 +9,14 @@ from msgspec import UNSET
 from crdt.facts import TaskTerms
 from crdt.facts.votes import VoteTerms
 from protocols.agents.price_list import decode_prices, encode_prices
-from protocols.agents.quotes import Seller, Supply, TooDear, Wanted, check_ceiling, make_quote
+from protocols.agents.quotes import (
+    RequestedTerms,
+    Seller,
+    Supply,
+    TooExpensive,
+    check_ceiling,
+    make_quote,
+)
 from protocols.agents.strategies import MIB, Cost, compute_ask
 from protocols.economy.semantics import SUPPORTED
 from protocols.economy.task_terms import check_terms
@@ -36,7 +43,7 @@ def sell(*asks, outsiders=()):
 
 
 def quote(supply, state=None, size=100, budget=None, duration_ms=None, **terms):
-    wanted = Wanted(size, TaskTerms(**terms), budget, duration_ms, terms.get("mechanism"))
+    wanted = RequestedTerms(size, TaskTerms(**terms), budget, duration_ms, terms.get("mechanism"))
     return make_quote(state or make_state(), supply, wanted)
 
 
@@ -123,10 +130,10 @@ def test_older_rules_pay_a_lone_seller_its_own_bid():
     ],
 )
 def test_no_seller_names_its_own_share_of_the_buyers_credits(asks, budget, free, is_refused):
-    state, wanted = make_state(free=free), Wanted(1, TaskTerms(), budget)
+    state, wanted = make_state(free=free), RequestedTerms(1, TaskTerms(), budget)
     chosen = make_quote(state, sell(*asks), wanted)
     if is_refused:
-        with pytest.raises(TooDear):
+        with pytest.raises(TooExpensive):
             check_ceiling(state, b"", wanted, chosen)
     else:
         check_ceiling(state, b"", wanted, chosen)

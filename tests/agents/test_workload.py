@@ -8,7 +8,7 @@ import trio
 
 from crdt.facts import Awarded, BidRevealed, BidsClosed, TaskTerms
 from node.agents.runs import Runs
-from node.work.pace import Pace
+from node.work.pace import RunTracker
 from node.work.patience import repeat
 from protocols.agents.leases import choose_terms
 from protocols.agents.plan import Failure, Output, make_offer
@@ -86,7 +86,7 @@ def test_a_restarted_agent_finds_what_it_sealed_among_its_blobs():
 
 
 async def test_the_backlog_counts_other_capabilities_and_runs_that_outlast_the_mean(autojump_clock):
-    pace, pool = Pace(), trio.CapacityLimiter(2)
+    pace, pool = RunTracker(), trio.CapacityLimiter(2)
     with pace.hold(CAPABILITY, pool) as run:
         run.began_s = trio.current_time()
         await trio.sleep(4)
@@ -129,9 +129,9 @@ async def test_a_run_whose_round_is_over_is_dropped(autojump_clock, monkeypatch)
     began_s = trio.current_time()
     async with trio.open_nursery() as nursery:
         runs, duty, kept = await start_endless_run(nursery, monkeypatch)
-        runs.drop_others([duty])
+        runs.cancel_unneeded([duty])
         await trio.sleep(1)
-        runs.drop_others([replace(duty, round=2)])
+        runs.cancel_unneeded([replace(duty, round=2)])
     assert (kept, trio.current_time() - began_s) == ([], 1)
     assert (duty.task, duty.round) not in runs
 

@@ -252,7 +252,12 @@ def test_tables_forget_the_oldest(monkeypatch):
         market.tell(facts.TaskOpened(key, key, WORDS, GOOD, 1, 1, 1))
         moves = (Move(key, "free", AGENTS[0], "free", 1),)
         market.tell(facts.Paid(key, AGENTS[0], 1, moves=moves))
-    assert len(market.watch._tasks) == len(market.watch._net) == len(market.watch._most) == 4
+    assert (
+        len(market.watch._tasks)
+        == len(market.watch._net_gains)
+        == len(market.watch._peak_gains)
+        == 4
+    )
 
 
 def test_every_kind_has_its_rule_and_what_looks_alike():

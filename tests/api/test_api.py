@@ -17,7 +17,7 @@ import trio
 
 import node.api.server
 from crdt import facts
-from econode.client.blobs import SEVERAL_BYTES_MAX
+from econode.client.blobs import BATCH_BYTES_MAX
 from econode.errors import read_refusal
 from identity import keys
 from node.api.committee_service import CommitteeService
@@ -399,7 +399,7 @@ async def test_an_mcp_sdk_that_fails_is_refused_and_ends_nothing(served, monkeyp
 
 
 async def test_several_inputs_are_stored_as_each_would_be_alone(served):
-    inputs = [b"", b"to be", bytes(SEVERAL_BYTES_MAX - 5)]
+    inputs = [b"", b"to be", bytes(BATCH_BYTES_MAX - 5)]
     body = {"blobs": [base64.b64encode(data).decode() for data in inputs]}
     stored = (await served.client.put("/v1/blobs/several", json=body)).json()["blobs"]
     assert [each["digest"] for each in stored] == [hashlib.sha256(x).hexdigest() for x in inputs]

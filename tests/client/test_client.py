@@ -14,7 +14,7 @@ from scripted import Scripted, write_home
 import econode
 from econode.async_node import AsyncNode
 from econode.client import caller, transport
-from econode.client.blobs import SEVERAL_BYTES_MAX, put_all
+from econode.client.blobs import BATCH_BYTES_MAX, put_all
 from econode.client.transport import finish
 from econode.node import Node
 
@@ -253,7 +253,7 @@ def test_small_inputs_share_a_request_and_keep_their_order():
         "/v1/blobs/several": [several("a", "b"), several("d", "e")],
         "/v1/blobs": [(200, {"digest": "c"})],
     }
-    inputs = [b"", b"b", bytes(SEVERAL_BYTES_MAX), b"d", b"e"]
+    inputs = [b"", b"b", bytes(BATCH_BYTES_MAX), b"d", b"e"]
     with Scripted(answers) as server, econode.connect(url=server.url, token="x") as node:
         assert finish(put_all(node._node._caller, inputs)) == list("abcde")
 

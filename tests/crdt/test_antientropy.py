@@ -221,7 +221,7 @@ def test_every_bound_at_its_lowest_still_converges(monkeypatch: pytest.MonkeyPat
         world.replicas[index % 3].merge(proven)
     for node in world.nodes:
         for peer in node._peers.values():
-            peer.open_max = 1
+            peer.open_wants_max = 1
     assert world.run(400)
     assert len(world.replicas[0].heads()) == 30
 

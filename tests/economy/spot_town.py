@@ -10,7 +10,7 @@ from identity.keys import PrivateKey
 from protocols.agents import spot
 from protocols.agents.plan import Failure, Output
 from protocols.economy.operations.operation import Bond, Transfer
-from protocols.economy.tasks.packs import sum_up
+from protocols.economy.tasks.packs import summarize_leaves
 from tests.economy.town import HOUR_MS, Town
 from tests.economy.world import CAPABILITY, digest, make_receipt
 
@@ -81,7 +81,7 @@ class SpotTown(Town):
         root = compute_root(leaves)
         is_replaced = self.delivered is not None and name == "m4"
         self.outputs[root] = self.delivered if is_replaced else leaves
-        return Output(root, 7, sum_up(leaves))
+        return Output(root, 7, summarize_leaves(leaves))
 
     def sample(self, name, task, duty):
         if name in self.unable:

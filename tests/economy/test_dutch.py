@@ -6,7 +6,7 @@ import pytest
 
 from crdt.facts import Rejected
 from crdt.facts.auctions import AuctionEnded, BidPlaced
-from node.grants.settler import _is_bound
+from node.grants.settler import _locks_credits
 from protocols.agents.plan_auctions import make_acceptance
 from protocols.auction.verify import verify_auction
 from protocols.economy.auctions.bids import CLOSING_MS
@@ -101,4 +101,4 @@ def test_a_token_gets_back_what_it_held_for_an_acceptance_that_was_beaten():
     sale.accept("m1", 75, 3_000)
     sale.accept("m2", 85)
     view = sale.state.get_auction(sale.id)
-    assert [_is_bound(view, sale.keys[name]) for name in ("m1", "m2")] == [False, True]
+    assert [_locks_credits(view, sale.keys[name]) for name in ("m1", "m2")] == [False, True]

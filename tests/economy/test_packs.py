@@ -12,7 +12,7 @@ from econode.formats import pack_format
 from econode.formats.pack_format import LEFT_OUT, OUTPUT, PACK_ITEMS_MAX, REJECTED
 from identity.errors import InvalidSchema
 from protocols.agents.answering import select_offerable
-from protocols.agents.pack_sizes import Measured, choose_pack_size
+from protocols.agents.pack_sizes import MeasuredTask, choose_pack_size
 from protocols.agents.packs import finish_pack, list_leaves
 from protocols.agents.plan import Output
 from protocols.economy.operations.operation import Offer, Operation
@@ -156,7 +156,9 @@ def test_earlier_rules_know_nothing_of_packs():
 def size(run_us, *, left=None, credits=10**9, tasks=1_000, output_bytes=0, town=None, **terms):
     town = town or make_town()
     (opened,) = (fact for fact in town.submit(**terms) if isinstance(fact, facts.TaskOpened))
-    earlier = [Measured(opened, terms.get("duration_ms", HOUR_MS), run_us, output_bytes)] * tasks
+    earlier = [
+        MeasuredTask(opened, terms.get("duration_ms", HOUR_MS), run_us, output_bytes)
+    ] * tasks
     return choose_pack_size(town.state, earlier, left, credits)
 
 
@@ -186,7 +188,7 @@ def test_a_pack_is_as_large_as_its_tightest_bound(run_us, more, items, why):
 def test_a_few_long_runs_make_packs_smaller_unless_the_others_are_tiny(usual_us, long_us, items):
     town = make_town()
     (opened,) = (fact for fact in town.submit() if isinstance(fact, facts.TaskOpened))
-    earlier = [Measured(opened, HOUR_MS, us) for us in [usual_us] * 12 + [long_us] * 4]
+    earlier = [MeasuredTask(opened, HOUR_MS, us) for us in [usual_us] * 12 + [long_us] * 4]
     assert choose_pack_size(town.state, earlier, None, 10**9).items == items
 
 

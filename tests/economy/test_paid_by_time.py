@@ -12,7 +12,7 @@ from devnet.sim.market.times import CHEATS, Cheat, TimedMarket, run_cheat
 from devnet.vectors import payments
 from identity.errors import InvalidSchema
 from protocols.agents import meters
-from protocols.agents.quotes import compute_most
+from protocols.agents.quotes import compute_max_cost
 from protocols.economy import statefile
 from protocols.economy.model import Refused
 from protocols.economy.operations.operation import Offer, OpenTasks, Operation
@@ -82,14 +82,16 @@ def test_reserves_leave_half_of_the_credits_and_never_hold_a_task_back():
     bare = replace(
         first, terms=replace(first.terms, meter=replace(first.terms.meter, price_max=0, fee_max=0))
     )
-    least = compute_most(state, bare.terms, bare.budget)
+    least = compute_max_cost(state, bare.terms, bare.budget)
     for count in (1, 256):
         specs = meters.add_reserves(state, buyer, [bare] * count, meters.count_spare(state, buyer))
-        assert count * least < sum(compute_most(state, x.terms, x.budget) for x in specs) <= 50_000
+        assert (
+            count * least < sum(compute_max_cost(state, x.terms, x.budget) for x in specs) <= 50_000
+        )
     (limited,) = meters.add_reserves(state, buyer, [bare], 50_000, 1_000)
-    assert least + 150 < compute_most(state, limited.terms, limited.budget) <= least + 200
+    assert least + 150 < compute_max_cost(state, limited.terms, limited.budget) <= least + 200
     (poor,) = meters.add_reserves(state, buyer, [bare], -5)
-    assert compute_most(state, poor.terms, poor.budget) == least
+    assert compute_max_cost(state, poor.terms, poor.budget) == least
 
 
 def test_a_dear_seller_cannot_hide_behind_bids_that_round_to_one_credit():

@@ -3,8 +3,8 @@
 from crdt import facts
 from crdt.facts import TaskTerms
 from econode.formats.pack_format import PACK_ITEMS_MAX
-from protocols.agents.pack_sizes import Measured, choose_pack_size
-from protocols.agents.quotes import Seller, Supply, Wanted, make_quote
+from protocols.agents.pack_sizes import MeasuredTask, choose_pack_size
+from protocols.agents.quotes import RequestedTerms, Seller, Supply, make_quote
 from protocols.agents.strategies import Cost
 from protocols.agents.task_plan import Demand, plan_tasks
 from protocols.economy.sampling import compute_bond_at_risk, count_items_min
@@ -38,7 +38,7 @@ def test_short_items_are_packed_until_the_smallest_bond_covers_two_packs():
     for checks in ({}, {"checks": "spot"}):
         town.run(town.open("alice", 1, 16 * 50, items=16, check_fee=16, **checks))
         for item_us, left in ((50_000, None), (50_000, 10), (500_000, None), (500_000, 10)):
-            earlier = [Measured(town.of(facts.TaskOpened)[-1], 3_600_000, 16 * item_us)]
+            earlier = [MeasuredTask(town.of(facts.TaskOpened)[-1], 3_600_000, 16 * item_us)]
             size = choose_pack_size(town.state, earlier, left, 10**9).items
             sizes.setdefault(bool(checks), []).append(size)
     assert sizes == {False: [100, 40, 10, 4], True: [160, 108, 16, 8]}
@@ -48,7 +48,7 @@ def test_the_budget_falls_to_what_the_least_bond_covers_as_far_as_the_asks_allow
     state, budgets = SpotTown().state, []
     for ask in (4, 12, 40):
         supply = Supply([Seller(bytes([n]) * 32, True, Cost(ask)) for n in range(3)])
-        budgets.append(make_quote(state, supply, Wanted(0, SPOT)).budget)
+        budgets.append(make_quote(state, supply, RequestedTerms(0, SPOT)).budget)
     assert budgets == [6, 15, 60]
 
 

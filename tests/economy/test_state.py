@@ -83,7 +83,7 @@ def test_only_what_cannot_be_derived_is_dumped() -> None:
     assert len(world.state.dump()) > before + 20 * 200
     world.play(dict.fromkeys(world.members, "right"))
     assert len(world.state.dump()) < before + 20 * 100  # receipts behind the scores
-    assert len(world.state.books._due) < 1_000
+    assert len(world.state.books._deadline_heap) < 1_000
 
 
 def test_the_heap_of_deadlines_stays_small() -> None:
@@ -93,7 +93,7 @@ def test_the_heap_of_deadlines_stays_small() -> None:
         world.run(world.open("alice", count=10, budget=200))
         world.play(dict.fromkeys(world.members, "right"))
     assert sum(isinstance(fact, Settled) for fact in world.log) == 120
-    assert len(world.state.books._due) <= 256 + 2 * 10 + 1
+    assert len(world.state.books._deadline_heap) <= 256 + 2 * 10 + 1
 
 
 @pytest.mark.parametrize(

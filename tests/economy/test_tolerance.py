@@ -20,7 +20,7 @@ from protocols.economy.operations.tasks import AcceptWork, GiveKeys, TaskKey
 from protocols.economy.semantics import check_operation
 from protocols.economy.state import EconomyState
 from protocols.economy.statefile import dump_task, load_task
-from protocols.economy.tasks.tolerance import list_asked
+from protocols.economy.tasks.tolerance import list_pending_checks
 from tests.economy.spot_town import SpotTown, make_leaf
 from tests.economy.town import Town
 from tests.economy.world import check_receipt
@@ -54,7 +54,9 @@ class CloseTown(SpotTown):
         found = super().sample(name, task, duty)
         claimed, leaves = found.claimed, found.leaves
         if duty.kind == "accept":
-            asked = (x for x in list_asked(task) if self.differ(name, x.found, claimed[x.item]))
+            asked = (
+                x for x in list_pending_checks(task) if self.differ(name, x.found, claimed[x.item])
+            )
             return spot.Sample((), refused=tuple(x.party for x in asked))
         numbers = self.planners[name].list_sampled(self.state, duty)
         if claimed is None or not numbers:

@@ -29,7 +29,7 @@ from node.links.address_book import is_usable
 from node.links.circuit import RelayedStream, is_circuit, read_circuit, receive_message
 from node.links.host import make_peer_id, read_public_key
 from node.links.punch import read_place
-from node.links.relayed import _read_place as read_first_place
+from node.links.relayed import _read_observed_address as read_first_place
 from node.links.stream import BoundedStream
 from node.links.websocket import Framing
 from node.links.yamux import INBOUND_STREAMS_MAX, REPLY_BYTES_MAX, BoundedYamux
@@ -158,7 +158,7 @@ def read_websocket_stream(data: bytes) -> object:
     head, end, frames = data.partition(b"\r\n\r\n")
     found = b"".join(server.unwrap(part) for part in (head + end, frames[:7], frames[7:]) if part)
     assert len(found) <= len(data)
-    assert len(server.take_owed()) <= 512
+    assert len(server.pop_pending_output()) <= 512
     return f"open: {server.is_open}"
 
 

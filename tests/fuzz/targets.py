@@ -40,7 +40,7 @@ from econode.formats.file_list import (
 )
 from econode.formats.folder_listing import FOLDER, Entry, decode_listing, encode_listing
 from econode.machine import environments
-from econode.pool.remote.packs import read_given
+from econode.pool.remote.packs import decode_responses
 from identity import keys, schema, sealing
 from identity.envelope import parse
 from identity.errors import InvalidBytes, InvalidKey, InvalidSchema, InvalidSeal
@@ -77,7 +77,7 @@ from protocols.genesis import (
     parse_genesis,
 )
 from protocols.growth.load import Report, decode_load_report, encode_load_report
-from protocols.invitation import PREFIX, InvalidInvitation, _write, read_line
+from protocols.invitation import PREFIX, InvalidInvitation, _encode_line, read_line
 from protocols.light import StaleAnchor
 from protocols.light_formed import FormedProof, decode_formed_proof, encode_formed_proof
 from protocols.light_state import decode_state, verify_state
@@ -296,7 +296,7 @@ def read_line_frames(data: bytes) -> int:
             count += len(direct_packs.decode_input(bytes(body[direct_packs.TARGET.size :]))[1])
         else:
             output = body[direct_packs.BILL.size :]
-            count += len(read_given(output, int.from_bytes(output[16:20])))
+            count += len(decode_responses(output, int.from_bytes(output[16:20])))
     return count
 
 
@@ -319,7 +319,7 @@ def read_account(data: bytes) -> None:
 def read_invitation(data: bytes) -> None:
     """A line, or what one holds: whoever writes one can write its digest."""
     line = data.decode(errors="replace")
-    read_line(line if line.startswith(PREFIX) else _write(data))
+    read_line(line if line.startswith(PREFIX) else _encode_line(data))
 
 
 def make_genesis(data: bytes) -> None:

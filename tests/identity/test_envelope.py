@@ -233,7 +233,7 @@ def test_size_is_bounded():
 
 @given(st.data())
 def test_the_short_road_takes_nothing_that_the_long_one_refuses(data):
-    """`_parse_usual` gives what `_parse_any` gives, or leaves the bytes to it."""
+    """`_parse_fast` gives what `_parse_any` gives, or leaves the bytes to it."""
     kind = data.draw(st.text(max_size=30))
     context = Context(b"n" * 32, b"c" * 16, data.draw(st.integers(0, 1 << 65)), kind)
     payload = data.draw(st.binary(max_size=300))
@@ -255,7 +255,7 @@ def test_the_short_road_takes_nothing_that_the_long_one_refuses(data):
         expected = envelope._parse_any(bytes(whole), 4096)
     except InvalidBytes:
         expected = None
-    assert envelope._parse_usual(bytes(whole)) in (None, expected)
+    assert envelope._parse_fast(bytes(whole)) in (None, expected)
 
 
 @pytest.mark.parametrize("size", [0, 23, 24, 255, 256, 65_535, 65_536])
@@ -263,7 +263,7 @@ def test_the_short_road_takes_nothing_that_the_long_one_refuses(data):
 def test_every_honest_statement_takes_the_short_road(size, epoch):
     context = Context(b"n" * 32, b"c" * 16, epoch, "k" * 30)
     statement = envelope.sign(KEY, context, bytes(size))
-    assert envelope._parse_usual(statement.data) == statement
+    assert envelope._parse_fast(statement.data) == statement
     assert envelope._parse_any(statement.data, 1 << 20) == statement
 
 

@@ -298,7 +298,7 @@ async def test_batches_that_keep_coming_are_written_though_nobody_waits(
     async with Ledger.open(tmp_path / "l", network.id) as ledger:
         ledger.append(network.make_genesis_batch())
         await ledger.flush()
-        ledger._hurry = trio.Event()
+        ledger._write_now = trio.Event()
         with trio.fail_after(20):
             while ledger._queue.durable < 2:
                 ledger.append(network.make_batch(0))

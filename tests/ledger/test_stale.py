@@ -138,8 +138,8 @@ def test_a_listener_that_fails_is_told_of_and_ends_nothing():
     event = Certified(b"c" * 16, 7, None)
     for listener in (bad, good):
         driver.add_listener(event.committee, listener)
-    driver.tell(event)
-    driver.tell(event)
+    driver.notify_listeners(event)
+    driver.notify_listeners(event)
     assert heard == [event, event]
     (alarm,) = troubles.list_alarms()
     assert "position 7" in alarm

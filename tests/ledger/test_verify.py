@@ -212,8 +212,8 @@ def test_a_judge_that_an_earlier_release_listed_twice_is_no_finding():
     def is_told(stored):
         row = fold_task(None, opened, 0)
         rows = (msgspec.structs.replace(row, scores=each) for each in (stored, first + second))
-        check = SimpleNamespace(_older={}, _movable=set())
-        return CommitteeCheck._is_told(check, *(_make_row(bytes(16), each) for each in rows))
+        check = SimpleNamespace(_auctions_from_gap={}, _maybe_postponed=set())
+        return CommitteeCheck._rows_match(check, *(_make_row(bytes(16), each) for each in rows))
 
     assert is_told(first + second + first)
     assert not is_told(first + first)

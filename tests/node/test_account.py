@@ -157,7 +157,7 @@ async def test_a_prepared_operation_goes_on_after_a_restart():
     assert ordered is not None
     assert list_sent(bench.queue.run()) == [1, 2, 3]
     assert bench.submit().request.operation.nonce == 4
-    batch = bench.execute(*(o.request for o in bench.account._ordered.values()))
+    batch = bench.execute(*(o.request for o in bench.account._pending.values()))
     bench.account.on_executed(batch)
     await ordered.wait()
     assert ordered.position == batch.position
@@ -190,7 +190,7 @@ async def test_whoever_waits_for_room_is_heard_however_many_wait(monkeypatch):
             for number in range(1, 301):
                 nursery.start_soon(pay, number)
             await trio.testing.wait_all_tasks_blocked()
-            while requests := [each.request for each in bench.account._ordered.values()]:
+            while requests := [each.request for each in bench.account._pending.values()]:
                 assert len(requests) <= 8
                 bench.account.on_executed(bench.execute(*requests))
                 await trio.testing.wait_all_tasks_blocked()
@@ -247,7 +247,7 @@ class Backup(Bench):
         self.seat = self.account._seat = World(4).nodes[1].seat
         self.primary = self.committee.get_primary(0)
         assert self.primary != self.seat.core.me
-        nursery.start_soon(self.account._spread_in_time)
+        nursery.start_soon(self.account._broadcast_when_due)
         ordered = self.submit()
         self.queue.run()
         ordered.submitted_at -= took_s

@@ -140,7 +140,7 @@ async def test_handshakes_under_way_survive_a_crowd_that_dials_at_once():
         has_spoken = True
 
     swarm = make(1)._host.swarm
-    entered = [swarm._enter_pending("one address", Spoken()) for _ in range(1_024)]
+    entered = [swarm._register_handshake("one address", Spoken()) for _ in range(1_024)]
     half = host.PENDING_PER_ADDRESS_MAX // 2
     assert [x for x in entered if not x.scope.cancel_called] == entered[:half] + entered[-half:]
 

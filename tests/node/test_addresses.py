@@ -58,7 +58,7 @@ def test_a_laptop_tells_its_lan_vpn_and_stable_ipv6_addresses(monkeypatch, tmp_p
     (tmp_path / "docker0/bridge").mkdir(parents=True)
     (tmp_path / "ipv6").write_text(f"{IPv6Address('2001:db8::1').packed.hex()} 03 40 00 01 wlan0")
     monkeypatch.setattr(ifaddr, "get_adapters", lambda: adapters)
-    monkeypatch.setattr(interfaces, "_adapters", [])
+    monkeypatch.setattr(interfaces, "_last_adapters", [])
     monkeypatch.setattr(interfaces, "_DEVICES", tmp_path)
     monkeypatch.setattr(interfaces, "_IPV6_ADDRESSES", tmp_path / "ipv6")
     monkeypatch.setattr(addresses, "_find_own_address", lambda *_: "192.168.1.5")

@@ -58,7 +58,9 @@ async def test_two_connections_of_one_process_are_no_copy():
 
         async def is_compared():
             # A connection that the other side has not yet taken up gives no verdict.
-            verdicts = [await peer.copies._compare(x) for x in peer.copies._list_multiple()]
+            verdicts = [
+                await peer.copies._compare(x) for x in peer.copies._list_duplicate_connections()
+            ]
             assert True not in verdicts
             return False in verdicts
 

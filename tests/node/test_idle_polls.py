@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from node.consensus.idle_polls import POLL_SECONDS, IdlePolls
 from protocols.messages import Status
-from protocols.pbft.followers import FOLLOWED_MS, list_notifiers
+from protocols.pbft.followers import FOLLOWER_TIMEOUT_MS, list_notifiers
 
 ME = bytes(32)
 MEMBERS = [bytes([number]) * 32 for number in range(1, 5)]
@@ -51,7 +51,7 @@ async def count_sent(polls, seconds, **changes):
 
 async def test_an_idle_follower_polls_seldom_and_may_lose_two_polls(autojump_clock, polls):
     assert await count_sent(polls, 200) == 200 / POLL_SECONDS
-    assert 3 * POLL_SECONDS < FOLLOWED_MS / 1000
+    assert 3 * POLL_SECONDS < FOLLOWER_TIMEOUT_MS / 1000
 
 
 async def test_progress_resumes_the_polls(autojump_clock, polls):

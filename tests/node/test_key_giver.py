@@ -32,7 +32,7 @@ async def test_keys_beyond_one_operation_do_not_wait_for_the_next_look(nursery, 
         account=SimpleNamespace(get_pending=lambda: pending, try_submit=submit),
     )
     giver = key_giver.KeyGiver(place)
-    giver._box = box
+    giver._encrypt_key = box
     giver.on_executed(SimpleNamespace(find=lambda *_: town.of(Awarded)))
     nursery.start_soon(giver.run)
     await trio.testing.wait_all_tasks_blocked()

@@ -64,13 +64,13 @@ async def exchanging(folder):
             for key, ledger, transport in zip(KEYS, (one, two), transports, strict=True)
         ]
         pair = Pair(logs, transports)
-        take = logs[1]._take_gossip
+        take = logs[1]._handle_gossip
 
         def note(message):
             pair.gossiped.append(len(message.data))
             take(message)
 
-        logs[1]._take_gossip = note
+        logs[1]._handle_gossip = note
         for each, transport in zip(logs, transports, strict=True):
             nursery.start_soon(each.run)
             nursery.start_soon(pump, transport, each)

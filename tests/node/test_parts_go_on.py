@@ -40,7 +40,7 @@ def make_funder(errors, *ids):
         return ("fact", 1) if all(each.position for each in account.sent) else None
 
     async def leave(funding):
-        await funder._order(funding, place, None)
+        await funder._submit_once(funding, place, None)
         return replace(funding, stage="done")
 
     account, flush = Account(), trio.lowlevel.checkpoint
@@ -140,5 +140,5 @@ async def test_work_that_a_failure_ended_is_begun_again(autojump_clock, kind):
     part._list_due, part._unsampled = lambda: {(b"a", b"b")}, {b"a": "sample"}
     part._publish = part._compare = lambda _: None
     with trio.move_on_after(120):
-        await Troubles().contain(part.run)
+        await Troubles().supervise(part.run)
     assert len(begun) == 2

@@ -149,7 +149,7 @@ async def test_only_the_expected_peer_is_met():
         async def shake(node, expected, is_client):
             with contextlib.suppress(Exception):  # of many types; what counts is the connection
                 place = ("198.51.100.2", 4001)
-                await punch.adopt(
+                await punch.adopt_connection(
                     node._host, expected.public_key, ends.pop(), place, is_client=is_client
                 )
 
@@ -216,7 +216,7 @@ async def test_a_peer_that_moves_all_the_time_is_not_dialled_more_often(autojump
     await trio.sleep(AWAY_SECONDS + 60)
     dials.clear()
     for port in range(1, 601):
-        kept.move((f"/ip4/127.0.0.1/tcp/{port}",))
+        kept.set_addresses((f"/ip4/127.0.0.1/tcp/{port}",))
         await trio.sleep(1)
     assert 40 <= len(dials) <= 100
 

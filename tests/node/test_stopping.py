@@ -49,5 +49,5 @@ async def test_a_background_service_that_fails_at_the_stop():
             await trio.sleep_forever()
 
     with stop:
-        await troubles.contain(part)
+        await troubles.supervise(part)
     assert "the stream was reset" in troubles.list_alarms()[0]

@@ -202,8 +202,8 @@ async def test_accounts_have_one_limit_over_tcp_and_websocket(monkeypatch):
 
 def _open_pair() -> tuple[Framing, Framing]:
     client, server = Framing("a"), Framing()
-    server.unwrap(client.take_owed())
-    client.unwrap(server.take_owed())
+    server.unwrap(client.pop_pending_output())
+    client.unwrap(server.pop_pending_output())
     return client, server
 
 

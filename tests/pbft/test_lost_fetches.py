@@ -16,7 +16,7 @@ def test_only_the_sole_source_is_asked_again_when_it_is_back(members, asks_again
     world = World(members)
     behind, ahead = world.nodes[0].seat, world.nodes[1]
     peer, now_ms = ahead.key.public, world.now_ms
-    status = replace(ahead.seat.catch_up._get_status(False, now_ms), executed=1)
+    status = replace(ahead.seat.catch_up._make_status(False, now_ms), executed=1)
 
     def fetches(at_ms):
         sends = behind.handle(peer, status, at_ms).sends

@@ -28,7 +28,7 @@ def count_answers(world, asker, kind):
     answers = []
     for _ in range(world.committee.f):
         world.now_ms += stretch(STATUS_STUCK_MS, world.committee)
-        status = asker.seat.catch_up._get_status(True, world.now_ms)
+        status = asker.seat.catch_up._make_status(True, world.now_ms)
         answers.append(Counter())
         for node in world.nodes:
             if node is not asker:

@@ -46,7 +46,7 @@ def test_an_owners_own_specification_names_the_sandbox_too():
 
 
 def test_this_machine_gives_the_known_answers(run):
-    assert prepare.keep_ready(ALL) == ALL
+    assert prepare.prepare_capabilities(ALL) == ALL
     assert b"RecursionError" in known.compute_answer(PYTHON.name)
     assert b'"exit_code":0' in known.compute_answer(WASM.name)
 
@@ -55,7 +55,7 @@ def test_another_wasmtime_is_not_offered_and_the_node_goes_on(monkeypatch, caplo
     monkeypatch.setattr(metadata, "version", lambda _: "45.0.0")
     with pytest.raises(Problem, match=r"wasmtime 45\.0\.0 is installed"):
         prepare.prepare_scripts(Config(capability=(WASM,)))
-    assert prepare.keep_ready(ALL).capability == (FILE_STATS,)
+    assert prepare.prepare_capabilities(ALL).capability == (FILE_STATS,)
     assert "capability wasm is not offered" in caplog.text
 
 
@@ -71,7 +71,7 @@ def test_an_engine_that_counts_other_fuel_is_not_offered(monkeypatch, caplog):
         ]
 
     monkeypatch.setattr(prepare, "make_command", make_command)
-    assert prepare.keep_ready(Config(capability=(WASM,))).capability == ()
+    assert prepare.prepare_capabilities(Config(capability=(WASM,))).capability == ()
     assert f"expected an answer with SHA-256 {known.DIGESTS[WASM.name]}" in caplog.text
 
 
@@ -101,7 +101,7 @@ def test_the_start_mends_the_cache_and_leaves_what_other_nodes_run_with(damaged)
     with open(f"{others[1]}.used", "a+") as held:
         fcntl.flock(held, fcntl.LOCK_SH)
         prepare.compile_python()
-    assert prepare.is_whole(damaged)
+    assert prepare.is_intact(damaged)
     assert [path.exists() for path in others] == [False, True, True]
 
 

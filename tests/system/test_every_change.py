@@ -14,7 +14,7 @@ import econode
 from crdt import items
 from crdt.facts import cells as facts_cells
 from devnet.scripted_model import Script, serving
-from econode.client.blobs import SEVERAL_BYTES_MAX
+from econode.client.blobs import BATCH_BYTES_MAX
 from identity.keys import PrivateKey, compute_peer_id
 from node.api.server import describe_api
 from node.feature import load_features
@@ -129,7 +129,7 @@ def keep(w: Walk) -> None:
     w.ask("DELETE /v1/data", **place)
     w.ask("PUT /v1/market/wishes", {"capability": w.text(64), "specification": w.text(500)})
     w.ask("PUT /v1/blobs", bytes(w.most(BLOB_BYTES_MAX)))
-    blobs = [os.urandom(w.most(SEVERAL_BYTES_MAX // 64)) for _ in range(w.most(64))]
+    blobs = [os.urandom(w.most(BATCH_BYTES_MAX // 64)) for _ in range(w.most(64))]
     w.ask("PUT /v1/blobs/several", {"blobs": [base64.b64encode(x).decode() for x in blobs]})
     size = w.most(BLOB_BYTES_MAX + 1)  # a file's own limit is too large for a test
     w.ask("POST /v1/files/uploads", {"size_bytes": size, "mark": "ab" * 32})

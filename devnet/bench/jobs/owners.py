@@ -15,7 +15,7 @@ import econode
 from devnet.bench.jobs.lab import Lab
 from devnet.bench.jobs.sites import Site
 from econode.node import Node
-from node.features.seats.steward import LOOK_SECONDS
+from node.features.seats.steward import POLL_SECONDS
 from node.machine.clock import CLOCK_FILE_VARIABLE
 from node.machine.files import write_atomic
 
@@ -188,5 +188,5 @@ class Owners:
 
         This goes by uptime, because the API does not show that check's results.
         """
-        due_s = since_s + 2 * LOOK_SECONDS
+        due_s = since_s + 2 * POLL_SECONDS
         self.wait_status(name, lambda now: now["uptime_s"] > due_s, "go on running")

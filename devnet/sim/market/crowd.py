@@ -7,7 +7,6 @@ consensus. Experiments on auctions and prices build on it.
 import hashlib
 import time
 from collections.abc import Callable, Container, Iterable, Sequence
-from functools import partial
 
 from msgspec import UNSET
 
@@ -156,5 +155,12 @@ class Crowd:
 
     def _plan(self, key: bytes) -> list[AnyBody]:
         price = self.prices[key]
-        read_us = partial(self.runs_us.get, key, UNSET)
-        return answer_duties(self.state, key, price, _BLOB, _SLOTS, read_us, self.has_run)
+        return answer_duties(
+            self.state,
+            key,
+            price,
+            _BLOB,
+            _SLOTS,
+            lambda: self.runs_us.get(key, UNSET),
+            self.has_run,
+        )

@@ -22,7 +22,7 @@ from identity import cbor
 from node.home.config import NEW_HOME
 from protocols.agents import meters
 from protocols.agents.plan import Findings, Output, Planner, make_offer
-from protocols.agents.quotes import Seller, Supply, Wanted, make_quote, quote_pack
+from protocols.agents.quotes import RequestedTerms, Seller, Supply, make_quote, quote_pack
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.economy.model import Duty
 from protocols.economy.operations.operation import AnyBody, OpenTasks, TaskSpec, Transfer
@@ -137,10 +137,10 @@ class TimedMarket:
         state = self.state
         supply = self._supply
         buyer = self.crowd.buyer
-        known = self._history.known.get(_BLOB)
+        known = self._history.stats.get(_BLOB)
         run_us = known.own.find_run_us() if known else 0
         terms = TaskTerms(verification=self._way, run_us=run_us or UNSET)
-        wanted = Wanted(_INPUT_BYTES, meters.add_stated_time(state, supply, terms), budget)
+        wanted = RequestedTerms(_INPUT_BYTES, meters.add_stated_time(state, supply, terms), budget)
         quote = make_quote(state, supply, wanted)
         if items > 1:
             quote = quote_pack(state, supply, wanted, quote, items)

@@ -49,7 +49,7 @@ class World:
         self.market = Market(plan)
         records = Records(random.Random(plan.seed))
         listed = [{"peer": x.peer, "passed": x.passed, "suspect": False} for x in plan.sellers]
-        records.update(records.read_news(), listed)
+        records.update(records.make_report(), listed)
         trusted = frozenset(x.peer for x in plan.sellers if x.is_trusted and plan.checks != "all")
         policy = Policy(plan.workers, plan.checks, trusted=trusted)
         self.scheduler = Scheduler(policy, records, self._agree)

@@ -16,13 +16,13 @@ from econode.formats.file_list import FILES_MAX
 from econode.pool.pickling import LARGE_BYTES, Packer, Pickled, Seen, Shared, is_plain
 
 _SMALL_ITEMS = 16
-_VISITS = 1_024
-_PARTS = 8
+_VISITS_MAX = 1_024
+_PARTS_MAX = 8
 _DEFINITIONS = (type, ModuleType, FunctionType, BuiltinFunctionType, CodeType)
 _WITHOUT_IDENTITY = (str, bytes, tuple, frozenset, Enum, Shared, *_DEFINITIONS)
 
 
-class _Part:
+class _LargeValue:
     """A large value within a call's arguments."""
 
     def __init__(self, packer: Packer, value: Any) -> None:
@@ -43,8 +43,8 @@ class ArgumentPacker:
         self._packer = packer
         self._seen = seen
         self._was_large = False
-        self._met = set(seen)
-        self._on_trial: set[int] = set()
+        self._ever_seen_ids = set(seen)
+        self._seen_once_ids: set[int] = set()
 
     def pack(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Pickled:
         if all(map(_is_small_and_plain, chain(args, kwargs.values()))):
@@ -58,13 +58,13 @@ class ArgumentPacker:
     def _forget_unrepeated(self, pickled: Pickled) -> None:
         """Forget the values that only the previous call has had, so that their files end with it.
         A value that comes again later is pickled once more, and then remembered."""
-        for key in self._on_trial & self._seen.keys():
+        for key in self._seen_once_ids & self._seen.keys():
             _, shared = self._seen[key]
             if shared._file not in pickled.paths:
                 del self._seen[key]
         newest = islice(reversed(self._seen), FILES_MAX)
-        self._on_trial = {key for key in newest if key not in self._met}
-        self._met |= self._on_trial
+        self._seen_once_ids = {key for key in newest if key not in self._ever_seen_ids}
+        self._ever_seen_ids |= self._seen_once_ids
 
     def _pack_large(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Pickled:
         if not (self._was_large or any(map(_seems_large, chain(args, kwargs.values())))):
@@ -84,13 +84,13 @@ class ArgumentPacker:
                 return self._packer.shorten(rest, self._seen)
         return self._packer.pack((args, kwargs), self._seen)
 
-    def _find_parts(self, values: list[Any], *, descends: bool = True) -> dict[_Part, Shared]:
+    def _find_parts(self, values: list[Any], *, descends: bool = True) -> dict[_LargeValue, Shared]:
         """Find the large values, also within small containers, chunks and joblib's batches."""
-        parts: dict[_Part, Shared] = {}
+        parts: dict[_LargeValue, Shared] = {}
         visited: set[int] = set()
         known = self._seen if self._is_steady else {}
-        for value in islice(values, _VISITS):  # the list grows meanwhile
-            if _is_small_and_plain(value) or id(value) in visited or len(parts) == _PARTS:
+        for value in islice(values, _VISITS_MAX):  # the list grows meanwhile
+            if _is_small_and_plain(value) or id(value) in visited or len(parts) == _PARTS_MAX:
                 continue
             visited.add(id(value))
             if type(value).__module__ == "joblib.parallel":
@@ -99,19 +99,19 @@ class ArgumentPacker:
                 values += value.values() if type(value) is dict else value
             elif entry := known.get(id(value)) or self._share_if_large(value):
                 part, shared = entry
-                if isinstance(part, _Part):  # else it is an array, which the pickler shares
+                if isinstance(part, _LargeValue):  # else it is an array, which the pickler shares
                     known[id(value)] = entry
                     parts[part] = shared
         return parts
 
-    def _share_if_large(self, value: Any) -> tuple[_Part, Shared] | None:
+    def _share_if_large(self, value: Any) -> tuple[_LargeValue, Shared] | None:
         if isinstance(value, type | FunctionType) or hasattr(value, "__array_interface__"):
             return None
         pickled = self._packer.dump_inline(value, self._seen)
         if len(pickled.data) < LARGE_BYTES or pickled.obstacle or pickled.has_mappings:
             return None
         pickled.pickler = None
-        return _Part(self._packer, value), self._packer.share_pickle(pickled)
+        return _LargeValue(self._packer, value), self._packer.share_pickle(pickled)
 
 
 def _is_small_and_plain(value: Any) -> bool:
@@ -135,7 +135,7 @@ def _list_objects(pickled: Pickled) -> dict[int, Any]:
     }
 
 
-def _are_separate(parts: list[_Part], others: set[int]) -> bool:
+def _are_separate(parts: list[_LargeValue], others: set[int]) -> bool:
     if others and not all(part.objects.keys().isdisjoint(others) for part in parts):
         return False
     return all(

@@ -12,8 +12,8 @@ from urllib.parse import unquote, urlsplit
 
 from econode.pool.capture import modules
 
-_COMPILED = (".so", ".pyd", ".dylib", ".dll")
-_DESCRIBING = ("METADATA", "entry_points.txt", "top_level.txt")
+_COMPILED_SUFFIXES = (".so", ".pyd", ".dylib", ".dll")
+_METADATA_FILES = ("METADATA", "entry_points.txt", "top_level.txt")
 
 
 def list_needed(names: Iterable[str]) -> set[str]:
@@ -43,7 +43,7 @@ def is_pure(name: str) -> bool:
     """Whether an installed package lists its files, and none of them is compiled code."""
     files = metadata.files(name)
     return bool(files) and not any(
-        suffix in _COMPILED for path in files or () for suffix in path.suffixes
+        suffix in _COMPILED_SUFFIXES for path in files or () for suffix in path.suffixes
     )
 
 
@@ -68,7 +68,7 @@ def list_metadata(module_paths: Iterable[str]) -> Iterator[tuple[str, Path]]:
                 installed_paths.add(Path(unquote(urlsplit(origin["url"]).path)))
             ancestors = (ancestor for path in paths for ancestor in (path, *path.parents))
             if not installed_paths.isdisjoint(ancestors):
-                metadata_files = (folder / name for name in _DESCRIBING)
+                metadata_files = (folder / name for name in _METADATA_FILES)
                 yield from (
                     (f"{folder.name}/{file.name}", file)
                     for file in metadata_files

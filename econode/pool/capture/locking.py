@@ -30,7 +30,7 @@ class Locked(NamedTuple):
     carried: frozenset[str] = frozenset()
 
 
-_ONLY_HERE = Locked(b"{}", frozenset())
+_LOCAL_ONLY = Locked(b"{}", frozenset())
 
 
 class Locker:
@@ -44,10 +44,10 @@ class Locker:
         self, requirements: Sequence[str], runs_locally: bool, warn: Warner, machine: str
     ) -> None:
         self._make_lock = partial(environments.make_lock, machine=machine)
-        self._asked = requirements
-        self._works_along = runs_locally
+        self._requirements = requirements
+        self._runs_locally = runs_locally
         self._warn = warn
-        self._named = set(map(modules.read_name, requirements))
+        self._required_names = set(map(modules.read_name, requirements))
 
     def lock(self, name: str, packages: set[str], obstacle: str) -> Locked:
         """Lock the `packages` that the function `name` uses. Raises Error.
@@ -60,10 +60,10 @@ class Locker:
                 raise Error("cannot-travel", obstacle, name, remedy)
             lock, carried = self._resolve(packages)
         except Error as error:
-            if not self._works_along or (self._asked and not obstacle):
+            if not self._runs_locally or (self._requirements and not obstacle):
                 raise
             self._warn(f"{name} runs on this machine alone: {error.detail}")
-            return _ONLY_HERE
+            return _LOCAL_ONLY
         locked = _list_locked(lock)
         installed = modules.list_versions()
         differing = _compare(lock)
@@ -72,15 +72,15 @@ class Locker:
             for package in sorted(differing)
             if package in installed
         ]
-        if self._works_along and differing & packages and not differing & self._named:
+        if self._runs_locally and differing & packages and not differing & self._required_names:
             self._warn(
                 f"{name} runs on this machine alone: workers would get {', '.join(mismatches)}"
             )
-            return _ONLY_HERE
+            return _LOCAL_ONLY
         if mismatches:
             self._warn(f"workers get other versions than this program has: {', '.join(mismatches)}")
         self._warn_of_builds(locked)
-        is_installed = not differing & (self._named | packages)
+        is_installed = not differing & (self._required_names | packages)
         return Locked(lock, frozenset(locked), is_installed, frozenset(carried))
 
     def _warn_of_builds(self, locked: dict[str, str]) -> None:
@@ -127,12 +127,14 @@ class Locker:
         """
         installed = modules.list_versions()
         try:
-            lock = self._make_lock([*self._asked, *sorted(packages - self._named)], installed)
+            lock = self._make_lock(
+                [*self._requirements, *sorted(packages - self._required_names)], installed
+            )
         except NoWheel:
             with suppress(Error):  # report the first error, which names the user's requirements
                 return self._resolve_carrying(packages)
             raise
-        if _compare(lock) & installed.keys() and not _compare(lock) & self._named:
+        if _compare(lock) & installed.keys() and not _compare(lock) & self._required_names:
             with suppress(Error):
                 return self._resolve_carrying(packages)
         return lock, set()
@@ -145,11 +147,11 @@ class Locker:
         """
         installed = modules.list_versions()
         carried = set[str]()
-        needed = distributions.list_needed(packages | self._named)
+        needed = distributions.list_needed(packages | self._required_names)
         pure = {name for name in needed if distributions.is_pure(name) and self._permits(name)}
         while True:
-            lines = [line for line in self._asked if modules.read_name(line) not in carried]
-            lines += sorted((needed | packages) - pure - self._named)
+            lines = [line for line in self._requirements if modules.read_name(line) not in carried]
+            lines += sorted((needed | packages) - pure - self._required_names)
             lines += [f"{name}=={installed[name]}" for name in sorted(pure - carried)]
             try:
                 return self._make_lock(lines, installed, carried), carried
@@ -163,7 +165,9 @@ class Locker:
         from packaging.requirements import Requirement
 
         requirements = (
-            line.partition("--hash")[0] for line in self._asked if modules.read_name(line) == name
+            line.partition("--hash")[0]
+            for line in self._requirements
+            if modules.read_name(line) == name
         )
         version = modules.list_versions()[name]
         return all(

@@ -14,8 +14,8 @@ from functools import cache, cached_property, lru_cache
 from importlib.machinery import PathFinder
 from pathlib import Path
 
-_REMEMBERED = 1 << 14
-_METADATA = (".dist-info", ".egg-info")
+_CACHE_SIZE = 1 << 14
+_METADATA_SUFFIXES = (".dist-info", ".egg-info")
 
 
 class _Package:
@@ -48,7 +48,7 @@ class _Package:
                 return self._read("INSTALLER").strip() not in ("conda", "rpm", "debian")
         return False
 
-    def list_tops(self) -> set[str]:
+    def list_top_level_names(self) -> set[str]:
         """List the top-level names that the package installed, such as `numpy`, without
         suffixes."""
         listed = self._read("RECORD") or self._read("top_level.txt") or self.name.replace("-", "_")
@@ -67,10 +67,10 @@ class _Folder:
         self.packages = [_Package(f"{path}/{name}") for name, _ in entries]
 
     @cached_property
-    def by_top(self) -> dict[str, list[_Package]]:
+    def by_top_level_name(self) -> dict[str, list[_Package]]:
         packages_by_top: dict[str, list[_Package]] = {}
         for package in self.packages:
-            for top in package.list_tops():
+            for top in package.list_top_level_names():
                 packages_by_top.setdefault(top, []).append(package)
         return packages_by_top
 
@@ -78,10 +78,10 @@ class _Folder:
         """Whether a path in this folder belongs to an installed package that may come from a
         package index, as opposed to the user's own code."""
         first = relative.partition("/")[0]
-        packages = self.by_top.get(first.partition(".")[0], [])
+        packages = self.by_top_level_name.get(first.partition(".")[0], [])
         # No package owns the path: it is the user's, unless it is an installer's file.
         if not packages:
-            return _is_site(self.path) and (first[:1] in "_." or first.endswith(_METADATA))
+            return _is_site(self.path) and (first[:1] in "_." or first.endswith(_METADATA_SUFFIXES))
         if all(package.is_own for package in packages):
             return first.startswith("__editable__")
         return not any(package.is_own and package.has(relative) for package in packages)
@@ -101,7 +101,7 @@ def _scan(path: str, *stamp: int) -> _Folder:
 
     An egg-info outside site-packages is ignored: it is left over from building a project.
     """
-    suffixes = _METADATA if _is_site(path) else _METADATA[:1]
+    suffixes = _METADATA_SUFFIXES if _is_site(path) else _METADATA_SUFFIXES[:1]
     names = sorted(name for name in os.listdir(path) if name.endswith(suffixes))
     return _open_folder(
         path, tuple((name, os.lstat(f"{path}/{name}").st_mtime_ns) for name in names)
@@ -135,7 +135,7 @@ def is_own(path: str) -> bool:
 _resolve = lru_cache(256)(os.path.realpath)
 
 
-@lru_cache(_REMEMBERED)
+@lru_cache(_CACHE_SIZE)
 def _is_own_path(path: str) -> bool:
     path = f"{os.path.normpath(path)}/"
     is_in_site = False
@@ -156,9 +156,9 @@ def name_packages(modules: Iterable[str]) -> set[str]:
     return {name for top in top_names for name in _name_providers(top, folders)}
 
 
-@lru_cache(_REMEMBERED)
+@lru_cache(_CACHE_SIZE)
 def _name_providers(top: str, folders: tuple[_Folder, ...]) -> frozenset[str]:
-    packages = [package for folder in folders for package in folder.by_top.get(top, ())]
+    packages = [package for folder in folders for package in folder.by_top_level_name.get(top, ())]
     spec = PathFinder.find_spec(top) if packages else None
     if spec and spec.origin and is_own(spec.origin):  # the user's module hides the package's
         return frozenset()

@@ -20,7 +20,7 @@ from econode.pool.capture.offer_listing import Listed, Lister, read_entry
 from econode.pool.capture.offer_rules import OfferRules
 from econode.pool.capture.store import Store
 
-MISSES_MAX, MISSES_AWAY_MAX = 6, 64
+MISSES_MAX, MISSES_REMOTE_ONLY_MAX = 6, 64
 """The most times that a call begins again for files: if this machine can run it, and if not."""
 _COMMON_MAX = 32
 _WHOLE_FILES_MAX, _WHOLE_BYTES_MAX = 500, 8 << 20
@@ -38,7 +38,7 @@ class Offer:
         self._store = store
         self._lister = Lister(rules, store)
         self._contents = Contents(rules, store)
-        self._whole: Group | None = None
+        self._whole_folder: Group | None = None
         self._lock = threading.Lock()
 
     def is_quick(self, call: Call) -> bool:
@@ -120,7 +120,7 @@ class Offer:
             files, body = decode_with_files(call.data)
             if len(files) == FILES_MAX:
                 return call.data
-            if whole := self._find_whole(call):
+            if whole := self._find_whole_folder(call):
                 groups = [whole]
             else:
                 groups = self._contents.group(self._read_ahead(call), FILES_MAX - len(files))
@@ -128,18 +128,18 @@ class Offer:
             files += [file for file in map(self._contents.upload, groups) if file not in files]
         return encode_with_files(files, body)
 
-    def _find_whole(self, call: Call) -> Group | None:
+    def _find_whole_folder(self, call: Call) -> Group | None:
         """All files of a small folder as they were at first, unless any has changed since."""
         listing = call.reads.listing
-        if self._whole is None:
+        if self._whole_folder is None:
             size = sum(entry.size for entry in listing.values())
             is_small = len(listing) <= _WHOLE_FILES_MAX and size <= _WHOLE_BYTES_MAX
-            self._whole = frozenset(
+            self._whole_folder = frozenset(
                 self._select_sendable(call, listing if is_small else ()).items()
             )
-        is_listed = all(listing.get(name) == entry for name, entry in self._whole)
-        if is_listed and self._is_current(self._whole):
-            return self._whole
+        is_listed = all(listing.get(name) == entry for name, entry in self._whole_folder)
+        if is_listed and self._is_current(self._whole_folder):
+            return self._whole_folder
         return None
 
     def _read_ahead(self, call: Call) -> dict[str, Entry]:
@@ -201,7 +201,7 @@ def note_missing(call: Call, names: Collection[str]) -> str:
     reads.missed |= ignored
     exceeds_file_limit = program.needs_single_files and len(reads.missed) > FILES_MAX - 3
     if (new or ignored) and not exceeds_file_limit:
-        if reads.misses > (MISSES_MAX if program.runs_here else MISSES_AWAY_MAX):
+        if reads.misses > (MISSES_MAX if program.runs_here else MISSES_REMOTE_ONLY_MAX):
             return "opens too many files one by one; pass their paths as arguments"
         return ""
     if exceeds_file_limit or len(files) == FILES_MAX or not known:

@@ -31,7 +31,7 @@ class Contents:
         self._store = store
         self._sendable: dict[Version, bool] = {}
         self._uploaded: dict[Group, NamedFile] = {}
-        self._latest: dict[Version, Group] = {}
+        self._latest_group: dict[Version, Group] = {}
 
     def may_send(self, version: Version, secrets: Secrets) -> bool:
         """Whether a file is offered and readable, and holds no key unless the user has named it."""
@@ -48,14 +48,16 @@ class Contents:
         """Divide files into at most `count_max` groups, with as few new bytes as is easy."""
         ungrouped = set(files.items())
         groups = []
-        earlier = {self._latest[version] for version in ungrouped if version in self._latest}
+        earlier = {
+            self._latest_group[version] for version in ungrouped if version in self._latest_group
+        }
         for group in sorted(earlier, key=len, reverse=True):
             if group <= ungrouped:
                 groups.append(group)
                 ungrouped -= group
         small = {(name, entry) for name, entry in ungrouped if entry.size <= SMALL_BYTES}
         # Files that an earlier call had, too, are likely to come together again.
-        repeated = {version for version in small if version in self._latest}
+        repeated = {version for version in small if version in self._latest_group}
         for bundle in (repeated, small - repeated):
             if len(bundle) >= _BUNDLED_MIN:
                 groups.append(frozenset(bundle))
@@ -74,7 +76,7 @@ class Contents:
                 self._uploaded[group] = self._put(sorted(group))
             except OSError as error:
                 raise Error("file-unreadable", f"an offered file cannot be sent: {error}") from None
-            self._latest.update(dict.fromkeys(group, group))
+            self._latest_group.update(dict.fromkeys(group, group))
         return self._uploaded[group]
 
     def _put(self, files: list[Version]) -> NamedFile:

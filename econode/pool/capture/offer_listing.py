@@ -75,7 +75,7 @@ class Lister:
             files = {folder_listing.LISTING_NAME: folder_listing.encode_listing(entries)}
             if executables:
                 files[folder_listing.EXECUTABLES_NAME] = "\n".join(sorted(executables)).encode()
-            stored = [self._store.hold(data, name) for name, data in files.items()]
+            stored = [self._store.write_temporary(data, name) for name, data in files.items()]
             uploaded = tuple(self._store.upload(file, path)[0] for file, path in stored)
             self._listed = Listed(entries, executables, uploaded)
         self._valid_at_s = began_s
@@ -85,7 +85,7 @@ class Lister:
 
     def _start_watching(self) -> None:
         if self._watch is not None:
-            self._watch.skip()
+            self._watch.discard_events()
             return
         with suppress(OSError):  # then each new call gets a new listing
             self._watch = FolderWatch(CHANGES)

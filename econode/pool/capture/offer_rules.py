@@ -12,7 +12,7 @@ from contextlib import suppress
 from functools import lru_cache
 from typing import NamedTuple
 
-Given = Sequence[str | os.PathLike[str]] | str | os.PathLike[str]
+PathsOption = Sequence[str | os.PathLike[str]] | str | os.PathLike[str]
 
 _PRIVATE = re.compile(
     r"^\.|\.(pem|key|p12|pfx|p8|ppk|jks|keystore|kdbx|gpg|env|token|tfstate|tfvars|ovpn)$"
@@ -29,7 +29,7 @@ _BACKUP_ENDING = re.compile(
     re.IGNORECASE,
 )
 _COPY_MARK = re.compile(r"^#|( \(\d+\)|( -)? copy( \d+)?)(?=\.)", re.IGNORECASE)
-_NO_DATA = ("__pycache__", "node_modules", "econode-results")
+_SKIPPED_FOLDERS = ("__pycache__", "node_modules", "econode-results")
 ENVIRONMENT_MARKS = ("pyvenv.cfg", "conda-meta", "node.key")
 """A folder that has one of these entries is a Python environment or a node's data directory."""
 
@@ -86,7 +86,7 @@ class OfferRules(NamedTuple):
         Private files and environments are not. A symbolic link must lead to an offered file.
         """
         name = os.path.basename(path)
-        if is_private(name) or name in _NO_DATA:
+        if is_private(name) or name in _SKIPPED_FOLDERS:
             return False
         if os.path.islink(path):
             real = self._replace(roots=tuple(map(os.path.realpath, self.roots)))
@@ -113,7 +113,7 @@ def is_private(name: str) -> bool:
     return True
 
 
-def read_rules(files: Given, outputs: Given = ()) -> OfferRules:
+def read_rules(files: PathsOption, outputs: PathsOption = ()) -> OfferRules:
     """Validate the options `files` and `outputs`. Raises FileNotFoundError or ValueError."""
     folder = os.getcwd()
     rules = OfferRules(folder, _read_paths("files", files), _read_paths("outputs", outputs))
@@ -124,7 +124,7 @@ def read_rules(files: Given, outputs: Given = ()) -> OfferRules:
     return rules
 
 
-def _read_paths(option: str, paths: Given) -> tuple[str, ...]:
+def _read_paths(option: str, paths: PathsOption) -> tuple[str, ...]:
     folder = os.getcwd()
     absolute_paths = []
     for raw_path in [paths] if isinstance(paths, str | os.PathLike) else paths:

@@ -27,8 +27,8 @@ from econode.runtime.own_modules import Source
 
 BYTES_MAX, ENTRIES_MAX = 24 << 20, 2_000
 """Limits for one package. A sandbox unpacks the files within its limit of disk space."""
-_SEEKS_FILES = re.compile(r"__file__|__path__|resources|pkgutil")
-_SEEKS_METADATA = re.compile(r"metadata|pkg_resources")
+_USES_DATA_FILES = re.compile(r"__file__|__path__|resources|pkgutil")
+_USES_METADATA = re.compile(r"metadata|pkg_resources")
 
 
 class PackageData(NamedTuple):
@@ -46,7 +46,9 @@ class PackageFiles:
 
     def find(self, sources: Mapping[str, Source]) -> PackageData:
         tops = {
-            name.partition(".")[0] for name, source in sources.items() if _seeks_files(source.text)
+            name.partition(".")[0]
+            for name, source in sources.items()
+            if _uses_data_files(source.text)
         }
         # Skip namespace packages: a folder without `__init__.py` is usually just a folder of the
         # project that happens to hold a module.
@@ -79,8 +81,8 @@ class PackageFiles:
 
 
 @lru_cache(4_096)
-def _seeks_files(text: str) -> bool:
-    return bool(_SEEKS_FILES.search(text))
+def _uses_data_files(text: str) -> bool:
+    return bool(_USES_DATA_FILES.search(text))
 
 
 def pack_files(
@@ -97,7 +99,7 @@ def pack_files(
     metadata_readers = (
         source.path
         for source in sources.values()
-        if source.path and _SEEKS_METADATA.search(source.text)
+        if source.path and _USES_METADATA.search(source.text)
     )
     members |= {
         f"{SITE}/{name}": path.read_bytes()

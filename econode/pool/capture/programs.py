@@ -74,7 +74,7 @@ class Options(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class _Known:
+class _SentJob:
     """A function that was already sent as a `Job`. `digest` covers its packages and sources.
 
     Other closures with the same code reuse this job, and are sent inside their calls. A seller can
@@ -91,7 +91,7 @@ class _Known:
 class _Shape(NamedTuple):
     """All that a call has besides its seed and the pickle of its arguments."""
 
-    known: _Known
+    sent_job: _SentJob
     head: bytes
     """The encoded list of the call's files."""
     function: Parcel | None
@@ -106,7 +106,7 @@ class _Shape(NamedTuple):
     own_paths: tuple[Path, ...]
 
 
-class _Bound(NamedTuple):
+class _BoundFunction(NamedTuple):
     """A function as it was at its submission. `named` and `mentioned` are files in its code."""
 
     identity: object
@@ -121,7 +121,7 @@ class _Bound(NamedTuple):
     mentioned: dict[str, tuple[int, int]]
     data: dict[frozenset[str], PackageData]
     """The data files of the user's packages, keyed by the set of modules that a call reaches."""
-    shapes: dict[frozenset[str], _Shape]
+    templates: dict[frozenset[str], _Shape]
     """The templates of calls whose arguments need nothing but these installed modules."""
 
 
@@ -135,16 +135,16 @@ class Programs:
         self._store = store
         self._warn = warn
         self._own = own
-        self._packer = Packer(store.hold)
+        self._packer = Packer(store.write_temporary)
         self._nonce = os.urandom(16)
         self._locker = Locker(options.packages, own is not None, warn, options.machine)
         self._lock = threading.RLock()
         # A system call for each seed would switch threads.
         self._seeds = random.Random(os.urandom(SEED_BYTES))
         self._copies: dict[tuple[NamedFile, Path], SharedCopy] = {}
-        self._known: dict[object, _Known] = {}
+        self._sent_jobs: dict[object, _SentJob] = {}
         self._context: tuple[object, Context] = None, read_context()
-        self._numbers = Counter[bytes]()
+        self._call_counts = Counter[bytes]()
         self._initializer: Pickled | None = None
         self._package_files = PackageFiles()
 
@@ -204,7 +204,7 @@ class Programs:
         constants = _list_constants(function, reach) if self._options.seeks_files else []
         named = list_named(constants) if constants else []
         mentioned = find_mentioned(constants) if constants else {}
-        bound = _Bound(
+        bound = _BoundFunction(
             identity, name, parcel, reach, settings, context, digest, own, named, mentioned, {}, {}
         )
         self._store.pin(shared._path for _, shared in seen.values())
@@ -270,7 +270,7 @@ class Programs:
 
     def _make_call(
         self,
-        bound: _Bound,
+        bound: _BoundFunction,
         seen: Seen,
         arguments: ArgumentPacker,
         args: tuple[Any, ...],
@@ -280,11 +280,11 @@ class Programs:
         is_plain = pickled_args.needs_only_modules and not (
             bound.own and bound.own.code.is_single_use
         )
-        template = bound.shapes.get(frozenset(pickled_args.modules)) if is_plain else None
+        template = bound.templates.get(frozenset(pickled_args.modules)) if is_plain else None
         if template is None:
-            template = self._make_shape(bound, seen, (args, kwargs), pickled_args)
+            template = self._make_template(bound, seen, (args, kwargs), pickled_args)
             if is_plain:
-                bound.shapes[frozenset(pickled_args.modules)] = template
+                bound.templates[frozenset(pickled_args.modules)] = template
         seed = self._seeds.randbytes(SEED_BYTES)
         number = self._count(bound) if template.has_generators else 0
         parcel = pickled_args.data, template.variables, template.new_classes
@@ -292,7 +292,7 @@ class Programs:
             (seed, number, template.function, template.settings, parcel)
         )
         call = Call(
-            template.known.program,
+            template.sent_job.program,
             data,
             template.paths,
             template.copies,
@@ -309,11 +309,11 @@ class Programs:
         if self._options.has_cache:
             mentioned = find_mentioned([args, kwargs]) | bound.mentioned
             call.reads.mentioned = tuple(mentioned)
-            call.key = _digest(template.known.digest, bound.digest, number, parcel, mentioned)
+            call.key = _digest(template.sent_job.digest, bound.digest, number, parcel, mentioned)
         return call
 
-    def _make_shape(
-        self, bound: _Bound, seen: Seen, arguments: Any, pickled_args: Pickled
+    def _make_template(
+        self, bound: _BoundFunction, seen: Seen, arguments: Any, pickled_args: Pickled
     ) -> _Shape:
         reach = (
             bound.reach
@@ -349,7 +349,7 @@ class Programs:
             )
         paths = sent_job.paths | paths
         return _Shape(
-            known=sent_job,
+            sent_job=sent_job,
             head=encode_with_files(list(paths), b""),
             function=None if bound.parcel == sent_job.job.function else bound.parcel,
             settings=None if bound.settings == sent_job.job.settings else bound.settings,
@@ -363,10 +363,10 @@ class Programs:
             own_paths=tuple(needs.paths.values()),
         )
 
-    def _count(self, bound: _Bound) -> int:
+    def _count(self, bound: _BoundFunction) -> int:
         with self._lock:
-            number = self._numbers[bound.digest]
-            self._numbers[bound.digest] += 1
+            number = self._call_counts[bound.digest]
+            self._call_counts[bound.digest] += 1
         if number:
             self._warn(
                 f"{bound.name} uses a global random generator; each call after the first gets a"
@@ -374,7 +374,7 @@ class Programs:
             )
         return number
 
-    def _find_job(self, bound: _Bound, reach: Reach) -> _Known:
+    def _find_job(self, bound: _BoundFunction, reach: Reach) -> _SentJob:
         packages = modules.name_packages(reach.needs.modules)
         own = {*reach.sources, *filter(self._packer.is_own, reach.needs.codes.values())}
         reach.needs.obstacle = reach.needs.obstacle or self._find_secret(reach, bound.context)
@@ -388,11 +388,11 @@ class Programs:
             data,
             bound.context.folder,
         )
-        sent_job = self._known.get(identity)
+        sent_job = self._sent_jobs.get(identity)
         if sent_job is None or not packages <= sent_job.packages:
             if sent_job:
                 packages |= sent_job.packages
-            sent_job = self._known[identity] = self._make_job(
+            sent_job = self._sent_jobs[identity] = self._make_job(
                 bound, reach, packages, sorted(own), data
             )
         return sent_job
@@ -417,12 +417,12 @@ class Programs:
 
     def _make_job(
         self,
-        bound: _Bound,
+        bound: _BoundFunction,
         reach: Reach,
         packages: set[str],
         own_modules: list[str],
         data: PackageData,
-    ) -> _Known:
+    ) -> _SentJob:
         options = self._options
         sources = dict(sorted(reach.sources.items()))
         resolved = self._locker.lock(bound.name, packages, reach.needs.obstacle)
@@ -459,12 +459,14 @@ class Programs:
             )
         if locked and is_installed:
             first = StoredLock(lock_file, lock_path, locked | wheelless)
-            program.packages = Packages(first, installed, partial(self._extend, resolved, packages))
+            program.packages = Packages(
+                first, installed, partial(self._extend_lock, resolved, packages)
+            )
         digest = _digest(lock, sources, hashlib.sha256(carried.archive).digest())
         paths = {lock_file: lock_path, code_file: code_path}
-        return _Known(job, digest, frozenset(packages), program, paths)
+        return _SentJob(job, digest, frozenset(packages), program, paths)
 
-    def _extend(self, first: Locked, packages: set[str], more: set[str]) -> StoredLock | None:
+    def _extend_lock(self, first: Locked, packages: set[str], more: set[str]) -> StoredLock | None:
         if (resolved := self._locker.extend(first, packages | more)) is None:
             return None
         stored = self._store.keep(resolved.lock, "lock.json")

@@ -21,7 +21,7 @@ from econode.pool.capture import sources
 from econode.pool.pickling import Pickled, is_plain
 from econode.runtime.own_modules import REGISTRY, SUBCLASSES, Place, Source, Variable, step
 
-_ANY_NAME = frozenset({"getattr", "vars", "__dict__", "getmembers"})
+_REFLECTIVE_NAMES = frozenset({"getattr", "vars", "__dict__", "getmembers"})
 _DEFAULTS = ("__defaults__", "__kwdefaults__")
 _WRAPPED: dict[type, tuple[str, ...]] = {
     property: ("fget", "fset", "fdel"),
@@ -52,10 +52,10 @@ class Reach:
 
         Any attribute name in reached code may then mean one of their globals.
         """
-        self._lists: list[list[type]] = []
+        self._subclass_lists: list[list[type]] = []
         """Keeps the lists of subclasses alive, so that their ids, which are keys, stay unique."""
         self._seen: set[object] = set()
-        self._due: list[tuple[Place, Any]] = []
+        self._to_visit: list[tuple[Place, Any]] = []
 
     def covers(self, pickled: Pickled) -> bool:
         """Whether `add` may be skipped for a pickle: all its code was followed already."""
@@ -77,13 +77,13 @@ class Reach:
         return other
 
     def add(self, pickled: Pickled) -> Self:
-        self._take(pickled)
-        while self._find_due():
-            while self._due:
-                self._visit(*self._due.pop())
+        self._follow_pickle(pickled)
+        while self._queue_reachable():
+            while self._to_visit:
+                self._visit(*self._to_visit.pop())
         return self
 
-    def _take(self, pickled: Pickled) -> None:
+    def _follow_pickle(self, pickled: Pickled) -> None:
         self.needs.add(pickled)
         for code, module in pickled.codes.items():
             self._read_code(code, module)
@@ -94,19 +94,21 @@ class Reach:
             else:
                 self._objects.add(module)
 
-    def _find_due(self) -> bool:
+    def _queue_reachable(self) -> bool:
         for code, module in list(self.needs.codes.items()):
-            if module in self.sources and self._is_new((code, module)):
-                self._name_all(module, self._choose_names(code, module))
+            if module in self.sources and self._mark_seen((code, module)):
+                self._queue_globals(module, self._choose_names(code, module))
         for module in sorted(self._objects):
-            self._name_all(module, None if self.names & _ANY_NAME else self.names)
+            self._queue_globals(module, None if self.names & _REFLECTIVE_NAMES else self.names)
         if SUBCLASSES in self.names:
             for kind in sorted(self.needs.classes, key=repr):
                 children: list[type] = type.__subclasses__(kind)
-                if children and self._is_new(kind):
-                    self._lists.append(children)
-                    self._due.append((("__main__", f"{SUBCLASSES}{len(self._lists)}"), children))
-        return bool(self._due)
+                if children and self._mark_seen(kind):
+                    self._subclass_lists.append(children)
+                    self._to_visit.append(
+                        (("__main__", f"{SUBCLASSES}{len(self._subclass_lists)}"), children)
+                    )
+        return bool(self._to_visit)
 
     def _choose_names(self, code: CodeType, module: str) -> Collection[str] | None:
         """Return the names of the module's globals that `code` may use, or None if it may use
@@ -114,13 +116,13 @@ class Reach:
         names = sources.list_names(code)
         return None if names & {"globals", "eval", "exec"} else names
 
-    def _is_new(self, key: object) -> bool:
+    def _mark_seen(self, key: object) -> bool:
         """Record `key` as seen, and return whether it was new."""
         size = len(self._seen)
         self._seen.add(key)
         return len(self._seen) > size
 
-    def _name_all(self, module: str, names: Any) -> None:
+    def _queue_globals(self, module: str, names: Any) -> None:
         defined = list(getattr(sys.modules.get(module), "__dict__", ()))
         for name in sorted(defined if names is None else filter(names.__contains__, defined)):
             if not name.startswith(("__", "@")):
@@ -128,8 +130,8 @@ class Reach:
 
     def _name(self, module: str, name: str) -> None:
         module_globals = getattr(sys.modules.get(module), "__dict__", {})
-        if module in self.sources and name in module_globals and self._is_new((module, name)):
-            self._due.append(((module, name), module_globals[name]))
+        if module in self.sources and name in module_globals and self._mark_seen((module, name)):
+            self._to_visit.append(((module, name), module_globals[name]))
 
     def _read_code(self, code: CodeType, module: str) -> None:
         self.needs.codes[code] = module
@@ -143,7 +145,7 @@ class Reach:
         """Record that a module's source must be sent, with everything that importing it needs."""
         waiting = [first]
         while waiting:
-            if not (name := waiting.pop()) or not self._is_new(name):
+            if not (name := waiting.pop()) or not self._mark_seen(name):
                 continue
             parent = name.rpartition(".")[0]
             if not sources.is_own(name):
@@ -169,10 +171,10 @@ class Reach:
                 self._note_variable((*place, name), part)
         elif not self._is_definition(place, value):
             self._note_variable(place, value)
-        elif self._is_new(id(value)):
+        elif self._mark_seen(id(value)):
             for name in self._list_steps(value):
                 with suppress(ValueError):  # an empty cell
-                    self._due.append(((*place, name), step(value, name)))
+                    self._to_visit.append(((*place, name), step(value, name)))
 
     def _is_definition(self, place: Place, value: Any) -> bool:
         """Whether importing the module defines this class or function at this place.
@@ -192,7 +194,7 @@ class Reach:
         """List the attribute names and closure indices under which a class or function holds
         further code or data."""
         if isinstance(value, type):
-            self._take(self._pack((*value.__mro__, type(value))))
+            self._follow_pickle(self._pack((*value.__mro__, type(value))))
             has_data = type(value) in (type, ABCMeta)  # other metaclasses manage their attributes
             return [
                 name
@@ -244,7 +246,7 @@ class Reach:
             return
         self.variables[key] = Variable((place,), pickled.data, self._is_renewed(pickled))
         self._note_pickle(key, value, pickled)
-        self._take(pickled)
+        self._follow_pickle(pickled)
 
     def _note_pickle(self, key: object, value: Any, pickled: Pickled) -> None:
         """A hook through which a subclass sees each variable's pickle."""

@@ -73,12 +73,12 @@ _KEY_MARKS = (
 )
 
 # The patterns from here to `_PUBLIC_NAME` apply to text in lower case.
-_PASSWORD_PLACES = (
+_PASSWORD_CONTEXTS = (
     re.compile(rb"://[\w.%@+-]{0,80}+:([^\s/@\"'<>,]{1,200}+)@[\w\[]"),
     re.compile(rb"curl [^\n]{0,120}-(?:u|-user)[ =][\"']?[\w.@-]{1,60}+:([^\s\"']{4,200})"),
     re.compile(rb"machine [\w.-]{1,80}+\s{1,9}login \S{1,80}+\s{1,9}password (\S{1,200})"),
 )
-_TOKEN_PLACES = (
+_TOKEN_CONTEXTS = (
     re.compile(rb"bearer ([\w.~+/-]{16,200})"),
     re.compile(rb"authorization[\"':= \]]{1,6}+[a-z-]{3,10}+ ([\w.~+/-]{12,200})"),
     re.compile(rb"hooks(?:\.slack\.com/[a-z]{8,9}|/\d{17,20})/([\w/+-]{40,200})"),
@@ -154,10 +154,10 @@ def holds_secret(text: bytes) -> bool:
     return (
         any(mark in text for mark in _KEY_MARKS)
         or _has_provider_token(text)
-        or any(not _PLACEHOLDER.search(match[1]) for match in _find(_PASSWORD_PLACES, lower))
+        or any(not _PLACEHOLDER.search(match[1]) for match in _find(_PASSWORD_CONTEXTS, lower))
         or any(
             _looks_random(text[match.start(1) : match.end(1)])
-            for match in _find(_TOKEN_PLACES, lower)
+            for match in _find(_TOKEN_CONTEXTS, lower)
         )
         or any(_sets_password(text, match) for match in _find(_PASSWORD_SETTINGS, lower))
         or _sets_token(text, lower)

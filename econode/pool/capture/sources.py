@@ -22,7 +22,7 @@ from econode.pool.capture import modules
 from econode.pool.local.shared_copies import read_stamp
 from econode.runtime.own_modules import Source
 
-_KEPT = 4_096
+_CACHE_SIZE = 4_096
 _IMPORTERS = frozenset({"import_module", "__import__"})
 _WORD = re.compile(r"[^\W\d]\w*")
 
@@ -90,7 +90,7 @@ def read_module(name: str) -> OwnModule:
         raise NoSource(f"the source of your module {name} cannot be read: {error}") from None
 
 
-@lru_cache(_KEPT)
+@lru_cache(_CACHE_SIZE)
 def _compile(path: str | None, folders: tuple[str, ...] | None, _stamp: object) -> OwnModule:
     text = decode_source(Path(path).read_bytes()) if path else ""
     code = compile(text, path or "", "exec", dont_inherit=True)
@@ -106,7 +106,7 @@ def _walk(code: CodeType, *, into_functions: bool = True) -> Iterator[CodeType]:
             yield from _walk(constant, into_functions=into_functions)
 
 
-@lru_cache(_KEPT)
+@lru_cache(_CACHE_SIZE)
 def list_names(code: CodeType) -> frozenset[str]:
     """The globals and attributes that code may use. Names within strings count too if the code can
     look them up, as `getattr(config, "RATE")`, `eval("RATE * 2")` and pandas' `query("x > @LIMIT")`
@@ -124,7 +124,7 @@ def list_names(code: CodeType) -> frozenset[str]:
     return frozenset(names)
 
 
-@lru_cache(_KEPT)
+@lru_cache(_CACHE_SIZE)
 def list_imports(code: CodeType, package: str, into_functions: bool = True) -> tuple[str, ...]:
     """List the modules that `code` may import; `package` resolves relative imports. For `from a
     import b` the list has `a.b` too, although `b` may be just an attribute."""

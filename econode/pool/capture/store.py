@@ -22,7 +22,7 @@ _REFERENCE = re.compile(rb"\.shared/([0-9a-f]{32})/value\.pickle")
 _RECENT_FILES = 4
 
 
-class _HeldPath(PosixPath):
+class _SelfDeletingPath(PosixPath):
     """The path of a file that is deleted with this object. Unlike a `Path`, it has weak refs."""
 
 
@@ -41,12 +41,12 @@ class Store:
         self._writing = threading.Lock()
         self._uploading = threading.RLock()
 
-    def hold(self, data: bytes, name: str) -> tuple[NamedFile, Path]:
+    def write_temporary(self, data: bytes, name: str) -> tuple[NamedFile, Path]:
         """Write bytes to a local file, which lasts as long as the returned path object does."""
         file = NamedFile(hashlib.sha256(data).digest(), len(data), name)
         with self._writing:
             if (path := self._paths.get(_make_key(file))) is None:
-                path = _HeldPath(self.scratch, os.urandom(8).hex(), name)
+                path = _SelfDeletingPath(self.scratch, os.urandom(8).hex(), name)
                 path.parent.mkdir()
                 weakref.finalize(path, _remove, str(path), os.getpid()).atexit = False
                 path.write_bytes(data)
@@ -60,7 +60,7 @@ class Store:
 
     def keep(self, data: bytes, name: str) -> tuple[NamedFile, Path]:
         """Write bytes to a local file that lasts until the Executor ends."""
-        file, path = self.hold(data, name)
+        file, path = self.write_temporary(data, name)
         self.pin([path])
         return file, path
 

@@ -17,7 +17,7 @@ from functools import lru_cache, partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from econode.machine.folder_layout import Content, Layout, Wanted
+from econode.machine.folder_layout import Content, DesiredFiles, Layout
 from econode.machine.folder_watch import Overflow
 from econode.pool.calls import Context
 from econode.pool.capture.offer_listing import Listed
@@ -30,7 +30,7 @@ from econode.runtime.surroundings import SURROUNDINGS
 from econode.runtime.working_folder import Stamp
 
 _FUNCTIONS_MAX = 16
-_KEPT_ENTRIES_MIN = 200
+_REUSED_FOLDER_ENTRIES_MIN = 200
 
 
 class Check(NamedTuple):
@@ -86,18 +86,18 @@ class _Checker:
         listing = self._listed.entries
         paths = {name: Path(check.context.folder, name) for name in check.sent if name in listing}
         contents = {name: Content(path, 0, listing[name].size) for name, path in paths.items()}
-        wanted = Wanted(listing, contents, self._listed.executables)
+        wanted = DesiredFiles(listing, contents, self._listed.executables)
         if self._layout is not None:
             with suppress(OSError, Overflow):  # then the folder is made anew
                 self._layout.apply(wanted)
                 return
         with suppress(OSError):  # without inotify, each check gets a new folder
-            if len(listing) >= _KEPT_ENTRIES_MIN:
+            if len(listing) >= _REUSED_FOLDER_ENTRIES_MIN:
                 self._make_folder(check.folder, wanted, is_reused=True)
                 return
         self._make_folder(check.folder, wanted, is_reused=False)
 
-    def _make_folder(self, folder: Path, wanted: Wanted, *, is_reused: bool) -> None:
+    def _make_folder(self, folder: Path, wanted: DesiredFiles, *, is_reused: bool) -> None:
         if self._layout is not None:
             self._layout.close()
         shutil.rmtree(folder, ignore_errors=True)  # the last call's files have been moved by now

@@ -33,7 +33,7 @@ class Globals:
     """Records which values of global variables this process has received from the program."""
 
     def __init__(self) -> None:
-        self._known: dict[Place, bytes | str] = {}
+        self._last_pickles: dict[Place, bytes | str] = {}
         """For each variable, the pickle that the program last sent."""
         self._origins: dict[Place, object] = {}
         """For each variable, a token that identifies the pickle that its value came in. Variables
@@ -45,23 +45,23 @@ class Globals:
     def accept(self, variables: Sequence[Variable]) -> None:
         """Record that this process already holds these variables' values, without writing them."""
         for variable in variables:
-            self._known.update(dict.fromkeys(variable.places, variable.data))
+            self._last_pickles.update(dict.fromkeys(variable.places, variable.data))
 
     def refresh(self, variables: Sequence[Variable], groups: Sequence[Group]) -> None:
         """Write the variables that the program has changed."""
         MODULES.places = {place for variable in variables for place in variable.places}
-        for name in dict.fromkeys(place[0] for place in MODULES.places - self._known.keys()):
+        for name in dict.fromkeys(place[0] for place in MODULES.places - self._last_pickles.keys()):
             # Import before writing: an import may copy another module's value.
             importlib.import_module(name)
         by_member = {member: group for group in groups for member in group.members}
         written = set[int]()
         for number, variable in enumerate(variables):
-            if isinstance(variable.data, str) and variable.places[0] not in self._known:
+            if isinstance(variable.data, str) and variable.places[0] not in self._last_pickles:
                 check_type(variable.places[0], variable.data)
             elif isinstance(variable.data, bytes) and number not in written:
                 group = by_member.get(number) or Group((number,), b"")
                 members = [variables[member] for member in group.members]
-                if self._is_changed(variable) or self._is_torn(members):
+                if self._is_changed(variable) or self._has_lost_sharing(members):
                     self._write(members, load(group.data) if group.data else [load(variable.data)])
                     written.update(group.members)
             if variable.is_renewed and number not in written:
@@ -69,13 +69,19 @@ class Globals:
         self.accept(variables)
 
     def _is_changed(self, variable: Variable) -> bool:
-        known = {self._known[place] for place in variable.places if place in self._known}
+        known = {
+            self._last_pickles[place] for place in variable.places if place in self._last_pickles
+        }
         if known - {variable.data}:
             return True
-        unrecorded = [find_value(place) for place in variable.places if place not in self._known]
+        unrecorded = [
+            find_value(place) for place in variable.places if place not in self._last_pickles
+        ]
         if unrecorded:  # an alias of a known object counts as unchanged
             aliases = (
-                find_value(place) for place, data in self._known.items() if data == variable.data
+                find_value(place)
+                for place, data in self._last_pickles.items()
+                if data == variable.data
             )
             ids = set(map(id, aliases))
             unrecorded = [value for value in unrecorded if id(value) not in ids]
@@ -84,7 +90,7 @@ class Globals:
             is_same(value, load(variable.data)) for value in unrecorded
         )
 
-    def _is_torn(self, members: list[Variable]) -> bool:
+    def _has_lost_sharing(self, members: list[Variable]) -> bool:
         """Whether variables that share objects in the program no longer share them here."""
         return len({self._origins.get(variable.places[0]) for variable in members}) > 1
 
@@ -100,9 +106,9 @@ class Globals:
         path = source.path or name
         linecache.checkcache(path)
         exec(compile(source.text, path, "exec", dont_inherit=True), vars(sys.modules[name]))
-        for place in list(self._known):
+        for place in list(self._last_pickles):
             if name in (place[0], getattr(find_value(place), "__module__", None)):
-                del self._known[place]
+                del self._last_pickles[place]
 
 
 def _is_user_module(name: str) -> bool:

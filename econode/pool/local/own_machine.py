@@ -25,14 +25,14 @@ from econode.pool.capture.offer_listing import Listed, read_entry
 from econode.pool.local import check_worker
 from econode.pool.local.process_tree import freeze_descendants, send_signal
 from econode.pool.local.starters import Child, start_interpreter
-from econode.pool.local.worker_loop import HAS_SHOWN, INTERRUPT
+from econode.pool.local.worker_loop import FLUSH_REQUEST, INTERRUPT
 from econode.pool.results.large_values import restore_value
 from econode.runtime.function_call import locate
 from econode.runtime.output import Event
 
 EXIT_SECONDS_MAX = 30.0
 """How long an exiting process may take for its threads and exit handlers."""
-_LAST_REPLIES = ("done", "short", "broken", "abandoned")
+_FINAL_REPLIES = ("done", "short", "broken", "abandoned")
 
 Listen = Callable[[Event], None]
 
@@ -65,8 +65,8 @@ class _Process:
         self.requests += 1
         try:
             child.channel.send(request)
-            while (reply := child.channel.recv())[0] not in _LAST_REPLIES:
-                if reply == HAS_SHOWN:
+            while (reply := child.channel.recv())[0] not in _FINAL_REPLIES:
+                if reply == FLUSH_REQUEST:
                     child.channel.send(True)
                 else:
                     listen(reply)
@@ -166,34 +166,34 @@ class OwnWorker:
         self._listen = listen
         self._profile = {} if list_missing_flags() else dict(NUMERIC_PROFILE)
         variables = {**os.environ, **self._profile}
-        self._checking = _Process(partial(start_interpreter, check_worker.work, variables))
-        self._pooled = _Process(start) if start else None
+        self._check_process = _Process(partial(start_interpreter, check_worker.work, variables))
+        self._pool_process = _Process(start) if start else None
         self._calls_max = calls_max
         self._context: Context | None = None
         self._listed: Listed | None = None
         self._lock = threading.Lock()
         self._running: tuple[Call, _Process] | None = None
-        self._has_dropped = False
+        self._was_interrupted = False
 
     def run(
         self, call: Call, listen: Listen | None = None, *, seeks_writes: bool = False
     ) -> Outcome:
         """Run a call as a process pool does. Raises FunctionFailed if the process dies, a resource
         runs out, or a shared file has changed."""
-        assert self._pooled is not None
+        assert self._pool_process is not None
         assert call.own is not None
         copies = {str(locate(file)): str(copy.get()) for file, copy in call.copies.items()}
         own = call.own._replace(shared=call.own.shared | copies)
         if seeks_writes:
             own = own._replace(seeks_writes=True)
-        is_known = self._pooled.requests and call.context is self._context
+        is_known = self._pool_process.requests and call.context is self._context
         self._context = call.context
         request = own, None if is_known else call.context, _list_protected(call, own.shared)
         try:
-            return Outcome(*self._ask(self._pooled, call, request, listen or self._listen))
+            return Outcome(*self._ask(self._pool_process, call, request, listen or self._listen))
         finally:
-            if self._pooled.requests == self._calls_max:
-                self._pooled.close()
+            if self._pool_process.requests == self._calls_max:
+                self._pool_process.close()
 
     def check(
         self,
@@ -216,7 +216,7 @@ class OwnWorker:
         paths = {**call.paths, **{file: copy.get() for file, copy in call.copies.items()}}
         links = {str(locate(file)): str(paths[file]) for file in input_files[2:]}
         code = input_files[1] if reads.is_uploaded else call.program.code
-        is_known = self._checking.requests and reads.listed is self._listed
+        is_known = self._check_process.requests and reads.listed is self._listed
         self._listed = reads.listed
         # The seller's process may have read these files for an earlier call. Copying all of them
         # is worth it only before a seller is blamed.
@@ -234,9 +234,9 @@ class OwnWorker:
             skew_at_s,
         )
         try:
-            body, files = self._ask(self._checking, call, (check,), lambda _: None)
+            body, files = self._ask(self._check_process, call, (check,), lambda _: None)
         except FunctionFailed as failed:
-            if self._checking.is_stopped:  # that says nothing about the function
+            if self._check_process.is_stopped:  # that says nothing about the function
                 raise Interrupted(failed.detail) from None
             raise
         moved = {file: shutil.move(file, make_path(file.name)) for file in set(files)}
@@ -247,21 +247,21 @@ class OwnWorker:
     ) -> tuple[bytes, list[Path]]:
         with self._lock:
             self._running = call, process
-            self._has_dropped = False
+            self._was_interrupted = False
         try:
             reply = process.ask(request, listen)
         except ProcessBroke as error:
             with self._lock:
-                if self._has_dropped:
+                if self._was_interrupted:
                     raise Interrupted(error.detail) from None
             raise
         finally:
             with self._lock:
                 self._running = None
-            if self._has_dropped:
+            if self._was_interrupted:
                 process.close()
         for copy in call.copies.values():
-            if not copy.is_whole():
+            if not copy.is_intact():
                 raise FunctionFailed(f"a call has changed its read-only copy of {copy.original}")
         return reply
 
@@ -277,27 +277,27 @@ class OwnWorker:
             if running_call is not call:
                 return False
             signal_number = signal.SIGKILL if kills else INTERRUPT
-            self._has_dropped |= process.end_call(signal_number, may_end)
-            return self._has_dropped
+            self._was_interrupted |= process.end_call(signal_number, may_end)
+            return self._was_interrupted
 
     def close_checks(self) -> None:
         """Let the checking process exit, so that the next check gets a new one."""
-        self._checking.close()
+        self._check_process.close()
 
     def stop_checks(self) -> None:
         """Kill a running check. Called from another thread."""
         with self._lock:
-            if self._running is not None and self._running[1] is self._checking:
-                self._checking.end_call(signal.SIGKILL, permanently=True)
+            if self._running is not None and self._running[1] is self._check_process:
+                self._check_process.end_call(signal.SIGKILL, permanently=True)
 
     def stop(self) -> None:
         """Kill the running call, and start no further one. Called from another thread."""
-        for process in filter(None, (self._pooled, self._checking)):
+        for process in filter(None, (self._pool_process, self._check_process)):
             process.end_call(signal.SIGKILL, permanently=True)
 
     def close(self) -> None:
         """Let both processes exit normally."""
-        for process in filter(None, (self._pooled, self._checking)):
+        for process in filter(None, (self._pool_process, self._check_process)):
             process.close()
 
 

@@ -4,8 +4,9 @@ The script's functions and classes are pickled by name. Each global that a call 
 separately, so that a process replaces only those which the program has changed, and keeps its
 caches.
 
-The script is the user's `__main__`. Workers inherit its definitions when they start; `Heritage`
-records which. A call reaches a global if its code, or code that it calls, names the global.
+The script is the user's `__main__`. Workers inherit its definitions when they start;
+`InheritedState` records which. A call reaches a global if its code, or code that it calls, names
+the global.
 """
 
 import pickle
@@ -39,7 +40,7 @@ from econode.runtime.own_modules import Place, Source
 MAIN = "__main__"
 
 
-class Heritage:
+class InheritedState:
     """The script's functions and classes, and the modules, that workers have from their start."""
 
     def __init__(self) -> None:
@@ -57,7 +58,9 @@ class Heritage:
         """Record the current state. `names` are the script's globals that workers will have."""
         script_globals = vars(sys.modules[MAIN])
         definitions = {
-            name: script_globals[name] for name in names if _is_of_script(script_globals.get(name))
+            name: script_globals[name]
+            for name in names
+            if _is_script_definition(script_globals.get(name))
         }
         self.definitions, self.names = (
             definitions,
@@ -89,7 +92,7 @@ class Heritage:
         return [first, *rest] if rest and resolved is value else []
 
 
-def _is_of_script(value: Any) -> bool:
+def _is_script_definition(value: Any) -> bool:
     is_definition = isinstance(value, type) or is_code(value)
     return is_definition and getattr(value, "__module__", None) == MAIN
 
@@ -106,7 +109,7 @@ class OwnPacker(Packer):
     """Pickles values for local workers. `store` saves bytes under a name, on this machine."""
 
     def __init__(
-        self, store: Callable[[bytes, str], tuple[NamedFile, Path]], heritage: Heritage
+        self, store: Callable[[bytes, str], tuple[NamedFile, Path]], heritage: InheritedState
     ) -> None:
         super().__init__(store)
         self.heritage = heritage
@@ -218,7 +221,7 @@ class OwnReach(Reach):
         return names | {
             name
             for name, value in script_globals
-            if type(value) is FunctionType and _is_of_script(value)
+            if type(value) is FunctionType and _is_script_definition(value)
         }
 
     def _visit(self, place: Place, value: Any) -> None:

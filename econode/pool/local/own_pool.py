@@ -21,7 +21,7 @@ from econode.pool.calls import Context, OwnCall
 from econode.pool.capture import script_source, shared_state
 from econode.pool.capture.offer_rules import OfferRules
 from econode.pool.local import own_worker, starters
-from econode.pool.local.own_pickling import MAIN, Heritage, OwnPacker, OwnReach
+from econode.pool.local.own_pickling import MAIN, InheritedState, OwnPacker, OwnReach
 from econode.pool.pickling import Later, Pickled, Seen, Shared
 from econode.runtime import loading
 from econode.runtime.function_call import locate
@@ -63,10 +63,10 @@ class OwnPool:
         self.options = options
         self._rules = rules
         self._is_checked = is_checked
-        self.heritage = Heritage()
+        self.heritage = InheritedState()
         self._lock = threading.RLock()
         self._packer = OwnPacker(store, self.heritage)
-        self._method = ""
+        self._start_method = ""
         self._start: Callable[[], starters.Child] | None = None
         self._template: starters.Template | None = None
         self._versions: list[object] = []
@@ -85,7 +85,7 @@ class OwnPool:
 
     def share(self, value: Any) -> Shared:
         with self._lock:
-            self._take_heritage()
+            self._record_inherited_state()
             return self._packer.share(value)
 
     def bind(self, function: Any, seen: Seen, context: Context, settings: Settings) -> OwnBound:
@@ -95,11 +95,11 @@ class OwnPool:
         has the large values that were already stored as files for sellers.
         """
         with self._lock:
-            self._take_heritage()
+            self._record_inherited_state()
             seen = dict(seen)
             bound = self._bind(self._packer.pack(function, seen), seen, settings)
             if self._start is None:
-                self._start = self._prepare(bound, seen, context)
+                self._start = self._make_starter(bound, seen, context)
         if bound.code.is_single_use:
             further = (self._packer.pack(value, seen).data for value in repeat(function))
             return bound._replace(pickles=chain([bound.code.data], further))
@@ -118,7 +118,7 @@ class OwnPool:
         reach = bound.reach
         if not reach.covers(pickled_args):
             reach = reach.fork().add(pickled_args)
-            call = self._describe(bound.code, reach, call.settings)
+            call = self._make_call_template(bound.code, reach, call.settings)
         needs = replace(reach.needs, paths=reach.needs.paths | pickled_args.paths)
         function = next(bound.pickles)
         shared = _locate_all(needs)
@@ -126,14 +126,16 @@ class OwnPool:
 
     def _bind(self, code: Pickled, seen: Seen, settings: Settings) -> OwnBound:
         reach = OwnReach(self._packer, seen).add(code)
-        return OwnBound(code, reach, self._describe(code, reach, settings), repeat(code.data))
+        return OwnBound(
+            code, reach, self._make_call_template(code, reach, settings), repeat(code.data)
+        )
 
-    def _describe(self, code: Pickled, reach: OwnReach, settings: Settings) -> OwnCall:
+    def _make_call_template(self, code: Pickled, reach: OwnReach, settings: Settings) -> OwnCall:
         reloaded = {}
         for name, source in reach.sources.items():
             spec = getattr(sys.modules.get(name), "__spec__", None)
             if name != MAIN and spec is not self.heritage.specs.get(name):
-                reloaded[name] = self._number(spec), source
+                reloaded[name] = self._assign_version(spec), source
         variables = tuple(reach.variables.values())
         groups = reach.list_groups()
         shared = _locate_all(reach.needs)
@@ -141,16 +143,16 @@ class OwnPool:
             code.data, b"", variables, groups, shared, (*reach.sources,), reloaded, settings
         )
 
-    def _number(self, spec: object) -> int:
+    def _assign_version(self, spec: object) -> int:
         if not any(spec is known for known in self._versions):
             self._versions.append(spec)
         return next(index for index, known in enumerate(self._versions) if known is spec)
 
-    def _take_heritage(self) -> None:
+    def _record_inherited_state(self) -> None:
         if self._start is not None:
             return
-        self._method = _choose_method(self.options.context)
-        if self._method == "fork":
+        self._start_method = _choose_method(self.options.context)
+        if self._start_method == "fork":
             self.heritage.take(list(vars(sys.modules[MAIN])))
         else:
             default_method = multiprocessing.get_all_start_methods()[0]
@@ -158,37 +160,41 @@ class OwnPool:
             self.heritage.avoids_fork = self.options.context is None and default_method == "fork"
             unguarded = script_source.list_unguarded()
             if unguarded is None:
-                self._method = ""
+                self._start_method = ""
             self.heritage.take(unguarded or ())
 
-    def _prepare(
+    def _make_starter(
         self, first: OwnBound, seen: Seen, context: Context
     ) -> Callable[[], starters.Child]:
         initializer: Any = self.options.initializer
         settings = first.call.settings
         code = Pickled()
-        if initializer is not None and self._method:
+        if initializer is not None and self._start_method:
             # The arguments may be locks, which only multiprocessing itself can pass on.
             code = self._packer.pack(initializer.func, seen)
-            if self._method != "fork":
+            if self._start_method != "fork":
                 arguments = map(self._keep_mapped, initializer.args)
                 initializer = partial(_call_pickled, code.data, *arguments, **initializer.keywords)
         elif initializer is not None:
             code = self._packer.pack(initializer, seen, is_inherited=True)
             initializer = None
         call = self._bind(code, seen, settings).call
-        inherited = (*first.call.variables, *call.variables) if self._method == "fork" else None
+        inherited = (
+            (*first.call.variables, *call.variables) if self._start_method == "fork" else None
+        )
         call = call._replace(function=b"") if initializer else call
         names = tuple(self.heritage.definitions)
         start = own_worker.Start(
             call, context, initializer, inherited, names, self._rules, self._is_checked
         )
-        if self._method == "fork":
+        if self._start_method == "fork":
             self._template = starters.Template(partial(_work_forked, start, self.heritage))
             return self._template.start
         work = partial(own_worker.work, start=start)
-        if self._method:
-            return partial(starters.start_spawned, multiprocessing.get_context(self._method), work)
+        if self._start_method:
+            return partial(
+                starters.start_spawned, multiprocessing.get_context(self._start_method), work
+            )
         return partial(starters.start_interpreter, work, own_worker.ONE_THREAD | dict(os.environ))
 
     def _keep_mapped(self, argument: Any) -> Any:
@@ -199,7 +205,7 @@ class OwnPool:
         return Later(loading.load, self._packer.dump(argument, is_inherited=True))
 
 
-def _work_forked(start: own_worker.Start, heritage: Heritage, channel: Any) -> None:
+def _work_forked(start: own_worker.Start, heritage: InheritedState, channel: Any) -> None:
     loading.INHERITED.clear()
     loading.INHERITED.update(heritage.definitions)
     own_worker.work(channel, start)

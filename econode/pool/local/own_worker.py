@@ -64,8 +64,8 @@ class Start(NamedTuple):
     is_checked: bool
 
 
-class _AttachmentsAtHome(Attachments):
-    def check_mere(self, path: os.PathLike[str]) -> None:
+class _LocalAttachments(Attachments):
+    def check_unattached(self, path: os.PathLike[str]) -> None:
         """Allow any path in a result, since the worker and the program share a machine."""
 
 
@@ -78,22 +78,22 @@ class _Worker:
         self._folder = ""
         self._globals = Globals()
         self._versions: dict[str, int] = {}
-        self._lasting: dict[tuple[str, str], None] | None = None
+        self._initializer_notes: dict[tuple[str, str], None] | None = None
         """The notes on the files and environment variables that the initializer read. They apply to
         every later call. None until the initializer has run."""
         self._names: dict[int, str] = {}
 
     def answer(self, call: OwnCall, context: Context | None, protected: set[str]) -> Reply:
-        if self._lasting is None:
+        if self._initializer_notes is None:
             try:
                 self._set_up(call.uses_numpy)
             except BaseException as error:  # whatever the initializer raises breaks the pool
                 return "broken", "".join(traceback.format_exception(error))
-        self._enter(context or self._context)
-        SURROUNDINGS.notes = dict(self._lasting or {})
+        self._apply_context(context or self._context)
+        SURROUNDINGS.notes = dict(self._initializer_notes or {})
         SURROUNDINGS.protected = protected
         SURROUNDINGS.carried = call.carried
-        attach = _AttachmentsAtHome(SURROUNDINGS.has_written)
+        attach = _LocalAttachments(SURROUNDINGS.has_written)
         notes = dict[str, Any]()
         unseen = UnseenWrites(count_sent) if call.seeks_writes else None
         try:
@@ -133,10 +133,10 @@ class _Worker:
             self._folder = start.context.folder
             self._settings = start.first.settings
         self._names = {id(value): name for name, value in loading.INHERITED.items()}
-        self._enter(start.context)
+        self._apply_context(start.context)
         warnings.showwarning = OUTPUT.show_warning
         OUTPUT.is_muted = False
-        OUTPUT.take_logs(start.first.settings.log_levels)
+        OUTPUT.capture_logs(start.first.settings.log_levels)
         OUTPUT.replace_streams()
         with SURROUNDINGS.watch(start.first.own, self._home):
             with SURROUNDINGS.skip_imports():
@@ -145,9 +145,9 @@ class _Worker:
                 if initializer := start.initializer or loaded:
                     initializer()
         self._folder = os.getcwd()
-        self._lasting = dict(SURROUNDINGS.notes)
+        self._initializer_notes = dict(SURROUNDINGS.notes)
 
-    def _enter(self, context: Context | None) -> None:
+    def _apply_context(self, context: Context | None) -> None:
         """Apply the program's changes to its folder, `sys.path` and environment.
 
         Unchanged parts are left alone, so that the initializer's changes last.
@@ -182,7 +182,7 @@ class _Worker:
             call.settings.apply_changes(self._settings)
             if self._settings and call.settings.log_levels != self._settings.log_levels:
                 is_first = not self._settings.log_levels
-                OUTPUT.take_logs(call.settings.log_levels, keeps_handlers=not is_first)
+                OUTPUT.capture_logs(call.settings.log_levels, keeps_handlers=not is_first)
             self._settings = call.settings
         if call.uses_numpy:  # numpy would import this only at its first use, too late for the seed
             import_module("numpy.random")

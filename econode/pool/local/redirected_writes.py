@@ -18,7 +18,7 @@ from econode.runtime.sandbox import SANDBOX
 
 _READING = ("stat", "lstat", "access", "listdir", "scandir", "chdir", "listxattr", "getxattr")
 _CHANGING = ("remove", "unlink", "mkdir", "rmdir", "truncate", "chmod", "utime", "setxattr")
-_CHANGING_TWO = ("rename", "replace", "link", "symlink")
+_CHANGING_TWO_PATHS = ("rename", "replace", "link", "symlink")
 _stat = os.stat
 
 
@@ -34,7 +34,7 @@ class Redirection:
         os.open = self._wrap(os.open, _may_write_through)
         self._patch(_READING, writes=False)
         self._patch(_CHANGING, writes=True)
-        self._patch(_CHANGING_TWO, writes=True, paths=2)
+        self._patch(_CHANGING_TWO_PATHS, writes=True, paths=2)
         SANDBOX.redirect = self._locate
 
     def begin(self, folder: str, copy: str) -> None:

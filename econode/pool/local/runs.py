@@ -20,7 +20,7 @@ from econode.pool.scheduling.model import Run
 from econode.pool.termination import start_thread
 from econode.runtime.output import Event
 
-_YOUNG_SECONDS = 1.0
+_GRACE_SECONDS = 1.0
 """A needless run may reach this age. Stopping it costs a process, and all its imports."""
 _UNWIND_SECONDS = 5.0
 """How long a stopped call may take for its `finally` blocks, before it is killed."""
@@ -33,7 +33,7 @@ class _Running:
     has_returned: threading.Event = field(default_factory=threading.Event)
 
 
-def _gives_result(run: Run) -> bool:
+def _is_authoritative(run: Run) -> bool:
     """Whether no seller's result replaces this run's, so that its prints can be shown at once."""
     is_drawn = run.check is not None and not run.check.is_spare
     return run.is_alone or (is_drawn and not run.is_imitation)
@@ -59,7 +59,7 @@ class OwnRuns:
         self._endings = endings
         self._dispatcher = endings.dispatcher
         self._supply = supply
-        self._due: SimpleQueue[Run | None] = SimpleQueue()
+        self._queue: SimpleQueue[Run | None] = SimpleQueue()
         self._running: dict[Run, _Running] = {}
         self._is_killed = False
         self._dispatcher.on(StartRun, self._start)
@@ -69,7 +69,7 @@ class OwnRuns:
 
     def _start(self, action: StartRun) -> None:
         self._running[action.run] = _Running(self._idle.pop())
-        self._due.put(action.run)
+        self._queue.put(action.run)
 
     def _stop_later(self, action: StopRun) -> None:
         start_thread(self.stop, action.run)
@@ -80,12 +80,12 @@ class OwnRuns:
         `may_stop` is asked while the run's processes are frozen.
         """
         running = self._running.get(run)
-        grace_s = run.began_s + _YOUNG_SECONDS - time.monotonic()
-        if running is None or _gives_result(run) or running.has_returned.wait(grace_s):
+        grace_s = run.began_s + _GRACE_SECONDS - time.monotonic()
+        if running is None or _is_authoritative(run) or running.has_returned.wait(grace_s):
             return False
         call = cast(Call, run.item)
         while not running.worker.interrupt(call, may_stop):  # its process may still be starting
-            if not may_stop() or running.has_returned.wait(_YOUNG_SECONDS):
+            if not may_stop() or running.has_returned.wait(_GRACE_SECONDS):
                 return False
         if not running.has_returned.wait(_UNWIND_SECONDS):
             running.worker.interrupt(call, kills=True)
@@ -107,14 +107,14 @@ class OwnRuns:
         for worker in self._workers:
             worker.stop_checks()
         for _ in self._threads:
-            self._due.put(None)
+            self._queue.put(None)
         for thread in self._threads:
             thread.join()
         for thread in [start_thread(worker.close) for worker in self._workers]:
             thread.join()
 
     def _work(self) -> None:
-        while run := self._due.get():
+        while run := self._queue.get():
             self._carry_out(run)
             del run  # else an idle worker would keep its last result alive
 
@@ -123,7 +123,7 @@ class OwnRuns:
         running = self._running[run]
         buffered_output: list[Event] = []
         outcome = self._run(
-            run, running.worker, None if _gives_result(run) else buffered_output.append
+            run, running.worker, None if _is_authoritative(run) else buffered_output.append
         )
         running.is_stopped = outcome is None
         running.has_returned.set()

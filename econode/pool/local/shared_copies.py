@@ -25,13 +25,13 @@ class SharedCopy:
         self.original = original.resolve()
         self._path = scratch / os.urandom(8).hex() / original.name
         self.stamp = read_stamp(original)
-        self._copied = tuple[int, ...]()
+        self._copy_stamp = tuple[int, ...]()
         self._lock = threading.Lock()
 
     def get(self) -> Path:
         """Return the copy's path. Raises FunctionFailed if the original has changed, or OSError."""
         with self._lock:
-            if not self.is_whole():
+            if not self.is_intact():
                 self._path.parent.mkdir(exist_ok=True)
                 self._path.unlink(missing_ok=True)
                 shutil.copyfile(self.original, self._path)
@@ -41,8 +41,8 @@ class SharedCopy:
                 self._path.chmod(0o400)
                 _, _, mtime_ns, _ = self.stamp
                 os.utime(self._path, ns=(mtime_ns, mtime_ns))
-                self._copied = read_stamp(self._path)
+                self._copy_stamp = read_stamp(self._path)
             return self._path
 
-    def is_whole(self) -> bool:
-        return self._path.exists() and read_stamp(self._path) == self._copied
+    def is_intact(self) -> bool:
+        return self._path.exists() and read_stamp(self._path) == self._copy_stamp

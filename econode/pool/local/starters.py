@@ -35,7 +35,7 @@ Work = Callable[[Any], None]
 _INHERITED_STREAMS: list[Any] = []
 """The inherited streams, kept alive because collecting one would close its descriptor."""
 _POLL_SECONDS = 0.002
-_LOST = -signal.SIGKILL
+_LOST_EXIT_CODE = -signal.SIGKILL
 """The exit code that is reported for a worker whose template process has been killed."""
 
 
@@ -118,7 +118,9 @@ class Template:
                 channel = Connection(reduction.recv_handle(self._channel))
             except EOFError:
                 raise ChildProcessError("the template of the pool's processes has ended") from None
-        return Child(channel, partial(self._tell, "poll", pid), partial(self._kill, pid), pid)
+        return Child(
+            channel, partial(self._command_worker, "poll", pid), partial(self._kill, pid), pid
+        )
 
     def close(self) -> None:
         """End the template. Call it once its workers have ended."""
@@ -131,15 +133,15 @@ class Template:
             self._channel.send(request)
             return self._channel.recv()
 
-    def _tell(self, verb: str, pid: int) -> int | None:
+    def _command_worker(self, verb: str, pid: int) -> int | None:
         try:
             code: int | None = self._ask(verb, pid)
         except (EOFError, OSError):
-            return _LOST
+            return _LOST_EXIT_CODE
         return code
 
     def _kill(self, pid: int) -> None:
-        self._tell("kill", pid)
+        self._command_worker("kill", pid)
 
 
 def _fork_on_request(channel: Connection, parent_end: Connection, work: Work) -> None:
@@ -149,7 +151,7 @@ def _fork_on_request(channel: Connection, parent_end: Connection, work: Work) ->
     been reused.
     """
     parent_end.close()
-    _leave_program()
+    _reset_inherited_state()
     running: dict[int, Any] = {}
     with suppress(EOFError, ConnectionError):
         while request := channel.recv():
@@ -162,7 +164,7 @@ def _fork_on_request(channel: Connection, parent_end: Connection, work: Work) ->
                     running[pid].kill()
                 channel.send(None)
             else:
-                code = running[pid].exitcode if pid in running else _LOST
+                code = running[pid].exitcode if pid in running else _LOST_EXIT_CODE
                 if code is not None:
                     running.pop(pid, None)
                 channel.send(code)
@@ -195,7 +197,7 @@ def _fork(channel: Connection, work: Work) -> dict[int, Any]:
     return {process.pid or 0: process}
 
 
-def _leave_program() -> None:
+def _reset_inherited_state() -> None:
     """In the template, drop the exit handlers and streams inherited from the program, and limit
     numeric libraries to one thread. A fork lacks their threads, and OpenMP would wait for those."""
     atexit._clear()

@@ -27,7 +27,7 @@ class UnseenWrites:
     def __init__(self, count_sent: Callable[[], int]) -> None:
         self._count_sent = count_sent
         self._began_ns = time.time_ns()
-        self._before = self._count_written()
+        self._written_before = self._count_written()
 
     def _count_written(self) -> int | None:
         with suppress(OSError):
@@ -43,7 +43,10 @@ class UnseenWrites:
         written_after = self._count_written()
         with suppress(OSError):
             seen_bytes = sum(path.stat().st_size for path in seen)
-            if written_after is not None and written_after - (self._before or 0) <= seen_bytes:
+            if (
+                written_after is not None
+                and written_after - (self._written_before or 0) <= seen_bytes
+            ):
                 return False
         now_ns = time.time_ns()
         until_ns = now_ns + max(now_ns - self._began_ns, _SEARCH_NS_MIN)

@@ -22,7 +22,7 @@ from econode.runtime.surroundings import SURROUNDINGS
 
 Reply = tuple[Any, ...]
 _HEADER_BYTES = 4
-HAS_SHOWN = ("has shown?",)
+FLUSH_REQUEST = ("has shown?",)
 """A message that asks the program to respond once it has printed all output sent so far."""
 INTERRUPT = signal.SIGRTMIN + 7 if sys.platform == "linux" else signal.SIGUSR2
 """Asks the process to abandon its call, because a seller has finished it."""
@@ -79,7 +79,7 @@ class _Relay:
         may_wait = self.is_in_call and threading.current_thread() is threading.main_thread()
         if self._has_output_under_way and may_wait and self._is_connected():
             self._has_output_under_way = False
-            self.send(HAS_SHOWN)
+            self.send(FLUSH_REQUEST)
             self._channel.recv()
 
 
@@ -96,11 +96,11 @@ def serve(channel: Connection, answer: Callable[..., Reply]) -> None:
     os.set_inheritable(channel.fileno(), False)
     relay = _Relay(channel)
     signal.signal(INTERRUPT, relay.abandon)
-    OUTPUT.listen = relay.send_output
+    OUTPUT.on_event = relay.send_output
     OUTPUT.wait_until_shown = relay.wait_until_shown
     with termination.masking(is_blocked=False), channel, suppress(EOFError, ConnectionError):
         while request := channel.recv():
-            if request is True:  # the response to a `HAS_SHOWN` whose wait a signal interrupted
+            if request is True:  # the response to a `FLUSH_REQUEST` whose wait a signal interrupted
                 continue
             reply = _answer(relay, answer, request)
             relay.send(reply)

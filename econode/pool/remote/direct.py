@@ -23,13 +23,13 @@ from econode.formats.direct_packs import (
 )
 from econode.formats.pack_format import InvalidPack
 from econode.jobs.feeder import is_away
-from econode.jobs.record import Placed, Record
+from econode.jobs.record import InputLocation, JobRecord
 from econode.pool.calls import Call, Delivery
 from econode.pool.capture.offer import Offer
 from econode.pool.dispatcher import Dispatcher
 from econode.pool.remote.line import Ending, Line
 from econode.pool.remote.market import Market
-from econode.pool.remote.packs import Given, read_given
+from econode.pool.remote.packs import CallResponse, decode_responses
 from econode.pool.remote.partners import PATH, Partners
 from econode.pool.remote.purse import Purse
 from econode.pool.remote.runs import Request, Runs
@@ -52,7 +52,7 @@ _WATCH_SECONDS = 5.0
 """A job that has lasted this long follows the sellers even if it sends them nothing, so that it can
 say why they were idle."""
 _FAULTS = {"seller-failed": Fault.LEFT, "cancelled": Fault.CANCELLED}
-_WORTH_TELLING_SECONDS = 5.0
+_LOSS_WARNING_SECONDS = 5.0
 _RUN_PREFIX = "run-"
 """In the cache, a run is noted like a task with the id `run-SELLER-ID`."""
 
@@ -69,7 +69,7 @@ class Direct:
         market: Market,
         dispatcher: Dispatcher,
         purse: Purse,
-        record: Record,
+        record: JobRecord,
         offer: Offer,
         is_enabled: bool,
         cache: Cache | None = None,
@@ -99,7 +99,7 @@ class Direct:
 
     # --- for the thread that opens tasks ----------------------------------------------------------
 
-    async def look(self, report: Callable[[], Awaitable[None]]) -> None:
+    async def refresh(self, report: Callable[[], Awaitable[None]]) -> None:
         """Refresh the list of sellers, and open the line, once there are calls to send.
 
         `report` tells the node the job's progress. Raises Error while the node is unreachable.
@@ -107,24 +107,24 @@ class Direct:
         scheduler = self._dispatcher.scheduler
         self._dispatcher.tell(LineChanged(self.is_connected))
         with self._dispatcher.changed:
-            outbound = scheduler.list_leaving()
-        is_watching = self._record.shown or scheduler.idleness.seconds > _WATCH_SECONDS
+            outbound = scheduler.list_sendable()
+        is_watching = self._record.status or scheduler.idleness.seconds > _WATCH_SECONDS
         for call in [call for call in list(self._adopted) if call.future.checks]:
             self._cancel_adopted(call)
         if self.runs.needs_line:
-            await self.partners.look()
+            await self.partners.refresh()
             await self._connect(report)
         if outbound or scheduler.records.has_news or (is_watching and self._dispatcher.has_calls):
-            await self.partners.look()
-        if outbound and self._is_enabled and self.partners.has_able and not self.is_connected:
+            await self.partners.refresh()
+        if outbound and self._is_enabled and self.partners.has_available and not self.is_connected:
             self._record.order["name"] = self._record.order["name"] or outbound[0].name
             await self._connect(report)
 
     async def has_sellers(self) -> bool:
         """Whether some seller takes direct calls now."""
         with suppress(Error):  # the error is reported when the first call is sent
-            await self.partners.look()
-        return self._is_enabled and self.partners.has_able
+            await self.partners.refresh()
+        return self._is_enabled and self.partners.has_available
 
     async def _connect(self, report: Callable[[], Awaitable[None]]) -> None:
         try:
@@ -162,11 +162,11 @@ class Direct:
         if self._dispatcher.scheduler.records.has_news:
             # If the report fails, the node only misses this job's checks of the sellers.
             with suppress(Error):
-                await self.partners.look(is_due=True)
+                await self.partners.refresh(is_due=True)
 
     # --- runs of an earlier program ---------------------------------------------------------------
 
-    def adopt(self, call: Call, placed: Placed) -> bool:
+    def adopt(self, call: Call, placed: InputLocation) -> bool:
         """Wait for the run that an earlier program began. Returns False if it opened a task."""
         if not placed.task.startswith(_RUN_PREFIX):
             return False
@@ -195,7 +195,7 @@ class Direct:
 
     # --- packs ------------------------------------------------------------------------------------
 
-    def supply(self, call: Call) -> None:
+    def complete_input(self, call: Call) -> None:
         """Complete a call's input, once for each attempt: its checks must get the same input."""
         with call.supplying:
             if call.supplied_attempt != (attempt := call.attempt):
@@ -213,15 +213,15 @@ class Direct:
         progress = PackProgress(action)
         with self._ending_on_error(progress):
             for call in progress.calls:
-                self.supply(call)
+                self.complete_input(call)
             if len(progress.calls[-1].data) > _CALL_BYTES_MAX:
                 raise Error("too-large", "the call is too large for a direct pack")
-            self._write(progress)
+            self._send_request(progress)
 
-    def _resume(self, progress: PackProgress, name: str, answer: Given) -> None:
+    def _resume(self, progress: PackProgress, name: str, answer: CallResponse) -> None:
         with self._ending_on_error(progress):
             if self._offer.supply_awaited(progress.calls[0], name):
-                self._write(progress)
+                self._send_request(progress)
             else:  # the review of the answer tells the user why
                 self._dispatcher.tell(progress.end([answer]))
 
@@ -231,19 +231,21 @@ class Direct:
             yield
         except Exception as error:  # the calls then go into tasks, which report the error
             if isinstance(error, Error) and is_away(error):
-                self._note_node_away(progress)
+                self._handle_node_unreachable(progress)
             else:
                 self._dispatcher.tell(progress.end(Failed(Fault.UNFIT, str(error))))
         except BaseException:  # a notebook may keep using the Executor after Ctrl-C
             self._dispatcher.tell(progress.end(Failed(Fault.CANCELLED)))
             raise
 
-    def _write(self, progress: PackProgress) -> None:
+    def _send_request(self, progress: PackProgress) -> None:
         pack, *limits_s = progress.action
         seller = pack.account.seller
         allowance_ms, patience_ms, least_ms = map(_to_ms, limits_s)
         if progress.billed_s:
-            allowance_ms = max(ALLOWANCE_MS_MIN, min(allowance_ms, self._count_left_ms(progress)))
+            allowance_ms = max(
+                ALLOWANCE_MS_MIN, min(allowance_ms, self._count_remaining_ms(progress))
+            )
             patience_ms = max(patience_ms, _to_ms(progress.billed_s))
         head = Head(allowance_ms, patience_ms, len(progress.calls), *self.partners.needs)
         data = encode_input(
@@ -252,13 +254,15 @@ class Direct:
         if not self.is_connected:
             raise NotRunning("not-running", "the line to the node has closed")
         terms = self._make_terms(progress) if seller.keeps_runs else b""
-        request = Request(seller.peer, least_ms, terms, data, partial(self._end, progress))
+        request = Request(
+            seller.peer, least_ms, terms, data, partial(self._handle_ending, progress)
+        )
         self._requests[pack] = request
         self.runs.send(request)
         if pack.is_cancelled:
             self._cancel(pack)
 
-    def _count_left_ms(self, progress: PackProgress) -> int:
+    def _count_remaining_ms(self, progress: PackProgress) -> int:
         left_s = self._dispatcher.scheduler.state.policy.seconds_max - progress.billed_s
         return _to_ms(left_s)
 
@@ -271,37 +275,37 @@ class Direct:
         is_cached = self._cache is not None and is_single_unchecked and not calls[0].future.checks
         if self._cache is not None and is_cached:
             task = f"{_RUN_PREFIX}{pack.account.seller.peer}-{run_id.hex()}"
-            self._cache.note_placed(calls[0], Placed(task, 0, 1))
-        return RUN_TERMS.pack(run_id, self._count_left_ms(progress), is_cached)
+            self._cache.note_placed(calls[0], InputLocation(task, 0, 1))
+        return RUN_TERMS.pack(run_id, self._count_remaining_ms(progress), is_cached)
 
     def _cancel(self, pack: Pack) -> None:
         if request := self._requests.get(pack):
             self.runs.cancel(request)
 
-    def _note_node_away(self, progress: PackProgress) -> None:
+    def _handle_node_unreachable(self, progress: PackProgress) -> None:
         self._dispatcher.tell(LineChanged(False))
         self.partners.drop_all()
         self._dispatcher.tell(progress.end(Failed(Fault.CANCELLED)))
 
-    def _end(self, progress: PackProgress, ending: Ending) -> None:
+    def _handle_ending(self, progress: PackProgress, ending: Ending) -> None:
         pack = progress.action.pack
         progress.add_bill(ending)
         del self._requests[pack]
         self._purse.note_billed(ending.price)
         if isinstance(ending.output, NotRunning):
-            self._note_node_away(progress)
+            self._handle_node_unreachable(progress)
             return
         peer = pack.account.seller.peer
         answers = _read_answers(ending.output, len(progress.calls), peer)
         is_wanted = not pack.is_cancelled and getattr(ending.output, "type", "") != "job-cancelled"
         if (
             is_wanted
-            and progress.billed_s >= _WORTH_TELLING_SECONDS
+            and progress.billed_s >= _LOSS_WARNING_SECONDS
             and (reason := _explain_loss(answers))
         ):
             warning = f"worker {peer} was paid for a part of a call, whose work is lost: {reason}"
             self._dispatcher.warn(warning, f"{peer} lost")
-        may_resume = is_wanted and self._count_left_ms(progress) > 0
+        may_resume = is_wanted and self._count_remaining_ms(progress) > 0
         if may_resume and isinstance(answers, list) and (awaited := progress.advance(answers)):
             start_thread(self._resume, progress, *awaited)
         else:
@@ -312,7 +316,7 @@ def _to_ms(seconds: float) -> int:
     return int(min(1_000 * seconds, MS_MAX))
 
 
-def _explain_loss(answers: list[Given] | Failed) -> str:
+def _explain_loss(answers: list[CallResponse] | Failed) -> str:
     if isinstance(answers, Failed):
         if answers.fault in (Fault.LEFT, Fault.REFUSED):
             return answers.detail
@@ -320,10 +324,12 @@ def _explain_loss(answers: list[Given] | Failed) -> str:
     return "" if any(answers) else "its owner needed the machine"
 
 
-def _read_answers(output: memoryview | Error, count: int, seller: str) -> list[Given] | Failed:
+def _read_answers(
+    output: memoryview | Error, count: int, seller: str
+) -> list[CallResponse] | Failed:
     if isinstance(output, Error):
         return Failed(_FAULTS.get(output.type, Fault.REFUSED), output.detail)
     try:
-        return read_given(output, count, seller)
+        return decode_responses(output, count, seller)
     except InvalidPack as error:
         return Failed(Fault.GARBLED, str(error))

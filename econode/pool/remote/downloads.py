@@ -23,7 +23,7 @@ from econode.pool.results.large_values import restore_value
 from econode.pool.scheduling.events import SellerBanned
 from econode.pool.termination import start_thread
 
-AT_ONCE = 8
+THREADS_PER_SELLER = 8
 """The most results of one seller whose files are downloaded at the same time."""
 WAIT_SECONDS, BYTES_PER_SECOND_MIN = 120.0, 10_000
 """A seller counts as withholding a file if the download takes longer than `WAIT_SECONDS` plus the
@@ -40,7 +40,7 @@ AWAY_SECONDS_MAX = 3_600.0
 depend on sellers."""
 _UNAVAILABLE = "file-unavailable"
 
-Then = Callable[[Outcome | Exception], None]
+OnDone = Callable[[Outcome | Exception], None]
 IsNeeded = Callable[[], bool]
 
 
@@ -59,33 +59,33 @@ class Downloads:
         self._caller = caller
         self._endings = endings
         self._lock = threading.Lock()
-        self._waiting: dict[str, deque[tuple[Delivery, IsNeeded, Then]]] = {}
-        self._threads = Counter[str]()
-        self._away_s: dict[str, float] = {}
+        self._waiting: dict[str, deque[tuple[Delivery, IsNeeded, OnDone]]] = {}
+        self._thread_counts = Counter[str]()
+        self._outage_s: dict[str, float] = {}
         """The length of each seller's present outage, so that queued results do not wait anew."""
 
-    def fetch(self, result: Delivery, is_needed: IsNeeded, on_done: Then) -> None:
+    def fetch(self, result: Delivery, is_needed: IsNeeded, on_done: OnDone) -> None:
         """Download a result's files. `on_done` gets the outcome or the error, maybe in another
         thread. It is not called if the files cease to be needed before they have arrived."""
         if not result.files:
-            self._get(result, is_needed, on_done)
+            self._fetch_files(result, is_needed, on_done)
             return
         with self._lock:
             self._waiting.setdefault(result.executor, deque()).append((result, is_needed, on_done))
-            if self._threads[result.executor] < AT_ONCE:
-                self._threads[result.executor] += 1
-                start_thread(self._work, result.executor)
+            if self._thread_counts[result.executor] < THREADS_PER_SELLER:
+                self._thread_counts[result.executor] += 1
+                start_thread(self._drain_queue, result.executor)
 
-    def _work(self, seller: str) -> None:
+    def _drain_queue(self, seller: str) -> None:
         while True:
             with self._lock:
                 if not self._waiting[seller]:
-                    self._threads[seller] -= 1
+                    self._thread_counts[seller] -= 1
                     return
                 download = self._waiting[seller].popleft()
-            self._get(*download)
+            self._fetch_files(*download)
 
-    def _get(self, result: Delivery, is_needed: IsNeeded, on_done: Then) -> None:
+    def _fetch_files(self, result: Delivery, is_needed: IsNeeded, on_done: OnDone) -> None:
         paths: list[Path] = []
         try:
             is_complete = all(
@@ -96,7 +96,7 @@ class Downloads:
                 outcome = restore_value(outcome)
         except Exception as error:  # a future that never ends would hang its program
             self._endings.discard(paths)
-            self._note_failure(result.executor, error)
+            self._report_failure(result.executor, error)
             on_done(error)
             return
         if is_complete:
@@ -111,13 +111,13 @@ class Downloads:
         needed."""
         earlier_paths = len(paths)
         waited_s = node_outage_s = 0.0
-        seller_outage_s = self._away_s.get(result.executor, 0.0)
+        seller_outage_s = self._outage_s.get(result.executor, 0.0)
         while is_needed():
             began_s = time.monotonic()
             try:
                 is_complete, is_unreachable = self._poll(result, file)
                 if is_complete:
-                    self._away_s.pop(result.executor, None)
+                    self._outage_s.pop(result.executor, None)
                     if len(paths) == earlier_paths:
                         paths.append(self._endings.make_path(file.name))
                     Node(self._caller).files.get(file, paths[-1], task=result.task or None)
@@ -153,7 +153,7 @@ class Downloads:
 
     def _note_outage(self, seller: str, outage_s: float) -> None:
         """Record for how long a seller has been unreachable. Raises Error if that is too long."""
-        self._away_s[seller] = outage_s
+        self._outage_s[seller] = outage_s
         if outage_s <= OUTAGE_SECONDS:
             return
         if outage_s > SOLE_OUTAGE_SECONDS or self._can_replace(seller):
@@ -171,11 +171,11 @@ class Downloads:
             if any(workload.runs_here for workload in state.workloads):
                 return True
             eligible = (
-                account for workload in state.workloads for account in state.list_able(workload)
+                account for workload in state.workloads for account in state.list_eligible(workload)
             )
             return any(account.seller.peer != seller for account in eligible)
 
-    def _note_failure(self, seller: str, error: Exception) -> None:
+    def _report_failure(self, seller: str, error: Exception) -> None:
         if isinstance(error, _SellerUnreachable):
             warning = f"worker {seller} is unreachable; calls whose files it has run again"
             self._endings.dispatcher.warn(warning, f"{seller} is unreachable")

@@ -47,7 +47,7 @@ class Ending(NamedTuple):
     allowance_s: float = 0.0
 
 
-Then = Callable[[Ending], None]
+OnEnding = Callable[[Ending], None]
 
 
 class Line:
@@ -64,20 +64,20 @@ class Line:
         on_notice: Callable[[str], None],
     ) -> None:
         self._on_notice = on_notice
-        self._opened = connection
+        self._connection = connection
         self._socket = connection.socket
         self._on_fault = on_fault
         self._socket.setblocking(False)
         self._lock = threading.Lock()
         """Guards this object and each use of the socket, since TLS is not thread-safe."""
-        self._waiting: dict[int, Then] = {}
+        self._callbacks: dict[int, OnEnding] = {}
         self._unsent: deque[bytes] = deque()
         self._numbers = count()
         self.is_open = True
         start_thread(self._run)
 
     def send(
-        self, seller: str, least_ms: int, terms: bytes, data: bytes, on_ending: Then
+        self, seller: str, least_ms: int, terms: bytes, data: bytes, on_ending: OnEnding
     ) -> int | None:
         """Send a pack, and return its number; None if the line has closed. `terms` are those of a
         durable run, or empty."""
@@ -85,7 +85,7 @@ class Line:
             if not self.is_open:
                 return None
             number = next(self._numbers)
-            self._waiting[number] = on_ending
+            self._callbacks[number] = on_ending
             head = FRAME.pack(
                 DURABLE_RUN if terms else RUN, number, TARGET.size + len(terms) + len(data)
             )
@@ -94,7 +94,7 @@ class Line:
 
     def cancel(self, number: int) -> None:
         with self._lock:
-            if number in self._waiting:
+            if number in self._callbacks:
                 self._write(FRAME.pack(CANCEL, number, 0))
 
     def close(self) -> None:
@@ -143,9 +143,9 @@ class Line:
             self._on_fault(error)
         with self._lock:
             self.is_open = False
-            lost = self._waiting
-            self._waiting = {}
-            self._opened.close()
+            lost = self._callbacks
+            self._callbacks = {}
+            self._connection.close()
         for on_ending in lost.values():
             on_ending(Ending(NotRunning("not-running", "the connection to the node was lost")))
 
@@ -165,13 +165,13 @@ class Line:
                     return
                 if opcode in (_BINARY, _CONTINUATION):
                     for kind, number, body in frames.feed(message):
-                        self._take(kind, number, body)
+                        self._handle_frame(kind, number, body)
 
-    def _take(self, kind: bytes, number: int, body: memoryview) -> None:
+    def _handle_frame(self, kind: bytes, number: int, body: memoryview) -> None:
         if kind == NOTICE:
             self._on_notice(str(body, "utf-8"))
         else:
-            self._waiting.pop(number)(_read_ending(kind, body))
+            self._callbacks.pop(number)(_read_ending(kind, body))
 
     def _receive(self) -> Iterator[bytes]:
         readable = select.poll()

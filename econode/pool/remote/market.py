@@ -31,33 +31,35 @@ If the buyer's program was killed, the task takes up the seller's capacity for t
 """
 DOWNLOAD_SECONDS_MAX = 180.0
 """How long calls wait for a seller that was asked to download this version of Python."""
-_ONLY_ONE = "the only seller's results cannot all be checked by another"
+_LONE_SELLER_DETAIL = "the only seller's results cannot all be checked by another"
 NO_SELLER = "no-seller"
 """The type of the error for sellers that have an offer, but whose machines are off."""
 COMMITTEE_AWAY = "committee-away"
 """The type of the error for a committee that is temporarily not processing operations."""
-_PASSING = (
+_TEMPORARY_CODES = (
     "members-away",
     "members-paused",
     "committee-stalled",
     "awaits-partners",
     "catching-up",
 )
-_NOBODY = ("unknown-capability", "not-offered")
-_NO_OFFER = (*_NOBODY, "not-served")
+_NO_SELLER_TYPES = ("unknown-capability", "not-offered")
+_NO_OFFER_TYPES = (*_NO_SELLER_TYPES, "not-served")
 _VERSION = re.compile(r"(3\.[0-9]+)-(\w+)-([0-9]+)")
 _MACHINES = ("x86_64", "aarch64")
 """The architectures for which a sandbox exists. Offers that name another one are ignored."""
-_START = "a partner starts its node by `econode up`; `econode peers` shows the connections"
+_START_NODE_REMEDY = (
+    "a partner starts its node by `econode up`; `econode peers` shows the connections"
+)
 _AVOIDED_MAX = 16
-_NAMED = 3
+_NAMES_SHOWN = 3
 
 
-class NeedsSecond(Error):
+class NeedsSecondSeller(Error):
     """Raised if there is one seller, but no second one that could check its results."""
 
 
-class Way(NamedTuple):
+class PurchaseMethod(NamedTuple):
     """How to buy tasks: their capability and terms, the sellers' total number of cores, and the fee
     for one request to the committee."""
 
@@ -86,12 +88,12 @@ class Market:
         self._may_sample = may_sample
         self.machine = package_index.MACHINE
         """The sellers' architecture. It is fixed by `open`, since packages are locked for it."""
-        self._asked: dict[str, list[str]] = {}
+        self._asked_for_python: dict[str, list[str]] = {}
         """By architecture, the sellers that were asked to download the buyer's version of
         Python."""
         self._opened_s = time.monotonic()
         self._has_own_machines = False
-        self._has_found_way = False
+        self._has_found_method = False
         self.is_trading = True
         """False once the node has said that it cannot trade, so that its offers may be stale."""
 
@@ -116,8 +118,9 @@ class Market:
         """The time that the user gives each task."""
         return self._terms.get("seconds") or float("inf")
 
-    async def open(self) -> Way:
-        """Choose the sellers' architecture, and return the `Way` to buy tasks, as `choose` does.
+    async def open(self) -> PurchaseMethod:
+        """Choose the sellers' architecture, and return the `PurchaseMethod` to buy tasks, as
+        `choose` does.
 
         Warns of sellers that cannot be used because they run another release of Econode.
         """
@@ -131,7 +134,7 @@ class Market:
         choice = await self._choose_machine(compatible)
         release_warning = _explain_releases(offers, self.capability)
         if isinstance(choice, Error) and choice.type.startswith(
-            (*_NOBODY, "too-few-", "cannot-run")
+            (*_NO_SELLER_TYPES, "too-few-", "cannot-run")
         ):
             choice.remedy = release_warning or choice.remedy
         elif release_warning:
@@ -140,7 +143,7 @@ class Market:
             raise choice
         return choice
 
-    async def _choose_machine(self, offers: list[_Offer]) -> Way | Error:
+    async def _choose_machine(self, offers: list[_Offer]) -> PurchaseMethod | Error:
         """Set `machine` to the first architecture that has sellers, and return the way to buy from
         them. This machine's architecture is tried first, then the others by their number of
         sellers.
@@ -169,7 +172,7 @@ class Market:
         # Prefer an error about sellers that exist but are unusable to one that says there are none.
         def rank(machine: str) -> tuple[bool, bool]:
             kind = errors[machine].type
-            return kind != NO_SELLER, kind in _NO_OFFER
+            return kind != NO_SELLER, kind in _NO_OFFER_TYPES
 
         self.machine = min(errors, key=rank)
         return errors[self.machine]
@@ -188,7 +191,7 @@ class Market:
 
         Sellers download the version when they see the wish.
         """
-        with_python = _list_agents(
+        with_python = _list_sellers(
             offer for offer in offers if offer.python == package_index.PYTHON
         )
         without_python: set[str] = set()
@@ -201,13 +204,15 @@ class Market:
             body = {"capability": self.capability, "options": {"avoid": with_python}}
             with suppress(Refused):  # for example, the access token may not trade
                 await self._caller.ask_json("PUT", "/v1/market/wishes", body=body)
-                self._asked[self.machine] = sorted(without_python)
+                self._asked_for_python[self.machine] = sorted(without_python)
 
     async def _list_present(self, offer: _Offer) -> set[str]:
         """The connected sellers of an offer that would take this account's tasks."""
         version = environments.name_version(offer.python, offer.machine)
         with suppress(Refused):
-            plan = await self._ask_plan(f"{ACCEPTED_CAPABILITY}@{version}", _alone(self._terms))
+            plan = await self._ask_plan(
+                f"{ACCEPTED_CAPABILITY}@{version}", _make_lone_seller_terms(self._terms)
+            )
             return set(plan["bidders"]) - set(plan.get("absent", ()))
         return set()
 
@@ -232,12 +237,13 @@ class Market:
                 )
         return cores
 
-    async def choose(self, shunned: Sequence[str] = ()) -> Way:
-        """Return the `Way` (capability and terms) in which to buy tasks now. Raises Error.
+    async def choose(self, shunned: Sequence[str] = ()) -> PurchaseMethod:
+        """Return the `PurchaseMethod` (capability and terms) in which to buy tasks now. Raises
+        Error.
 
         `shunned` sellers are used only as a last resort, and then every result is checked.
         """
-        if not self.is_trading and (blocker := await self._find_stop()):
+        if not self.is_trading and (blocker := await self._find_trading_blocker()):
             raise blocker
         try:
             method = await self._choose_without(shunned)
@@ -246,22 +252,24 @@ class Market:
         except Error as error:
             # A node that cannot reach its committee finds no seller either. Report that cause
             # first.
-            raise await self._find_stop() or self._await_own_machines(error) from None
-        self._has_found_way = True
+            raise await self._find_trading_blocker() or self._reword_for_own_machines(
+                error
+            ) from None
+        self._has_found_method = True
         return method
 
-    def _await_own_machines(self, error: Error) -> Error:
+    def _reword_for_own_machines(self, error: Error) -> Error:
         """Turn a lack of offers or credits into an absence of sellers, if the owner has other
         machines: their direct calls need neither."""
         # Credits that sufficed before may only be reserved by open tasks.
-        lacks_credits = error.remedy == MORE_CREDITS and not self._has_found_way
-        is_shortage = lacks_credits or error.type.startswith((*_NO_OFFER, "too-few-"))
+        lacks_credits = error.remedy == MORE_CREDITS and not self._has_found_method
+        is_shortage = lacks_credits or error.type.startswith((*_NO_OFFER_TYPES, "too-few-"))
         if not (is_shortage and self._has_own_machines and self._may_sample):
             return error
         detail = f"none of your other machines takes the calls now, and {error.detail}"
         return Error(NO_SELLER, detail, remedy=f"see `econode peers --mine`; or {error.remedy}")
 
-    async def _find_stop(self) -> Error | None:
+    async def _find_trading_blocker(self) -> Error | None:
         """The error that keeps the node from trading at all, or None.
 
         Missing credits are reported where tasks are opened.
@@ -269,10 +277,10 @@ class Market:
         trading = (await self._caller.ask_json("GET", "/v1/status")).get("trading")
         if not trading or trading["works"] or trading["code"] == "no-credits":
             return None  # also for an older node, which does not report on trading
-        kind = COMMITTEE_AWAY if trading["code"] in _PASSING else "cannot-run"
+        kind = COMMITTEE_AWAY if trading["code"] in _TEMPORARY_CODES else "cannot-run"
         return Error(kind, trading["reason"], remedy=trading["remedy"])
 
-    async def _choose_without(self, shunned: Sequence[str]) -> Way:
+    async def _choose_without(self, shunned: Sequence[str]) -> PurchaseMethod:
         terms = self._terms.copy()
         terms["avoid"] = list(dict.fromkeys([*terms.get("avoid", ()), *shunned]))
         absence = None
@@ -288,55 +296,61 @@ class Market:
         except Error as error:
             if is_away(error):
                 raise
-            detail = f"no seller is left beside {_name_some([*shunned])}, which failed this job"
+            detail = (
+                f"no seller is left beside {_format_sellers([*shunned])}, which failed this job"
+            )
             remedy = "a new Executor tries again"
             raise absence or Error("cannot-run", detail, remedy=remedy) from None
 
-    async def _choose(self, terms: Terms) -> Way:
+    async def _choose(self, terms: Terms) -> PurchaseMethod:
         try:
             return await self._plan(CAPABILITY, terms)
         except Error as error:
-            if not (isinstance(error, NeedsSecond) or error.type.startswith("too-few-")):
+            if not (isinstance(error, NeedsSecondSeller) or error.type.startswith("too-few-")):
                 raise
             if not self._may_sample:
                 error.remedy = 'let a third machine offer `native`, or use checks="spot"'
                 raise
             try:
-                return await self._plan(ACCEPTED_CAPABILITY, _alone(terms))
+                return await self._plan(ACCEPTED_CAPABILITY, _make_lone_seller_terms(terms))
             except Refused as refused:
-                raise error if refused.type in _NOBODY else refused from None
+                raise error if refused.type in _NO_SELLER_TYPES else refused from None
 
     async def _ask_plan(self, capability: str, terms: Terms) -> Any:
         options = {key: value for key, value in terms.items() if key not in ("sealed", "seconds")}
         body = {"capability": capability, "count": 1, "options": options}
         return await self._caller.ask_json("POST", "/v1/tasks/plan", {"presence": True}, body=body)
 
-    async def _plan(self, name: str, terms: Terms) -> Way:
+    async def _plan(self, name: str, terms: Terms) -> PurchaseMethod:
         capability = self._name(name)
         try:
             plan = await self._ask_plan(capability, terms)
         except Refused as refused:
-            if refused.type not in (_NO_OFFER if self.machine in self._asked else _NOBODY):
+            if refused.type not in (
+                _NO_OFFER_TYPES if self.machine in self._asked_for_python else _NO_SELLER_TYPES
+            ):
                 raise
-            raise self._explain_nobody(refused.status, refused.type) from None
+            raise self._explain_no_seller(refused.status, refused.type) from None
         if plan["bidders"]:  # if these sellers leave later, the download of Python is not the cause
-            self._asked.pop(self.machine, None)
+            self._asked_for_python.pop(self.machine, None)
         absent = plan.get("absent", ())  # older nodes list no absent sellers
         sellers = len(plan["bidders"]) - len(absent)
         if not sellers and (absent or plan["asks"]):  # a paused seller is no bidder
-            raise Error(NO_SELLER, "no seller's machine is connected", remedy=_START)
+            raise Error(NO_SELLER, "no seller's machine is connected", remedy=_START_NODE_REMEDY)
         if not plan["obstacles"] and sellers:
             if name == CAPABILITY and sellers < 2:
-                raise NeedsSecond(NO_SELLER, _ONLY_ONE, remedy=_START)
+                raise NeedsSecondSeller(NO_SELLER, _LONE_SELLER_DETAIL, remedy=_START_NODE_REMEDY)
             # Exclude absent sellers, since each auction would wait for their bids.
             avoid = [*terms.get("avoid", ())]
             avoid += absent[: max(0, _AVOIDED_MAX - len(avoid))]
             cores = plan.get("cores") or sellers  # older nodes report no cores
-            return Way(capability, {**terms, "avoid": avoid}, cores, plan["fees"])
+            return PurchaseMethod(capability, {**terms, "avoid": avoid}, cores, plan["fees"])
         if not plan["bidders"]:
-            raise self._explain_nobody(409, "not-offered")
+            raise self._explain_no_seller(409, "not-offered")
         if "too_few_to_compare" in plan["obstacles"]:
-            raise NeedsSecond("cannot-run", _ONLY_ONE, remedy="its owner must upgrade Econode")
+            raise NeedsSecondSeller(
+                "cannot-run", _LONE_SELLER_DETAIL, remedy="its owner must upgrade Econode"
+            )
         obstacles = "; ".join(plan["obstacles"]).replace("_", " ")
         remedy = f"see `econode task plan --capability {capability}`"
         if "insufficient_credits" in plan["obstacles"]:
@@ -345,10 +359,12 @@ class Market:
             "cannot-run", f"the network cannot run functions now: {obstacles}", remedy=remedy
         )
 
-    def _explain_nobody(self, status: int, kind: str) -> Error:
+    def _explain_no_seller(self, status: int, kind: str) -> Error:
         python = package_index.PYTHON
-        if asked := self._asked.get(self.machine):
-            detail = f"no seller has Python {python}; asked to download it: {_name_some(asked)}"
+        if asked := self._asked_for_python.get(self.machine):
+            detail = (
+                f"no seller has Python {python}; asked to download it: {_format_sellers(asked)}"
+            )
             remedy = (
                 f"a partner installs it, as by `uv python install {python}`, and restarts its node"
             )
@@ -364,7 +380,7 @@ class Market:
         return Refused(status, kind, detail, "", remedy)
 
 
-def _alone(terms: Terms) -> Terms:
+def _make_lone_seller_terms(terms: Terms) -> Terms:
     """The terms for a lone seller, whose results the buyer accepts."""
     lone_terms: Terms = {**terms, "verification": "accepted", "accept_ms": ACCEPT_MS}
     lone_terms.pop("checks", None)
@@ -396,11 +412,11 @@ async def _list_offers(caller: Caller) -> list[_Offer]:
 def _explain_releases(offers: list[_Offer], capability: str) -> str:
     """Describe the sellers that are skipped for running another release; empty if none."""
     own = environments.CAPABILITY_NUMBER
-    older = _list_agents(offer for offer in offers if offer.number < own)
-    newer = _list_agents(offer for offer in offers if offer.number > own)
+    older = _list_sellers(offer for offer in offers if offer.number < own)
+    newer = _list_sellers(offer for offer in offers if offer.number > own)
     return "; ".join(
         f"workers with {age} Econode are passed over, since their results may differ from those of"
-        f" {capability} ({_name_some(agents)}): {remedy}"
+        f" {capability} ({_format_sellers(agents)}): {remedy}"
         for agents, age, remedy in (
             (older, "an older", "their owners must upgrade Econode and restart their nodes"),
             (newer, "a newer", "upgrade Econode here to use them"),
@@ -409,10 +425,10 @@ def _explain_releases(offers: list[_Offer], capability: str) -> str:
     )
 
 
-def _list_agents(offers: Iterable[_Offer]) -> list[str]:
+def _list_sellers(offers: Iterable[_Offer]) -> list[str]:
     return list(dict.fromkeys(agent for offer in offers for agent in offer.agents))
 
 
-def _name_some(agents: list[str]) -> str:
-    more = len(agents) - _NAMED
-    return ", ".join(agents[:_NAMED]) + (f" and {more} more" if more > 0 else "")
+def _format_sellers(agents: list[str]) -> str:
+    more = len(agents) - _NAMES_SHOWN
+    return ", ".join(agents[:_NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")

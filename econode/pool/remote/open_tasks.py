@@ -21,7 +21,7 @@ from econode.errors import Error, Refused, TaskFailed
 from econode.formats import failure_codes
 from econode.formats.file_list import InvalidFileList, decode_with_files
 from econode.jobs.feeder import Item, Parcel, is_away
-from econode.jobs.record import Placed
+from econode.jobs.record import InputLocation
 from econode.outcomes import OpenTask, Result
 from econode.pool.calls import Call, Delivery
 from econode.pool.progress import Warner
@@ -32,31 +32,31 @@ from econode.pool.scheduling.events import Cause, Returned, SellerBanned
 from econode.work import FINAL_STATES
 
 _CANCELS_AT_ONCE = 16
-_PATIENCE_PARTS = 10
+_CHECKER_WAIT_DIVISOR = 10
 """If only one seller is left, a task gives up waiting for a checker once the wait exceeds the
 task's age divided by this number.
 
 An older task thus waits longer, so that a long run is not lost while its checker restarts.
 """
 _CANCELLABLE = ("opened", "bidding", "working")
-_CANCELS = 4
+_CANCEL_RETRIES_MAX = 4
 
-Ended = Callable[[OpenTask, list[Any]], None]
+OnEnd = Callable[[OpenTask, list[Any]], None]
 """A callback that gets an ended task, and its inputs that have no outcome and were not paid for."""
 
 
 @dataclass(slots=True)
-class _Open:
-    """An open task. `ended` is None if an earlier run of the program opened it."""
+class _TrackedTask:
+    """An open task. `on_end` is None if an earlier run of the program opened it."""
 
     task: OpenTask
-    ended: Ended | None
+    on_end: OnEnd | None
     needs_checker: bool
     opened_s: float = field(default_factory=time.monotonic)
     is_cancelled: bool = False
-    cancels: int = 0
+    cancel_attempts: int = 0
     is_given_up: bool = False
-    was_deserted: bool = False
+    has_lost_sellers: bool = False
 
     @property
     def is_needless(self) -> bool:
@@ -74,16 +74,16 @@ class OpenTasks:
         self._purse = purse
         self._dispatcher = intake.endings.dispatcher
         self.watcher = Watcher(caller, self._dispatcher.changed)
-        self._open: dict[str, _Open] = {}
-        self._due: set[str] = set()
+        self._open: dict[str, _TrackedTask] = {}
+        self._to_poll: set[str] = set()
         self._warn = Warner()
 
     def __len__(self) -> int:
         return len(self._open)
 
-    def add(self, parcel: Parcel[Any], on_end: Ended, needs_checker: bool) -> None:
+    def add(self, parcel: Parcel[Any], on_end: OnEnd, needs_checker: bool) -> None:
         opened = OpenTask(parcel.task, parcel.inputs, parcel.size_bytes)
-        self._open[parcel.task] = _Open(opened, on_end, needs_checker)
+        self._open[parcel.task] = _TrackedTask(opened, on_end, needs_checker)
         self.watcher.add(parcel.task, parcel.position or 0, parcel.committee)
 
     def count_awaited(self) -> int:
@@ -95,46 +95,46 @@ class OpenTasks:
         `lone_seconds` is how long there has been only one seller. Returns whether any task was
         given up.
         """
-        oldest_s = time.monotonic() - lone_seconds * _PATIENCE_PARTS
+        oldest_s = time.monotonic() - lone_seconds * _CHECKER_WAIT_DIVISOR
         has_given_up = False
         for tracked in self._open.values():
-            if tracked.ended and tracked.needs_checker and tracked.opened_s > oldest_s:
+            if tracked.on_end and tracked.needs_checker and tracked.opened_s > oldest_s:
                 items: Sequence[Any] = tracked.task.inputs
                 tracked.task.inputs = [Item(item.number, b"", b"") for item in items]
                 tracked.needs_checker = False
                 tracked.is_given_up = True
                 has_given_up = True
-                tracked.ended(tracked.task, [])
+                tracked.on_end(tracked.task, [])
                 for item in reversed(items):
                     self._dispatcher.tell(Returned(item.given))
         return has_given_up
 
-    def note_deserted(self) -> None:
+    def note_sellers_left(self) -> None:
         """Record that the sellers have left. If an open task now fails, its calls are not to blame,
         and are run again."""
         for tracked in self._open.values():
-            tracked.was_deserted = True
+            tracked.has_lost_sellers = True
 
-    def look_again(self) -> None:
+    def poll_all(self) -> None:
         """Poll every task: the node was unreachable, and their events may have been missed."""
-        self._due.update(self._open)
+        self._to_poll.update(self._open)
 
-    def adopt(self, call: Call, placed: Placed) -> None:
+    def adopt(self, call: Call, placed: InputLocation) -> None:
         """Follow the task that an earlier program opened for the call."""
         task, number, count = placed
         if task not in self._open:
             opened = OpenTask(task, [Item(index, b"", b"") for index in range(count)])
-            self._open[task] = _Open(opened, None, needs_checker=False)
+            self._open[task] = _TrackedTask(opened, None, needs_checker=False)
             self.watcher.poll(task)
         inputs: Any = self._open[task].task.inputs
         if inputs[number].given:  # an identical call has already adopted that input
             self._dispatcher.tell(Returned(call))
         else:
             inputs[number] = Item(number, call, call.data)
-        self._due.add(task)
+        self._to_poll.add(task)
 
-    def leave_adopted(self) -> None:
-        for task in [task for task, tracked in self._open.items() if tracked.ended is None]:
+    def drop_adopted(self) -> None:
+        for task in [task for task, tracked in self._open.items() if tracked.on_end is None]:
             self._drop(task)
 
     def cancel_needless(self) -> None:
@@ -144,7 +144,9 @@ class OpenTasks:
         consensus.
         """
         own = (
-            tracked for tracked in self._open.values() if tracked.ended and not tracked.is_cancelled
+            tracked
+            for tracked in self._open.values()
+            if tracked.on_end and not tracked.is_cancelled
         )
         needless = [tracked for tracked in own if tracked.is_needless]
         errors = list[Error]()
@@ -168,18 +170,18 @@ class OpenTasks:
         if errors:
             raise errors[0]
 
-    def _cancel(self, tracked: _Open) -> None:
+    def _cancel(self, tracked: _TrackedTask) -> None:
         task = tracked.task.task
         try:
-            key = f"cancel-{task}-{tracked.cancels}"
+            key = f"cancel-{task}-{tracked.cancel_attempts}"
             finish(self._caller.send("POST", f"/v1/tasks/{task}/cancel", key=key))
             self._purse.note_fees()
         except Refused as refused:
             self._note_refused(refused)
         tracked.is_cancelled = True
-        tracked.cancels += 1
+        tracked.cancel_attempts += 1
         self.watcher.poll(task)
-        self._due.add(task)
+        self._to_poll.add(task)
 
     def _note_refused(self, refused: Refused) -> None:
         if is_away(refused):
@@ -189,12 +191,12 @@ class OpenTasks:
 
     async def collect(self) -> None:
         """End the calls of the tasks that have ended."""
-        self._due |= self.watcher.take_news() & self._open.keys()
-        for task in list(self._due):
+        self._to_poll |= self.watcher.pop_updated() & self._open.keys()
+        for task in list(self._to_poll):
             await self._collect(self._open[task])
-            self._due.discard(task)
+            self._to_poll.discard(task)
 
-    async def _collect(self, tracked: _Open) -> None:
+    async def _collect(self, tracked: _TrackedTask) -> None:
         opened = tracked.task
         paid = None
         outcomes: list[tuple[Any, Result | Error]]
@@ -203,14 +205,14 @@ class OpenTasks:
             if status["state"] not in FINAL_STATES:
                 # Cancelling fails while a task's result awaits a check. If the task has since gone
                 # back to auction (a new round), allow another attempt to cancel it.
-                if opened.state in _CANCELLABLE and tracked.cancels <= min(
-                    status["round"], _CANCELS
+                if opened.state in _CANCELLABLE and tracked.cancel_attempts <= min(
+                    status["round"], _CANCEL_RETRIES_MAX
                 ):
                     tracked.is_cancelled = False
                 return
             paid = status["paid"]
             finished, unfinished = (
-                ([], []) if tracked.is_needless else await opened.end_all(self._caller)
+                ([], []) if tracked.is_needless else await opened.fetch_outcomes(self._caller)
             )
             outcomes = [(done.input, done.outcome) for done in finished if done.input]
         except Error as error:
@@ -220,7 +222,7 @@ class OpenTasks:
             unfinished = []
         self._purse.note_ended(opened.task, paid)
         self._drop(opened.task)
-        if tracked.ended is None:  # an earlier program's task: queue its unfinished calls again
+        if tracked.on_end is None:  # an earlier program's task: queue its unfinished calls again
             failed_calls = [call for call, outcome in outcomes if isinstance(outcome, Error)]
             outcomes = [
                 (call, result) for call, result in outcomes if not isinstance(result, Error)
@@ -228,24 +230,26 @@ class OpenTasks:
             for call in filter(None, [*failed_calls, *(item.given for item in unfinished)]):
                 self._dispatcher.tell(Returned(call))
         elif not tracked.is_given_up:
-            tracked.ended(opened, unfinished)
+            tracked.on_end(opened, unfinished)
         for seller in opened.outvoted:
             self._dispatcher.tell(SellerBanned(seller))
         seconds = (time.monotonic() - tracked.opened_s) / len(opened.inputs)
         outcomes = [(call, outcome) for call, outcome in outcomes if not call.future.done()]
         results = [
-            (call, _read(outcome))
+            (call, _decode_outcome(outcome))
             for call, outcome in outcomes
-            if not self._repeat(tracked, call, outcome)
+            if not self._requeue_if_lost(tracked, call, outcome)
         ]
         self._intake.take(results, seconds)
 
-    def _repeat(self, tracked: _Open, call: Call, outcome: Result | Error) -> bool:
+    def _requeue_if_lost(self, tracked: _TrackedTask, call: Call, outcome: Result | Error) -> bool:
         """Report a call that failed because its seller left. Returns whether this one did."""
         if type(outcome) is not TaskFailed or tracked.task.state == "cancelled":
             return False
         is_unfetched = isinstance(cause := outcome.__cause__, Error) and is_away(cause)
-        is_lost = is_unfetched or tracked.was_deserted or outcome.code in failure_codes.SELLER_LOST
+        is_lost = (
+            is_unfetched or tracked.has_lost_sellers or outcome.code in failure_codes.SELLER_LOST
+        )
         if not is_lost:
             return False
         self._dispatcher.tell(Returned(call, Cause.LOST, outcome))
@@ -271,11 +275,11 @@ class OpenTasks:
 
     def _drop(self, task: str) -> None:
         self.watcher.drop(task)
-        self._due.discard(task)
+        self._to_poll.discard(task)
         del self._open[task]
 
 
-def _read(outcome: Result | Error) -> Delivery | Error:
+def _decode_outcome(outcome: Result | Error) -> Delivery | Error:
     if isinstance(outcome, Error):
         return outcome
     try:

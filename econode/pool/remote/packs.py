@@ -15,18 +15,18 @@ from econode.runtime.function_call import SUSPENDED
 _FAULTS = {Failure.CALL: Fault.ITEM, Failure.SELLER: Fault.UNFIT, Failure.ALLOWANCE: Fault.OVERRUN}
 _SUSPENSION_BYTES_MAX = 16 << 10
 
-Given = Delivery | Failed | None
+CallResponse = Delivery | Failed | None
 """A seller's response for one call: its output, its failure, or None if the call was not run."""
 
 
-def read_given(output: memoryview, count: int, seller: str = "") -> list[Given]:
+def decode_responses(output: memoryview, count: int, seller: str = "") -> list[CallResponse]:
     """Decode a seller's response to a pack of `count` calls. Raises InvalidPack."""
     # Slices of a memoryview copy nothing, so a large result is copied only once.
     results = decode_results(cast(bytes, output), count)
-    return [_read_one(status, payload, seller) for status, payload in results]
+    return [_decode_response(status, payload, seller) for status, payload in results]
 
 
-def find_awaited(response: Given) -> str:
+def find_awaited_file(response: CallResponse) -> str:
     """The file for which a seller has suspended a call; empty if it has not."""
     if not isinstance(response, Delivery) or len(response.body) > _SUSPENSION_BYTES_MAX:
         return ""
@@ -38,7 +38,7 @@ def find_awaited(response: Given) -> str:
     return ""
 
 
-def _read_one(status: int, payload: bytes, seller: str) -> Given:
+def _decode_response(status: int, payload: bytes, seller: str) -> CallResponse:
     try:
         if status == OUTPUT:
             return Delivery(*decode_with_files(payload), executor=seller)

@@ -11,51 +11,52 @@ from econode.errors import Refused
 from econode.jobs.feeder import is_away
 from econode.pool.dispatcher import Dispatcher
 from econode.pool.remote.market import Market
-from econode.pool.remote.sellers import LOOK_SECONDS
+from econode.pool.remote.sellers import REFRESH_SECONDS
 from econode.pool.scheduling.events import Quote, SellersListed
 
 PATH = "/v1/functions/sellers"
 
 
 class Partners:
-    """Passes the node's list to the scheduler. `has_able` says whether any takes direct calls."""
+    """Passes the node's list to the scheduler. `has_available` says whether any takes direct
+    calls."""
 
     def __init__(self, caller: Caller, market: Market, dispatcher: Dispatcher) -> None:
         self._caller = caller
         self._market = market
         self._dispatcher = dispatcher
         self._records = dispatcher.scheduler.records
-        self._all: set[str] = set()
-        self._due_s = 0.0
+        self._ever_available: set[str] = set()
+        self._next_refresh_s = 0.0
         self.missing: dict[str, str] = {}
         """The sellers that took direct calls earlier in this job but take none now, each with the
         node's explanation."""
-        self.has_able = self.is_listed = False
+        self.has_available = self.is_listed = False
         self.needs = (0, 0)
         """The cores and the bytes of memory that each call needs."""
 
     def drop_all(self) -> None:
         """Stop using the partners until the node lists them again."""
-        self.has_able = False
-        self._due_s = min(self._due_s, time.monotonic() + LOOK_SECONDS / 4)
+        self.has_available = False
+        self._next_refresh_s = min(self._next_refresh_s, time.monotonic() + REFRESH_SECONDS / 4)
         self._dispatcher.tell(SellersListed(()))
 
     @property
-    def has_known(self) -> bool:
+    def has_had_sellers(self) -> bool:
         """Whether any seller has been able to take this job's direct calls."""
-        return bool(self._all)
+        return bool(self._ever_available)
 
-    async def look(self, *, is_due: bool = False) -> None:
+    async def refresh(self, *, is_due: bool = False) -> None:
         """Refresh the list if it is stale or `is_due`, and report the results of checks to the
         node.
 
         Raises Error while the node is unreachable.
         """
-        if not (is_due or time.monotonic() >= self._due_s):
+        if not (is_due or time.monotonic() >= self._next_refresh_s):
             return
         terms = self._market.terms
         with self._dispatcher.changed:
-            check_results = self._records.read_news()
+            check_results = self._records.make_report()
         body = {"capability": self._market.capability, "needs": terms.get("needs"), **check_results}
         try:
             response = await self._caller.ask_json("POST", PATH, body=body)
@@ -68,10 +69,10 @@ class Partners:
         else:
             with self._dispatcher.changed:
                 self._records.update(check_results, response["sellers"])
-            self._take(response, terms.get("avoid", ()))
-        self._due_s = time.monotonic() + LOOK_SECONDS
+            self._apply_listing(response, terms.get("avoid", ()))
+        self._next_refresh_s = time.monotonic() + REFRESH_SECONDS
 
-    def _take(self, response: Any, avoided: Any) -> None:
+    def _apply_listing(self, response: Any, avoided: Any) -> None:
         quotes = [
             Quote(
                 seller["peer"],
@@ -86,13 +87,13 @@ class Partners:
             for seller in response["sellers"]
             if seller["peer"] not in avoided
         ]
-        self._all.update(quote.peer for quote in quotes if quote.slots)
+        self._ever_available.update(quote.peer for quote in quotes if quote.slots)
         self.missing = {
             quote.peer: quote.note
             for quote in quotes
-            if not quote.slots and (quote.peer in self._all or not response["trading"])
+            if not quote.slots and (quote.peer in self._ever_available or not response["trading"])
         }
-        self.has_able = any(quote.slots for quote in quotes)
+        self.has_available = any(quote.slots for quote in quotes)
         self.needs = response["cores"], response["memory_bytes"]
         self.is_listed = True
         self._market.is_trading = response["trading"]

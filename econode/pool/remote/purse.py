@@ -14,7 +14,7 @@ from econode.formats.direct_packs import MICRO
 
 class Purse:
     def __init__(self) -> None:
-        self.spent = self._billed = 0
+        self.spent = self._billed_millionths = 0
         self._reserved: dict[str, int] = {}
         self._lock = threading.Lock()
         self.fee = 0
@@ -37,9 +37,9 @@ class Purse:
     def note_billed(self, millionths: int) -> None:
         """Add the bill of a batch of direct calls. Only the sum is rounded up to whole credits."""
         with self._lock:
-            before = self._billed
-            self._billed = self._billed + millionths
-            self.spent += ceil(self._billed / MICRO) - ceil(before / MICRO)
+            before = self._billed_millionths
+            self._billed_millionths = self._billed_millionths + millionths
+            self.spent += ceil(self._billed_millionths / MICRO) - ceil(before / MICRO)
 
     def note_ended(self, task: str, paid: int | None) -> None:
         """Add a task's cost: `paid`, or all that was reserved for it if `paid` is None.

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from econode.errors import Error, NotRunning
-from econode.pool.remote.line import Ending, Line, Then
+from econode.pool.remote.line import Ending, Line, OnEnding
 
 _CANCELLED = Ending(Error("cancelled", "the pack was cancelled"))
 
@@ -22,7 +22,7 @@ class Request:
     least_ms: int
     terms: bytes
     data: bytes
-    then: Then
+    on_ending: OnEnding
     line: Line | None = None
     number: int = 0
     has_ended: bool = False
@@ -30,7 +30,7 @@ class Request:
 
 
 class Runs:
-    """Calls each request's `then` exactly once. Thread-safe."""
+    """Calls each request's `on_ending` exactly once. Thread-safe."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -113,4 +113,4 @@ class Runs:
             had_ended = request.has_ended
             request.has_ended = True
         if not had_ended:
-            request.then(ending)
+            request.on_ending(ending)

@@ -10,7 +10,7 @@ from typing import cast
 from econode.formats.direct_packs import MICRO
 from econode.pool.calls import Call
 from econode.pool.remote.line import Ending
-from econode.pool.remote.packs import Given, find_awaited
+from econode.pool.remote.packs import CallResponse, find_awaited_file
 from econode.pool.scheduling.actions import SendPack
 from econode.pool.scheduling.events import Failed, PackEnded
 
@@ -28,7 +28,7 @@ class PackProgress:
     billed_s: float = 0.0
     _price: int = 0
     _allowance_s: float = 0.0
-    _answers: list[Given] = field(default_factory=list)
+    _answers: list[CallResponse] = field(default_factory=list)
     _awaited: set[tuple[Call, str]] = field(default_factory=set)
     _began_s: float = field(default_factory=time.monotonic)
 
@@ -40,11 +40,11 @@ class PackProgress:
         self.billed_s += ending.billed_s
         self._price += ending.price
 
-    def advance(self, answers: list[Given]) -> tuple[str, Given] | None:
+    def advance(self, answers: list[CallResponse]) -> tuple[str, CallResponse] | None:
         """If the last call that ran is suspended, make it the first of `calls`, and return the file
         that it waits for and its answer."""
         run_count = len(answers) - answers.count(None)
-        name = find_awaited(answers[run_count - 1])
+        name = find_awaited_file(answers[run_count - 1])
         if (
             not name
             or any(answers[run_count:])
@@ -57,7 +57,7 @@ class PackProgress:
         self._awaited.add((self.calls[0], name))
         return name, answers[run_count - 1]
 
-    def end(self, last_answers: list[Given] | Failed) -> PackEnded:
+    def end(self, last_answers: list[CallResponse] | Failed) -> PackEnded:
         """The event for the whole pack, given the answers to the current request."""
         pack = self.action.pack
         bill = self._price / MICRO, self.billed_s, self._allowance_s

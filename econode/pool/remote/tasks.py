@@ -4,10 +4,10 @@ It handles the calls that are not sent directly (`direct.py`). Each program (a p
 a lane, which takes its calls from the scheduler for a `Feeder` that opens tasks. One
 thread does all of this, and the buyer's own worker processes never wait for that thread.
 
-A task is a unit of work that the network auctions to a seller; it holds one or more calls. A `Way`
-is the capability (kind of task) and the terms with which tasks are opened. `Intake` passes the
-tasks' results on to the calls' futures. A lone seller has no second seller to check it. A shunned
-seller gave a wrong result or withheld its files.
+A task is a unit of work that the network auctions to a seller; it holds one or more calls. A
+`PurchaseMethod` is the capability (kind of task) and the terms with which tasks are opened.
+`Intake` passes the tasks' results on to the calls' futures. A lone seller has no second seller to
+check it. A shunned seller gave a wrong result or withheld its files.
 """
 
 import threading
@@ -22,8 +22,8 @@ from econode.client.caller import Caller
 from econode.errors import Error
 from econode.jobs.driver import WAIT_S
 from econode.jobs.feeder import Feeder, Parcel, is_away
-from econode.jobs.record import Placed, Record
-from econode.jobs.scheduler import Pace, Room, Scheduler
+from econode.jobs.record import InputLocation, JobRecord
+from econode.jobs.scheduler import Capacity, Pace, Scheduler
 from econode.outcomes import OpenTask
 from econode.pool import explaining
 from econode.pool.calls import Call, Program
@@ -31,10 +31,10 @@ from econode.pool.dispatcher import Dispatcher
 from econode.pool.progress import Warner, show_line
 from econode.pool.remote.direct import Direct
 from econode.pool.remote.downloads import AWAY_SECONDS_MAX
-from econode.pool.remote.market import COMMITTEE_AWAY, Market, Way, is_lone
+from econode.pool.remote.market import COMMITTEE_AWAY, Market, PurchaseMethod, is_lone
 from econode.pool.remote.open_tasks import OpenTasks
 from econode.pool.remote.purse import Purse
-from econode.pool.remote.sellers import LOOK_SECONDS, Sellers, is_absence
+from econode.pool.remote.sellers import REFRESH_SECONDS, Sellers, is_absence
 from econode.pool.remote.traffic import Traffic
 from econode.pool.results.intake import Intake
 from econode.pool.scheduling.events import Cause, Returned, TasksRefused, WaitingFailed
@@ -44,8 +44,8 @@ from econode.pool.scheduling.scheduler import TaskAdvice
 
 FIRST_TASKS = 4
 """The number of tasks that are opened before the node has reported the sellers' capacity."""
-_LOOK_SECONDS = 0.25
-_RETURN_SECONDS = 15.0
+_POLL_SECONDS = 0.25
+_SELLER_RETURN_SECONDS = 15.0
 """If no task can be opened and a seller of direct calls has gone missing, the calls wait this long
 for that seller to return.
 
@@ -70,10 +70,10 @@ class _Lane:
         """The calls that were taken from the scheduler, and are in no open task."""
         self.scheduler = Scheduler(Pace())
         self.allowed = 0
-        self.paused_s = 0.0
-        self.refused_s = inf
+        self.paused_until_s = 0.0
+        self.refused_since_s = inf
         self.feeder: Feeder[Any] | None = None
-        self.way: Way | None = None
+        self.method: PurchaseMethod | None = None
         self.order: tuple[str, work.Terms] = "", {}
         """The capability and the terms of the feeder."""
 
@@ -100,7 +100,7 @@ class _Lane:
     @property
     def is_undecided(self) -> bool:
         """Whether the last request got no response. It may have opened tasks, so it is repeated."""
-        return self.feeder is not None and self.feeder.undecided is not None
+        return self.feeder is not None and self.feeder.unanswered_request is not None
 
     def reset(self) -> None:
         """Drop the feeder, and return the calls that are in no open task to the scheduler."""
@@ -114,14 +114,14 @@ class _Lane:
         sample_task = opened.task if capability == self.capability else None
         self.scheduler.note_ended(sample_task, len(opened.inputs), opened.size_bytes)
         if opened.state == "failed" and self.program.runs_here and not self.program.has_worked:
-            self.paused_s = time.monotonic() + REFUSED_SECONDS
+            self.paused_until_s = time.monotonic() + REFUSED_SECONDS
         unfinished = [item for item in unfinished if item.given.needs_run]
         if self.feeder is None:
             for item in unfinished:
                 self._dispatcher.tell(Returned(item.given))
         else:
             self.held.update(dict.fromkeys(item.given for item in unfinished))
-            self.feeder.put_back(unfinished)
+            self.feeder.requeue(unfinished)
 
 
 class Network:
@@ -134,7 +134,7 @@ class Network:
         intake: Intake,
         purse: Purse,
         direct: Direct,
-        record: Record,
+        record: JobRecord,
         count: Callable[[], dict[str, Any]],
         traffic: Traffic | None = None,
     ) -> None:
@@ -144,28 +144,28 @@ class Network:
         self._endings = intake.endings
         self._tasks = OpenTasks(caller, intake, purse)
         self._dispatcher = intake.endings.dispatcher
-        self._supply = direct.supply
+        self._supply = direct.complete_input
         self._warn = Warner()
         self._market = market
         self._sellers = Sellers(market)
-        self._others: tuple[list[str], Sellers | None] = [], None
+        self._other_sellers: tuple[list[str], Sellers | None] = [], None
         """A cache: the sellers that get direct calls or are shunned, and the market without
         them."""
         self._traffic = traffic
         self._record = record
         self._count = count
         self._lanes: dict[Program, _Lane] = {}
-        self._adopted: list[tuple[Call, Placed]] = []
+        self._adopted: list[tuple[Call, InputLocation]] = []
         self._slots = FIRST_TASKS
-        self._away_s = inf
+        self._unreachable_since_s = inf
         self._has_ended = threading.Event()
-        self._leaves_tasks = False
+        self._is_detached = False
         self._waits = ""
 
-    def tell_alone(self, error: Error) -> None:
+    def warn_working_alone(self, error: Error) -> None:
         self._warn(f"this machine works alone for now: {error}", "alone")
 
-    def adopt(self, call: Call, placed: Placed) -> None:
+    def adopt(self, call: Call, placed: InputLocation) -> None:
         """Follow the task that an earlier run of the user's program opened for the call. Called
         from another thread."""
         if self._direct.adopt(call, placed):
@@ -174,13 +174,13 @@ class Network:
             self._adopted.append((call, placed))
             self._dispatcher.changed.notify_all()
 
-    def leave_tasks(self) -> None:
+    def detach(self) -> None:
         """Make `run` end without cancelling the open tasks, so that the next run of the user's
         program can collect them. Called from another thread."""
-        if (self._tasks or self._direct.is_busy) and self._record.shown and not self._leaves_tasks:
-            remedy = f"to stop paying: econode job cancel {self._record.shown['id'][:8]}"
+        if (self._tasks or self._direct.is_busy) and self._record.status and not self._is_detached:
+            remedy = f"to stop paying: econode job cancel {self._record.status['id'][:8]}"
             show_line(f"econode: partners' calls go on for the cache; {remedy}")
-        self._leaves_tasks = True
+        self._is_detached = True
         self._direct.hang_up()
 
     def end(self) -> None:
@@ -192,19 +192,19 @@ class Network:
     async def run(self) -> None:
         """Work until all calls and their tasks have ended."""
         try:
-            while not (self._leaves_tasks or (self._has_ended.is_set() and not self._is_busy())):
+            while not (self._is_detached or (self._has_ended.is_set() and not self._is_busy())):
                 try:
                     await self._step()
                 except Error as error:
                     if self._has_ended.is_set() or not is_away(error):
                         raise
-                    self._note_away(error)
-            if self._away_s == inf:
+                    self._handle_node_unreachable(error)
+            if self._unreachable_since_s == inf:
                 await self._direct.close()
                 self._explain_idleness()
                 await self._record.report(closed=True, **self._count_all())
                 # The node's total also includes the fees of `econode job cancel`.
-                if job := self._record.shown:
+                if job := self._record.status:
                     self._purse.spent = max(self._purse.spent, job["paid"])
         except Exception as error:  # a future that never ends would hang its program
             self._endings.fail_all(error)
@@ -221,7 +221,7 @@ class Network:
         if self._direct.partners.is_listed:
             counts["own_calls"] = scheduler.own_runs
             counts["own_ms"] = int(1_000 * scheduler.own_seconds)
-        if "notes" in (self._record.shown or ()):
+        if "notes" in (self._record.status or ()):
             with self._dispatcher.changed:
                 counts["notes"] = explaining.list_notes(scheduler)
         return counts
@@ -229,8 +229,8 @@ class Network:
     def _explain_idleness(self) -> None:
         with self._dispatcher.changed:
             line = explaining.explain_idleness(self._dispatcher.scheduler)
-        if line and self._record.shown:
-            line += f"; see `econode job show {self._record.shown['id'][:8]}`"
+        if line and self._record.status:
+            line += f"; see `econode job show {self._record.status['id'][:8]}`"
         if line:
             show_line(f"econode: {line}")
 
@@ -242,30 +242,30 @@ class Network:
         with self._dispatcher.changed:
             return self._dispatcher.scheduler.advise_tasks(program)
 
-    def _leave_to_packs(self, program: Program) -> bool:
+    def _fall_back_to_direct(self, program: Program) -> bool:
         """Report that no task can be opened. Returns whether a seller takes the calls directly."""
         self._dispatcher.tell(TasksRefused(program))
         return bool(self._advise(program).serving)
 
     def _is_busy(self) -> bool:
-        self._tasks.leave_adopted()
+        self._tasks.drop_adopted()
         is_undecided = any(lane.is_undecided for lane in self._lanes.values())
         return bool(self._tasks) or is_undecided or self._direct.is_busy
 
-    def _note_away(self, error: Error) -> None:
+    def _handle_node_unreachable(self, error: Error) -> None:
         """Handle an unreachable node. Open tasks go on, and their results are collected later.
 
         After `AWAY_SECONDS_MAX` their calls run on this machine, or fail.
         """
         self._warn(f"partners' results wait until the node responds again: {error}", "away")
-        self._away_s = min(self._away_s, time.monotonic())
-        if time.monotonic() >= self._away_s + AWAY_SECONDS_MAX:
+        self._unreachable_since_s = min(self._unreachable_since_s, time.monotonic())
+        if time.monotonic() >= self._unreachable_since_s + AWAY_SECONDS_MAX:
             self._direct.runs.give_up_unsent()
             for call in self._dispatcher.list_calls(Stage.IN_TASK):
                 self._dispatcher.tell(Returned(call, Cause.FAILED, error))
             for program in self._dispatcher.list_programs():
                 self._fail_waiting(program, error)
-        self._tasks.look_again()
+        self._tasks.poll_all()
 
     async def _step(self) -> None:
         """Do one round: cancel needless work, collect results, and open further tasks. If no task
@@ -279,13 +279,13 @@ class Network:
         if had_ended:
             self._direct.cancel_all()
         else:
-            await self._direct.look(self._report)
+            await self._direct.refresh(self._report)
             await self._report()
         if self._traffic and not had_ended and dispatcher.has_calls:
-            await self._traffic.look()
+            await self._traffic.poll()
         if tasks and not had_ended:
             await self._watch_sellers()
-        if not self._leaves_tasks:
+        if not self._is_detached:
             tasks.cancel_needless()
         await tasks.collect()
         has_opened = False
@@ -293,7 +293,7 @@ class Network:
             if program not in self._lanes:
                 self._lanes[program] = _Lane(dispatcher, program, self._supply)
             has_opened |= await self._feed(self._lanes[program])
-        self._away_s = inf
+        self._unreachable_since_s = inf
         if not has_opened:
             self._wait(had_ended, submissions)
 
@@ -306,13 +306,13 @@ class Network:
         tasks = self._tasks
         direct = self._direct
         if direct.is_connected and not (tasks or self._adopted or had_ended):
-            self._has_ended.wait(_LOOK_SECONDS / 2)  # waking for each call would slow direct calls
+            self._has_ended.wait(_POLL_SECONDS / 2)  # waking for each call would slow direct calls
             return
         with dispatcher.changed:
             is_ending = self._has_ended.is_set() and not (had_ended and (tasks or direct.is_busy))
-            if not (tasks.watcher.has_news or self._adopted or is_ending):
+            if not (tasks.watcher.has_updates or self._adopted or is_ending):
                 dispatcher.changed.wait(
-                    _LOOK_SECONDS if dispatcher.submissions == submissions else _LOOK_SECONDS / 10
+                    _POLL_SECONDS if dispatcher.submissions == submissions else _POLL_SECONDS / 10
                 )
 
     async def _report(self) -> None:
@@ -321,25 +321,25 @@ class Network:
         if not dispatcher.has_calls:
             self._waits = ""
         await record.report(closed=False, waits=self._waits, **self._count_all())
-        if record.shown and record.shown["state"] == "cancelled":
+        if record.status and record.status["state"] == "cancelled":
             self._endings.fail_all(Error("job-cancelled", "the job was cancelled"))
 
     async def _watch_sellers(self) -> None:
-        method = await self._sellers.look(self._list_banned())
+        method = await self._sellers.refresh(self._list_banned())
         if not isinstance(method, Error):
             self._waits = ""
         elif is_absence(method):
-            self._tasks.note_deserted()
+            self._tasks.note_sellers_left()
             for program in (
                 program for program, lane in self._lanes.items() if lane.scheduler.tasks
             ):
-                self._tell_absence(program, method)
+                self._warn_of_absence(program, method)
         if self._tasks.give_up_unchecked(self._sellers.lone_seconds):
             self._warn(
                 "only one seller is left; until another comes, no partner checks its results"
             )
 
-    def _has_room(self, lane: _Lane) -> bool:
+    def _has_capacity(self, lane: _Lane) -> bool:
         """Whether the sellers have capacity for another task of the lane.
 
         A lone seller gets more tasks in advance. It has no other seller's results to check, so it
@@ -347,36 +347,36 @@ class Network:
         """
         scheduler = lane.scheduler
         depth = 1.5 if is_lone(lane.capability) else 1
-        first = FIRST_TASKS if scheduler.like else self._slots
+        first = FIRST_TASKS if scheduler.timing_samples else self._slots
         scheduler.share(Pace(first=first, patience_s=0, depth=depth), self._tasks.count_awaited())
-        return scheduler.find_room() is not None
+        return scheduler.find_capacity() is not None
 
     async def _feed(self, lane: _Lane) -> bool:
         """Open further tasks for the lane's calls. Returns whether there was progress."""
         try:
             is_repeated = lane.is_undecided
-            capacity = Room(1) if is_repeated else await self._prepare(lane)
+            capacity = Capacity(1) if is_repeated else await self._prepare(lane)
             if capacity is None or (feeder := lane.feeder) is None:
                 return False
-            feeder.read_on()
+            feeder.resume_reading()
             try:
                 with self._tasks.watcher.adding():
                     parcels = await feeder.advance(capacity)
-                    self._note_opened(lane, parcels or [], feeder.opened)
+                    self._note_opened(lane, parcels or [], feeder.last_response)
             finally:
-                self._purse.note_fees(feeder.take_charged())
+                self._purse.note_fees(feeder.pop_charged_refusals())
         except Error as error:
             if is_away(error):
                 raise
-            await self._note_refusal(lane, error)
+            await self._handle_refusal(lane, error)
             return False
         if is_repeated:
-            self._tasks.look_again()
+            self._tasks.poll_all()
         if parcels is None:
-            lane.paused_s = time.monotonic() + WAIT_S
+            lane.paused_until_s = time.monotonic() + WAIT_S
         return parcels is not None
 
-    async def _prepare(self, lane: _Lane) -> Room | None:
+    async def _prepare(self, lane: _Lane) -> Capacity | None:
         """Give the lane a feeder, and return how many tasks it may open now, or None if none."""
         program = lane.program
         if not all(call.needs_run for call in lane.held):
@@ -385,17 +385,17 @@ class Network:
         if not advice.is_wanted:
             lane.reset()
             self._waits = ""
-            lane.refused_s = inf
+            lane.refused_since_s = inf
             return None
-        is_due = self._has_room(lane) and time.monotonic() >= lane.paused_s
+        is_due = self._has_capacity(lane) and time.monotonic() >= lane.paused_until_s
         if not (is_due and (lane.held or advice.items)):
             return None
         self._record.order["name"] = self._record.order["name"] or program.name
         await self._record.open()
-        if (method := await self._find_way(lane, advice.serving)) is None:
+        if (method := await self._find_purchase_method(lane, advice.serving)) is None:
             return None
         self._purse.fee = method.fee
-        lane.way = method
+        lane.method = method
         self._waits = ""
         terms = method.terms.copy()
         terms["avoid"] = list(dict.fromkeys([*terms.get("avoid", ()), *sorted(advice.excluded)]))
@@ -406,7 +406,12 @@ class Network:
             lane.order = (method.capability, terms)
             calls = cast(Any, lane)
             lane.feeder = work.make_feeder(
-                self._caller, method.capability, calls, terms, None, self._caller.is_anywhere
+                self._caller,
+                method.capability,
+                calls,
+                terms,
+                None,
+                self._caller.allows_any_committee,
             )
             lane.feeder.join(self._record, lane.scheduler)
         available = self._advise(program).items
@@ -414,45 +419,45 @@ class Network:
         lane.allowed = (available + 1) // 2 if program.runs_here or advice.serving else available
         if advice.tasks_max is not None:
             free = advice.tasks_max - lane.scheduler.tasks
-            return Room(free) if free > 0 else None
-        capacity = await lane.feeder.find_room(available + len(lane.held))
+            return Capacity(free) if free > 0 else None
+        capacity = await lane.feeder.find_capacity(available + len(lane.held))
         self._slots = max(FIRST_TASKS, lane.scheduler.advice.slots or self._slots)
         return capacity
 
-    async def _find_way(self, lane: _Lane, serving: list[str]) -> Way | None:
+    async def _find_purchase_method(self, lane: _Lane, serving: list[str]) -> PurchaseMethod | None:
         """Plan how to buy the lane's calls as tasks. The sellers in `serving` are left out, since
         they get direct calls. If no task can be bought now, pause the lane and return None."""
         banned = self._list_banned()
         method = None
         if not serving:
-            method = await self._sellers.look(banned)
+            method = await self._sellers.refresh(banned)
         else:
             avoided = [*serving, *banned]
-            last_avoided, others = self._others
+            last_avoided, others = self._other_sellers
             if last_avoided != avoided:
                 market = self._market.without(avoided)
                 others = Sellers(market) if market else None
-                self._others = avoided, others
+                self._other_sellers = avoided, others
             if others:
-                method = await others.look(())
-        if isinstance(method, Way):
+                method = await others.refresh(())
+        if isinstance(method, PurchaseMethod):
             return method
         lane.reset()
-        lane.paused_s = time.monotonic() + LOOK_SECONDS
-        if method is not None and not (serving or self._leave_to_packs(lane.program)):
-            if method.type == COMMITTEE_AWAY and self._direct.partners.has_able:
+        lane.paused_until_s = time.monotonic() + REFRESH_SECONDS
+        if method is not None and not (serving or self._fall_back_to_direct(lane.program)):
+            if method.type == COMMITTEE_AWAY and self._direct.partners.has_available:
                 # Refresh first, since the warning names each seller's cause.
-                await self._direct.partners.look(is_due=True)
-            self._note_no_way(lane, method)
+                await self._direct.partners.refresh(is_due=True)
+            self._handle_unbuyable(lane, method)
         return None
 
-    def _note_no_way(self, lane: _Lane, error: Error) -> None:
+    def _handle_unbuyable(self, lane: _Lane, error: Error) -> None:
         if lane.program.runs_here or self._sellers.may_return:
-            self._tell_absence(lane.program, error)
+            self._warn_of_absence(lane.program, error)
         else:
             self._fail_waiting(lane.program, error)
 
-    def _tell_absence(self, program: Program, error: Error) -> None:
+    def _warn_of_absence(self, program: Program, error: Error) -> None:
         awaited = "the committee" if error.type == COMMITTEE_AWAY else "a seller"
         if error.type == COMMITTEE_AWAY and (missing := self._direct.partners.missing):
             sellers = "; ".join(f"seller {peer}: {note}" for peer, note in missing.items())
@@ -460,7 +465,7 @@ class Network:
             awaited = f"{awaited} or a seller"
             error = Error(error.type, detail, remedy=error.remedy)
         if program.runs_here:
-            self.tell_alone(error)
+            self.warn_working_alone(error)
         else:
             self._waits = f"calls wait for {awaited}: {error}"
             self._warn(self._waits, "waiting")
@@ -477,13 +482,13 @@ class Network:
                     self._dispatcher.tell(Returned(call, Cause.FAILED, parcel.fault))
                 elif cache is not None and not (call.run or call.future.checks):
                     # A call that Ctrl-C has just failed counts, too: the next run collects it.
-                    cache.note_placed(call, Placed(parcel.task, number, len(parcel.inputs)))
+                    cache.note_placed(call, InputLocation(parcel.task, number, len(parcel.inputs)))
         on_end = partial(lane.note_ended, lane.capability)
         needs_checker = not is_lone(lane.capability)
         for parcel in opened:
             self._tasks.add(parcel, on_end, needs_checker)
 
-    async def _note_refusal(self, lane: _Lane, error: Error) -> None:
+    async def _handle_refusal(self, lane: _Lane, error: Error) -> None:
         """Handle a refusal to open tasks.
 
         Direct calls or this machine take over if they can; otherwise the program's calls fail.
@@ -492,25 +497,27 @@ class Network:
             self._endings.fail_all(error)
             return
         lane.reset()
-        self._sellers.forget()
-        if self._leave_to_packs(lane.program):
-            lane.paused_s = time.monotonic() + REFUSED_SECONDS
+        self._sellers.invalidate()
+        if self._fall_back_to_direct(lane.program):
+            lane.paused_until_s = time.monotonic() + REFUSED_SECONDS
             return
         now_s = time.monotonic()
-        lane.refused_s = min(lane.refused_s, now_s)
+        lane.refused_since_s = min(lane.refused_since_s, now_s)
         partners = self._direct.partners
         # A node that has just started lists no sellers yet, not even as missing.
-        is_awaited = partners.missing or (partners.has_known and error.type == "duration-too-short")
-        if is_awaited and now_s < lane.refused_s + _RETURN_SECONDS:
-            lane.paused_s = now_s + LOOK_SECONDS
+        is_awaited = partners.missing or (
+            partners.has_had_sellers and error.type == "duration-too-short"
+        )
+        if is_awaited and now_s < lane.refused_since_s + _SELLER_RETURN_SECONDS:
+            lane.paused_until_s = now_s + REFRESH_SECONDS
             return
         may_be_absent = is_absence(error) or error.type == "files-not-held"
-        if may_be_absent and await self._sellers.look(self._list_banned()) != lane.way:
+        if may_be_absent and await self._sellers.refresh(self._list_banned()) != lane.method:
             return
         self._fail_waiting(lane.program, error)
         if lane.program.runs_here:
-            lane.paused_s = time.monotonic() + REFUSED_SECONDS
-            self.tell_alone(error)
+            lane.paused_until_s = time.monotonic() + REFUSED_SECONDS
+            self.warn_working_alone(error)
 
     def _fail_waiting(self, program: Program, error: Error) -> None:
         self._dispatcher.tell(WaitingFailed(program, error))

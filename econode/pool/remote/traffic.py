@@ -4,35 +4,35 @@ import time
 
 from econode.client.caller import Caller
 
-_LOOK_SECONDS = 1.0
+_POLL_SECONDS = 1.0
 _MEGABYTE = 1_000_000
 
 
 class Traffic:
-    """Counts all bytes of files that the node sends and receives, from the first `look` on.
+    """Counts all bytes of files that the node sends and receives, from the first `poll` on.
 
     The bar cannot show how many bytes remain, since sellers also fetch files from each other.
     """
 
     def __init__(self, caller: Caller) -> None:
         self._caller = caller
-        self._looked_s = -_LOOK_SECONDS
-        self._last: dict[str, int] = {}
+        self._polled_s = -_POLL_SECONDS
+        self._last_counts: dict[str, int] = {}
         self._sums = {"sent": 0, "received": 0}
         self.parts: list[str] = []
 
-    async def look(self) -> None:
+    async def poll(self) -> None:
         """Poll the node, and update `parts`, the texts for the progress bar. Raises Error."""
-        if (seconds := time.monotonic() - self._looked_s) < _LOOK_SECONDS:
+        if (seconds := time.monotonic() - self._polled_s) < _POLL_SECONDS:
             return
-        self._looked_s = time.monotonic()
+        self._polled_s = time.monotonic()
         parts = []
         response = await self._caller.ask_json("GET", "/v1/files", {"limit": 1})
         for direction in self._sums:
             # Older nodes lack a counter; a restart resets both.
             count = response.get(f"{direction}_bytes", 0)
-            new_bytes = max(0, count - self._last.get(direction, count))
-            self._last[direction] = count
+            new_bytes = max(0, count - self._last_counts.get(direction, count))
+            self._last_counts[direction] = count
             self._sums[direction] += new_bytes
             if self._sums[direction] >= _MEGABYTE:
                 rate = f" at {new_bytes / seconds / _MEGABYTE:.1f} MB/s" if new_bytes else ""

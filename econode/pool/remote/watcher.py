@@ -28,55 +28,57 @@ class Watcher:
     def __init__(self, caller: Caller, changed: threading.Condition) -> None:
         self._caller = caller
         self._changed = changed
-        self._adding = threading.RLock()
+        self._lock = threading.RLock()
         self._followers: dict[str, Follower] = {}
-        self._news: set[str] = set()
+        self._updated: set[str] = set()
         self._polled: set[str] = set()
-        self._poll_s = 0.0
+        self._next_poll_s = 0.0
 
     @property
-    def has_news(self) -> bool:
-        return bool(self._news)
+    def has_updates(self) -> bool:
+        return bool(self._updated)
 
     @contextmanager
     def adding(self) -> Iterator[None]:
         """Hold events back during the block, so that a task which is opened and added within it
         cannot end unnoticed."""
-        with self._adding:
+        with self._lock:
             yield
 
     def add(self, task: str, position: int, committee: str = "") -> None:
         """Watch a task, by reading the committee's log from `position` on."""
-        with self._adding:
+        with self._lock:
             if is_new := committee not in self._followers:
                 caller = self._caller.at(committee) if committee else self._caller
-                self._followers[committee] = Follower(caller, lambda _: self._pass(committee))
+                self._followers[committee] = Follower(
+                    caller, lambda _: self._stop_if_idle(committee)
+                )
             self._followers[committee].add(OpenTask(task), position)
             if is_new:
                 threading.Thread(target=finish, args=[self._run(committee)], daemon=True).start()
 
     def poll(self, task: str) -> None:
-        """Have `take_news` return the task every few seconds, with or without an event."""
-        with self._adding:
+        """Have `pop_updated` return the task every few seconds, with or without an event."""
+        with self._lock:
             self._polled.add(task)
 
     def drop(self, task: str) -> None:
-        with self._adding:
+        with self._lock:
             self._polled.discard(task)
             for follower in self._followers.values():
                 follower.tasks.pop(task, None)
 
-    def take_news(self) -> set[str]:
+    def pop_updated(self) -> set[str]:
         with self._changed:
-            updated = self._news
-            self._news = set()
-        if time.monotonic() >= self._poll_s:
-            self._poll_s = time.monotonic() + _POLL_SECONDS
+            updated = self._updated
+            self._updated = set()
+        if time.monotonic() >= self._next_poll_s:
+            self._next_poll_s = time.monotonic() + _POLL_SECONDS
             updated |= self._polled
         return updated
 
-    def _pass(self, committee: str) -> None:
-        with self._adding:
+    def _stop_if_idle(self, committee: str) -> None:
+        with self._lock:
             if not self._followers[committee].tasks:
                 del self._followers[committee]
                 raise _Idle
@@ -87,11 +89,11 @@ class Watcher:
                 while True:
                     task = (await follower.next()).task
                     with self._changed:
-                        self._news.add(task)
+                        self._updated.add(task)
                         self._changed.notify_all()
-                    self._pass(committee)
+                    self._stop_if_idle(committee)
             except _Idle:
                 return
             except Exception:  # whatever ends the stream, its tasks are polled instead
-                with self._adding:
+                with self._lock:
                     self._polled.update(self._followers.pop(committee).tasks)

@@ -17,10 +17,10 @@ from typing import IO, Any, NamedTuple
 MEMBERS_MAX = 10_000
 HEADER_BYTES_MAX = 8_192
 _BLOCK_BYTES = 1 << 20
-_TAR_MARK_OFFSET = 257
-_RUNNING_BITS = 0o6100
+_TAR_MAGIC_OFFSET = 257
+_EXECUTE_BITS = 0o6100
 """The bits of a mode that let a file run. The others depend on a machine's umask."""
-_STREAMS: dict[bytes, Callable[[IO[bytes]], Any]] = {
+_DECOMPRESSORS: dict[bytes, Callable[[IO[bytes]], Any]] = {
     b"\x1f\x8b": gzip.open,
     b"BZh": bz2.open,
     b"\xfd7zXZ\0": lzma.open,
@@ -77,11 +77,11 @@ def _read_entries(file: IO[bytes]) -> _Entries:
     file.seek(0)
     if head.startswith(b"PK\x03\x04"):
         return _read_zip(file)
-    if head.startswith(b"ustar", _TAR_MARK_OFFSET):
+    if head.startswith(b"ustar", _TAR_MAGIC_OFFSET):
         return _read_tar(file)
     return (
         (magic.hex(), decompress(file))
-        for magic, decompress in _STREAMS.items()
+        for magic, decompress in _DECOMPRESSORS.items()
         if head.startswith(magic)
     )
 
@@ -94,13 +94,13 @@ def _read_zip(file: IO[bytes]) -> _Entries:
                 raise ValueError(f"expected deflate, got the method {entry.compress_type}")
             mode = entry.external_attr >> 16
             file_type = mode >> 12
-            title = ("zip", entry.filename, file_type, mode & _RUNNING_BITS)
+            title = ("zip", entry.filename, file_type, mode & _EXECUTE_BITS)
             yield repr(title), archive.open(entry)
 
 
 def _read_tar(file: IO[bytes]) -> _Entries:
     with tarfile.open(fileobj=file, mode="r:", tarinfo=_TarHeader) as archive:
         for entry in archive:
-            title = ("tar", entry.name, entry.type, entry.linkname, entry.mode & _RUNNING_BITS)
+            title = ("tar", entry.name, entry.type, entry.linkname, entry.mode & _EXECUTE_BITS)
             stream = archive.extractfile(entry) if entry.isreg() else None
             yield repr(title), stream or io.BytesIO()

@@ -32,10 +32,10 @@ Content = bytes | Path | None
 
 _DEPTH_MAX = 32
 _PATH_CHARS_MAX = 512
-_TOO_MUCH = "writes more files than can travel with one call"
+_TOO_MANY_FILES = "writes more files than can travel with one call"
 _CHANGED = "has also changed on this machine"
 _MIGHT_RUN = "a program might run as code, so only a trusted partner may change it"
-_NO_LINKS = (errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS)
+_NO_HARD_LINK_ERRNOS = (errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS)
 
 
 def list_written(outcome: Outcome, notes: Notes) -> dict[str, Content]:
@@ -51,7 +51,7 @@ def find_outdated(call: Call, notes: Notes) -> str:
     return next((name for name in listed if _has_changed(call, name)), "")
 
 
-def is_there(path: Path, content: Content) -> bool:
+def has_content(path: Path, content: Content) -> bool:
     """Whether the file at `path` exists and holds `content`."""
     if content is None or not os.path.isfile(path):
         return False
@@ -80,22 +80,22 @@ class Arrivals:
         self._rules = rules
         self._warn = Warner()
         self._keeps_returned = keeps_returned
-        self._is_open = is_open
+        self._allows_writes = is_open
         self._returned: set[Path] = set()
-        self._replaced = ReplacedFiles()
+        self._backups = ReplacedFiles()
 
     def find_refusal(self, call: Call, outcome: Outcome, notes: Notes, is_trusted: bool) -> str:
         """Return why one of a call's changes cannot be applied to the folder; empty if all can."""
         for name, content in list_written(outcome, notes).items():
             if content is None:
-                return _TOO_MUCH
+                return _TOO_MANY_FILES
             goes_to_results = self._keeps_returned and isinstance(content, Path)
             if not goes_to_results and (
-                reason := self._refuse(call, notes, name, content, is_trusted)
+                reason := self._find_write_refusal(call, notes, name, content, is_trusted)
             ):
                 return f"writes {name[:200]!r}, which {reason}"
         for name in notes.removed:
-            if reason := self._refuse_removal(call, name, is_trusted):
+            if reason := self._find_removal_refusal(call, name, is_trusted):
                 return f"deletes {name[:200]!r}, which {reason}"
         return ""
 
@@ -107,7 +107,7 @@ class Arrivals:
         written = list_written(outcome, notes)
         transferred = {name: content for name, content in written.items() if content is not None}
         if len(transferred) < len(written):
-            failure = FunctionFailed(f"{call.program.name} {_TOO_MUCH}, so none was saved")
+            failure = FunctionFailed(f"{call.program.name} {_TOO_MANY_FILES}, so none was saved")
             failure.remedy = "write fewer files in each call, or leave out `local=0`"
             raise failure
         results_folder = self._results / os.urandom(6).hex()
@@ -136,7 +136,7 @@ class Arrivals:
             for name, is_absolute in notes.attached
         ]
 
-    def note_own(self, call: Call, outcome: Outcome, notes: Notes) -> list[Path]:
+    def collect_local(self, call: Call, outcome: Outcome, notes: Notes) -> list[Path]:
         """Return the paths of the files that a call's result names, for a call that ran on the own
         machine and so wrote them in place. Warns if several calls return the same file."""
         for path in self._returned.intersection(outcome.files):
@@ -162,14 +162,14 @@ class Arrivals:
         fails, and an empty string on success."""
         path = Path(call.context.folder, name)
         exists = os.path.lexists(path)
-        if reason := self._refuse(call, notes, name, content, is_trusted):
+        if reason := self._find_write_refusal(call, notes, name, content, is_trusted):
             return reason
         try:
             if name.endswith("/"):
                 path.mkdir(parents=True, exist_ok=True)
-            elif not is_there(path, content):
+            elif not has_content(path, content):
                 if exists:
-                    self._replaced.keep(path)
+                    self._backups.back_up(path)
                 _write(path, content, replaces=exists)
         except OSError as error:  # another call created the file first, or the folder is read-only
             return f"cannot be written here ({error.strerror or error})"
@@ -178,34 +178,34 @@ class Arrivals:
     def _remove(self, call: Call, name: str, is_trusted: bool) -> str:
         """Delete a file or an empty folder. Returns as `_place` does."""
         path = Path(call.context.folder, name)
-        if reason := self._refuse_removal(call, name, is_trusted):
+        if reason := self._find_removal_refusal(call, name, is_trusted):
             return reason
         try:
             if name.endswith("/"):
                 path.rmdir()
             else:
-                self._replaced.keep(path)
+                self._backups.back_up(path)
                 path.unlink()
         except OSError as error:
             return f"cannot be deleted here ({error.strerror or error})"
         return ""
 
-    def _refuse(
+    def _find_write_refusal(
         self, call: Call, notes: Notes, name: str, content: bytes | Path, is_trusted: bool
     ) -> str:
-        if reason := self._refuse_path(call, name):
+        if reason := self._find_path_refusal(call, name):
             return reason
         path = Path(call.context.folder, name)
         is_folder = name.endswith("/")
         # The partner may have appended to a file that it lacked, and so has only a part of it.
         is_partial = (failures.UPDATE, name) in notes.failures or (READ, name) in notes.read
-        is_present = os.path.isdir(path) if is_folder else is_there(path, content)
+        is_present = os.path.isdir(path) if is_folder else has_content(path, content)
         if is_present:
             # Two calls that each add one to a counter in a file deliver equal files.
             is_stale = name in call.reads.sent and _has_changed(call, name)
             return _CHANGED if is_stale else ""
         if os.path.lexists(path):
-            if reason := self._refuse_change(call, name, "replace", is_trusted):
+            if reason := self._find_change_refusal(call, name, "replace", is_trusted):
                 return reason
             if is_partial or not (notes.watched or name in call.reads.sent):
                 return "a partner may not replace without having seen it (see `files`)"
@@ -220,14 +220,14 @@ class Arrivals:
             return "is not a known kind of data there (`outputs` names folders for such files)"
         return ""
 
-    def _refuse_removal(self, call: Call, name: str, is_trusted: bool) -> str:
+    def _find_removal_refusal(self, call: Call, name: str, is_trusted: bool) -> str:
         if name.removesuffix("/") not in call.reads.listing:
             return "was not offered"
-        return self._refuse_path(call, name) or self._refuse_change(
+        return self._find_path_refusal(call, name) or self._find_change_refusal(
             call, name, "delete", is_trusted
         )
 
-    def _refuse_change(self, call: Call, name: str, verb: str, is_trusted: bool) -> str:
+    def _find_change_refusal(self, call: Call, name: str, verb: str, is_trusted: bool) -> str:
         """Return why an existing file may not be replaced or deleted; empty if it may."""
         path = Path(call.context.folder, name)
         is_folder = name.endswith("/")
@@ -245,13 +245,13 @@ class Arrivals:
         kind = classify(call.context.folder, Path(name), None if is_folder else path)
         return _MIGHT_RUN if kind is FileKind.CODE else ""
 
-    def _refuse_path(self, call: Call, name: str) -> str:
+    def _find_path_refusal(self, call: Call, name: str) -> str:
         """Return why no partner may change anything at this path; empty if one may."""
         try:
             path = Path(call.context.folder, _check_path(name))
         except InvalidFileList:
             return "is no path within the folder"
-        if not self._is_open:
+        if not self._allows_writes:
             return "was not asked for"
         real = Path(os.path.realpath(path.parent), path.name)
         allowed = (call.context.folder, *self._rules.roots, *self._rules.outputs)
@@ -267,7 +267,7 @@ def _has_changed(call: Call, name: str) -> bool:
     path = os.path.join(call.context.folder, name)
     if name in call.reads.listing:
         return read_entry(path) != call.reads.listing[name]
-    return not call.reads.is_older(path)
+    return not call.reads.predates_submission(path)
 
 
 def _check_path(name: str) -> Path:
@@ -300,7 +300,7 @@ def _write(path: Path, content: bytes | Path, *, replaces: bool = False) -> Path
         try:
             os.link(temporary, path)
         except OSError as error:
-            if error.errno not in _NO_LINKS:
+            if error.errno not in _NO_HARD_LINK_ERRNOS:
                 raise
             path.touch(exist_ok=False)  # this file system has no links: claim the name first
             temporary.replace(path)

@@ -17,13 +17,13 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from econode.errors import Error
-from econode.jobs.record import Placed
+from econode.jobs.record import InputLocation
 from econode.pool.calls import OWN, Call, Outcome
 from econode.pool.progress import warn
 from econode.pool.scheduling.model import BY_BUYER, UNCHECKED
 
 UNUSED_SECONDS_MAX = 30 * 86_400
-STRENGTHS = {"none": 1, "spot": 2, BY_BUYER: 2, "all": 3, OWN: 4}
+CHECK_RANKS = {"none": 1, "spot": 2, BY_BUYER: 2, "all": 3, OWN: 4}
 """The rank of each kind of check, from no check at all to a run on this machine (`OWN`).
 
 A result is reused only if its checks rank at least as high as the requested ones.
@@ -60,75 +60,77 @@ class Cache:
             )
             self._db.executescript(_SCHEMA)
             oldest_s = time.time() - UNUSED_SECONDS_MAX
-            for (key,) in self._ask(
+            for (key,) in self._execute(
                 "SELECT key FROM calls WHERE used_s < ? AND files != '[]'", oldest_s
             ):
                 shutil.rmtree(folder / key.hex(), ignore_errors=True)
-            self._ask("DELETE FROM calls WHERE used_s < ?", oldest_s)
+            self._execute("DELETE FROM calls WHERE used_s < ?", oldest_s)
         except (OSError, sqlite3.Error) as error:
             detail = f"the cache of results cannot be opened: {error}"
             raise Error("cache-unusable", detail, str(folder), "delete the folder") from None
 
-    def find(self, call: Call) -> Outcome | Placed | None:
+    def find(self, call: Call) -> Outcome | InputLocation | None:
         """Return the call's cached outcome, or else the task that was opened for it, or None.
 
         The outcome's paths point into the cache's folder.
         """
         key = call.key
         columns = "checks, tolerance, task, number, count, executor, files, body"
-        rows = self._ask(f"SELECT {columns} FROM calls WHERE key = ?", key)
+        rows = self._execute(f"SELECT {columns} FROM calls WHERE key = ?", key)
         for checks, tolerance, task, number, count, executor, names, body in rows:
-            is_weaker = STRENGTHS.get(checks, 0) < STRENGTHS[self._checks]
+            is_weaker = CHECK_RANKS.get(checks, 0) < CHECK_RANKS[self._checks]
             if is_weaker or (checks != OWN and tolerance > self._tolerance):
                 return None
             if executor in self._avoid:
                 return None
             if body is None:
-                return Placed(task, number, count)
+                return InputLocation(task, number, count)
             files = [self._locate(key, index, name) for index, name in enumerate(json.loads(names))]
             if all(path.is_file() for path in files):
-                with self._writing():
-                    self._ask("UPDATE calls SET used_s = ? WHERE key = ?", int(time.time()), key)
+                with self._warning_on_failure():
+                    self._execute(
+                        "UPDATE calls SET used_s = ? WHERE key = ?", int(time.time()), key
+                    )
                 return Outcome(body, files, checks, task, executor or "")
         return None
 
-    def note_placed(self, call: Call, placed: Placed) -> None:
+    def note_placed(self, call: Call, placed: InputLocation) -> None:
         """Record the task that was opened for the call, in case this program ends first."""
-        with self._writing():
-            self._write(call, self._checks, placed, (None, None, None))
+        with self._warning_on_failure():
+            self._write_row(call, self._checks, placed, (None, None, None))
 
-    def keep(self, call: Call, outcome: Outcome) -> None:
+    def store(self, call: Call, outcome: Outcome) -> None:
         """Record a call's outcome, with copies of its files."""
         names = json.dumps([path.name for path in outcome.files])
         checks = outcome.checks if outcome.checks in (OWN, BY_BUYER, UNCHECKED) else self._checks
         result = outcome.executor, names, outcome.body
-        with self._writing():
+        with self._warning_on_failure():
             if outcome.files:  # first drop the old row, which must not point to half-written copies
-                self._ask("DELETE FROM calls WHERE key = ? AND body NOT NULL", call.key)
+                self._execute("DELETE FROM calls WHERE key = ? AND body NOT NULL", call.key)
             for number, path in enumerate(outcome.files):
                 copy = self._locate(call.key, number, path.name)
                 copy.parent.mkdir(parents=True, exist_ok=True)
                 shutil.copyfile(path, copy)
-            self._write(call, checks, Placed(outcome.task, 0, 0), result)
+            self._write_row(call, checks, InputLocation(outcome.task, 0, 0), result)
 
     def forget(self, call: Call) -> None:
         """Delete a call's cached result, task and files."""
-        with self._writing():
-            self._ask("DELETE FROM calls WHERE key = ?", call.key)
+        with self._warning_on_failure():
+            self._execute("DELETE FROM calls WHERE key = ?", call.key)
             shutil.rmtree(self._folder / call.key.hex(), ignore_errors=True)
 
     def forget_worker(self, executor: str) -> None:
         """Stop using a seller's cached results that had only spot checks, or none."""
         query = "UPDATE calls SET checks = '' WHERE executor = ? AND checks IN (?, ?, ?)"
-        with self._writing():
-            self._ask(query, executor, "spot", BY_BUYER, UNCHECKED)
+        with self._warning_on_failure():
+            self._execute(query, executor, "spot", BY_BUYER, UNCHECKED)
 
     def close(self) -> None:
         with self._lock:
             self._db.close()
 
     @contextmanager
-    def _writing(self) -> Iterator[None]:
+    def _warning_on_failure(self) -> Iterator[None]:
         try:
             yield
         except (OSError, sqlite3.Error) as error:
@@ -137,13 +139,15 @@ class Cache:
                 warning = f"the cache in {self._folder} cannot be written: {error}"
                 warn(f"{warning}; a further run may pay again")
 
-    def _write(self, call: Call, checks: str, placed: Placed, result: tuple[object, ...]) -> None:
+    def _write_row(
+        self, call: Call, checks: str, placed: InputLocation, result: tuple[object, ...]
+    ) -> None:
         row = (call.key, checks, self._tolerance, int(time.time()), *placed, *result)
-        self._ask("INSERT OR REPLACE INTO calls VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", *row)
+        self._execute("INSERT OR REPLACE INTO calls VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", *row)
 
     def _locate(self, key: bytes, number: int, name: str) -> Path:
         return self._folder / key.hex() / str(number) / name
 
-    def _ask(self, query: str, *parameters: object) -> list[sqlite3.Row]:
+    def _execute(self, query: str, *parameters: object) -> list[sqlite3.Row]:
         with self._lock:
             return self._db.execute(query, parameters).fetchall()

@@ -22,12 +22,12 @@ from econode.pool.scheduling.events import Verdict
 from econode.pool.scheduling.model import Run, Workload
 from econode.runtime.job import HOLDS_OWN_PATHS
 
-_OTHER_KERNELS = 1e-5
+_SANDBOX_TOLERANCE = 1e-5
 """The tolerance for comparing floats from the local process pool with floats from a sandbox. The
 two may use different numeric routines."""
-_OTHER_FILES = "their files differ"
-_OTHER_RETURNED = "the returned files differ"
-_WRITES_OTHERS = "writes other files on a partner than on this machine"
+_FILES_DIFFER = "their files differ"
+_RETURNED_FILES_DIFFER = "the returned files differ"
+_WRITES_OTHER_FILES = "writes other files on a partner than on this machine"
 _REMEDY = (
     "if the result depends on the machine, wrap that part in econode.Unchecked, or use"
     ' Executor(checks="none")'
@@ -60,7 +60,7 @@ class Comparer:
             return Verdict.DOUBTFUL
         try:
             if is_studied:
-                self._conclude(call, own, imitated, theirs)
+                self._handle_unexplained(call, own, imitated, theirs)
         finally:
             for run in imitations:
                 self._endings.discard(run.outcome.files if isinstance(run.outcome, Outcome) else ())
@@ -72,17 +72,17 @@ class Comparer:
             return Verdict.NEEDS_RUN
         if not _compare(call, own, theirs, self._tolerance):
             return Verdict.PASSED
-        exceeds_tolerance = _compare(call, own, theirs, _OTHER_KERNELS)
+        exceeds_tolerance = _compare(call, own, theirs, _SANDBOX_TOLERANCE)
         return Verdict.DOUBTFUL if exceeds_tolerance else Verdict.NEEDS_RUN
 
     def _differs(self, call: Call, own: Outcome | None, imitated: Outcome, theirs: Outcome) -> bool:
         if self._compare_returned(call, imitated, theirs):
             return True
         if own is not None:
-            return bool(_compare(call, own, theirs, _OTHER_KERNELS))
+            return bool(_compare(call, own, theirs, _SANDBOX_TOLERANCE))
         if call.program in self._warned_of_files:
             return False
-        files = _list_in_place(call, imitated, theirs) | list_files(call, imitated)
+        files = _list_written_in_place(call, imitated, theirs) | list_files(call, imitated)
         return bool(compare_files(call.program, files, list_files(call, theirs)))
 
     def _compare_returned(self, call: Call, imitated: Outcome, theirs: Outcome) -> str:
@@ -92,42 +92,48 @@ class Comparer:
         notes = read_result(call, imitated).notes
         their_notes = read_result(call, theirs).notes
         if len(imitated.files) != len(theirs.files):
-            return _OTHER_RETURNED
+            return _RETURNED_FILES_DIFFER
         files = list_files(call, imitated)
         for (name, _), path in zip(notes.attached, theirs.files, strict=True):
             if compare_files(call.program, files, files | {name: path}):
-                return _OTHER_RETURNED
-        if len(notes.left) + len(_list_in_place(call, imitated, theirs)) != len(their_notes.left):
+                return _RETURNED_FILES_DIFFER
+        if len(notes.left) + len(_list_written_in_place(call, imitated, theirs)) != len(
+            their_notes.left
+        ):
             return f"{len(their_notes.left)} written files against {len(notes.left)}"
         return ""
 
-    def _conclude(
+    def _handle_unexplained(
         self, call: Call, own: Outcome | None, imitated: Outcome, theirs: Outcome
     ) -> None:
         """Act on the differences that a study has not explained."""
         program = call.program
         if program.keeps_history:
-            self._review.tie(program, "gives results that depend on its process's earlier calls")
+            self._review.mark_machine_dependent(
+                program, "gives results that depend on its process's earlier calls"
+            )
             return
         if own is not None and HOLDS_OWN_PATHS in read_result(call, imitated).notes.read:
-            if mismatch := _compare(call, own, theirs, _OTHER_KERNELS):
-                self._review.tie(program, f"gives another result on a partner ({mismatch})")
+            if mismatch := _compare(call, own, theirs, _SANDBOX_TOLERANCE):
+                self._review.mark_machine_dependent(
+                    program, f"gives another result on a partner ({mismatch})"
+                )
             return
         if difference := self._compare_returned(call, imitated, theirs):
-            raise self._explain(call, theirs, difference)
+            raise self._make_mismatch_error(call, theirs, difference)
         if own is None and self._differs(call, None, imitated, theirs):
             self._warned_of_files.add(program)
-            self._endings.dispatcher.warn(f"{program.name} {_WRITES_OTHERS}")
-        if own is not None and (mismatch := _compare(call, own, theirs, _OTHER_KERNELS)):
+            self._endings.dispatcher.warn(f"{program.name} {_WRITES_OTHER_FILES}")
+        if own is not None and (mismatch := _compare(call, own, theirs, _SANDBOX_TOLERANCE)):
             reason = (
                 f"gives another result in this program's processes than in new ones ({mismatch});"
                 " set up its state in an `initializer`"
             )
-            if mismatch == _OTHER_FILES:
-                reason = _WRITES_OTHERS
-            self._review.tie(program, reason)
+            if mismatch == _FILES_DIFFER:
+                reason = _WRITES_OTHER_FILES
+            self._review.mark_machine_dependent(program, reason)
 
-    def _explain(self, call: Call, theirs: Outcome, difference: str) -> NotReproducible:
+    def _make_mismatch_error(self, call: Call, theirs: Outcome, difference: str) -> NotReproducible:
         program = call.program
         reason = f"gives another result on worker {theirs.executor} than on this machine"
         reason += f" ({difference})"
@@ -141,13 +147,13 @@ class Comparer:
         return error
 
 
-def _list_in_place(call: Call, imitated: Outcome, theirs: Outcome) -> dict[str, Blob]:
+def _list_written_in_place(call: Call, imitated: Outcome, theirs: Outcome) -> dict[str, Blob]:
     """The seller's files that an imitation seems to have written into the program's own folder, as
     compiled code does by an absolute path."""
     files: dict[str, Blob] = {}
     for name in list_files(call, theirs).keys() - list_files(call, imitated).keys():
         with suppress(InvalidFileList, OSError):
-            if not call.reads.is_older(path := _locate(call.context.folder, name)):
+            if not call.reads.predates_submission(path := _locate(call.context.folder, name)):
                 files[name] = path
     return files
 
@@ -166,7 +172,7 @@ def compare_deliveries(
 ) -> str:
     """Describe how two sellers' results differ. Returns an empty string if they agree."""
     if first.files != second.files:
-        return _OTHER_RETURNED
+        return _RETURNED_FILES_DIFFER
     if first.body == second.body:
         return ""
     return compare_values(function, first.body, second.body, tolerance)
@@ -182,9 +188,9 @@ def _compare(call: Call, own: Outcome, theirs: Outcome, tolerance: float) -> str
     seen = {*own_notes.wrote, *dict(own_notes.attached)}
     has_unseen = any(name not in seen and not name.endswith("/") for name in written)
     if own_notes.wrote_unseen and not (their_notes.watched or has_unseen):
-        return _OTHER_FILES
+        return _FILES_DIFFER
     if not written.keys() >= set(own_notes.wrote):
-        return _OTHER_FILES
+        return _FILES_DIFFER
     # The program has had this machine's result meanwhile, and may have consumed its files.
     folder = call.context.folder
     consumed = {name for name in seen if _has_changed(os.path.join(folder, name), own.ended_ns)}
@@ -194,10 +200,10 @@ def _compare(call: Call, own: Outcome, theirs: Outcome, tolerance: float) -> str
             name: _locate(folder, name) for name in files.keys() - consumed
         }
         if compare_files(call.program, files | remaining, files):
-            return _OTHER_FILES
+            return _FILES_DIFFER
         return ""
     except (InvalidFileList, OSError):
-        return _OTHER_FILES
+        return _FILES_DIFFER
 
 
 def _locate(folder: str, name: str) -> Path:

@@ -44,7 +44,7 @@ class RemoteTraceback(Exception):
     """The traceback of an exception that a function raised in another process."""
 
 
-class _Text(str):
+class _UnquotedText(str):
     """A string whose `repr` adds no quotes, since KeyError's message is quoted already."""
 
     __slots__ = ()
@@ -69,7 +69,7 @@ class Reply(NamedTuple):
     is_imitated: bool = False
     """Whether `error` is a substitute, because the original class or attributes were lost."""
 
-    def tell_error(self) -> str:
+    def describe_error(self) -> str:
         """The exception's class and message."""
         name = self.raised or type(self.error).__name__
         return clean(f"{name}: {str(self.error).removeprefix(f'{name}: ')}"[:200])
@@ -90,7 +90,7 @@ def _read_result(call: Call, outcome: Outcome, is_trusted: bool) -> Reply:
     except ImportError as error:
         return Reply(None, error)
     except values.InvalidValue as error:
-        return _refuse(outcome, str(error))
+        return _make_unreadable_reply(outcome, str(error))
     match result if type(result) is tuple else ():
         case (str(kind), value, *raw_notes) if kind == RETURNED:
             return Reply(value, None, read_notes(*raw_notes[:1]))
@@ -107,7 +107,7 @@ def _read_result(call: Call, outcome: Outcome, is_trusted: bool) -> Reply:
         case (str(kind), str(), str(), str(), str(), *raw_notes) if kind == RAISED:
             name, base, message, lines = (clean(text[:TEXT_CHARS_MAX]) for text in result[1:5])
             notes = read_notes(*raw_notes[:1])
-            raised: BaseException | None = _restore(call, name, message, *notes.error)
+            raised: BaseException | None = _restore_exception(call, name, message, *notes.error)
             if is_trusted and outcome.checks == OWN and notes.raised:
                 with suppress(Exception):  # many exceptions' constructors do not fit their pickles
                     unpickled = _unpickle(call, outcome, notes.raised)
@@ -116,10 +116,10 @@ def _read_result(call: Call, outcome: Outcome, is_trusted: bool) -> Reply:
                     )
                     raised = unpickled if is_intact else raised
             is_imitated = raised is None
-            raised = _imitate(name, base, message) if raised is None else raised
-            raised = _trace(raised, lines, call.program.sources, outcome)
+            raised = _make_substitute_exception(name, base, message) if raised is None else raised
+            raised = _attach_traceback(raised, lines, call.program.sources, outcome)
             return Reply(None, raised, notes, raised=name, is_imitated=is_imitated)
-    return _refuse(outcome, "expected a returned value or an exception")
+    return _make_unreadable_reply(outcome, "expected a returned value or an exception")
 
 
 def _unpickle(call: Call, outcome: Outcome, data: bytes) -> Any:
@@ -132,7 +132,7 @@ def _unpickle(call: Call, outcome: Outcome, data: bytes) -> Any:
     return Unpickler(io.BytesIO(data)).load()
 
 
-def _locate(outcome: Outcome) -> str:
+def _describe_origin(outcome: Outcome) -> str:
     if task := outcome.task:
         return f"in task {task[:16]}{task[64:]}"
     if outcome.executor:
@@ -140,12 +140,14 @@ def _locate(outcome: Outcome) -> str:
     return "on this machine"
 
 
-def _refuse(outcome: Outcome, reason: str) -> Reply:
-    error = FunctionFailed(f"the result {_locate(outcome)} cannot be read: {clean(reason)}")
+def _make_unreadable_reply(outcome: Outcome, reason: str) -> Reply:
+    error = FunctionFailed(
+        f"the result {_describe_origin(outcome)} cannot be read: {clean(reason)}"
+    )
     return Reply(None, error, is_unreadable=True)
 
 
-def _restore(
+def _restore_exception(
     call: Call, name: str, message: str, full_name: str, content: bytes
 ) -> Exception | None:
     """Rebuild an exception in its original class, without running its constructor. Returns None if
@@ -156,7 +158,9 @@ def _restore(
         return None
     base = next(ancestor for ancestor in kind.__mro__ if ancestor.__module__ == "builtins")
     with suppress(Exception):  # parts that do not fit the class; its `__str__` may raise anything
-        state = values.decode(content, (), call.classes) if content else ((_Text(message),), {})
+        state = (
+            values.decode(content, (), call.classes) if content else ((_UnquotedText(message),), {})
+        )
         args = expect(state[0], tuple)  # a tuple only: a huge range could fill the memory
         error: Exception = base.__new__(kind, *args)
         base.__init__(error, *args)
@@ -175,7 +179,7 @@ def _restore(
     return None
 
 
-def _imitate(name: str, base: str, message: str) -> Exception:
+def _make_substitute_exception(name: str, base: str, message: str) -> Exception:
     kind = vars(builtins).get(base)
     error: Exception = FunctionFailed(f"{name}: {message}")
     if isinstance(kind, type) and issubclass(kind, Exception):
@@ -186,7 +190,7 @@ def _imitate(name: str, base: str, message: str) -> Exception:
         for candidate in candidates:
             try:
                 error = candidate(
-                    _Text(message if name == candidate.__name__ else f"{name}: {message}")
+                    _UnquotedText(message if name == candidate.__name__ else f"{name}: {message}")
                 )
                 break
             except TypeError:
@@ -194,7 +198,7 @@ def _imitate(name: str, base: str, message: str) -> Exception:
     return error
 
 
-def _trace(
+def _attach_traceback(
     error: BaseException, lines: str, sources: Collection[Source], outcome: Outcome
 ) -> BaseException:
     def add_source(frame: re.Match[str]) -> str:
@@ -213,7 +217,7 @@ def _trace(
     for error_class, hint in _HINTS.items():
         if outcome.executor and isinstance(error, error_class):
             error.add_note(hint)
-    origin = _locate(outcome)
+    origin = _describe_origin(outcome)
     BaseException.__setattr__(
         error, "__cause__", RemoteTraceback(f"{origin}\n{_FRAME.sub(add_source, lines).rstrip()}")
     )

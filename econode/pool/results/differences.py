@@ -34,7 +34,7 @@ _SCALARS = ("int", "str", "complex", "decimal", "fraction", "uuid", "scalar", "n
 _TIMES = ("datetime", "date", "time", "timedelta", "timestamp", "duration")
 _COLUMNS = ("arrow_array", "polars_series")
 _INDIVISIBLE = (*_SCALARS, *_TIMES, *_COLUMNS, "set", "frozenset")
-_DATA = {
+_DATA_SLICES = {
     **dict.fromkeys(("tuple", "list"), slice(1, None)),
     **dict.fromkeys(("instance", "objects", "strings", "member"), slice(2, None)),
     **dict.fromkeys(("frame", "series"), slice(3, None)),
@@ -106,11 +106,11 @@ class Differ:
         elif type(first) is type(second) and type(first) in (str, memoryview):
             differing = self._compare_blobs(address, _to_bytes(first), _to_bytes(second), is_data)
             yield from (Difference(part, text) for part in differing)
-        elif len(address) > DEPTH_MAX or (pair := _divide(first, second)) is None:
+        elif len(address) > DEPTH_MAX or (pair := _split_into_items(first, second)) is None:
             yield Difference(address, text)
         else:
             ours, theirs = pair
-            data_indices = _index_data(ours)
+            data_indices = _find_data_indices(ours)
             for index in range(1, len(ours)):
                 inner = (*address, _name_item(ours, index))
                 is_item_data = is_data and index in data_indices
@@ -163,7 +163,7 @@ class Differ:
         return UNPACKED_BYTES_MAX
 
 
-def _divide(first: Tree, second: Tree) -> tuple[Tree, Tree] | None:
+def _split_into_items(first: Tree, second: Tree) -> tuple[Tree, Tree] | None:
     """Return two trees as lists whose items correspond; None if they are one part."""
     if type(first) is not list or type(second) is not list or len(first) != len(second):
         return None
@@ -197,11 +197,11 @@ def _name_item(tree: Tree, index: int) -> object:
     return tree[index - 1] if is_named else (tree[0], len(tree), index)
 
 
-def _index_data(tree: Tree) -> Collection[int]:
+def _find_data_indices(tree: Tree) -> Collection[int]:
     """The indices of a tree's items that are data. Those of other kinds are nested trees."""
     indices = range(len(tree))
-    if tree[0] in _DATA:
-        return indices[_DATA[tree[0]]]
+    if tree[0] in _DATA_SLICES:
+        return indices[_DATA_SLICES[tree[0]]]
     return {index for index in indices if type(tree[index]) in (list, memoryview)}
 
 
@@ -210,7 +210,9 @@ def _has_data(tree: Tree) -> bool:
         return tree is not None
     if not tree or type(tree[0]) is not str:
         return False
-    return tree[0] in _INDIVISIBLE or any(_has_data(tree[index]) for index in _index_data(tree))
+    return tree[0] in _INDIVISIBLE or any(
+        _has_data(tree[index]) for index in _find_data_indices(tree)
+    )
 
 
 def _to_bytes(leaf: str | memoryview) -> bytes:

@@ -25,7 +25,7 @@ from econode.pool.scheduling.model import BY_BUYER
 from econode.pool.termination import start_thread
 from econode.runtime.replies import INLINE_BYTES_MAX
 
-Rivals = Mapping[Call, Mapping[str, bytes]]
+CheckerOutputs = Mapping[Call, Mapping[str, bytes]]
 """For each disputed call of a direct pack, the outputs that its checkers gave, by PeerId."""
 _Studies = dict[Call, tuple[Outcome, bool]]
 
@@ -56,7 +56,7 @@ class Disputes:
     def settle(
         self,
         mismatches: Sequence[tuple[Call, NotReproducible]],
-        rivals: Rivals | None = None,
+        rivals: CheckerOutputs | None = None,
         seconds: float = 0.0,
     ) -> None:
         """Start a thread that resolves the calls of a task or a pack whose results differed.
@@ -79,13 +79,13 @@ class Disputes:
         self,
         worker: OwnWorker,
         mismatches: Sequence[tuple[Call, NotReproducible]],
-        rivals: Rivals | None = None,
+        rivals: CheckerOutputs | None = None,
         seconds: float = 0.0,
     ) -> None:
         is_reproducible = False
         studies: _Studies = {}
         try:
-            if rivals is None and self._is_explained(worker, mismatches, studies):
+            if rivals is None and self._is_natural_variation(worker, mismatches, studies):
                 mismatches = [pair for pair in mismatches if not self._deliver(*pair, seconds)]
             disputed = [
                 (call, error)
@@ -93,7 +93,7 @@ class Disputes:
                 if error.disputed and call.program.runs_here
             ]
             is_reproducible = bool(disputed) and all(
-                self._judge(worker, call, error, (rivals or {}).get(call, {}), studies)
+                self._ban_wrong_sellers(worker, call, error, (rivals or {}).get(call, {}), studies)
                 for call, error in disputed
             )
         finally:
@@ -116,7 +116,7 @@ class Disputes:
             studies[call] = study(worker, call, self._endings, self._tolerance)
         return studies[call]
 
-    def _is_explained(
+    def _is_natural_variation(
         self,
         worker: OwnWorker,
         mismatches: Sequence[tuple[Call, NotReproducible]],
@@ -161,7 +161,7 @@ class Disputes:
         self._dispatcher.tell(TaskDelivered(error.executor, {call: result}, label, seconds))
         return True
 
-    def _judge(
+    def _ban_wrong_sellers(
         self,
         worker: OwnWorker,
         call: Call,

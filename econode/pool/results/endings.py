@@ -23,7 +23,7 @@ from econode.pool.dispatcher import Dispatcher
 from econode.pool.results.arrivals import Arrivals, find_outdated, list_written
 from econode.pool.results.cache import Cache
 from econode.pool.results.decoding import Reply, read_result
-from econode.pool.results.notes import Speaker
+from econode.pool.results.notes import OutputReplayer
 from econode.pool.results.review import Review
 from econode.pool.scheduling.actions import Distrust, Fail
 from econode.pool.scheduling.events import Ended, Reserved
@@ -49,7 +49,7 @@ class Endings:
         self._incoming = scratch / "incoming"
         self.cache = cache
         self._arrivals = arrivals or Arrivals(scratch / "results")
-        self.speaker = Speaker()
+        self.replayer = OutputReplayer()
         self.dispatcher = dispatcher
         self.review = review or Review(dispatcher)
         self.stop_run: Callable[[Run, Callable[[], bool]], bool] = lambda *_: False
@@ -57,7 +57,7 @@ class Endings:
         dispatcher.on(Fail, lambda action: self.fail(cast(Call, action.item), action.error))
         dispatcher.on(Distrust, self._distrust)
         self.checks = Counter[str]()
-        self._delivering = threading.Lock()
+        self._delivery_lock = threading.Lock()
         """Two calls that change one file must not both find it unchanged."""
 
     def make_path(self, name: str) -> Path:
@@ -85,7 +85,7 @@ class Endings:
                 if isinstance(outcome, BaseException):
                     reply = Reply(None, outcome)
                 elif not call.future.done():
-                    reply = self._read(call, outcome, is_new)
+                    reply = self._process_outcome(call, outcome, is_new)
             except Exception as raised:  # any error in reading a result ends its call
                 reply = Reply(None, raised)
             finally:
@@ -95,7 +95,7 @@ class Endings:
             if not call.future.done():
                 events = (*output, *reply.notes.output) if is_new else ()
                 for event in events:
-                    self.speaker.repeat(event)
+                    self.replayer.replay(event)
                 if reply.error is None:
                     call.future.set_result(reply.value)
                 else:
@@ -107,7 +107,7 @@ class Endings:
         if self.cache is not None:
             self.cache.forget_worker(action.peer)
 
-    def _read(self, call: Call, outcome: Outcome, is_new: bool) -> Reply | None:
+    def _process_outcome(self, call: Call, outcome: Outcome, is_new: bool) -> Reply | None:
         """Decode an outcome, cache it and save its files.
 
         Returns None if the call must run again.
@@ -121,14 +121,14 @@ class Endings:
         try:
             is_final = self.review.is_final(call, outcome, reply, is_new=is_new)
             if is_final and is_in_place:
-                paths = self._arrivals.note_own(call, outcome, reply.notes)
+                paths = self._arrivals.collect_local(call, outcome, reply.notes)
             elif is_final:
                 paths = self._deliver_files(call, outcome, reply)
         finally:
-            if self.cache is not None and (paths is None or not _may_keep(call, reply)):
+            if self.cache is not None and (paths is None or not _may_cache(call, reply)):
                 self.cache.forget(call)
             elif self.cache is not None and is_new:
-                self.cache.keep(call, outcome)
+                self.cache.store(call, outcome)
         if paths is None:
             return None
         if paths:
@@ -150,7 +150,7 @@ class Endings:
             self.dispatcher.tell(Reserved(call))
             if name := find_outdated(call, reply.notes):
                 self.review.pin(call.program, f"reads {name!r}, which changes during the job")
-                self.review.send_home(call)
+                self.review.requeue_locally(call)
                 return None
 
         def may_stop() -> bool:
@@ -160,16 +160,16 @@ class Endings:
             return not (exists or reply.notes.removed or self._arrivals.find_refusal(*delivery))
 
         if (run := call.run) is not None and not self.stop_run(run, may_stop):
-            self.review.send_home(call)
+            self.review.requeue_locally(call)
             return None
         if not (outcome.files or reply.notes.left or reply.notes.removed):
             return []
-        with self._delivering:
+        with self._delivery_lock:
             refusal = self._arrivals.find_refusal(*delivery) if runs_here else ""
             if not refusal:
                 return self._arrivals.deliver(*delivery)
         self.review.pin(call.program, refusal)
-        self.review.send_home(call)
+        self.review.requeue_locally(call)
         return None
 
     def discard(self, files: Sequence[Path]) -> None:
@@ -197,7 +197,7 @@ class Endings:
             self.fail(call, error)
 
 
-def _may_keep(call: Call, reply: Reply) -> bool:
+def _may_cache(call: Call, reply: Reply) -> bool:
     """Whether a result may be cached.
 
     The cache key covers only the files whose paths occur in the call's code or arguments, so the

@@ -63,11 +63,11 @@ _CODE_NAME = re.compile(
     """,
     re.IGNORECASE | re.VERBOSE,
 )
-_CODE_STARTS = (b"#!", b"\x7fELF", *(bytes([0x80, protocol]) for protocol in range(2, 6)))
+_CODE_MAGICS = (b"#!", b"\x7fELF", *(bytes([0x80, protocol]) for protocol in range(2, 6)))
 """The first bytes of scripts, programs and pickles, which run code when they are loaded."""
 _HEAD_BYTES = 512
-_TOOL_FOLDER_MARKS = ("pyvenv.cfg", "conda-meta", "HEAD", "node.key")
-_PROJECT_MARKS = (".git", "pyproject.toml", "package.json", "Cargo.toml")
+_TOOL_FOLDER_MARKERS = ("pyvenv.cfg", "conda-meta", "HEAD", "node.key")
+_PROJECT_MARKERS = (".git", "pyproject.toml", "package.json", "Cargo.toml")
 
 
 def classify(folder: str, relative: Path, content: bytes | Path | None) -> FileKind:
@@ -79,13 +79,13 @@ def classify(folder: str, relative: Path, content: bytes | Path | None) -> FileK
         spellings.add(real.relative_to(real_folder))
     if any(_is_code_path(real_folder, spelling) for spelling in spellings):
         return FileKind.CODE
-    if _is_searched(real_folder, real):
+    if _is_on_search_path(real_folder, real):
         return FileKind.CODE
     if content is None:
         return FileKind.DATA
     if _is_code_content(relative.name, content):
         return FileKind.CODE
-    is_project = any(os.path.exists(real.parent / marker) for marker in _PROJECT_MARKS)
+    is_project = any(os.path.exists(real.parent / marker) for marker in _PROJECT_MARKERS)
     is_at_top = real.parent == real_folder or is_project
     if _DATA.search(relative.name) or (_DATA_BELOW_TOP.search(relative.name) and not is_at_top):
         return FileKind.DATA
@@ -97,11 +97,11 @@ def _is_code_path(folder: Path, relative: Path) -> bool:
         return True
     parents = [folder / parent for parent in relative.parents[:-1]]
     return any(
-        os.path.exists(parent / marker) for parent in parents for marker in _TOOL_FOLDER_MARKS
+        os.path.exists(parent / marker) for parent in parents for marker in _TOOL_FOLDER_MARKERS
     )
 
 
-def _is_searched(folder: Path, path: Path) -> bool:
+def _is_on_search_path(folder: Path, path: Path) -> bool:
     """Whether Python would import from this path, or a shell would find it as a command."""
     searched = {os.path.realpath(directory) for directory in os.get_exec_path()} - {str(folder)}
     return str(path) in map(os.path.realpath, sys.path) or str(path.parent) in searched
@@ -111,7 +111,7 @@ def _is_code_content(name: str, content: bytes | Path) -> bool:
     with content.open("rb") if isinstance(content, Path) else io.BytesIO(content) as file:
         head = file.read(_HEAD_BYTES)
         is_zipped_pickle = head.startswith(b"PK") and b".pkl" in head  # as PyTorch saves
-        if is_zipped_pickle or head.startswith(_CODE_STARTS):
+        if is_zipped_pickle or head.startswith(_CODE_MAGICS):
             return True
         if not (name.startswith("test") and name.endswith(".txt")):
             return False

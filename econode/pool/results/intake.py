@@ -85,10 +85,10 @@ class Intake:
 
     def _release(self, action: Release) -> None:
         call = cast(Call, action.item)
-        on_downloaded = partial(self._use, call, action.label)
+        on_downloaded = partial(self._complete_call, call, action.label)
         self._downloads.fetch(action.result, lambda: not call.future.done(), on_downloaded)
 
-    def _use(self, call: Call, label: str, outcome: Outcome | Exception) -> None:
+    def _complete_call(self, call: Call, label: str, outcome: Outcome | Exception) -> None:
         if isinstance(outcome, Exception):
             cause = Cause.LOST if is_withheld(outcome) else Cause.FAILED
             self._dispatcher.tell(Returned(call, cause, outcome))

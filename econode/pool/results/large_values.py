@@ -11,13 +11,13 @@ from econode.values import InvalidValue
 from econode.values.tree import LABEL, read_tree, write_tree
 
 _TEXT_START = len(LABEL) + 4
-_MARK = f'["tuple","{STORED}",'.encode()
+_STORED_PREFIX = f'["tuple","{STORED}",'.encode()
 _BYTE_COST, _TEXT_BYTE_COST = 4, 32
 """The memory that decoding may take for each byte of a value, and for each byte of its text."""
 
 
 def is_stored(body: bytes) -> bool:
-    return body.startswith(_MARK, _TEXT_START)
+    return body.startswith(_STORED_PREFIX, _TEXT_START)
 
 
 def restore_value(outcome: Outcome) -> Outcome:
@@ -29,7 +29,9 @@ def restore_value(outcome: Outcome) -> Outcome:
         return outcome
     *files, path = outcome.files
     try:
-        return replace(outcome, body=join_reply(outcome.body, _read(path)), files=files)
+        return replace(
+            outcome, body=join_reply(outcome.body, _read_if_memory_allows(path)), files=files
+        )
     except InvalidValue:
         raise FunctionFailed("the file of a large result holds no valid value") from None
     finally:
@@ -51,7 +53,7 @@ def join_reply(body: bytes, stored: bytes) -> bytes:
         raise InvalidValue("the value is nested too deeply") from None
 
 
-def _read(path: Path) -> bytes:
+def _read_if_memory_allows(path: Path) -> bytes:
     size = path.stat().st_size
     with path.open("rb") as file:
         text_bytes = min(size, int.from_bytes(file.read(_TEXT_START)[len(LABEL) :]))

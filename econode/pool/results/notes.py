@@ -19,13 +19,13 @@ from econode.formats.file_list import FILES_MAX
 from econode.formats.folder_listing import ENTRIES_MAX
 from econode.pool.progress import erase_bars
 from econode.runtime.failures import FAILURES_MAX, PATH_BYTES_MAX, Failure
-from econode.runtime.output import FIELD_CHARS, OUTPUT_BYTES_MAX, OWN_FIELDS, Event
+from econode.runtime.output import FIELD_CHARS, OUTPUT_BYTES_MAX, UNSENT_LOG_FIELDS, Event
 from econode.runtime.surroundings import NOTES_MAX
 from econode.runtime.working_folder import LEFT_FILES_MAX
 
 _COLOURS = re.compile("\x1b\\[[0-9;]*m")
 _EVENT_OVERHEAD_BYTES = 16
-_SHAPES = {
+_EVENT_SHAPES = {
     "stdout": [str, bytes],
     "stderr": [str, bytes],
     "warning": [str, str, str, str, str, int],
@@ -79,7 +79,7 @@ def read_notes(raw: Any = None) -> Notes:
     bytes_left = 2 * OUTPUT_BYTES_MAX
     for event in get("output", list):
         shape = _shape(event)
-        if shape[:1] == [str] and shape == _SHAPES.get(event[0]):
+        if shape[:1] == [str] and shape == _EVENT_SHAPES.get(event[0]):
             bytes_left -= len(event[1]) + _EVENT_OVERHEAD_BYTES
             if bytes_left < 0:
                 break
@@ -135,7 +135,11 @@ def _log(text: str, name: str, level: int, fields: dict[Any, Any]) -> None:
     if logger.isEnabledFor(level := min(max(level, 0), 100)):
         record = logging.LogRecord(clean(name[:FIELD_CHARS]), level, "", 0, text, None, None)
         for key, value in islice(fields.items(), NOTES_MAX):
-            if key.isidentifier() and key not in OWN_FIELDS and type(value) in (str, int, float):
+            if (
+                key.isidentifier()
+                and key not in UNSENT_LOG_FIELDS
+                and type(value) in (str, int, float)
+            ):
                 vars(record)[key] = clean(value[:FIELD_CHARS]) if type(value) is str else value
         logger.handle(record)
 
@@ -147,13 +151,13 @@ def _write(stream: Any, text: str) -> None:
         stream.flush()
 
 
-class Speaker:
+class OutputReplayer:
     """Repeats calls' prints, warnings and log records in this program."""
 
     def __init__(self) -> None:
-        self._shown: dict[Any, Any] = {}
+        self._warning_registry: dict[Any, Any] = {}
 
-    def repeat(self, event: Event) -> None:
+    def replay(self, event: Event) -> None:
         kind, text, *details = event
         text = text.decode(errors="replace") if isinstance(text, bytes) else text
         text = clean(_COLOURS.sub("", text).replace("\r\n", "\n").replace("\r", "\n"))
@@ -185,5 +189,5 @@ class Speaker:
             location,
             line % 10**9,
             "__main__",
-            self._shown,
+            self._warning_registry,
         )

@@ -19,7 +19,7 @@ from econode.runtime import failures
 
 _MODULE = re.compile(r"\w+(\.\w+){0,15}")
 _NO_CONTAINER = "a partner without a container knows only relative paths"
-_UNNAMED = {
+_GENERIC_REASONS = {
     failures.NOT_FOUND: "runs a program that a partner's shell could not start",
     failures.OVERFLOW: "looks for more missing files than a partner can report",
 }
@@ -48,8 +48,8 @@ def list_lacks(call: Call, notes: Notes, rules: OfferRules) -> Iterator[Lack]:
             lack = judge_write(call, name)
         elif kind == failures.START:
             lack = _judge_start(call, name)
-        elif kind in _UNNAMED:
-            lack = Lack(_UNNAMED[kind], is_certain=False)
+        elif kind in _GENERIC_REASONS:
+            lack = Lack(_GENERIC_REASONS[kind], is_certain=False)
         if lack is not None:
             yield lack
 
@@ -80,10 +80,10 @@ def _judge_read(call: Call, name: str, rules: OfferRules, *, has_failed: bool) -
     # A listed file was in the sandbox, until the call itself removed it.
     if name in call.reads.listing or not os.access(path, os.R_OK) or os.path.isdir(path):
         return None
-    if call.has_run_beside and not call.reads.is_older(path):
+    if call.has_run_beside and not call.reads.predates_submission(path):
         return None
     reason = explain_missing(call, name, rules)
-    return Lack(reason, has_failed and call.reads.is_older(path))
+    return Lack(reason, has_failed and call.reads.predates_submission(path))
 
 
 def explain_missing(call: Call, name: str, rules: OfferRules) -> str:

@@ -42,9 +42,9 @@ from econode.runtime.surroundings import (
 )
 
 _ONLY_HERE = "its calls run on this machine alone"
-_OFFER = '`files="."` lets them read it'
+_OFFER_FILES_HINT = '`files="."` lets them read it'
 _MESSAGE_CHARS = 400
-_WORD = re.compile(r"[\w./-]+\.\w+")
+_FILE_NAME = re.compile(r"[\w./-]+\.\w+")
 
 
 class Review:
@@ -61,7 +61,7 @@ class Review:
         trusted: Collection[str] = (),
         rules: OfferRules = OfferRules(),  # noqa: B008 (a tuple)
     ) -> None:
-        self._tell = dispatcher.tell
+        self._dispatch = dispatcher.tell
         self._warn = dispatcher.warn
         self._trusted = trusted
         self._rules = rules
@@ -81,7 +81,7 @@ class Review:
         if (lacks := self.list_lacks(call, reply)) and not self._review_lacks(call, reply, lacks):
             return False
         if not program.reads_here and (dependency := self._explain_reads(call, reply)):
-            self.tie(program, dependency)
+            self.mark_machine_dependent(program, dependency)
         if reply.unsendable is not None and not self._trusted and program.runs_here:
             kind = reply.unsendable.partition(" cannot be returned")[0]
             reason = f"returns what no stranger may send ({kind}); see `trust`"
@@ -95,7 +95,7 @@ class Review:
                 f"worker {outcome.executor} cannot report all errors that a function catches or"
                 " ignores: it has an older Econode, or its system forbids watching the sandbox"
             )
-        return self._review_partners(call, program, outcome, reply)
+        return self._review_remote(call, program, outcome, reply)
 
     def list_lacks(self, call: Call, reply: Reply) -> list[Lack]:
         """List the things that a seller's run has failed to get, although this machine has them."""
@@ -106,7 +106,7 @@ class Review:
         Returns False if the call has been queued."""
         program = call.program
         if _add_packages(program, lacks):
-            self._tell(Returned(call))
+            self._dispatch(Returned(call))
             return False
         lack = max(lacks, key=lambda lack: lack.is_certain)
         if lack.is_certain and reply.error is None and not program.runs_here:
@@ -114,18 +114,18 @@ class Review:
             error.remedy = "or let this machine run such calls: leave out `local=0`"
             raise error
         if not program.reads_here:
-            self.tie(program, lack.reason)
+            self.mark_machine_dependent(program, lack.reason)
         return True
 
     def _review_missing(self, call: Call, reply: Reply) -> bool:
         if not (reason := offer.note_missing(call, reply.missing or ())):
-            self._tell(Returned(call))
+            self._dispatch(Returned(call))
             return False
         self.pin(call.program, reason, "such calls fail")
         if call.program.runs_here:
-            self.send_home(call)
+            self.requeue_locally(call)
         elif not call.program.has_worked and reply.error:
-            self._give_up(call.program, reply.error)
+            self._fail_waiting(call.program, reply.error)
         return not call.program.runs_here
 
     def _review_own(self, call: Call, program: Program, reply: Reply) -> None:
@@ -136,41 +136,41 @@ class Review:
         else:
             hint = "; see `packages`" if call.failure.startswith(("Module", "Import")) else ""
             if name := self._find_unoffered(call, call.failure):
-                hint = f"; partners lack {name!r} ({_OFFER})"
+                hint = f"; partners lack {name!r} ({_OFFER_FILES_HINT})"
             self.pin(program, f"fails in a sandbox ({call.failure}){hint}")
 
     def _find_unoffered(self, call: Call, message: str) -> str:
         """Return a local file that an error message mentions, provided that the user has offered no
         files to sellers. Otherwise return an empty string."""
-        words = () if self._rules.roots else _WORD.findall(message[:_MESSAGE_CHARS])
+        words = () if self._rules.roots else _FILE_NAME.findall(message[:_MESSAGE_CHARS])
         return next(
             (word for word in words if os.path.isfile(os.path.join(call.context.folder, word))), ""
         )
 
-    def _review_partners(
-        self, call: Call, program: Program, outcome: Outcome, reply: Reply
-    ) -> bool:
+    def _review_remote(self, call: Call, program: Program, outcome: Outcome, reply: Reply) -> bool:
         is_pickle_refused = reply.unsendable is not None and reply.error is not None
         if is_pickle_refused and self._trusted:
-            self._tell(SellerExcluded(program, outcome.executor, "is not trusted with pickles"))
+            self._dispatch(SellerExcluded(program, outcome.executor, "is not trusted with pickles"))
         is_doubtful = not is_pickle_refused and self._is_doubtful(program, reply)
         if is_doubtful:
-            call.failure = reply.tell_error()
+            call.failure = reply.describe_error()
         if program.runs_here and (
             program.reads_here or is_pickle_refused or is_doubtful or reply.is_imitated
         ):
             is_suspect = is_doubtful and not program.has_worked
-            self._tell(Returned(call, Cause.SUSPECT if is_suspect else Cause.NEEDS_HOME))
+            self._dispatch(Returned(call, Cause.SUSPECT if is_suspect else Cause.NEEDS_HOME))
             return False
         is_lacking = reply.notes.unloaded or isinstance(reply.error, ImportError)
         is_hopeless = is_lacking or (is_pickle_refused and not self._trusted)
         if is_hopeless and not program.has_worked and reply.error:
-            self._give_up(program, reply.error)
+            self._fail_waiting(program, reply.error)
         has_failed_for_good = reply.error is not None and not (
             program.runs_here or program.reads_here
         )
         if has_failed_for_good and (name := self._find_unoffered(call, str(reply.error))):
-            self.tie(program, f"reads {name!r}, which other machines lack ({_OFFER})")
+            self.mark_machine_dependent(
+                program, f"reads {name!r}, which other machines lack ({_OFFER_FILES_HINT})"
+            )
         return True
 
     def _is_doubtful(self, program: Program, reply: Reply) -> bool:
@@ -191,7 +191,7 @@ class Review:
             return True
         return reply.missing is not None or self._is_doubtful(program, reply)
 
-    def tie(self, program: Program, reason: str) -> None:
+    def mark_machine_dependent(self, program: Program, reason: str) -> None:
         """Record that a program's results depend on this machine, and keep its calls here."""
         program.reads_here = True
         self.pin(program, reason, "other machines' results may differ from this one's")
@@ -206,15 +206,15 @@ class Review:
         self._warn(
             f"{program.name} {reason}; {_ONLY_HERE if program.runs_here else otherwise}", topic
         )
-        self._tell(KeptHome(program, reason))
+        self._dispatch(KeptHome(program, reason))
 
-    def send_home(self, call: Call) -> None:
-        self._tell(Returned(call, Cause.NEEDS_HOME))
+    def requeue_locally(self, call: Call) -> None:
+        self._dispatch(Returned(call, Cause.NEEDS_HOME))
 
-    def _give_up(self, program: Program, error: BaseException) -> None:
+    def _fail_waiting(self, program: Program, error: BaseException) -> None:
         """Fail the program's waiting calls, which would cost credits and fail like the first."""
         failed = FunctionFailed(f"not run, since the first call of {program.name} failed: {error}")
-        self._tell(WaitingFailed(program, failed))
+        self._dispatch(WaitingFailed(program, failed))
 
     def _explain_reads(self, call: Call, reply: Reply) -> str:
         for kind, name in sorted(reply.notes.read, key=lambda note: note[0] != WRITE):
@@ -247,7 +247,7 @@ class Review:
             return lack.reason if lack else ""
         if not os.path.exists(path) or path == sys.executable:
             return ""
-        if kind == READ and call.has_run_beside and not call.reads.is_older(path):
+        if kind == READ and call.has_run_beside and not call.reads.predates_submission(path):
             return ""
         if kind == LISTED and is_offered(call, name, self._rules):
             if withheld := self._rules.find_withheld(path):

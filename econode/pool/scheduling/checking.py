@@ -58,7 +58,7 @@ class Checking:
         self._roster = roster
         self._agree = agree
         self._sampling = Sampling(state, records)
-        self._holding: dict[Account, None] = {}
+        self._accounts_on_hold: dict[Account, None] = {}
         self.delivered = self.passed = 0
 
     # --- drawing ----------------------------------------------------------------------------------
@@ -78,7 +78,7 @@ class Checking:
             account, item_s, is_direct=True, is_late=is_late
         )
         is_for_home = checker is Checker.HOME or self._sampling.wants_repeat(account)
-        if is_for_home and item_s >= SHORT_SECONDS and self._copy_running(account):
+        if is_for_home and item_s >= SHORT_SECONDS and self._send_copy_of_local_run(account):
             return
         drawn = [check for check in account.checks if check.checker is checker]
         undrawn = [item for item in items if item.check is None]
@@ -89,7 +89,7 @@ class Checking:
             self._launch([check])
             self._make_first(check)
 
-    def _copy_running(self, account: Account) -> bool:
+    def _send_copy_of_local_run(self, account: Account) -> bool:
         """Use a spare slot for an item that runs here already, as the first check. Otherwise that
         check would double the time of a job that has one wave.
 
@@ -174,7 +174,7 @@ class Checking:
             if item.check is not None:
                 _attach(item.check, batch, result)
         account.held[batch] = None
-        self._holding[account] = None
+        self._accounts_on_hold[account] = None
         if batch.label:
             account.passed_by.add(Checker.SELLER)
             return
@@ -196,22 +196,22 @@ class Checking:
         return batch.account.seller.presence is not Presence.BANNED
 
     def release_passed(self) -> None:
-        for account in list(self._holding):
+        for account in list(self._accounts_on_hold):
             if any(check.is_doubtful or check.needs_study for check in account.checks):
                 continue
             is_proven = self._records.is_proven(account.seller.peer)
             for batch in list(account.held):
                 if batch.checks and is_proven:
                     continue
-                if batch.checks or (batch.results and self._awaits_first(batch)):
+                if batch.checks or (batch.results and self._awaits_first_check(batch)):
                     break
                 del account.held[batch]
                 for item in list(batch.results):
-                    self._release(batch, item, self._label(batch))
+                    self._release(batch, item, self._choose_label(batch))
             if not account.held:
-                del self._holding[account]
+                del self._accounts_on_hold[account]
 
-    def _awaits_first(self, batch: Batch) -> bool:
+    def _awaits_first_check(self, batch: Batch) -> bool:
         """Whether a batch must wait for its account's first check. Draws one if need be."""
         account = batch.account
         pending = [check for check in account.checks if check.is_first]
@@ -234,7 +234,7 @@ class Checking:
             self._launch([check])
         return True
 
-    def _label(self, batch: Batch) -> str:
+    def _choose_label(self, batch: Batch) -> str:
         account = batch.account
         mode = self._state.policy.checks
         if mode == "none":
@@ -248,7 +248,7 @@ class Checking:
             return UNCHECKED
         if batch.label or mode == "all":
             return batch.label or "all_within_tolerance"
-        has_others = batch.is_direct and self._sampling.list_others(account)
+        has_others = batch.is_direct and self._sampling.list_other_accounts(account)
         if Checker.SELLER in account.passed_by and has_others:
             return "spot_within_tolerance"
         if self._sampling.can_check_here(account.workload):
@@ -279,7 +279,7 @@ class Checking:
         for other in [other for other in account.checks if other.is_first]:
             if other.checker is check.checker or check.checker is Checker.HOME or check.is_first:
                 other.is_first = False
-                if other.is_spare and not other.runs and not other.rivals:
+                if other.is_spare and not other.runs and not other.checker_results:
                     self._state.close_check(other)
 
     # --- checks on this machine -------------------------------------------------------------------
@@ -327,12 +327,12 @@ class Checking:
         check.run = None
         check.runs.append(run)
         if run.is_study:
-            self._reconsider(check)
+            self._judge_after_study(check)
         # The check of a workload's last item is closed by now, but its pass still counts.
         elif check.batch is not None and (check.is_open or not run.is_imitation):
             self._compare(check)
 
-    def _reconsider(self, studied: Check) -> None:
+    def _judge_after_study(self, studied: Check) -> None:
         """Judge a check after its study, and those that may need no study of their own now."""
         waiting = self._state.home_checks
         similar = [
@@ -397,7 +397,7 @@ class Checking:
     def _warn_if_doubtful(self, check: Check) -> None:
         account = check.account
         if check.is_doubtful and account.released and account.workload.error is None:
-            self._doubt(account)
+            self._distrust_seller(account)
             self._warn_unstudied(account)
 
     def _warn_unstudied(self, account: Account) -> None:
@@ -408,7 +408,7 @@ class Checking:
         )
         self._state.actions.append(Warn(warning))
 
-    def _doubt(self, account: Account) -> None:
+    def _distrust_seller(self, account: Account) -> None:
         if not self._sampling.is_trusted(account):
             self._records.note_failed(account.seller.peer, is_outvoted=False)
             self._state.actions.append(Distrust(account.seller.peer))
@@ -417,10 +417,12 @@ class Checking:
         """Whether other sellers can decide on a result that differs from this machine's. Else one
         liar could fail a job that only sellers run."""
         workload = check.item.workload
-        if workload.runs_here or check.asked or workload.variation.in_attachments:
+        if workload.runs_here or check.asked_sellers or workload.variation.in_attachments:
             return False
         return bool(
-            check.batch and check.batch.is_direct and self._sampling.list_others(check.account)
+            check.batch
+            and check.batch.is_direct
+            and self._sampling.list_other_accounts(check.account)
         )
 
     def _release_unchecked(
@@ -437,7 +439,7 @@ class Checking:
             if items and not is_checked:
                 self._warn_unchecked(check.account, str(error))
         for item in items:
-            self._release(batch, item, self._label(batch) if is_checked else UNCHECKED)
+            self._release(batch, item, self._choose_label(batch) if is_checked else UNCHECKED)
 
     def _stop_buying(self, account: Account, error: BaseException | None) -> None:
         """Two machines cannot show which of them is right, so the seller is not banned."""
@@ -446,7 +448,7 @@ class Checking:
         workload.error = workload.error or error
         placement = Placement.HOME if workload.runs_here else Placement.NOWHERE
         state.place(workload, placement, "gave another result on a partner")
-        self._doubt(account)
+        self._distrust_seller(account)
         for other in workload.accounts.values():
             state.discard_held(other)
         if not workload.runs_here:
@@ -457,16 +459,16 @@ class Checking:
 
     def _ask_seller(self, checks: list[Check]) -> None:
         """Send checks to the least busy other seller, and to a reliable one if there is any."""
-        asked = {seller for check in checks for seller in check.asked}
+        asked = {seller for check in checks for seller in check.asked_sellers}
         candidates = [
             other
-            for other in self._sampling.list_others(checks[0].account)
+            for other in self._sampling.list_other_accounts(checks[0].account)
             if other.seller not in asked
         ]
         reliable = [other for other in candidates if self._sampling.is_reliable(other)]
         if not candidates:
             for check in checks:
-                self._do_without_seller(check)
+                self._handle_no_checker(check)
             return
         account = min(reliable or candidates, key=lambda other: other.seller.load)
         pack = Pack(account, [check.item for check in checks], self._state.now, checks)
@@ -484,16 +486,16 @@ class Checking:
         for check in pack.checks:
             check.pack = None
             if check in results:
-                check.rivals[seller.peer] = results[check]
+                check.checker_results[seller.peer] = results[check]
             if check in results or not results:
-                check.asked.add(seller)
+                check.asked_sellers.add(seller)
         self._count_votes(pack.checks)
 
     def _count_votes(self, checks: list[Check]) -> None:
         undecided: dict[frozenset[object], list[Check]] = {}
         for check in checks:
             if check.is_open and check.batch and not check.pack and not self._decide(check):
-                undecided.setdefault(frozenset(check.asked), []).append(check)
+                undecided.setdefault(frozenset(check.asked_sellers), []).append(check)
         for group in undecided.values():
             if still_open := [check for check in group if check.is_open]:
                 self._ask_seller(still_open)
@@ -502,13 +504,13 @@ class Checking:
         """End a check by the other sellers' results. Returns False if it needs another vote."""
         workload = check.account.workload
         sellers = self._state.sellers
-        rivals = check.rivals
+        rivals = check.checker_results
         for peer in [peer for peer in rivals if sellers[peer].presence is Presence.BANNED]:
             del rivals[peer]
         differing = [
             peer for peer in rivals if not self._agree(workload, check.result, rivals[peer])
         ]
-        if differing and self._bring_home(check):
+        if differing and self._examine_locally(check):
             return True
         if len(differing) < len(rivals):
             if check.is_doubtful:
@@ -523,7 +525,7 @@ class Checking:
             self._dispute(check)
         return not check.is_open
 
-    def _bring_home(self, check: Check) -> bool:
+    def _examine_locally(self, check: Check) -> bool:
         """Have this machine examine a difference between sellers. Returns False if votes decide."""
         workload = check.account.workload
         if not self._sampling.can_check_here(workload):
@@ -538,11 +540,11 @@ class Checking:
         self._state.home_checks[check] = self._state.now
         return True
 
-    def _do_without_seller(self, check: Check) -> None:
+    def _handle_no_checker(self, check: Check) -> None:
         state = self._state
         if not check.is_open or check.batch is None:  # another seller may come before the result
             return
-        if check.rivals:
+        if check.checker_results:
             self._dispute(check)
         elif state.policy.checks != "all" and self._sampling.can_check_here(check.item.workload):
             check.checker = Checker.HOME
@@ -566,7 +568,7 @@ class Checking:
         check.account.passed_by.clear()  # its other results wait for a new first check
         if not check.item.workload.runs_here:
             self._records.note_failed(check.account.seller.peer, is_outvoted=False)
-        self._state.actions.append(Dispute(results, check.item, check.rivals))
+        self._state.actions.append(Dispute(results, check.item, check.checker_results))
 
 
 def _attach(check: Check, batch: Batch, result: Any) -> None:

@@ -11,7 +11,7 @@ from econode.pool.scheduling.state import State
 
 _START_SECONDS = 1.0
 """The assumed delay of a seller that has not answered yet."""
-_RISKED_SHARE = 0.07
+_DELAY_SHARE_MAX = 0.07
 """Waiting for an overdue seller may make a job longer than at home alone by this share."""
 
 
@@ -19,7 +19,7 @@ def start_next(state: State) -> bool:
     """Start a run on an idle worker. Returns False if there is nothing worth running."""
     workloads = [workload for workload in state.workloads if workload.runs_here]
     workloads.sort(key=lambda workload: workload.placement is not Placement.HOME)
-    for waiting in (state.sent_home, *(workload.waiting for workload in workloads)):
+    for waiting in (state.local_only, *(workload.waiting for workload in workloads)):
         if waiting:
             state.start_run(Run(next(iter(waiting)), state.now))
             return True
@@ -39,11 +39,11 @@ def _find_repeat(state: State, workload: Workload) -> Item | None:
     if state.now >= burst.repeat_s:
         # This machine may idle for the time that sellers have saved it, and a little more.
         workers = state.policy.workers
-        rounds = burst.done_away // workers + _RISKED_SHARE * ceil(burst.submitted / workers)
+        rounds = burst.done_remotely // workers + _DELAY_SHARE_MAX * ceil(burst.submitted / workers)
         latest_s = burst.idle_since_s + rounds * own_s
         next_s = inf
         for item in reversed(workload.out):
-            expected_s = _expect_end(item, own_s)
+            expected_s = _estimate_end(item, own_s)
             overdue_s = max(expected_s, min(expected_s + own_s, latest_s))
             if state.now + own_s < expected_s or state.now >= overdue_s:
                 return item
@@ -53,7 +53,7 @@ def _find_repeat(state: State, workload: Workload) -> Item | None:
     return None
 
 
-def _expect_end(item: Item, own_s: float) -> float:
+def _estimate_end(item: Item, own_s: float) -> float:
     if item.pack is None:
         return item.since_s + (own_s + _START_SECONDS if item.stage is Stage.IN_TASK else 0.0)
     account = item.pack.account

@@ -27,7 +27,7 @@ class Idleness:
         self._is_active = False
         self._current: list[Idle] = []
         self._idle_s: defaultdict[tuple[str, str], float] = defaultdict(float)
-        self._known_s: defaultdict[str, float] = defaultdict(float)
+        self._observed_s: defaultdict[str, float] = defaultdict(float)
         self.seconds = 0.0
 
     def sample(self) -> None:
@@ -38,7 +38,7 @@ class Idleness:
             self.seconds += elapsed_s
         for share, peer, reason in self._current:
             self._idle_s[peer, reason] += share * elapsed_s
-            self._known_s[peer] += elapsed_s
+            self._observed_s[peer] += elapsed_s
         self._since_s = state.now
         self._is_active = bool(state.workloads)
         self._current = []
@@ -49,7 +49,7 @@ class Idleness:
     def list_idle(self) -> list[Idle]:
         """List the reasons, the largest share first."""
         shares = (
-            Idle(seconds / self._known_s[peer], peer, reason)
+            Idle(seconds / self._observed_s[peer], peer, reason)
             for (peer, reason), seconds in self._idle_s.items()
             if seconds
         )
@@ -75,7 +75,7 @@ class Idleness:
             if account.held:
                 return "the last results waited for checks"
             return _NO_WORK
-        worth_sending = sending.count_spare(state, workload, sending.WORTH_SECONDS)
+        worth_sending = sending.count_spare(state, workload, sending.WORTH_SENDING_SECONDS)
         if not worth_sending or sending.is_too_slow(state, account):
             return "this machine was expected to finish the waiting calls sooner"
         if not sending.list_direct(state, workload):

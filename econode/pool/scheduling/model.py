@@ -101,7 +101,7 @@ class Burst:
 
     submitted: int = 0
     open: int = 0
-    done_away: int = 0
+    done_remotely: int = 0
     idle_since_s: float = inf
     """Since when this machine has had nothing to do but wait for sellers."""
     repeat_s: float = 0.0
@@ -127,7 +127,7 @@ class Workload:
     """Whether an item has succeeded at a seller."""
     is_tried: bool = field(default=False, init=False)
     """Whether an item has ended anywhere."""
-    first_s: float = field(default=inf, init=False)
+    first_submitted_s: float = field(default=inf, init=False)
     first_task_s: float = field(default=inf, init=False)
     no_tasks_until_s: float = field(default=0.0, init=False)
     variation: Variation = field(default=Variation(), init=False)
@@ -153,7 +153,7 @@ class Item:
     """The number of times that it was sent, not counting checks."""
     has_failed_once: bool = field(default=False, init=False)
     losses: int = field(default=0, init=False)
-    doubts: int = field(default=0, init=False)
+    dispute_count: int = field(default=0, init=False)
     since_s: float = field(default=0.0, init=False)
     """When it was last sent, or its result came."""
     pack: "Pack | None" = field(default=None, init=False, repr=False)
@@ -277,8 +277,8 @@ class Check:
     runs: "list[Run]" = field(default_factory=list)
     """Its finished runs on this machine."""
     pack: Pack | None = None
-    asked: set[Seller] = field(default_factory=set)
-    rivals: dict[str, Any] = field(default_factory=dict)
+    asked_sellers: set[Seller] = field(default_factory=set)
+    checker_results: dict[str, Any] = field(default_factory=dict)
     """The results of other sellers."""
 
 

@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Any, TypeVar
 
-from econode.pool.scheduling.check_rate import ONE_IN_MAX, find_one_in
+from econode.pool.scheduling.check_rate import CHECK_INTERVAL_MAX, compute_check_interval
 
 T = TypeVar("T")
 _WEIGHT_SECONDS = 0.25
@@ -31,17 +31,20 @@ class Records:
     """
 
     def __init__(self, rng: random.Random) -> None:
-        self._chance = rng
-        self._known: dict[str, tuple[int, bool]] = {}
+        self._rng = rng
+        self._records: dict[str, tuple[int, bool]] = {}
         """For each seller: its number of passed checks, and whether it is a suspect."""
-        self._passed = Counter[str]()
-        self._failed: dict[str, str] = {}
+        self._unreported_passes = Counter[str]()
+        self._unreported_failures: dict[str, str] = {}
 
     def is_proven(self, seller: str) -> bool:
-        return seller not in self._known or find_one_in(*self._known[seller]) == ONE_IN_MAX
+        return (
+            seller not in self._records
+            or compute_check_interval(*self._records[seller]) == CHECK_INTERVAL_MAX
+        )
 
     def is_suspect(self, seller: str) -> bool:
-        return not self.is_proven(seller) and self._known[seller][1]
+        return not self.is_proven(seller) and self._records[seller][1]
 
     def draw(self, seller: str, items: Sequence[T], pending: int, interval_min: float) -> list[T]:
         """Choose a random sample of a seller's items to check, at most one in `interval_min`.
@@ -50,61 +53,69 @@ class Records:
         drawn here count as passed, or a big seller's whole first wave would be run twice.
         """
         if self.is_proven(seller):
-            interval = max(ONE_IN_MAX, interval_min)
-            return [item for item in items if self._chance.random() * interval < 1]
-        passed, is_suspect = self._known[seller]
+            interval = max(CHECK_INTERVAL_MAX, interval_min)
+            return [item for item in items if self._rng.random() * interval < 1]
+        passed, is_suspect = self._records[seller]
         drawn: list[T] = []
-        for item in self._chance.sample(items, len(items)):
-            interval = max(find_one_in(passed + pending + len(drawn), is_suspect), interval_min)
-            if self._chance.random() * interval < 1:
+        for item in self._rng.sample(items, len(items)):
+            interval = max(
+                compute_check_interval(passed + pending + len(drawn), is_suspect), interval_min
+            )
+            if self._rng.random() * interval < 1:
                 drawn.append(item)
         return drawn
 
     def choose(self, results: Sequence[T]) -> T:
         """Pick one result at random, for a check that must happen."""
-        return self._chance.choice(results)
+        return self._rng.choice(results)
 
     def note_passed(self, seller: str, seconds: float) -> None:
         """Count a passed check that took `seconds`."""
         weight = weigh(seconds)
-        if seller in self._known and seller not in self._failed:
-            passed, is_suspect = self._known[seller]
-            self._known[seller] = passed + weight, is_suspect
-            self._passed[seller] += weight
+        if seller in self._records and seller not in self._unreported_failures:
+            passed, is_suspect = self._records[seller]
+            self._records[seller] = passed + weight, is_suspect
+            self._unreported_passes[seller] += weight
 
     def note_failed(self, seller: str, *, is_outvoted: bool) -> None:
         """Record a failed check. Unless the seller `is_outvoted`, nobody knows who was wrong."""
-        if seller in self._known:
-            _, was_suspect = self._known[seller]
-            self._known[seller] = 0, is_outvoted or was_suspect
-            del self._passed[seller]
-            if is_outvoted or seller not in self._failed:
-                self._failed[seller] = "outvoted" if is_outvoted else "doubted"
+        if seller in self._records:
+            _, was_suspect = self._records[seller]
+            self._records[seller] = 0, is_outvoted or was_suspect
+            del self._unreported_passes[seller]
+            if is_outvoted or seller not in self._unreported_failures:
+                self._unreported_failures[seller] = "outvoted" if is_outvoted else "doubted"
 
     @property
     def has_news(self) -> bool:
-        return bool(self._passed or self._failed)
+        return bool(self._unreported_passes or self._unreported_failures)
 
-    def read_news(self) -> dict[str, Any]:
+    def make_report(self) -> dict[str, Any]:
         """Return the results of checks that were not yet reported to the node, as fields of `POST
         /v1/functions/sellers`."""
-        report: dict[str, Any] = {"passed": dict(self._passed), "doubted": [], "outvoted": []}
-        for seller, kind in self._failed.items():
+        report: dict[str, Any] = {
+            "passed": dict(self._unreported_passes),
+            "doubted": [],
+            "outvoted": [],
+        }
+        for seller, kind in self._unreported_failures.items():
             report[kind].append(seller)
         return report
 
     def update(self, report: dict[str, Any], sellers: Iterable[Any]) -> None:
         """Take over the node's records of `sellers`. `report` has the results of checks that the
         node has just received, and that these records already include."""
-        self._passed -= Counter(report["passed"])
+        self._unreported_passes -= Counter(report["passed"])
         for kind in ("doubted", "outvoted"):
-            for seller in (peer for peer in report[kind] if self._failed.get(peer) == kind):
-                del self._failed[seller]
+            for seller in (
+                peer for peer in report[kind] if self._unreported_failures.get(peer) == kind
+            ):
+                del self._unreported_failures[seller]
         for record in sellers:
-            if record["peer"] in self._failed:
+            if record["peer"] in self._unreported_failures:
                 continue
-            passed, was_suspect = self._known.get(record["peer"], (0, False))
+            passed, was_suspect = self._records.get(record["peer"], (0, False))
             if was_suspect != record["suspect"]:
                 passed = 0
             # The node ignores passes reported with an access token, so keep the local count.
-            self._known[record["peer"]] = max(record["passed"], passed), record["suspect"]
+            self._records[record["peer"]] = max(record["passed"], passed), record["suspect"]

@@ -21,7 +21,9 @@ class Roster:
         self._state = state
         self._records = records
 
-    def _set(self, seller: Seller, presence: Presence, reason: str, seconds: float = inf) -> None:
+    def _set_presence(
+        self, seller: Seller, presence: Presence, reason: str, seconds: float = inf
+    ) -> None:
         if seller.presence is not Presence.BANNED:
             seller.presence = presence
             seller.reason = reason
@@ -30,7 +32,7 @@ class Roster:
     def end_pauses(self) -> None:
         for seller in self._state.sellers.values():
             if seller.until_s <= self._state.now:
-                self._set(seller, Presence.ACTIVE, "")
+                self._set_presence(seller, Presence.ACTIVE, "")
             self._state.wake_at(seller.until_s)
 
     def update(self, listed: SellersListed) -> None:
@@ -41,7 +43,7 @@ class Roster:
         # Avoided sellers are a last resort. Those that take only tasks need the committee.
         has_choice = any(quote.slots or listed.is_trading for quote in preferred)
         for peer in state.sellers.keys() - {quote.peer for quote in listed.quotes}:
-            self._set(state.sellers[peer], Presence.ABSENT, "it no longer sells")
+            self._set_presence(state.sellers[peer], Presence.ABSENT, "it no longer sells")
         for quote in listed.quotes:
             seller = state.get_seller(quote.peer)
             seller.slots = quote.slots or seller.slots
@@ -50,18 +52,20 @@ class Roster:
             seller.bytes_per_s = quote.bytes_per_s
             seller.keeps_runs = quote.keeps_runs
             if not quote.slots:
-                self._set(seller, Presence.ABSENT, quote.note)
+                self._set_presence(seller, Presence.ABSENT, quote.note)
             elif quote.is_avoided and has_choice:
-                self._set(seller, Presence.ABSENT, f"{_OUTVOTED} within the last week")
+                self._set_presence(seller, Presence.ABSENT, f"{_OUTVOTED} within the last week")
             elif seller.presence is Presence.ABSENT:
-                self._set(seller, Presence.ACTIVE, "")
+                self._set_presence(seller, Presence.ACTIVE, "")
 
     def ban(self, peer: str, *, is_outvoted: bool = True) -> None:
         state = self._state
         seller = state.get_seller(peer)
         if seller.presence is Presence.BANNED or (is_outvoted and peer in state.policy.trusted):
             return
-        self._set(seller, Presence.BANNED, _OUTVOTED if is_outvoted else "it withheld a file")
+        self._set_presence(
+            seller, Presence.BANNED, _OUTVOTED if is_outvoted else "it withheld a file"
+        )
         for workload in state.workloads:
             state.discard_held(state.get_account(workload, peer))
         if is_outvoted:
@@ -76,7 +80,7 @@ class Roster:
         account.fitness = Fitness.EXCLUDED
         account.reason = reason
 
-    def _give_up(self, account: Account, reason: str) -> None:
+    def _exclude_and_warn(self, account: Account, reason: str) -> None:
         self.exclude(account, reason)
         peer = account.seller.peer
         warning = f"worker {peer} {reason}, and gets no more calls of {account.workload.name}"
@@ -84,11 +88,13 @@ class Roster:
 
     def note_fault(self, account: Account, failed: Failed) -> None:
         if failed.fault is Fault.LEFT:
-            self._set(account.seller, Presence.ABSENT, failed.detail)
+            self._set_presence(account.seller, Presence.ABSENT, failed.detail)
         elif failed.fault is Fault.REFUSED:
-            self._set(account.seller, Presence.PAUSED, failed.detail, REFUSED_SECONDS)
+            self._set_presence(account.seller, Presence.PAUSED, failed.detail, REFUSED_SECONDS)
         elif failed.fault is Fault.GARBLED:
-            self._give_up(account, f"sent a response that cannot be read ({failed.detail})")
+            self._exclude_and_warn(
+                account, f"sent a response that cannot be read ({failed.detail})"
+            )
         elif failed.fault is Fault.UNFIT and account.fitness is Fitness.FIT:
             account.fitness = Fitness.TASKS_ONLY
             account.reason = f"cannot take direct calls ({failed.detail})"
@@ -102,11 +108,11 @@ class Roster:
         faults = {answer.fault: answer for answer in answers if isinstance(answer, Failed)}
         seller.busy_turns = 0 if run_count else seller.busy_turns + 1
         if not run_count and seller.presence is Presence.ACTIVE:
-            self._set(seller, Presence.BUSY, "it was busy with other work", _BUSY_SECONDS)
+            self._set_presence(seller, Presence.BUSY, "it was busy with other work", _BUSY_SECONDS)
         if Fault.UNFIT in faults:
             self.note_fault(account, faults[Fault.UNFIT])
         elif Fault.OVERRUN in faults and ended.billed_s < 0.9 * ended.allowance_s:
-            self._give_up(account, "stops calls before their time is up")
+            self._exclude_and_warn(account, "stops calls before their time is up")
         elif Fault.OVERRUN in faults:
             timing.note_overrun(ended.billed_s)
         elif run_count and not faults:
@@ -118,9 +124,9 @@ class Roster:
         if ended.billed_s:
             results = run_count - sum(isinstance(answer, Failed) for answer in answers)
             timing.note_bill(seller.peer, seller.slots, results, ended.credits)
-            self._compare_cost(account.workload, account)
+            self._exclude_if_overpriced(account.workload, account)
 
-    def _compare_cost(self, workload: Workload, billed: Account) -> None:
+    def _exclude_if_overpriced(self, workload: Workload, billed: Account) -> None:
         """Drop a seller whose items cost far more than the other sellers'.
 
         A lone seller is compared with this machine's checks, since only those items ran on both
@@ -130,8 +136,8 @@ class Roster:
         own_credits = None
         if workload.runs_here and timing.checks >= _CHECKS_MIN:
             own_credits = timing.check_seconds / timing.checks * billed.seller.rate
-        working = [account.seller.peer for account in self._state.list_able(workload)]
+        working = [account.seller.peer for account in self._state.list_eligible(workload)]
         if billed.seller.peer not in working:
             return
         if excess := timing.find_excess(billed.seller.peer, working, own_credits):
-            self._give_up(billed, f"costs {excess:.0f} times the usual for a call")
+            self._exclude_and_warn(billed, f"costs {excess:.0f} times the usual for a call")

@@ -9,7 +9,7 @@ does not prolong the job, because the workload may depend on state that did not 
 
 from math import ceil, inf
 
-from econode.pool.scheduling.check_rate import ONE_IN_MAX
+from econode.pool.scheduling.check_rate import CHECK_INTERVAL_MAX
 from econode.pool.scheduling.model import Account, Check, Checker, Workload
 from econode.pool.scheduling.records import Records
 from econode.pool.scheduling.state import State
@@ -17,7 +17,7 @@ from econode.pool.scheduling.state import State
 TINY_SECONDS = 0.25
 SHORT_SECONDS = 2.0
 LONG_SECONDS = 30.0
-_ONE_IN_MIN = 4
+_CHECK_INTERVAL_MIN = 4
 _BACKLOG_SECONDS = 0.5
 _ROUNDS_MIN = 4
 """With fewer long items for each worker, one check on this machine would undo the gain."""
@@ -55,8 +55,10 @@ class Sampling:
         is_few = workload.burst.open <= _STUDY_WAVES * self._state.policy.workers
         return workload.runs_here and is_few and estimate_seconds(workload) >= SHORT_SECONDS
 
-    def list_others(self, account: Account) -> list[Account]:
-        return [other for other in self._state.list_able(account.workload) if other is not account]
+    def list_other_accounts(self, account: Account) -> list[Account]:
+        return [
+            other for other in self._state.list_eligible(account.workload) if other is not account
+        ]
 
     def choose_checker(self, account: Account, item_s: float, is_direct: bool) -> Checker | None:
         """Choose who checks the sample. A long check at another seller would take a slot from the
@@ -65,7 +67,7 @@ class Sampling:
             return None
         workload = account.workload
         is_direct = is_direct and not workload.variation.in_attachments
-        others = self.list_others(account) if is_direct else []
+        others = self.list_other_accounts(account) if is_direct else []
         if not self.can_check_here(workload):
             return Checker.SELLER if others else None
         if workload.runs_here:  # two new sellers may be one dishonest party
@@ -86,7 +88,7 @@ class Sampling:
             return None
         if account.passed_by and not workload.runs_here:
             return None
-        has_others = is_direct and bool(self.list_others(account))
+        has_others = is_direct and bool(self.list_other_accounts(account))
         is_short = item_s < SHORT_SECONDS
         if self.is_trusted(account):
             waves_min = 2 if is_late else 1
@@ -110,13 +112,15 @@ class Sampling:
         if item_s < TINY_SECONDS or self._records.is_suspect(account.seller.peer):
             return 1
         if checker is Checker.SELLER:
-            return _ONE_IN_MIN
+            return _CHECK_INTERVAL_MIN
         if not (slots := self._count_slots(account.workload)) or not account.seller.packs:
-            return ONE_IN_MAX if item_s > LONG_SECONDS else _ONE_IN_MIN  # drawn after a task
+            return (
+                CHECK_INTERVAL_MAX if item_s > LONG_SECONDS else _CHECK_INTERVAL_MIN
+            )  # drawn after a task
         slowness = 1.0
         if item_s >= SHORT_SECONDS:  # the first times of shorter ones are mostly a process's start
             slowness = max(1.0, (account.workload.timing.own_s or 0.0) / item_s)
-        return max(_ONE_IN_MIN, slowness * slots / self._state.policy.workers)
+        return max(_CHECK_INTERVAL_MIN, slowness * slots / self._state.policy.workers)
 
     def has_room(self, account: Account, item_s: float) -> bool:
         """Whether this machine can take another check without falling behind."""
@@ -128,14 +132,14 @@ class Sampling:
         """Whether a check has waited so long for this machine that it would prolong the job."""
         workload = check.account.workload
         item_s = estimate_seconds(workload)
-        if check.is_first or check.runs or check.rivals:
+        if check.is_first or check.runs or check.checker_results:
             return False
         if self._records.is_suspect(check.account.seller.peer):
             return False
         return item_s >= TINY_SECONDS and waited_s > 0.1 * item_s and not workload.waiting
 
     def _count_slots(self, workload: Workload) -> int:
-        return sum(account.seller.slots for account in self._state.list_able(workload))
+        return sum(account.seller.slots for account in self._state.list_eligible(workload))
 
     def _count_waves(self, workload: Workload) -> int:
         """The number of times that the waiting items would fill all the sellers' slots."""

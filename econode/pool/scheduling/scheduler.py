@@ -28,7 +28,7 @@ from econode.pool.scheduling.records import Records
 from econode.pool.scheduling.roster import REFUSED_SECONDS, Roster
 from econode.pool.scheduling.state import State
 
-_TIDY_SECONDS = 0.1
+_SWEEP_SECONDS = 0.1
 """Needless packs and idle slots are looked for this seldom, since that visits all of them."""
 _WITH_DRIVER = (Stage.IN_TASK, Stage.RELEASED, Stage.RESERVED)
 
@@ -55,7 +55,7 @@ class Scheduler:
         self.idleness = Idleness(self.state)
         self.own_runs = 0
         self.own_seconds = 0.0
-        self._tidy_s = 0.0
+        self._next_sweep_s = 0.0
         self._handlers: dict[type, Callable[[Any], None]] = {
             events.Tick: lambda _: None,
             events.Submitted: self._on_submitted,
@@ -111,12 +111,12 @@ class Scheduler:
             self._fill_sellers(workload)
         self.checking.release_passed()
         self._fill_workers()
-        if state.now >= self._tidy_s or not state.items:
-            self._tidy_s = state.now + _TIDY_SECONDS
+        if state.now >= self._next_sweep_s or not state.items:
+            self._next_sweep_s = state.now + _SWEEP_SECONDS
             sending.cancel_needless(state)
             self.idleness.sample()
         else:
-            state.wake_at(self._tidy_s)
+            state.wake_at(self._next_sweep_s)
 
     def _fill_workers(self) -> None:
         while self.state.idle_workers:
@@ -133,13 +133,13 @@ class Scheduler:
 
     # --- questions of the driver ------------------------------------------------------------------
 
-    def list_leaving(self) -> list[Workload]:
+    def list_sendable(self) -> list[Workload]:
         """List the workloads with items that are worth sending."""
         state = self.state
         return [
             workload
             for workload in state.workloads
-            if sending.count_spare(state, workload, sending.WORTH_SECONDS)
+            if sending.count_spare(state, workload, sending.WORTH_SENDING_SECONDS)
         ]
 
     def list_banned(self) -> list[str]:
@@ -169,7 +169,7 @@ class Scheduler:
         if workload not in state.workloads:
             state.workloads[workload] = None
             workload.burst = Burst()
-            workload.first_s = min(workload.first_s, state.now)
+            workload.first_submitted_s = min(workload.first_submitted_s, state.now)
             if workload.home_reason:
                 state.place(workload, Placement.HOME, workload.home_reason)
         workload.burst.submitted += 1
@@ -190,7 +190,7 @@ class Scheduler:
         del state.items[item]
         workload.is_tried |= item.stage not in (Stage.WAITING, Stage.IN_TASK, Stage.IN_PACK)
         workload.has_worked |= event.has_succeeded_away
-        workload.burst.done_away += event.has_succeeded_away
+        workload.burst.done_remotely += event.has_succeeded_away
         workload.burst.open -= 1
         state.move(item, Stage.ENDED)
         if item.stays_home:
@@ -217,7 +217,7 @@ class Scheduler:
         run.outcome = event.outcome
         run.seconds = self.state.now - run.began_s
         if event.outcome is not None and not run.is_study:
-            item.workload.timing.note_own(run.seconds)
+            item.workload.timing.note_local_run(run.seconds)
             item.workload.burst.repeat_s = 0.0
         if run.check is not None:
             self.checking.note_run(run.check, run)

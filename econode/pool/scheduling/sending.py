@@ -10,7 +10,7 @@ from econode.pool.scheduling.state import State
 
 ALONE_SECONDS = 2.0
 """This machine works alone for this long. Work that it finishes sooner is not worth a task."""
-WORTH_SECONDS = 0.05
+WORTH_SENDING_SECONDS = 0.05
 """Work that this machine finishes within this time is not worth a pack."""
 BACKLOG_SECONDS = 5.0
 """Sellers that take only tasks help once the others have work for more than this time."""
@@ -31,7 +31,7 @@ def count_spare(state: State, workload: Workload, worth_s: float) -> int:
     if not workload.has_worked:
         _, file_bytes = next(reversed(workload.waiting)).measure_bytes()
         sending_s = file_bytes / uplink.NODE_BYTES_PER_SECOND
-    if state.now < (due_s := workload.first_s + ALONE_SECONDS + sending_s):
+    if state.now < (due_s := workload.first_submitted_s + ALONE_SECONDS + sending_s):
         state.wake_at(due_s)
         return 0
     own_s = inf if workload.timing.own_s is None else workload.timing.own_s
@@ -49,9 +49,11 @@ def list_direct(state: State, workload: Workload) -> list[Account]:
     timing = workload.timing
     is_long = timing.is_long
     if workload.runs_here and timing.own_s is None:
-        has_run_long = state.now - workload.first_s > timings.LONG_SECONDS and not timing.call_s
+        has_run_long = (
+            state.now - workload.first_submitted_s > timings.LONG_SECONDS and not timing.call_s
+        )
         is_long = is_long or has_run_long or state.policy.must_outlive
-    eligible = state.list_able(workload)
+    eligible = state.list_eligible(workload)
     if is_long and state.is_trading and state.now >= workload.no_tasks_until_s:
         eligible = [
             account
@@ -74,7 +76,7 @@ def wants_tasks(state: State, workload: Workload) -> bool:
     if not (serving := list_serving(state, workload)):
         return True
     work_s = (workload.timing.call_s or 0) * count_spare(state, workload, ALONE_SECONDS)
-    has_others = state.has_task_sellers or len(serving) < len(state.list_able(workload))
+    has_others = state.has_task_sellers or len(serving) < len(state.list_eligible(workload))
     return has_others and work_s > BACKLOG_SECONDS * _count_slots(state, serving)
 
 
@@ -92,7 +94,7 @@ def _count_slots(state: State, accounts: list[Account]) -> int:
 
 def send_pack(state: State, workload: Workload) -> Pack | None:
     """Send the workload's next pack, if items wait and a seller has room."""
-    sendable = count_spare(state, workload, WORTH_SECONDS)
+    sendable = count_spare(state, workload, WORTH_SENDING_SECONDS)
     # The first results may show that the workload must stay on this machine.
     if not sendable or (workload.being_read and not workload.has_worked):
         return None
@@ -107,7 +109,7 @@ def send_pack(state: State, workload: Workload) -> Pack | None:
         pack.items.append(item)
         item_bytes, _ = item.measure_bytes()
         size += item_bytes
-    uplink.book(pack)
+    uplink.reserve_link(pack)
     state.send(pack)
     return pack
 

@@ -22,10 +22,10 @@ from econode.pool.scheduling.model import (
 
 LOSSES_MAX = 3
 """The most times that an item is sent again after its seller has left: it may crash sellers."""
-DOUBTS_MAX = 2
+DISPUTES_MAX = 2
 """An item that was in this many disputed packs is not sent again."""
-_PATIENCE_SECONDS = 2.0
-_PATIENCE_SECONDS_MAX = 600.0
+_QUEUE_TIMEOUT_SECONDS = 2.0
+_QUEUE_TIMEOUT_SECONDS_MAX = 600.0
 _REPEATABLE = (Stage.IN_PACK, Stage.IN_TASK, Stage.HELD, Stage.RELEASED)
 _REACHABLE = (Presence.ACTIVE, Presence.BUSY)
 
@@ -40,7 +40,7 @@ class State:
         """The items that have not ended."""
         self.workloads: dict[Workload, None] = {}
         """The workloads of those items."""
-        self.sent_home: OrderedDict[Item, None] = OrderedDict()
+        self.local_only: OrderedDict[Item, None] = OrderedDict()
         """Waiting items that only this machine may run, unlike the rest of their workloads."""
         self.home_checks: OrderedDict[Check, float] = OrderedDict()
         """The checks that wait for this machine, and since when."""
@@ -68,7 +68,7 @@ class State:
             workload.accounts[peer] = Account(workload, self.get_seller(peer))
         return workload.accounts[peer]
 
-    def list_able(self, workload: Workload) -> list[Account]:
+    def list_eligible(self, workload: Workload) -> list[Account]:
         """The accounts of the sellers that take the workload's items in packs."""
         if not self.is_connected:
             return []
@@ -81,7 +81,7 @@ class State:
         workload = item.workload
         if item.stage is Stage.WAITING:
             workload.waiting.pop(item, None)
-            self.sent_home.pop(item, None)
+            self.local_only.pop(item, None)
         elif item.batch is not None:
             item.batch.results.pop(item, None)
         workload.being_read.discard(item)
@@ -109,7 +109,7 @@ class State:
             self.fail(item, workload.error)
         elif item.stays_home:
             self.move(item, Stage.WAITING)
-            self.sent_home[item] = None
+            self.local_only[item] = None
         else:
             self.move(item, Stage.WAITING)
             workload.waiting[item] = None
@@ -128,7 +128,7 @@ class State:
         """Queue an item for the machines that may still run it, or else fail it with `error`."""
         workload = item.workload
         item.losses += cause is Cause.LOST
-        item.doubts += cause is Cause.DOUBTED
+        item.dispute_count += cause is Cause.DOUBTED
         has_failed = cause is Cause.FAILED or item.losses > LOSSES_MAX
         if item.stage is not Stage.ENDED and has_failed and error is not None:
             if not workload.runs_here:
@@ -137,7 +137,9 @@ class State:
             if item.run is None:
                 warning = f"this machine repeats calls that failed on the network, such as: {error}"
                 self.actions.append(Warn(warning, "rescue"))
-        needs_home = cause in (Cause.NEEDS_HOME, Cause.SUSPECT) or item.doubts >= DOUBTS_MAX
+        needs_home = (
+            cause in (Cause.NEEDS_HOME, Cause.SUSPECT) or item.dispute_count >= DISPUTES_MAX
+        )
         item.stays_home |= workload.runs_here and (has_failed or needs_home)
         if cause is Cause.SUSPECT and workload.placement is Placement.ANYWHERE:
             self.place(workload, Placement.ON_HOLD, "failed on a partner, and is being tried here")
@@ -172,12 +174,12 @@ class State:
         seller.packs += 1
         # The wait doubles, so that a pack gets its turn at a seller with a queue of long tasks.
         queue_timeout_s = min(
-            _PATIENCE_SECONDS * 2 ** min(seller.busy_turns, 16), _PATIENCE_SECONDS_MAX
+            _QUEUE_TIMEOUT_SECONDS * 2 ** min(seller.busy_turns, 16), _QUEUE_TIMEOUT_SECONDS_MAX
         )
         if pack.checks or pack.is_retry:  # these are sent even if the seller has no free slot
             queue_timeout_s = max(queue_timeout_s, timing.allowance_s)
         allowance_s = min(timing.allowance_s, self.policy.seconds_max)
-        self.actions.append(SendPack(pack, allowance_s, queue_timeout_s, timing.least_s))
+        self.actions.append(SendPack(pack, allowance_s, queue_timeout_s, timing.allowance_min_s))
 
     def close_check(self, check: Check) -> None:
         """Forget a check, so that no result waits for it."""

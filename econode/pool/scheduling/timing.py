@@ -21,11 +21,11 @@ FIRST_ALLOWANCE_SECONDS, ALLOWANCE_SECONDS_MIN, ALLOWANCE_FACTOR = 600.0, 30.0, 
 
 Above the minimum, the allowance is `ALLOWANCE_FACTOR` times the longest call so far.
 """
-DEAR_FACTOR, LONE_DEAR_FACTOR = 3, 10
-"""A seller is too expensive if its calls cost `DEAR_FACTOR` times the other sellers' median.
+COST_FACTOR_MAX, LONE_COST_FACTOR_MAX = 3, 10
+"""A seller is too expensive if its calls cost `COST_FACTOR_MAX` times the other sellers' median.
 
 A lone seller is compared with the buyer's machine instead. That may well be a few times faster, so
-the larger `LONE_DEAR_FACTOR` applies.
+the larger `LONE_COST_FACTOR_MAX` applies.
 """
 _PACKS_MIN = 4
 _EXCESS_CREDITS_MIN = 2.0
@@ -34,13 +34,13 @@ _EXCESS_CREDITS_MIN = 2.0
 @dataclass(slots=True)
 class _Bills:
     """The sums of one seller's bills. The first pack of each of its worker processes is left out,
-    because that pack's time includes imports; `cold` counts those packs."""
+    because that pack's time includes imports; `cold_packs` counts those packs."""
 
-    cold: int = 0
+    cold_packs: int = 0
     packs: int = 0
     results: int = 0
     credits: float = 0.0
-    dearest: list[tuple[float, int]] = field(default_factory=list)
+    costliest: list[tuple[float, int]] = field(default_factory=list)
     """A heap of (credits, number of results) for the seller's most expensive packs. It holds as
     many packs as the seller can have in flight."""
 
@@ -51,8 +51,8 @@ class _Bills:
         The seller's most expensive packs are left out, because it may just have got a few long
         calls that no other seller has finished yet.
         """
-        credits = self.credits - sum(cost for cost, _ in self.dearest)
-        results = max(1, self.results - sum(count for _, count in self.dearest))
+        credits = self.credits - sum(cost for cost, _ in self.costliest)
+        results = max(1, self.results - sum(count for _, count in self.costliest))
         return credits / results / usual, credits - usual * results
 
 
@@ -89,7 +89,7 @@ class Timing:
         return max(ALLOWANCE_SECONDS_MIN, ALLOWANCE_FACTOR * self._longest_s)
 
     @property
-    def least_s(self) -> float:
+    def allowance_min_s(self) -> float:
         """The smallest allowance with which it is worth sending a pack.
 
         With less time, a pack would probably be billed without finishing.
@@ -99,7 +99,7 @@ class Timing:
     def has_run_at(self, seller: str) -> bool:
         return seller in self._bills
 
-    def note_own(self, seconds: float) -> None:
+    def note_local_run(self, seconds: float) -> None:
         self._own_runs += 1
         weight = max(1 / self._own_runs, 0.25)
         self.own_s = weight * seconds + (1 - weight) * (self.own_s or 0.0)
@@ -125,17 +125,17 @@ class Timing:
 
     def note_bill(self, seller: str, slots: int, results: int, credits: float) -> None:
         bills = self._bills.setdefault(seller, _Bills())
-        if bills.cold < slots and results:
-            bills.cold += 1
+        if bills.cold_packs < slots and results:
+            bills.cold_packs += 1
             return
         bills.packs += 1
         bills.results += results
         bills.credits += credits
-        is_full = len(bills.dearest) >= 2 * slots
+        is_full = len(bills.costliest) >= 2 * slots
         if is_full:
-            heappushpop(bills.dearest, (credits, results))
+            heappushpop(bills.costliest, (credits, results))
         else:
-            heappush(bills.dearest, (credits, results))
+            heappush(bills.costliest, (credits, results))
 
     def find_excess(
         self, seller: str, working: Collection[str], own_credits: float | None
@@ -158,7 +158,7 @@ class Timing:
             other.credits / max(1, other.results) for other in paid if other.packs >= _PACKS_MIN
         ]
         usual = median(other_costs) if other_costs else own_credits
-        factor_max = DEAR_FACTOR if other_costs else LONE_DEAR_FACTOR
+        factor_max = COST_FACTOR_MAX if other_costs else LONE_COST_FACTOR_MAX
         if bills is None or bills.packs < _PACKS_MIN or not usual:
             return None
         factor, credits = bills.compute_excess(usual)

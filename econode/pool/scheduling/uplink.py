@@ -37,7 +37,7 @@ def estimate_next_wait(account: Account, now_s: float) -> float:
     return estimate_wait(account.seller, size, now_s)
 
 
-def book(pack: Pack) -> None:
+def reserve_link(pack: Pack) -> None:
     """Note the time that a pack which is about to be sent will spend on its seller's link."""
     account = pack.account
     item = pack.items[0]

@@ -203,9 +203,9 @@ def _list_choices(choices: Any) -> Any:
     return choices if isinstance(choices, list | tuple) else [choices]
 
 
-def _build_descent(cls: type, attributes: dict[str, Any]) -> Any:
+def _build_sgd(cls: type, attributes: dict[str, Any]) -> Any:
     model = _build(cls, attributes)
-    fitted.check_descent(model)
+    fitted.check_sgd(model)
     return model
 
 
@@ -226,20 +226,22 @@ def _is_own_estimator(cls: type) -> bool:
     return inherited <= set(_BASE_MODULES) and not (has_slots or has_hooks(cls, _BASE_MODULES))
 
 
-def _list(by_module: dict[str, str]) -> frozenset[str]:
+def _qualify_names(by_module: dict[str, str]) -> frozenset[str]:
     return list_names({f"sklearn.{module}": names for module, names in by_module.items()})
 
 
 def _make_kind(check: Callable[[Any], None], marker: str, **by_module: str) -> Kind:
-    return Kind(_list(by_module), _split, partial(_build_checked, check, marker))
+    return Kind(_qualify_names(by_module), _split, partial(_build_checked, check, marker))
 
 
 KINDS = {
-    "estimator": Kind(_list(_PLAIN), _split, _build),
+    "estimator": Kind(_qualify_names(_PLAIN), _split, _build),
     "own_estimator": Kind(frozenset(), split_attributes, build_from_attributes, _is_own_estimator),
-    "bunch": Kind(_list({"utils": "Bunch"}), lambda bunch: (dict(bunch),), _build_bunch),
+    "bunch": Kind(_qualify_names({"utils": "Bunch"}), lambda bunch: (dict(bunch),), _build_bunch),
     "search": Kind(
-        _list({"model_selection": "GridSearchCV RandomizedSearchCV"}), _split_search, _build_search
+        _qualify_names({"model_selection": "GridSearchCV RandomizedSearchCV"}),
+        _split_search,
+        _build_search,
     ),
     "tree_estimator": _make_kind(
         fitted.restore_tree,
@@ -267,24 +269,24 @@ KINDS = {
         fitted.check_centres, "cluster_centers_", cluster="KMeans MiniBatchKMeans"
     ),
     "descent": Kind(
-        _list(
+        _qualify_names(
             {
                 "linear_model": """PassiveAggressiveClassifier PassiveAggressiveRegressor
                     Perceptron SGDClassifier SGDRegressor"""
             }
         ),
         _split,
-        _build_descent,
+        _build_sgd,
     ),
     "one_hot": _make_kind(fitted.check_one_hot, "categories_", preprocessing="OneHotEncoder"),
     "binarizer": _make_kind(
         fitted.check_labels, "classes_", preprocessing="LabelBinarizer MultiLabelBinarizer"
     ),
     "one_against_rest": _make_kind(
-        fitted.check_one_against_rest, "estimators_", multiclass="OneVsRestClassifier"
+        fitted.check_one_vs_rest, "estimators_", multiclass="OneVsRestClassifier"
     ),
 }
-CONSTANTS = _list(
+CONSTANTS = _qualify_names(
     {
         "feature_selection": """chi2 f_classif f_regression mutual_info_classif
             mutual_info_regression r_regression""",

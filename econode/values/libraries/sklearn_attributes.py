@@ -16,7 +16,7 @@ from econode.values.tree import Unchecked, expect
 
 _JOBS_MAX = 64
 """The limit on `n_jobs`, since some estimators start that many processes to predict."""
-_RESPONSES = ("auto", "decision_function", "predict", "predict_log_proba", "predict_proba")
+_RESPONSE_METHODS = ("auto", "decision_function", "predict", "predict_log_proba", "predict_proba")
 METRICS = (
     *("braycurtis", "canberra", "chebyshev", "cityblock", "correlation", "cosine", "euclidean"),
     *("hamming", "haversine", "jaccard", "l1", "l2", "manhattan", "minkowski", "nan_euclidean"),
@@ -24,16 +24,21 @@ METRICS = (
 )
 """The allowed metrics. Other metrics take arrays as options, and index them without bounds
 checks."""
-_HELD_MODULES = ("sklearn.", "scipy.sparse.", "scipy.stats._distn_infrastructure", "numpy.random.")
+_ALLOWED_MODULES = (
+    "sklearn.",
+    "scipy.sparse.",
+    "scipy.stats._distn_infrastructure",
+    "numpy.random.",
+)
 
 
 def _is_among(*choices: str | None) -> Callable[[Any], bool]:
     return lambda option: isinstance(option, str | None) and option in choices
 
 
-def _are_responses(option: Any) -> bool:
+def _are_response_methods(option: Any) -> bool:
     names = option if type(option) in (list, tuple) else [option]
-    return all(map(_is_among(*_RESPONSES, None), names))
+    return all(map(_is_among(*_RESPONSE_METHODS, None), names))
 
 
 def _is_dispatch(option: Any) -> bool:
@@ -47,18 +52,18 @@ def _is_vocabulary(columns: Any) -> bool:
     )
 
 
-_OPTIONS: dict[str, Callable[[Any], bool]] = {
+_OPTION_VALIDATORS: dict[str, Callable[[Any], bool]] = {
     # These options could make an estimator read or write files, or import a module.
     "memory": _is_among(None),
     "input": _is_among("content"),
     "encoding": _is_among("ascii", "cp1252", "latin-1", "latin1", "utf-16", "utf-8", "utf8"),
     # The values of these options are used as names of attributes, or are evaluated.
     "importance_getter": _is_among("auto", "coef_", "feature_importances_"),
-    "stack_method": _are_responses,
-    "stack_method_": _are_responses,
-    "chain_method_": _are_responses,
-    "response_method": _are_responses,
-    "_response_method": _are_responses,
+    "stack_method": _are_response_methods,
+    "stack_method_": _are_response_methods,
+    "chain_method_": _are_response_methods,
+    "response_method": _are_response_methods,
+    "_response_method": _are_response_methods,
     "pre_dispatch": _is_dispatch,
     "verbose_feature_names_out": lambda value: type(value) is bool,
     # These options could pass an `out` array to a function, or start any number of processes.
@@ -91,7 +96,7 @@ def check_name(cls: type, name: Any) -> None:
 
 def check_option(name: str, option: Any) -> None:
     """Refuse an unsafe value of an attribute, or of a nested parameter such as `step__memory`."""
-    is_safe = _OPTIONS.get(name.rpartition("__")[2])
+    is_safe = _OPTION_VALIDATORS.get(name.rpartition("__")[2])
     require(is_safe is None or is_safe(option), f"a safe value for {name}")
 
 
@@ -135,7 +140,7 @@ def _may_hold(part: Any) -> bool:
     """
     numpy = import_module("numpy")
     cls = type(part)
-    if cls.__module__.startswith(_HELD_MODULES):
+    if cls.__module__.startswith(_ALLOWED_MODULES):
         return True
     if isinstance(part, numpy.dtype | import_module("sklearn.base").BaseEstimator):
         return True

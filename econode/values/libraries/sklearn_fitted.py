@@ -138,7 +138,7 @@ def check_centres(model: Any) -> None:
         expect_array(model._counts, "f", (len(centres),))
 
 
-def check_descent(model: Any) -> None:
+def check_sgd(model: Any) -> None:
     """Check the weights that `partial_fit` of stochastic gradient descent updates in place."""
     names = ("coef_", "_standard_coef", "_average_coef")
     if not any(hasattr(model, name) for name in names):
@@ -193,7 +193,7 @@ def check_labels(model: Any) -> None:
     _count_categories(import_module("numpy").sort(classes))
 
 
-def check_one_against_rest(model: Any) -> None:
+def check_one_vs_rest(model: Any) -> None:
     """Allow only multiclass labels in a `OneVsRestClassifier`. With other kinds of labels, the
     output of the untrusted inner estimators would become the indices of a sparse matrix."""
     labels = _expect_class(model.label_binarizer_, "sklearn.preprocessing", "LabelBinarizer")

@@ -23,7 +23,7 @@ def _xarray() -> Any:
     return import_module("xarray")
 
 
-def _expect_labels(attrs: Any, encoding: Any) -> None:
+def _check_metadata(attrs: Any, encoding: Any) -> None:
     check_keys(expect(attrs, dict))
     unknown = expect(encoding, dict).keys() - _ENCODINGS
     require(not unknown, "an encoding without files and codecs; call drop_encoding")
@@ -39,7 +39,7 @@ def _build_variable(cls: type, dims: Any, data: Any, attrs: Any, encoding: Any) 
         data, import_module("numpy").ndarray, import_module("pandas").api.extensions.ExtensionArray
     )
     check_keys(expect(dims, tuple))
-    _expect_labels(attrs, encoding)
+    _check_metadata(attrs, encoding)
     return cls(dims, data, attrs, encoding, fastpath=True)
 
 
@@ -104,7 +104,7 @@ def _split_dataset(dataset: Any) -> tuple[Any, ...]:
 
 
 def _build_dataset(cls: type, variables: Any, attrs: Any, encoding: Any, *coordinates: Any) -> Any:
-    _expect_labels(attrs, encoding)
+    _check_metadata(attrs, encoding)
     dataset = cls(_expect_variables(variables), _build_coordinates(*coordinates), attrs)
     dataset.encoding = encoding
     return dataset

@@ -50,7 +50,7 @@ class Handlers:
                     route(
                         declared.method,
                         declared.path,
-                        self._adapt(getattr(self, name), declared, light),
+                        self._adapt_to_light_node(getattr(self, name), declared, light),
                         declared.response,
                         body=declared.body,
                         media=declared.media,
@@ -58,7 +58,9 @@ class Handlers:
                         others=declared.others,
                     )
 
-    def _adapt(self, handler: Handler, route: Route[Any], light: Light | None) -> Handler:
+    def _adapt_to_light_node(
+        self, handler: Handler, route: Route[Any], light: Light | None
+    ) -> Handler:
         if light is None or (route.light or light) == "own":
             return handler
 

@@ -53,7 +53,7 @@ class DashboardHandlers(Handlers):
             if path.suffix in _TYPES
         }
         page, _ = self._files[_INDEX]
-        inline = " ".join(map(_name_script, _INLINE.findall(page)))
+        inline = " ".join(map(_hash_script, _INLINE.findall(page)))
         self._headers = {
             "content-security-policy": _POLICY.format(inline=inline),
             "referrer-policy": "no-referrer",
@@ -63,16 +63,16 @@ class DashboardHandlers(Handlers):
     @handles(routes.DASHBOARD)
     async def _page(self, request: Request) -> Response:
         """Get the HTML page of the node's web dashboard."""
-        return self._give(_INDEX, request)
+        return self._serve_file(_INDEX, request)
 
     @handles(routes.DASHBOARD_FILE)
     async def _file(self, name: str, request: Request) -> Response:
         """Get a static file of the node's web dashboard, such as a script or a style sheet."""
         if name == _INDEX:  # the page's relative links work only from its own address
             return Response(status_code=307, headers={"location": "../"})
-        return self._give(name, request)
+        return self._serve_file(name, request)
 
-    def _give(self, name: str, request: Request) -> Response:
+    def _serve_file(self, name: str, request: Request) -> Response:
         if name not in self._files:
             raise not_found("file", name, "the dashboard is at /")
         data, media_type = self._files[name]
@@ -103,6 +103,6 @@ class DashboardHandlers(Handlers):
         return answer(await self._node.proofs.check(await request.body()))
 
 
-def _name_script(text: bytes) -> str:
+def _hash_script(text: bytes) -> str:
     """The hash by which a content security policy allows this inline script."""
     return f"'sha256-{base64.b64encode(hashlib.sha256(text).digest()).decode()}'"

@@ -42,7 +42,7 @@ class McpDoor:
     """
 
     def __init__(self) -> None:
-        self._wanted = trio.Event()
+        self._first_request = trio.Event()
         self._is_ready = trio.Event()
         self._failure = ""
         self._manager: StreamableHTTPSessionManager
@@ -60,7 +60,7 @@ class McpDoor:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if not self._is_ready.is_set():
             check_extra("mcp", "mcp")
-        self._wanted.set()
+        self._first_request.set()
         await self._is_ready.wait()
         if self._failure:
             remedy = f"{describe_extra('mcp')}; then start the node again"
@@ -69,7 +69,7 @@ class McpDoor:
         await self._manager.handle_request(scope, receive, send)
 
     async def _serve(self, url: str) -> None:
-        await self._wanted.wait()
+        await self._first_request.wait()
         try:
             # Loading takes a second; a thread keeps it from blocking the node.
             self._manager = await trio.to_thread.run_sync(_load, partial(_connect, url))

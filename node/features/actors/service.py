@@ -12,7 +12,7 @@ from identity.keys import compute_peer_id, parse_peer_id
 from node.features.actors import schemas
 from node.features.actors.driver import Actors
 from node.grants.purse import ASKER
-from node.home.names import find_named, is_peer_id, read_names
+from node.home.names import find_peer_by_name, is_peer_id, read_names
 from node.place import NodeContext
 from node.problem import Problem, not_found
 from node.schemas.service import Executed
@@ -143,7 +143,9 @@ class ActorService:
         cell = self._node.main.chain.state.books.cells.get(self._me, NAMES + text)
         is_name = cell is not None and cell.holder == self._me and not text.startswith("12D3")
         named = cell.value.decode("latin-1").strip() if cell and is_name else None
-        chosen = None if is_peer_id(text) else find_named(read_names(self._node.home.path), text)
+        chosen = (
+            None if is_peer_id(text) else find_peer_by_name(read_names(self._node.home.path), text)
+        )
         if named and chosen and named != chosen:
             detail = f"the nickname {text} and the cell {NAMES}{text} name different accounts"
             remedy = f"give the PeerId, or remove one: econode name remove {text}"

@@ -23,7 +23,7 @@ from node.commands.common import (
 from node.commands.reading import read_id
 from node.features.tasks.commands.inputs import find_files, read_file
 from node.features.tasks.commands.outcomes import DONE, show_result
-from node.features.tasks.commands.prices import tell_prices
+from node.features.tasks.commands.prices import describe_prices
 from node.features.tasks.commands.verdicts import (
     AMOUNT_MAX,
     DeadlineOption,
@@ -31,7 +31,7 @@ from node.features.tasks.commands.verdicts import (
     SealedOption,
     read_deadline,
 )
-from node.features.tasks.commands.wait import tell_goes_on, tell_unsure, wait
+from node.features.tasks.commands.wait import tell_goes_on, wait, warn_may_be_submitted
 from node.problem import Problem
 from node.text.shell import render_command
 
@@ -123,7 +123,7 @@ def ask(
             wanted = AskPlanOrder(capability, *terms, len(data), sealed)
             found = client.call(routes.PLAN, wanted, committee=committee)
             show(found, json, lambda: [found.why])
-            hint(tell_prices(found.asks, found.recent, len(data)), json)
+            hint(describe_prices(found.asks, found.recent, len(data)), json)
             return
         _check_output(output)
         order = AskOrder(capability, client.put_blob(data, sealed).digest, *terms)
@@ -190,7 +190,7 @@ def _attempt(
     try:
         asked = client.call(routes.SUBMIT, order, committee=committee)
     except KeyboardInterrupt:
-        tell_unsure()
+        warn_may_be_submitted()
         raise
     hint("no result; retrying, " * bool(order.after) + asked.plan.why, json)
     there = client.at(asked.plan.committee)

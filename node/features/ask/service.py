@@ -25,7 +25,7 @@ from node.schemas.service import TaskBatch, TaskRequest
 from node.schemas.task_options import VERIFICATIONS, TaskOptions
 from node.services import once
 from protocols.agents.leases import DURATION_MS
-from protocols.agents.quotes import Wanted
+from protocols.agents.quotes import RequestedTerms
 from protocols.agents.strategies import compute_ask
 from protocols.ask.choice import Request, Unfit, Way, choose
 from protocols.ask.past import deserves_another, select_recent
@@ -145,7 +145,7 @@ class AskService:
         supply = choice.way.get_supply()
         if wanted.budget is None:  # without a budget, check the node's limit, as for any task
             place = next(each for each in places if each.name == choice.way.committee)
-            quote_task(place, supply, Wanted(size, replace(choice.terms, check_fee=UNSET)))
+            quote_task(place, supply, RequestedTerms(size, replace(choice.terms, check_fee=UNSET)))
         return AskPlan(
             why=explain(choice, against),
             rule=choice.rule.name,

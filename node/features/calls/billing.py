@@ -52,18 +52,18 @@ class Billing:
         if stored:
             till.take(stored)
         before = till.amount
-        self._take(till, statement)
+        self._apply_signed_total(till, statement)
         return till, max(0, self._count_backed(till) - before)
 
-    def take_payment(self, customer: Customer, pay: messages.Pay) -> list[Billed]:
+    def apply_payment(self, customer: Customer, pay: messages.Pay) -> list[Billed]:
         """Return the bills that a signed total pays. Raises InvalidBytes."""
         assert customer.session is not None
         till = customer.session.account if pay.on_account else customer.till
         if till is None:
             raise InvalidSchema("a payment that was not asked for")
-        return self._take(till, pay.total)
+        return self._apply_signed_total(till, pay.total)
 
-    def _take(self, till: Till, statement: bytes) -> list[Billed]:
+    def _apply_signed_total(self, till: Till, statement: bytes) -> list[Billed]:
         signed = till.signed
         amount = till.amount
         paid = till.take(statement)
@@ -151,19 +151,24 @@ class Billing:
     def charge_if_due(self, run: SoldRun) -> None:
         """Bill the time of a run that is not delivered yet, and report whether it is frozen."""
         follower = run.follower
-        if follower is None or follower.has_ending or follower.charged > run.paid or run.failed:
+        if (
+            follower is None
+            or follower.is_outcome_sent
+            or follower.charged > run.paid
+            or run.failed
+        ):
             return
         inputs, run_ms = run.count_units()  # once, since the stopwatch runs on
         due = max(0, run.rates.compute_price(inputs, run_ms) - run.discount - follower.charged)
         is_idle = run.frozen or (run.ended_ms and (follower.offset is None or self.withholds(run)))
         is_report_due = run.frozen != follower.frozen or run_ms >= follower.charged_ms + CHARGE_MS
-        price = self._limit(run, follower, due)
+        price = self._cap_to_cover(run, follower, due)
         has_ended = run.ended_ms is not None and follower.offset is None and price == due
         is_end_unreported = has_ended and not follower.knows_end
         if not (is_report_due or (is_idle and price) or is_end_unreported):
             return
         charged = follower.charged
-        on_account = bool(price) and self._enter(run, follower, price, is_last=False)
+        on_account = bool(price) and self._record_charge(run, follower, price, is_last=False)
         follower.charged_ms = run_ms
         follower.frozen = run.frozen
         follower.knows_end = has_ended
@@ -187,8 +192,10 @@ class Billing:
         outputs = min(counted_outputs, run.work.meter.outputs_seen // BYTES_PER_TOKEN)
         total = max(run.billed, min(run.rates.per_output * outputs, ceiling.amount))
         charged = follower.charged
-        price = self._limit(run, follower, total - charged) if run.work.meter.is_streamed else 0
-        on_account = bool(price) and self._enter(run, follower, price, is_last=False)
+        price = (
+            self._cap_to_cover(run, follower, total - charged) if run.work.meter.is_streamed else 0
+        )
+        on_account = bool(price) and self._record_charge(run, follower, price, is_last=False)
         follower.wanted = ceiling.wanted
         follower.frozen = frozen
         ids = follower.session.number, follower.call
@@ -198,11 +205,11 @@ class Billing:
 
     def send_bill(self, run: SoldRun, follower: Follower) -> None:
         due = max(0, run.compute_price() - follower.charged)
-        price = self._limit(run, follower, due) if follower.session.keeps_runs else due
+        price = self._cap_to_cover(run, follower, due) if follower.session.keeps_runs else due
         run.discount += due - price
         self.lost += due - price
         charged = follower.charged
-        on_account = self._enter(run, follower, price, is_last=True)
+        on_account = self._record_charge(run, follower, price, is_last=True)
         bill = messages.Bill(
             follower.session.number,
             follower.call,
@@ -225,12 +232,14 @@ class Billing:
             run_ms = run.count_units()[1] if run.is_timed else 0
             self._wire.on_billed(run.customer.buyer, self._me, run_ms, price)
 
-    def _limit(self, run: SoldRun, follower: Follower, price: int) -> int:
+    def _cap_to_cover(self, run: SoldRun, follower: Follower, price: int) -> int:
         if follower.session.account is not None:
             return price
         return min(price, self._count_unbilled_cover(run.customer))
 
-    def _enter(self, run: SoldRun, follower: Follower, price: int, *, is_last: bool) -> bool:
+    def _record_charge(
+        self, run: SoldRun, follower: Follower, price: int, *, is_last: bool
+    ) -> bool:
         """Add a price to the tab or to the account. Returns whether it went on account."""
         customer = run.customer
         till = customer.till

@@ -26,7 +26,7 @@ class BoughtCeilings:
         self._node = node
         self._deals = deals
         self._prepayments = prepayments
-        deals.on_wanted = self.raise_if_wanted
+        deals.on_ceiling_wanted = self.raise_if_wanted
 
     def raise_if_wanted(self, deal: Deal, exchange: Exchange) -> None:
         """Raise an answer's ceiling as far as is wanted and possible, or declare it final."""
@@ -56,7 +56,7 @@ class BoughtCeilings:
 
     def _fund(self, deal: Deal, exchange: Exchange, unpaid: int) -> str:
         """Start getting cover for an answer. Returns the reason if there will be none."""
-        if self._node.services[Debts].is_committee_away:
+        if self._node.services[Debts].is_committee_unreachable:
             if not deal.tab.covers(unpaid):  # a quote says how far the seller works on account
                 self._node.services[Wire].send(deal.seller, Ask(exchange.capability))
         elif nursery := self._deals.nursery:

@@ -17,7 +17,7 @@ from node.features.calls.bought_ceilings import BoughtCeilings
 from node.features.calls.deals import Deals
 from node.features.calls.debts import Debts
 from node.features.calls.exchanges import BoughtCeiling, BoughtRun, Deal, Exchange, Unpaid
-from node.features.calls.kept_results import KEPT_MS
+from node.features.calls.kept_results import RETENTION_MS
 from node.features.calls.payer import Payer
 from node.features.calls.prepayments import Prepayments
 from node.features.calls.spending import Spending
@@ -46,11 +46,11 @@ _TICK_SECONDS = 0.5
 _NOTICE_SECONDS = 5.0
 _YOUNG_SECONDS = 2.0
 """Younger runs get no larger share of a budget, which short calls would then lack."""
-_COVERED_MS = 60_000
-_COVERED_MAX = 500 * MICRO
+_COVER_AHEAD_MS = 60_000
+_COVER_AHEAD_MAX = 500 * MICRO
 _RELEASED_MAX = 512
 _RELEASED_BYTES_MAX = 32 << 20
-_STALLS = {
+_STALL_MESSAGES = {
     None: "cannot be reached; its calls go on there, and their results come when it is back",
     "pause": "has frozen its calls while its owner needs the machine; that time is free",
     "credit": "has frozen its calls until this account can pay for more; see `econode status`",
@@ -75,7 +75,7 @@ class BoughtRuns:
     def load(self) -> None:
         self._deals.runs.load()
         for run in list(self._deals.runs.records.values()):
-            self._restore(run)
+            self._make_unattended(run)
 
     async def run(self) -> None:
         while True:
@@ -116,7 +116,7 @@ class BoughtRuns:
 
     def attend(self, run: BoughtRun, on_notice: Callable[[str], None]) -> Exchange:
         """Ask for the output of a run that is not attended."""
-        exchange = self._find_exchange(run) or self._restore(run)
+        exchange = self._find_exchange(run) or self._make_unattended(run)
         exchange.wants_output = True
         exchange.on_notice = on_notice
         self._deals.follow(self._deals.get(run.seller), exchange)
@@ -128,7 +128,7 @@ class BoughtRuns:
         if exchange.end is not None:
             return
         if run is not None and not run.is_cancelled and (run.is_kept or self.is_stopping):
-            self._restore(run)
+            self._make_unattended(run)
         else:
             self._deals.cancel(self._deals.get(exchange.seller), exchange)
 
@@ -137,7 +137,7 @@ class BoughtRuns:
         if run.id not in self._deals.get(run.seller).delivered:
             return
         if output_bytes is None and (run.is_kept or self.is_stopping):
-            self._restore(run)
+            self._make_unattended(run)
             return
         self._received.append(run)
         self._received_bytes += output_bytes or 0
@@ -155,7 +155,7 @@ class BoughtRuns:
         for deal, ids in by_deal.items():
             self._deals.release(deal, ids)
 
-    def _restore(self, run: BoughtRun) -> Exchange:
+    def _make_unattended(self, run: BoughtRun) -> Exchange:
         """Make a run unattended. That takes a new session, since output may be on its way."""
         deal = self._deals.get(run.seller)
         deal.keeps_runs = True
@@ -207,7 +207,7 @@ class BoughtRuns:
                 self._deals.begin(deal)
             for exchange in list(deal.exchanges.values()):
                 if exchange.end is None:
-                    self._watch_stall(deal, exchange)
+                    self._handle_stall(deal, exchange)
                     self._ceilings.raise_if_wanted(deal, exchange)
             self._keep_covered(deal)
         live = [call for call in self.list_exchanges() if call.run and call.cancelled_at is None]
@@ -223,7 +223,7 @@ class BoughtRuns:
             job.runs = runs_by_job[job]
         self._busy_jobs = busy_jobs
 
-    def _watch_stall(self, deal: Deal, exchange: Exchange) -> None:
+    def _handle_stall(self, deal: Deal, exchange: Exchange) -> None:
         if deal.is_ready and exchange.frozen is None:
             exchange.stalled_s = exchange.movable_s = 0.0
             return
@@ -231,7 +231,7 @@ class BoughtRuns:
         exchange.stalled_s += _TICK_SECONDS
         cause = exchange.frozen if deal.is_ready else None
         if exchange.stalled_s == _NOTICE_SECONDS:
-            exchange.on_notice(f"worker {compute_peer_id(deal.seller)} {_STALLS[cause]}")
+            exchange.on_notice(f"worker {compute_peer_id(deal.seller)} {_STALL_MESSAGES[cause]}")
         if exchange.cancelled_at is not None and exchange.payer and not deal.is_ready:
             exchange.payer.release()  # the seller may never return
         is_movable = cause != "ceiling" and exchange.cancelled_at is None and exchange.may_move()
@@ -243,7 +243,7 @@ class BoughtRuns:
             # An unreachable seller may have worked for all the time that this node was away.
             unseen_s = (read_clock_ms() - run.began_ms) / 1_000 - exchange.movable_s
             move_after_s = max(MOVE_SECONDS_MIN, run.paid_ms / 1_000 if cause else unseen_s)
-            give_up_after_s = KEPT_MS / 1_000
+            give_up_after_s = RETENTION_MS / 1_000
         if (
             is_movable and exchange.movable_s >= move_after_s
         ) or exchange.stalled_s > give_up_after_s:
@@ -263,7 +263,8 @@ class BoughtRuns:
             if exchange.run and (exchange.paid or exchange.stalled_s)
         )
         cover_needed = min(
-            _COVERED_MS * sum(exchange.rates.per_output for exchange in long_running), _COVERED_MAX
+            _COVER_AHEAD_MS * sum(exchange.rates.per_output for exchange in long_running),
+            _COVER_AHEAD_MAX,
         )
         nursery = self._deals.nursery
         can_fund = self._wire.can_reach(deal.seller) and (deal.is_ready or not deal.tab.cover)
@@ -271,7 +272,7 @@ class BoughtRuns:
             cover_needed
             and can_fund
             and nursery
-            and not self._node.services[Debts].is_committee_away
+            and not self._node.services[Debts].is_committee_unreachable
         ):
             self._prepayments.cover(deal.tab, cover_needed, nursery)
 

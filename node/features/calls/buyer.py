@@ -6,7 +6,8 @@ credit.
 
 A buyer first begins a session with a seller; session and tab together are a deal. A meter counts a
 call's units (bytes, tokens or milliseconds), and `Limits` cap the tokens of a call to a model. A
-`Record` holds this buyer's experience with one seller, which is paused for a while after a failure.
+`SellerRecord` holds this buyer's experience with one seller, which is paused for a while after a
+failure.
 """
 
 import math
@@ -40,14 +41,14 @@ from protocols.bounded import put_newest
 from protocols.calls import messages, routing
 from protocols.calls.limits import OUTPUT_TOKENS_MIN, fit_limits, plan_growth
 from protocols.calls.metering import ByteMeter, Limits, TokenMeter
-from protocols.calls.rates import MICRO, Rates, compute_most, round_up
-from protocols.calls.routing import Record
+from protocols.calls.rates import MICRO, Rates, compute_max_price, round_up
+from protocols.calls.routing import SellerRecord
 
 MARKETS_MAX = 64
 """The most capabilities and models whose sellers are tracked at a time."""
 CONVERSATIONS_MAX = 16_384
 _WAIT_SECONDS = 0.25
-_AGAIN_SECONDS = 0.5
+_REQUOTE_SECONDS = 0.5
 _BILL_SECONDS = 2.0
 _TRIES_PER_SELLER = 2
 
@@ -79,9 +80,9 @@ class Order:
     """Given a seller and its quoted rates, returns the reason to refuse them, or an empty string to
     accept them.
     """
-    choose: Callable[[Sequence[tuple[Record, int]], int, bytes | None], Record | None] = (
-        routing.choose
-    )
+    choose: Callable[
+        [Sequence[tuple[SellerRecord, int]], int, bytes | None], SellerRecord | None
+    ] = routing.choose
     seller: bytes | None = None
     """The only seller that may get the call. If it fails, the call fails."""
     on_paid: Callable[[Paid], None] = lambda _: None
@@ -124,7 +125,7 @@ class _Search:
     market: Market
     asker: Asker | None
     meter: ByteMeter
-    begun: float = field(default_factory=trio.current_time)
+    started_at: float = field(default_factory=trio.current_time)
     tries: Counter[bytes] = field(default_factory=Counter)
     limits: dict[bytes, Limits | None] = field(default_factory=dict)
     """By seller: the token limits with which the call was last priced, and which are sent
@@ -136,7 +137,7 @@ class _Search:
     """The sellers that were silent for longer than the order allows. If one of them still sends a
     bill, that does not count as a success in its record.
     """
-    failures: dict[bytes, int] = field(default_factory=dict)
+    initial_pauses_ms: dict[bytes, int] = field(default_factory=dict)
     """By seller: the time at which its pause ended when this search first saw it. If its record
     later shows a later time, the seller has failed during the search.
     """
@@ -144,19 +145,19 @@ class _Search:
     """The time since which this call has waited for a session or cover at the best seller. It is
     reset while other calls are under way there.
     """
-    rejected: tuple[Record, Problem] | None = None
+    rejected: tuple[SellerRecord, Problem] | None = None
     """The first seller that rejected the input, and the error for the caller. A rejection is
     unsigned and costs the seller nothing, so a second seller is asked before it is believed.
     """
     second_price_max: int | None = None
-    too_dear: int | None = None
+    lowest_price_over_limit: int | None = None
     """The lowest price among the sellers that cost more than the owner's limit, `[calls]
     credits_max`; None if no seller does.
     """
 
     _message_meter: ByteMeter | None = None
 
-    def choose_input(self, record: Record) -> tuple[bytes, ByteMeter]:
+    def choose_input(self, record: SellerRecord) -> tuple[bytes, ByteMeter]:
         """The input that a seller gets, and the meter by which to price it."""
         message = self.order.message
         if message is None or not (record.quote and record.quote.takes_messages):
@@ -164,7 +165,7 @@ class _Search:
         self._message_meter = self._message_meter or self.order.make_meter(message)
         return message, self._message_meter
 
-    def price(self, record: Record, rates: Rates, budget: int) -> int:
+    def price(self, record: SellerRecord, rates: Rates, budget: int) -> int:
         """The most that the call may cost at a seller. If the seller accepts token limits, they are
         chosen to keep the price within `budget` where possible. If the payment can grow there, this
         is only the first ceiling."""
@@ -172,7 +173,7 @@ class _Search:
         self.budgets.pop(record.seller, None)
         self.limits[record.seller] = None
         if record.context is None or not isinstance(meter, TokenMeter):
-            return compute_most(rates, meter)
+            return compute_max_price(rates, meter)
         limits = self.limits[record.seller] = fit_limits(meter, rates, record.context, budget)
         price_max = rates.compute_price(limits.inputs, limits.outputs)
         grows = record.quote and record.quote.grows and meter.outputs_max
@@ -183,12 +184,14 @@ class _Search:
             )
         return price_max
 
-    def compare(self, priced: list[tuple[Record, int]]) -> list[tuple[Record, int]]:
+    def price_for_comparison(
+        self, priced: list[tuple[SellerRecord, int]]
+    ) -> list[tuple[SellerRecord, int]]:
         """Price the call again at each seller, without token limits, to compare the sellers. With
         limits that are fitted to the budget, an expensive seller would seem as cheap as any other.
         """
         return [
-            (record, compute_most(record.rates, self.meter))
+            (record, compute_max_price(record.rates, self.meter))
             for record, _ in priced
             if record.rates is not None
         ]
@@ -220,7 +223,7 @@ class Buyer:
         self.runs = BoughtRuns(node, self.deals, self._prepayments)
         self._conversations: dict[bytes, bytes] = {}
         self._calls = self._failed = 0
-        self._looked = float("-inf")
+        self._offers_fetched_at = float("-inf")
 
     @property
     def spent(self) -> int:
@@ -243,7 +246,7 @@ class Buyer:
                 nursery.start_soon(self._spending.run)
                 nursery.start_soon(self.runs.run)
                 while True:
-                    self.deals.look()
+                    self.deals.check_sessions()
                     self._dial()
                     await await_beat(PING_SECONDS)
             finally:
@@ -292,8 +295,8 @@ class Buyer:
 
         if not is_known:
             await main.look_at_market()
-        elif main.light and trio.current_time() > self._looked + FRESH_SECONDS:
-            self._looked = trio.current_time()
+        elif main.light and trio.current_time() > self._offers_fetched_at + FRESH_SECONDS:
+            self._offers_fetched_at = trio.current_time()
             self._get_nursery().start_soon(fetch_offers)
 
     # --- one call -----------------------------------------------------------------------------
@@ -311,7 +314,7 @@ class Buyer:
                 deal, record, price_max = await self._find_seller(search)
             except Problem as problem:
                 raise problem if search.rejected is None else search.rejected[1] from None
-            exchange = await self._exchange(search, deal, record, price_max, deliver)
+            exchange = await self._call_seller(search, deal, record, price_max, deliver)
             end = exchange.end
             seller = compute_peer_id(record.seller)
             if isinstance(end, Paid) and exchange.cancelled_at is None:
@@ -331,7 +334,7 @@ class Buyer:
                 rejection = order.explain(end)
                 search.tries[record.seller] = _TRIES_PER_SELLER
                 search.second_price_max = routing.limit_second_price(
-                    compute_most(exchange.rates, search.meter)
+                    compute_max_price(exchange.rates, search.meter)
                 )
                 if has_delivered or search.rejected or not self._has_other_seller(search):
                     raise rejection
@@ -350,7 +353,7 @@ class Buyer:
         expects_quote = any(map(self._wire.can_reach, search.market.waiting - search.tries.keys()))
         return expects_quote or bool(self._list_priced(search, read_trio_ms()))
 
-    def _note_silence(self, search: _Search, record: Record, *, has_delivered: bool) -> None:
+    def _note_silence(self, search: _Search, record: SellerRecord, *, has_delivered: bool) -> None:
         """Record that a seller was silent for too long, and exclude it from this call. Raises
         Problem if some of its output was already delivered, since the call then cannot move to
         another seller.
@@ -372,14 +375,19 @@ class Buyer:
         if conversation is not None:
             put_newest(self._conversations, conversation, seller, CONVERSATIONS_MAX)
 
-    def _note_answer(self, search: _Search, record: Record) -> None:
+    def _note_answer(self, search: _Search, record: SellerRecord) -> None:
         self.note_conversation(search.order.conversation, record.seller)
         if search.rejected is not None:
             reason = "it rejected an input that another seller took"
             search.rejected[0].note_failure(reason, read_trio_ms())
 
-    async def _exchange(
-        self, search: _Search, deal: Deal, record: Record, price_max: int, deliver: Deliver | None
+    async def _call_seller(
+        self,
+        search: _Search,
+        deal: Deal,
+        record: SellerRecord,
+        price_max: int,
+        deliver: Deliver | None,
     ) -> Exchange:
         order = search.order
         began = trio.current_time()
@@ -393,7 +401,7 @@ class Buyer:
         record.under_way += 1
         try:
             await self.deals.send_input(deal, exchange, deal.session)
-            await self._follow(exchange, deliver, order.silence_s)
+            await self._deliver_output(exchange, deliver, order.silence_s)
         finally:
             collected = self.deals.take_pieces(exchange)
             waited_us = 1 + round(1e6 * ((exchange.first_at or trio.current_time()) - began))
@@ -408,7 +416,7 @@ class Buyer:
         return exchange
 
     def _make_exchange(
-        self, search: _Search, deal: Deal, record: Record, price_max: int
+        self, search: _Search, deal: Deal, record: SellerRecord, price_max: int
     ) -> Exchange:
         order = search.order
         assert record.rates is not None
@@ -465,7 +473,7 @@ class Buyer:
         exchange = self.runs.attend(run, on_notice)
         exchange.may_move = lambda: market is not None and self._has_rival(market, exchange)
         try:
-            await self._follow(exchange, None, math.inf)
+            await self._deliver_output(exchange, None, math.inf)
         finally:
             pieces = self.deals.take_pieces(exchange)
             await self._leave(exchange)
@@ -481,7 +489,9 @@ class Buyer:
             raise Problem("seller-failed", detail, status=502)
         return None
 
-    async def _follow(self, exchange: Exchange, deliver: Deliver | None, silence_s: float) -> None:
+    async def _deliver_output(
+        self, exchange: Exchange, deliver: Deliver | None, silence_s: float
+    ) -> None:
         """Deliver a call's output until the call ends, or its seller is silent for too long."""
         asker = ASKER.get()
         seen = -1
@@ -505,7 +515,11 @@ class Buyer:
                 await deliver(pieces)
 
     def _note_end(
-        self, search: _Search, record: Record, price_max: int | BoughtCeiling, end: Paid | Unpaid
+        self,
+        search: _Search,
+        record: SellerRecord,
+        price_max: int | BoughtCeiling,
+        end: Paid | Unpaid,
     ) -> None:
         record.under_way -= 1
         price = end.price if isinstance(end, Paid) else 0
@@ -551,25 +565,25 @@ class Buyer:
             raise Problem("not-ready", "the node is starting or stopping", status=503)
         return self.deals.nursery
 
-    def start_asking(self, market: Market) -> None:
+    def request_quotes(self, market: Market) -> None:
         """Ask the market's sellers for quotes in the background, unless that is under way."""
         if not market.is_asking:
             nursery = self._get_nursery()
             self.scout.invite(market)
             nursery.start_soon(self.scout.collect, market)
 
-    async def _find_seller(self, search: _Search) -> tuple[Deal, Record, int]:
+    async def _find_seller(self, search: _Search) -> tuple[Deal, SellerRecord, int]:
         """Wait for a seller with a session and enough cover, and reserve the API token's credits.
         Returns the deal, the seller's record, and the most that the call may cost."""
         market = search.market
         if trio.current_time() - market.asked_at > FRESH_SECONDS:
-            self.start_asking(market)
+            self.request_quotes(market)
         while (choice := self._choose(search)) is None:
             with trio.move_on_after(_WAIT_SECONDS):
                 await market.lot.park()
         return choice
 
-    def _choose(self, search: _Search) -> tuple[Deal, Record, int] | None:
+    def _choose(self, search: _Search) -> tuple[Deal, SellerRecord, int] | None:
         market = search.market
         now_ms = read_trio_ms()
         priced = self._list_priced(search, now_ms)
@@ -582,11 +596,13 @@ class Buyer:
         if market.is_deciding and not ready:
             return None
         previous_seller = self._conversations.get(search.order.conversation or b"")
-        record = search.order.choose(search.compare(priced), now_ms, previous_seller)
+        record = search.order.choose(search.price_for_comparison(priced), now_ms, previous_seller)
         prices = {candidate.seller: price_max for candidate, price_max in priced}
         if record is not None and all(candidate is not record for candidate, _ in ready):
-            others = self._prepare(search, record, prices[record.seller], ready)
-            record = search.order.choose(search.compare(others), now_ms, previous_seller)
+            others = self._prepare_seller(search, record, prices[record.seller], ready)
+            record = search.order.choose(
+                search.price_for_comparison(others), now_ms, previous_seller
+            )
         if record is None:
             return None
         reserve = partial(self._spending.reserve, grows=record.seller in search.budgets)
@@ -600,7 +616,7 @@ class Buyer:
             self._prepayments.cover(deal.tab, price_max, self.deals.nursery)
         return deal, record, price_max
 
-    def _list_priced(self, search: _Search, now_ms: int) -> list[tuple[Record, int]]:
+    def _list_priced(self, search: _Search, now_ms: int) -> list[tuple[SellerRecord, int]]:
         """The sellers that may get the call, each with the most that it would cost there."""
         order = search.order
         eligible = []
@@ -611,7 +627,7 @@ class Buyer:
                 or record.is_barred(now_ms)
             ):
                 continue
-            initial_pause_ms = search.failures.setdefault(seller, record.paused_until_ms)
+            initial_pause_ms = search.initial_pauses_ms.setdefault(seller, record.paused_until_ms)
             has_failed = record.paused_until_ms > initial_pause_ms and not self._is_ready(record, 0)
             if order.needs_limits and record.context is None:
                 record.note = "its release is too old for this request"
@@ -629,7 +645,7 @@ class Buyer:
         ):
             self._shorten(search, [rates for _, rates in eligible], budget)
         priced = [(record, search.price(record, rates, budget)) for record, rates in eligible]
-        search.too_dear = min(
+        search.lowest_price_over_limit = min(
             (price_max for _, price_max in priced if price_max > cap), default=None
         )
         price_limit = min(cap, search.second_price_max or cap)
@@ -643,11 +659,11 @@ class Buyer:
             self._spending.refuse(search.asker, min(price_max for _, price_max in priced))
         return affordable
 
-    def _is_free(self, record: Record) -> bool:
+    def _is_free(self, record: SellerRecord) -> bool:
         """Whether the seller is one of the owner's machines, and needs no tab for these calls."""
         return record.seller in self._node.own_machines and record.rates == Rates(0, 0, 0)
 
-    def _is_ready(self, record: Record, price_max: int) -> bool:
+    def _is_ready(self, record: SellerRecord, price_max: int) -> bool:
         deal = self.deals.get(record.seller)
         return deal.is_ready and deal.tab.covers(price_max)
 
@@ -657,10 +673,10 @@ class Buyer:
         """
         order = search.order
         meter = search.meter
-        cheapest = min(rates, key=lambda quoted: compute_most(quoted, meter))
+        cheapest = min(rates, key=lambda quoted: compute_max_price(quoted, meter))
         if (
             order.shorten is not None
-            and compute_most(cheapest, meter) > credits_left
+            and compute_max_price(cheapest, meter) > credits_left
             and cheapest.per_output
         ):
             spare = credits_left - cheapest.compute_price(
@@ -674,17 +690,20 @@ class Buyer:
         """Handle a call with no seller left: raise Problem, unless quotes may still arrive."""
         market = search.market
         seller = search.order.seller
-        if seller is not None and search.too_dear is None:
+        if seller is not None and search.lowest_price_over_limit is None:
             reason = market.records[seller].note if seller in market.records else ""
             detail = f"seller {compute_peer_id(seller)} gave no result: {reason or UNREACHED}"
             raise Problem("seller-failed", detail, status=502)
         if market.is_asking and (market.waiting - search.tries.keys() or market.is_deciding):
             return
-        if not market.is_asking and market.asked_at < search.begun - _AGAIN_SECONDS:
-            self.start_asking(market)
+        if not market.is_asking and market.asked_at < search.started_at - _REQUOTE_SECONDS:
+            self.request_quotes(market)
             return
-        if search.too_dear is not None and not search.tries:
-            detail = f"the call may cost {round_up(search.too_dear)} credits, above credits_max"
+        if search.lowest_price_over_limit is not None and not search.tries:
+            detail = (
+                f"the call may cost {round_up(search.lowest_price_over_limit)} credits,"
+                " above credits_max"
+            )
             remedy = "send less, or ask for fewer tokens; [calls] credits_max is in config.toml"
             raise Problem("too-dear", detail, remedy=remedy, status=403)
         rules = self._node.config.calls
@@ -697,9 +716,13 @@ class Buyer:
             status=502,
         )
 
-    def _prepare(
-        self, search: _Search, record: Record, price_max: int, ready: list[tuple[Record, int]]
-    ) -> list[tuple[Record, int]]:
+    def _prepare_seller(
+        self,
+        search: _Search,
+        record: SellerRecord,
+        price_max: int,
+        ready: list[tuple[SellerRecord, int]],
+    ) -> list[tuple[SellerRecord, int]]:
         """Start getting a session and enough cover at the best seller, `record`, which is not ready
         for the call.
 
@@ -722,9 +745,9 @@ class Buyer:
             record.note = UNREACHED
         elif self._is_free(record):
             self.deals.begin(deal, is_free=True)
-        elif self._node.services[Debts].is_committee_away:
-            if now - search.market.asked_at > 2 * _AGAIN_SECONDS:
-                self.start_asking(search.market)  # the seller may work on account by now
+        elif self._node.services[Debts].is_committee_unreachable:
+            if now - search.market.asked_at > 2 * _REQUOTE_SECONDS:
+                self.request_quotes(search.market)  # the seller may work on account by now
         else:
             problem = self._prepayments.cover(deal.tab, price_max, self._get_nursery())
         if search.uncovered_since is None or deal.exchanges:

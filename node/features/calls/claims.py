@@ -38,7 +38,7 @@ beyond the tab's grace period.
 """
 _ROUNDS_PER_SWEEP = 60
 """Once in so many rounds, the lower threshold applies, since a machine may fail without warning."""
-_LOOK_SECONDS = 1.0
+_POLL_SECONDS = 1.0
 
 
 class Claims:
@@ -54,13 +54,13 @@ class Claims:
         for round_number in count(1):
             tried: set[HeldTab] = set()
             for _ in range(CLAIM_SECONDS):
-                await await_beat(_LOOK_SECONDS)
-                lapsed = {tab for tab in self._list_own() if tab.closes_ms} - tried
+                await await_beat(_POLL_SECONDS)
+                lapsed = {tab for tab in self._list_own_tabs() if tab.closes_ms} - tried
                 idle = [tab for tab in lapsed if self._seller.end_if_idle(tab.buyer)]
                 tried.update(idle)
                 if idle:  # store the lapse first, or a restart could sell under a closed tab
                     await self._node.main.flush()
-                await self._order(
+                await self._submit_all(
                     [CloseTab(tab.buyer, tab.number, self._read(tab)[1]) for tab in idle]
                 )
             await self._claim(CLAIM_FEES if round_number % _ROUNDS_PER_SWEEP else LEAVE_FEES)
@@ -72,9 +72,9 @@ class Claims:
             logger.warning("%s", warning, extra=about("earnings_unclaimed"))
 
     def list_warnings(self) -> list[str]:
-        if not self._node.services[Debts].is_committee_away:
+        if not self._node.services[Debts].is_committee_unreachable:
             return []
-        due = {tab: credits for tab in self._list_own() if (credits := self._read(tab)[0])}
+        due = {tab: credits for tab in self._list_own_tabs() if (credits := self._read(tab)[0])}
         if not due:
             return []
         lapse_ms = min(tab.closes_ms or tab.ends_ms + GRACE_MS for tab in due)
@@ -84,11 +84,11 @@ class Claims:
         )
         return [warning]
 
-    def _list_own(self) -> list[HeldTab]:
+    def _list_own_tabs(self) -> list[HeldTab]:
         main = self._node.main
         me = self._node.key.public
         tabs = [tab for tab in main.chain.state.books.tabs.list_of(me) if tab.seller == me]
-        is_ready = tabs and self._totals.is_read and not main.seat.catch_up.is_behind()
+        is_ready = tabs and self._totals.is_loaded and not main.seat.catch_up.is_behind()
         return tabs if is_ready else []
 
     def _read(self, tab: HeldTab) -> tuple[int, bytes | None]:
@@ -101,14 +101,14 @@ class Claims:
     async def _claim(self, fee_multiple: int) -> None:
         threshold = fee_multiple * max(1, self._node.main.chain.state.parameters.operation_fee)
         claims: list[ClaimTab | CloseTab] = []
-        for tab in self._list_own():
+        for tab in self._list_own_tabs():
             if tab.cover - tab.paid >= threshold:
                 due, statement = self._read(tab)
                 if statement and due >= threshold:
                     claims.append(ClaimTab(tab.buyer, statement))
-        await self._order(claims)
+        await self._submit_all(claims)
 
-    async def _order(self, bodies: list[ClaimTab | CloseTab]) -> None:
+    async def _submit_all(self, bodies: list[ClaimTab | CloseTab]) -> None:
         async def send(body: ClaimTab | CloseTab) -> None:
             with suppress(EconodeError):
                 await order(self._node.main, body)

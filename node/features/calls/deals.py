@@ -62,9 +62,9 @@ class Deals:
         self.runs = RecordFile(node.home.path / RUNS_FILE, BoughtRun, lambda run: run.id)
         self._account_limits: dict[bytes, int] = {}
         """By seller that works on account now: the highest total that it has quoted."""
-        self._held_bytes = self.spent = 0
+        self._buffered_bytes = self.spent = 0
         self.nursery: trio.Nursery | None = None
-        self.on_wanted: Callable[[Deal, Exchange], None] = lambda *_: None
+        self.on_ceiling_wanted: Callable[[Deal, Exchange], None] = lambda *_: None
         """Receives each answer whose seller has asked for a higher ceiling."""
 
     def get(self, seller: bytes) -> Deal:
@@ -111,7 +111,7 @@ class Deals:
 
     def _count_credit(self, deal: Deal) -> int:
         granted = self._account_limits.get(deal.seller, 0) - deal.account.amount
-        if granted <= 0 or not (self._debts.is_usable and self._debts.is_committee_away):
+        if granted <= 0 or not (self._debts.is_usable and self._debts.is_committee_unreachable):
             return 0
         return min(granted, self._debts.count_affordable(deal.seller))
 
@@ -167,7 +167,7 @@ class Deals:
             if isinstance(message, messages.Ready):
                 self._on_ready(deal, message)
             elif (exchange := deal.exchanges.get(message.call)) is not None:
-                self._take(deal, exchange, message)
+                self._handle_answer(deal, exchange, message)
         except InvalidBytes as error:
             reason = f"it broke the protocol: {make_plain(str(error))}"
             self.interrupt(deal, reason, "cheated")
@@ -248,7 +248,7 @@ class Deals:
                 self.end(deal, exchange, end)
         self.wake()
 
-    def look(self) -> None:
+    def check_sessions(self) -> None:
         """Ping the sellers that owe an answer, and drop idle sessions."""
         now = trio.current_time()
         for seller, deal in list(self.all.items()):
@@ -322,7 +322,7 @@ class Deals:
             )
             self._wire.send(deal.seller, follow)
 
-    def _take(self, deal: Deal, exchange: Exchange, message: _Answer) -> None:
+    def _handle_answer(self, deal: Deal, exchange: Exchange, message: _Answer) -> None:
         if exchange.run is not None and isinstance(exchange.meter, TimeMeter):
             # Some virtual machines stop every clock but the wall clock while they are suspended.
             exchange.meter.backdate(read_clock_ms() - exchange.run.began_ms)
@@ -331,20 +331,20 @@ class Deals:
                 exchange.is_started = exchange.meter.has_limits
                 exchange.news.set()
             case messages.Output():
-                self._take_output(deal, exchange, message.data)
+                self._handle_output(deal, exchange, message.data)
             case messages.Charge() if exchange.ceiling is not None:
-                self._take_answer_charge(deal, exchange, exchange.ceiling, message)
+                self._handle_answer_charge(deal, exchange, exchange.ceiling, message)
             case messages.Charge():
-                self._take_charge(deal, exchange, message)
+                self._handle_run_charge(deal, exchange, message)
             case messages.Bill():
-                self._take_bill(deal, exchange, message)
+                self._handle_bill(deal, exchange, message)
             case messages.Fail():
                 code = make_plain(message.code) if message.failure == "rejected" else None
                 detail = make_plain(message.detail) or "it gave no reason"
                 is_blameless = exchange.cancelled_at is not None or message.failure == "repriced"
                 self.end(deal, exchange, Unpaid(detail, code, is_blameless, message.report or b""))
 
-    def _take_output(self, deal: Deal, exchange: Exchange, data: bytes) -> None:
+    def _handle_output(self, deal: Deal, exchange: Exchange, data: bytes) -> None:
         if not (data and exchange.wants_output):
             raise InvalidSchema("an empty or unwanted piece of output")
         pieces = exchange.meter.feed(data)
@@ -356,12 +356,12 @@ class Deals:
             exchange.pieces += pieces
             size = len(data) + _PIECE_BYTES * max(1, len(pieces))
             exchange.held_bytes += size
-            self._held_bytes += size
+            self._buffered_bytes += size
             exchange.news.set()
-            if self._held_bytes > OUTPUT_BYTES_HELD_MAX:
+            if self._buffered_bytes > OUTPUT_BYTES_HELD_MAX:
                 self.cancel(deal, exchange)
 
-    def _take_charge(self, deal: Deal, exchange: Exchange, charge: messages.Charge) -> None:
+    def _handle_run_charge(self, deal: Deal, exchange: Exchange, charge: messages.Charge) -> None:
         if exchange.run is None:
             raise InvalidSchema("it billed a call before its end")
         check_charge(charge, exchange.rates, exchange.meter, exchange.paid)
@@ -376,7 +376,7 @@ class Deals:
             self.runs.put(exchange.run)
             exchange.payer.release()
 
-    def _take_answer_charge(
+    def _handle_answer_charge(
         self, deal: Deal, exchange: Exchange, ceiling: BoughtCeiling, charge: messages.Charge
     ) -> None:
         check_answer_charge(charge, exchange.rates, exchange.meter, ceiling.paid)
@@ -387,12 +387,12 @@ class Deals:
             self._count_payment(exchange, charge.price, 0)
             deal.tab.resize(exchange.call, ceiling.amount - ceiling.paid)
             self._wire.send(deal.seller, self._sign(deal, charge, charge.price, calls=0))
-        self.on_wanted(deal, exchange)
+        self.on_ceiling_wanted(deal, exchange)
         if charge.frozen and (charge.wanted or 0) > max(ceiling.wanted, ceiling.amount):
             ceiling.refusal = "the seller counts more tokens than it has sent"
             self.follow(deal, exchange)
 
-    def _take_bill(self, deal: Deal, exchange: Exchange, bill: messages.Bill) -> None:
+    def _handle_bill(self, deal: Deal, exchange: Exchange, bill: messages.Bill) -> None:
         if exchange.cancelled_at is None and not exchange.meter.is_answer:
             raise InvalidSchema("it billed a call without an answer")
         due = check_bill(bill, exchange.rates, exchange.meter, exchange.paid)
@@ -467,7 +467,7 @@ class Deals:
         """Remove and return the output that has arrived since the last take."""
         pieces = exchange.pieces
         exchange.pieces = []
-        self._held_bytes -= exchange.held_bytes
+        self._buffered_bytes -= exchange.held_bytes
         exchange.held_bytes = 0
         return pieces
 

@@ -52,8 +52,8 @@ class Debts:
         self.is_new_key: Callable[[bytes, bytes, int], bool] = lambda *_: False
         """Given an account, a payer and an earlier `count_accounts()`: whether the account has
         appeared since, by a payment that goes back to that payer."""
-        self._is_away = False
-        self._polled_at = self._away_at = -inf
+        self._is_unreachable = False
+        self._polled_at = self._unreachable_at = -inf
         self._works_since = inf
         self._paid_at: dict[bytes, float] = {}
         self._refusals: dict[bytes, str] = {}
@@ -67,7 +67,7 @@ class Debts:
                 await await_beat(1.0)
                 if (unsettled := self.list_unsettled()) and self._is_committee_steady():
                     for account in unsettled:
-                        self._pursue(account, nursery)
+                        self._age_or_settle(account, nursery)
                 await self._file.sync()
 
     async def rewind(self, cut: Cut) -> None:
@@ -96,15 +96,15 @@ class Debts:
         return has_room and not (self._node.main.light or self._file.trouble)
 
     @property
-    def is_committee_away(self) -> bool:
+    def is_committee_unreachable(self) -> bool:
         now = trio.current_time()
         if now >= self._polled_at + _CACHE_SECONDS:
             self._polled_at = now
-            self._is_away = describe_trading(self._node.main).code in _UNREACHABLE
-            if self._is_away:
-                self._away_at = now
+            self._is_unreachable = describe_trading(self._node.main).code in _UNREACHABLE
+            if self._is_unreachable:
+                self._unreachable_at = now
                 self._works_since = inf
-        return self._is_away
+        return self._is_unreachable
 
     def get(self, buyer: bytes, seller: bytes) -> Account:
         stored = self._file.records.get(buyer + seller)
@@ -136,7 +136,7 @@ class Debts:
         self._works_since = min(self._works_since, trio.current_time())
         return is_current and trio.current_time() >= self._works_since + _STEADY_SECONDS
 
-    def _pursue(self, account: Account, nursery: trio.Nursery) -> None:
+    def _age_or_settle(self, account: Account, nursery: trio.Nursery) -> None:
         if account.seller == self._me:
             if (aged := accounts.count_wait(account, 1)) is not account:
                 self._file.put(aged)
@@ -205,6 +205,7 @@ class Debts:
     def may_begin(self, buyer: bytes) -> bool:
         """Whether a new call of this buyer may begin without cover."""
         was_unreachable = (
-            self.is_committee_away or trio.current_time() < self._away_at + _RETURN_SECONDS
+            self.is_committee_unreachable
+            or trio.current_time() < self._unreachable_at + _RETURN_SECONDS
         )
         return was_unreachable and not self.has_defaulted(buyer)

@@ -26,7 +26,7 @@ Name = Annotated[
     str,
     Path(min_length=1, max_length=CAPABILITY_CHARS_MAX, description="NAME, NAME@VERSION or an id."),
 ]
-Way = Annotated[
+CallMode = Annotated[
     Literal["call", "stream"], Query(description="stream: the output is sent as it is made.")
 ]
 
@@ -43,7 +43,7 @@ class CallHandlers(Handlers):
         self,
         request: Request,
         name: Name,
-        by: Way = "call",
+        by: CallMode = "call",
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
         """Call a capability at a seller: the body is the input, and the response is the result.

@@ -25,7 +25,7 @@ from protocols.calls.messages import RunId
 from protocols.calls.rates import Rates
 
 FOLDER = "call-results"
-KEPT_MS = 7 * 86_400_000
+RETENTION_MS = 7 * 86_400_000
 _LENGTH_BYTES = 3
 
 
@@ -51,7 +51,7 @@ class KeptResults:
         self._folder = node.home.path / FOLDER
         self._pins: dict[SoldRun, ExitStack] = {}
         self._bytes_by_buyer = Counter[bytes]()
-        self._writing = trio.Lock()
+        self._write_lock = trio.Lock()
         self.trouble = ""
 
     def __contains__(self, run: SoldRun) -> bool:
@@ -92,8 +92,8 @@ class KeptResults:
                 self.trouble = f"a buyer's result in {path} cannot be read ({error}); delete it"
 
     async def store(self, run: SoldRun) -> None:
-        async with self._writing:
-            if run in self or not _is_kept(run):
+        async with self._write_lock:
+            if run in self or not _is_still_wanted(run):
                 return
             buyer_bytes = self._bytes_by_buyer[run.customer.buyer] + run.output_bytes
             total_bytes = self._bytes_by_buyer.total() + run.output_bytes
@@ -107,7 +107,7 @@ class KeptResults:
                 return
             self.trouble = ""
             self._register(run)
-            if not _is_kept(run):
+            if not _is_still_wanted(run):
                 self.remove(run)
 
     async def read(self, run: SoldRun) -> bytearray:
@@ -151,7 +151,7 @@ class KeptResults:
             file.write(run.output)
 
 
-def _is_kept(run: SoldRun) -> bool:
+def _is_still_wanted(run: SoldRun) -> bool:
     return run.customer.runs.get(run.id) is run
 
 

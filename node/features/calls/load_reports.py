@@ -10,14 +10,14 @@ from node.machine.beat import read_trio_ms
 from protocols.bounded import put_newest
 from protocols.calls.messages import WATCH_MS, Quote
 
-_WATCHES = 256
+_SUBSCRIPTIONS_MAX = 256
 _PAUSE_SECONDS = 0.02
 
 
 @dataclass(slots=True)
-class _Watch:
+class _Subscription:
     until_ms: int
-    others: int
+    reported_load: int
 
 
 class LoadReports:
@@ -26,13 +26,15 @@ class LoadReports:
     def __init__(self, wares: Wares, send_quote: Callable[[bytes, bytes], object]) -> None:
         self._wares = wares
         self._send_quote = send_quote
-        self._watches: dict[tuple[bytes, bytes], _Watch] = {}
+        self._subscriptions: dict[tuple[bytes, bytes], _Subscription] = {}
         self._changed = trio.Event()
 
-    def note_asked(self, buyer: bytes, quote: Quote) -> None:
+    def subscribe(self, buyer: bytes, quote: Quote) -> None:
         if quote.load:
-            subscription = _Watch(read_trio_ms() + WATCH_MS, quote.load.others)
-            put_newest(self._watches, (buyer, quote.capability), subscription, _WATCHES)
+            subscription = _Subscription(read_trio_ms() + WATCH_MS, quote.load.others)
+            put_newest(
+                self._subscriptions, (buyer, quote.capability), subscription, _SUBSCRIPTIONS_MAX
+            )
 
     def note_change(self) -> None:
         self._changed.set()
@@ -45,10 +47,10 @@ class LoadReports:
             await trio.sleep(_PAUSE_SECONDS)
 
     def _report(self) -> None:
-        for (buyer, model_id), subscription in list(self._watches.items()):
+        for (buyer, model_id), subscription in list(self._subscriptions.items()):
             model = self._wares.models.get(model_id)
             if model is None or read_trio_ms() >= subscription.until_ms:
-                del self._watches[buyer, model_id]
-            elif (others := model.describe_load(buyer).others) != subscription.others:
-                subscription.others = others
+                del self._subscriptions[buyer, model_id]
+            elif (others := model.describe_load(buyer).others) != subscription.reported_load:
+                subscription.reported_load = others
                 self._send_quote(buyer, model_id)

@@ -21,7 +21,7 @@ from node.problem import Problem
 from node.services.direct_sellers import may_sell_directly
 from node.text.json_text import can_be_seen
 from protocols.calls.messages import Ask, Quote
-from protocols.calls.routing import Record
+from protocols.calls.routing import SellerRecord
 
 ASKED_MAX = 8
 """The most sellers that are asked for a quote at once."""
@@ -32,7 +32,7 @@ FRESH_SECONDS = 10.0
 ones."""
 QUOTE_SECONDS, RIVALS_SECONDS = 5.0, 0.15
 """The wait for a first quote, and then for better ones."""
-_LOOK_SECONDS = 0.01
+_POLL_SECONDS = 0.01
 _RANDOM_INVITES = 2
 ABOVE_POSTED = "it asks for more than the prices that it has posted"
 UNREACHED = "it cannot be reached, or takes no calls"
@@ -47,7 +47,7 @@ class Market:
     list_sellers: Callable[[], Sequence[bytes]]
     """Lists the sellers that offer it now, the cheapest first."""
     asked_max: int = ASKED_MAX
-    records: dict[bytes, Record] = field(default_factory=dict)
+    records: dict[bytes, SellerRecord] = field(default_factory=dict)
     invited: list[bytes] = field(default_factory=list)
     waiting: set[bytes] = field(default_factory=set)
     """The sellers that were asked for a quote and have not answered."""
@@ -98,7 +98,7 @@ class Scout:
         self._wire = wire
         self._dial = dial
         settings = node.config.calls
-        self._only = _parse(settings.sellers, "sellers")
+        self._allowlist = _parse(settings.sellers, "sellers")
         self._avoided = _parse(settings.avoid)
         self.on_outcome: Callable[[bytes, bool, int], None] = lambda *_: None
         self.read_score: Callable[[bytes], int] = lambda _: 0
@@ -143,7 +143,7 @@ class Scout:
                 if len(records) >= RECORDS_MAX and is_idle:
                     del records[seller]
         for seller in chosen:
-            records.setdefault(seller, Record(seller))
+            records.setdefault(seller, SellerRecord(seller))
             records[seller].score_ppm = self.read_score(seller)
         market.invited = [*chosen, *barred]
         market.waiting = set(chosen)
@@ -153,7 +153,7 @@ class Scout:
 
     def allows(self, seller: bytes) -> bool:
         """Whether the seller is another node that may sell, and that the settings allow."""
-        if seller in self._avoided or (self._only and seller not in self._only):
+        if seller in self._avoided or (self._allowlist and seller not in self._allowlist):
             return False
         return seller != self._node.key.public and may_sell_directly(self._node.main, seller)
 
@@ -167,7 +167,7 @@ class Scout:
                     for seller in [seller for seller in unasked if self._wire.can_reach(seller)]:
                         unasked.remove(seller)
                         self._wire.send(seller, Ask(market.capability))
-                    await trio.sleep(_LOOK_SECONDS if market.is_deciding else RIVALS_SECONDS)
+                    await trio.sleep(_POLL_SECONDS if market.is_deciding else RIVALS_SECONDS)
                     answered = (seller for seller in market.invited if seller not in market.waiting)
                     if first_quote_at is None and any(
                         market.records[seller].rates for seller in answered

@@ -17,7 +17,7 @@ from node.place import NodeContext
 from node.schemas.service import Prepaid, RunsAt, SellerOutlook
 from protocols.calls.messages import ANY_WARE
 from protocols.calls.rates import MICRO, round_up
-from protocols.calls.routing import Record
+from protocols.calls.routing import SellerRecord
 
 _ASK_SECONDS = 2.0
 
@@ -34,11 +34,11 @@ class Outlook:
     async def run(self) -> None:
         while True:
             await await_beat(_ASK_SECONDS)
-            if not self._debts.is_committee_away:
+            if not self._debts.is_committee_unreachable:
                 self._buyer.markets.pop(ANY_WARE, None)
             elif self._buyer.deals.nursery is not None:
                 market = self._buyer.get_market(ANY_WARE, "any work", self._list_sellers)
-                self._buyer.start_asking(market)
+                self._buyer.request_quotes(market)
 
     def _list_sellers(self) -> list[bytes]:
         known = [terms.seller for terms, _ in self._node.services[Totals].list_open()]
@@ -80,7 +80,7 @@ class Outlook:
                     compute_peer_id(seller), len(runs) - finished, frozen, finished, deal.is_ready
                 )
 
-    def _describe_seller(self, record: Record) -> SellerOutlook:
+    def _describe_seller(self, record: SellerRecord) -> SellerOutlook:
         tab = self._buyer.deals.get(record.seller).tab
         is_expired = self._node.services[Totals].is_expired(tab.terms.buyer, record.seller)
         prepaid = 0 if is_expired else max(0, tab.left)
@@ -94,7 +94,7 @@ class Outlook:
         peer = compute_peer_id(record.seller)
         return SellerOutlook(peer, prepaid // MICRO, tab.credit // MICRO, slots, seconds, obstacle)
 
-    def _find_obstacle(self, record: Record) -> str:
+    def _find_obstacle(self, record: SellerRecord) -> str:
         if not self._wire.can_reach(record.seller):
             return "it is not connected"
         if record.quote is None:

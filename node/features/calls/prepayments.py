@@ -32,7 +32,7 @@ FREE_SHARE = 4
 KEPT_PARTS = 5
 """Cover for packs leaves 1/KEPT_PARTS of the account's credits, and of `[calls] prepaid_max`, to
 other uses."""
-_AGAIN_SECONDS = 2.0
+_RETRY_SECONDS = 2.0
 
 
 def require_tabs(place: Place, purpose: str) -> None:
@@ -88,13 +88,13 @@ class Prepayments:
         if not wanted and not is_short:
             return None
         if (payment := self._payments.get(seller)) is not None and (
-            payment.problem is None or trio.current_time() - payment.since < _AGAIN_SECONDS
+            payment.problem is None or trio.current_time() - payment.since < _RETRY_SECONDS
         ):
             return payment.problem if shortfall else None
         if self._is_stale(tab):
             return None
         try:
-            credits = self._afford(tab, shortfall, wanted)
+            credits = self._choose_amount(tab, shortfall, wanted)
         except Problem as problem:
             return problem if shortfall else None
         for_packs = self._plan_for_packs(tab, demand) if demand and is_short else 0
@@ -123,7 +123,7 @@ class Prepayments:
             return packs
         return Demand(sellers.count(seller) + 1, len(sellers) + 1, needed)
 
-    def find_reach(self, tab: Tab, demand: Demand) -> int:
+    def compute_cover_limit(self, tab: Tab, demand: Demand) -> int:
         """The most unspent credits to which a tab may be filled for packs.
 
         The sellers share the account's credits and the owner's limit in proportion to their slots.
@@ -144,11 +144,11 @@ class Prepayments:
         seller_share = (total - set_aside) * demand.slots // demand.all_slots
         possible = tab.unspent + total - set_aside - unspent - pending
         ceiling = UNSPENT_MAX
-        if self._may_widen(seller):
+        if self._allows_wide_tab(seller):
             ceiling *= min(demand.slots, SLOTS_MAX)
         return min(seller_share, possible, ceiling)
 
-    def _may_widen(self, seller: bytes) -> bool:
+    def _allows_wide_tab(self, seller: bytes) -> bool:
         if not self._node.main.committee.rules.escrowed_tabs:
             return False
         return self._deals.quotes_wide_tabs(seller)
@@ -157,7 +157,7 @@ class Prepayments:
         """The credits to add so that a tab covers its packs, and half as many again."""
         if not self._node.main.committee.rules.escrowed_tabs:  # unused cover would not return
             return 0
-        target = min(round_up(demand.held * 3 // 2), self.find_reach(tab, demand))
+        target = min(round_up(demand.held * 3 // 2), self.compute_cover_limit(tab, demand))
         return max(0, target - tab.unspent)
 
     def _find_deposit(self, tab: Tab) -> int:
@@ -189,7 +189,7 @@ class Prepayments:
         if `may_fund` allows it. Returns whether the prepayment succeeded.
         """
         payment = self._payments[seller] = _Payment(credits)
-        await self._order(seller)
+        await self._submit_payment(seller)
         tab = self._deals.get(seller).tab
         if tab.cover and not tab.signed:  # `Totals` lists only tabs with a signed total
             cover = self._totals.read_cover(tab.terms.buyer, seller)
@@ -209,7 +209,7 @@ class Prepayments:
         unclaimed = cover.credits - round_up(cover.claimed)
         return max(0, min(self._deals.get(seller).tab.unspent, unclaimed))
 
-    def _afford(self, tab: Tab, shortfall: int, wanted: int) -> int:
+    def _choose_amount(self, tab: Tab, shortfall: int, wanted: int) -> int:
         """Choose how many credits to prepay: at least `shortfall`, which the call needs, and up to
         `wanted` as far as the balance and the owner's limit allow. Raises Problem if even
         `shortfall` is too much.
@@ -241,11 +241,11 @@ class Prepayments:
         return max(shortfall, min(wanted, below_limit, (free - overhead) // FREE_SHARE))
 
     async def _pay(self, seller: bytes) -> None:
-        await self._order(seller)
+        await self._submit_payment(seller)
         self._deals.begin(self._deals.get(seller))
         self._deals.wake()
 
-    async def _order(self, seller: bytes) -> None:
+    async def _submit_payment(self, seller: bytes) -> None:
         ASKER.set(None)  # API tokens are charged for their calls, not for prepayments
         ASKED.set(None)
         payment = self._payments[seller]

@@ -38,7 +38,7 @@ class RecordFile(Generic[_R]):
         self._read_key = read_key
         self.records: dict[bytes, _R] = {}
         self._slots: dict[bytes, int] = {}
-        self._free: list[int] = []
+        self._free_slots: list[int] = []
         self._unwritten: dict[int, bytes] = {}
         self._is_read = False
         self._damaged = 0
@@ -61,19 +61,19 @@ class RecordFile(Generic[_R]):
                 self.records[self._read_key(record)] = record
                 self._slots[self._read_key(record)] = slot
         taken = set(self._slots.values())
-        self._free = [slot for slot in range(max(taken, default=0)) if slot not in taken]
+        self._free_slots = [slot for slot in range(max(taken, default=0)) if slot not in taken]
 
     def put(self, record: _R) -> None:
         key = self._read_key(record)
         if key not in self._slots:
-            self._slots[key] = self._free.pop() if self._free else len(self._slots)
+            self._slots[key] = self._free_slots.pop() if self._free_slots else len(self._slots)
         self.records[key] = record
         self._write(self._slots[key], encode_record(record))
 
     def remove(self, key: bytes) -> None:
         if self.records.pop(key, None) is not None:
-            self._free.append(self._slots.pop(key))
-            self._write(self._free[-1], b"")
+            self._free_slots.append(self._slots.pop(key))
+            self._write(self._free_slots[-1], b"")
 
     async def sync(self) -> None:
         if not self._is_read:

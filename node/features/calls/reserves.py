@@ -23,7 +23,7 @@ from node.problem import Problem
 from node.schemas.service import Prepaid
 from node.services.trading import describe_trading
 from protocols.bounded import put_newest
-from protocols.calls.reserves import Funds, Held, plan_reserves
+from protocols.calls.reserves import Funds, TabBalance, plan_reserves
 from protocols.economy.tabs.rules import ACCOUNT_TABS_MAX
 
 FILE = "recent-sellers.json"
@@ -58,22 +58,22 @@ class Reserves:
         """By seller: the committee's time of the last call to it. The least recently used seller
         comes first.
         """
-        self._counted: dict[bytes, tuple[int, int]] = {}
+        self._call_counts: dict[bytes, tuple[int, int]] = {}
         """By seller: the tab's number, and its count of calls at the last poll."""
         self._pauses: dict[bytes, tuple[float, float]] = {}
         """By seller whose funding failed: the end of its pause, and the pause's length."""
         self._is_saved = True
-        self._trouble = ""
-        self._news = trio.Event()
+        self._file_error = ""
+        self._check_due = trio.Event()
 
     async def load(self) -> None:
         for terms, statement in self._totals.list_open():
             if terms.buyer == self._node.key.public:
-                self._counted[terms.seller] = terms.tab, terms.read(statement).calls
+                self._call_counts[terms.seller] = terms.tab, terms.read(statement).calls
         try:
             stored = read_json(self._path, _File, FILE_BYTES_MAX, "the next call writes it again")
         except Problem as problem:
-            self._trouble = f"{problem.detail}; {problem.remedy}"
+            self._file_error = f"{problem.detail}; {problem.remedy}"
         else:
             used_ms = stored.used_ms if stored else {}
             self._used_ms = {bytes.fromhex(seller): ms for seller, ms in used_ms.items()}
@@ -85,13 +85,13 @@ class Reserves:
                 await await_beat(_POLL_SECONDS)
                 self._note_calls()
                 if self._used_ms:
-                    self._news.set()
+                    self._check_due.set()
 
     async def leave(self) -> None:
         self._note_calls()
 
     def list_warnings(self) -> list[str]:
-        return [self._trouble] if self._trouble else []
+        return [self._file_error] if self._file_error else []
 
     def describe(self) -> Prepaid:
         """Summarise the unspent cover in the tabs under which sellers would still take calls."""
@@ -105,7 +105,7 @@ class Reserves:
             credits=sum(unspent for unspent, _ in usable),
             sellers=len(usable),
             until_ms=min((ms for _, ms in usable if ms is not None), default=None),
-            committee_unreachable=self._node.services[Debts].is_committee_away,
+            committee_unreachable=self._node.services[Debts].is_committee_unreachable,
         )
 
     def _note_calls(self) -> None:
@@ -117,8 +117,8 @@ class Reserves:
         now_ms = self._node.main.estimate_agreed_ms()
         for seller, deal in deals.items():
             counted = deal.tab.terms.tab, deal.tab.calls
-            if deal.tab.calls and counted != self._counted.get(seller):
-                put_newest(self._counted, seller, counted, ACCOUNT_TABS_MAX)
+            if deal.tab.calls and counted != self._call_counts.get(seller):
+                put_newest(self._call_counts, seller, counted, ACCOUNT_TABS_MAX)
                 if abs(now_ms - used_ms.get(seller, 0)) >= _PRECISION_MS:
                     put_newest(used_ms, seller, now_ms, SELLERS_MAX)
                     self._is_saved = False
@@ -132,18 +132,18 @@ class Reserves:
         try:
             write_json(self._path, _File({key.hex(): ms for key, ms in self._used_ms.items()}))
         except Problem as problem:
-            self._trouble = f"{problem.detail}; {problem.remedy}"
+            self._file_error = f"{problem.detail}; {problem.remedy}"
         else:
             self._is_saved = True
-            self._trouble = ""
+            self._file_error = ""
 
     async def _keep_funded(self) -> None:
         """Fund the tabs that need it, one at a time. The plan is made anew after each, because
         calls spend cover while the committee records a funding.
         """
         while True:
-            await self._news.wait()
-            self._news = trio.Event()
+            await self._check_due.wait()
+            self._check_due = trio.Event()
             while (due := self._find_due()) is not None:
                 seller, credits = due
                 if await self._prepayments.fund(seller, credits):
@@ -167,7 +167,7 @@ class Reserves:
         me = node.key.public
         now_ms = main.estimate_agreed_ms()
         tabs = {
-            seller: Held(unspent, (self._totals.read_cover(me, seller).ends_ms or 0) - now_ms)
+            seller: TabBalance(unspent, (self._totals.read_cover(me, seller).ends_ms or 0) - now_ms)
             for seller, unspent in self._prepayments.list_unspent().items()
         }
         recent = [seller for seller in reversed(self._used_ms) if self._buyer.scout.allows(seller)]

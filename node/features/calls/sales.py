@@ -29,7 +29,7 @@ class Session:
     """By capability: the largest window that has applied in this session. The seller keeps
     honouring it, because the buyer may not know yet that the window has shrunk.
     """
-    heard_at: float = field(default_factory=trio.current_time)
+    last_message_at: float = field(default_factory=trio.current_time)
     answered_at: float = field(default_factory=trio.current_time)
 
 
@@ -46,7 +46,7 @@ class Follower:
     frozen: Frozen | None = None
     wanted: int = 0
     knows_end: bool = False
-    has_ending: bool = False
+    is_outcome_sent: bool = False
 
 
 @dataclass(slots=True, eq=False)
@@ -64,7 +64,7 @@ class SoldRun:
     limit_ms: int = 0
     ceiling: SoldCeiling | None = None
     follower: Follower | None = None
-    left_at: float = 0.0
+    detached_at: float = 0.0
     """When the run last lost its follower."""
     is_in_window: bool = True
 

@@ -35,8 +35,8 @@ from protocols.calls.selling import choose_window
 from protocols.calls.tabs import Terms, read_total
 from protocols.economy.tabs.rules import GRACE_MS
 
-LOOK_SECONDS = 1.0
-BUSY_LOOK_SECONDS = 0.25
+POLL_SECONDS = 1.0
+BUSY_POLL_SECONDS = 0.25
 SILENCE_SECONDS, IDLE_SECONDS = 15.0, 600.0
 """A session ends after this long without a message from its buyer: the first limit applies if it
 has calls, the second otherwise."""
@@ -46,7 +46,7 @@ be stored have the same limit."""
 _ANSWER_SECONDS = 2.0
 _GOODBYE_SECONDS = 0.1
 _AMOUNT_MAX = (1 << 63) - 1
-_OVER = "the tab's term is over"
+_TAB_EXPIRED = "the tab's term is over"
 
 
 class Seller:
@@ -67,7 +67,7 @@ class Seller:
         self._is_running = self._is_stopping = False
 
     async def load(self) -> None:
-        self._runs.kept.load(self.customers)
+        self._runs.stored_results.load(self.customers)
 
     async def run(self) -> None:
         async with trio.open_nursery() as self._runs.nursery:
@@ -77,10 +77,12 @@ class Seller:
                 self._runs.nursery.start_soon(self.load_reports.run)
                 while True:
                     is_busy = any(run.work for run in self.list_runs())
-                    await await_beat(BUSY_LOOK_SECONDS if is_busy else LOOK_SECONDS)
+                    await await_beat(BUSY_POLL_SECONDS if is_busy else POLL_SECONDS)
                     for customer in list(self.customers.values()):
                         self._supervise(customer)
-                    interrupted = (run.customer.buyer for run in self.list_runs() if run.left_at)
+                    interrupted = (
+                        run.customer.buyer for run in self.list_runs() if run.detached_at
+                    )
                     self._node.dial("sales", dict.fromkeys(interrupted))
             finally:
                 self._is_running = False
@@ -103,7 +105,7 @@ class Seller:
 
     async def _store_results(self) -> None:
         while True:
-            await await_beat(LOOK_SECONDS)
+            await await_beat(POLL_SECONDS)
             for customer in list(self.customers.values()):
                 await self._runs.store_results(customer)
 
@@ -115,15 +117,15 @@ class Seller:
                 del self.customers[buyer]
             return
         has_calls = any(
-            not (run.follower and run.follower.has_ending) for run in session.runs.values()
+            not (run.follower and run.follower.is_outcome_sent) for run in session.runs.values()
         )
         is_owed = has_calls or any(run.is_in_window for run in session.runs.values())
         timeout_s = SILENCE_SECONDS if is_owed else IDLE_SECONDS
-        if trio.current_time() - session.heard_at > timeout_s:
+        if trio.current_time() - session.last_message_at > timeout_s:
             self._end_session(buyer, "the buyer was silent")
         elif customer.till is not None:
             if self._totals.is_over(buyer, self._me, GRACE_MS // 2):
-                self._end_session(buyer, _OVER)
+                self._end_session(buyer, _TAB_EXPIRED)
         elif self._must_use_tab(buyer):
             self._end_session(buyer, "the buyer has a tab now")
 
@@ -131,7 +133,7 @@ class Seller:
         if buyer in self._node.own_machines and self._totals.is_expired(buyer, self._me):
             return False
         has_cover = bool(self._totals.read_cover(buyer, self._me).credits)
-        return has_cover and not self._debts.is_committee_away
+        return has_cover and not self._debts.is_committee_unreachable
 
     def list_runs(self) -> Iterator[SoldRun]:
         for customer in self.customers.values():
@@ -153,7 +155,7 @@ class Seller:
             run.work or run.count_unpaid() for run in customer.runs.values()
         ):
             return False
-        self._end_session(buyer, _OVER)
+        self._end_session(buyer, _TAB_EXPIRED)
         if customer.till is not None:
             customer.unconfirmed += customer.till.billed - customer.till.amount
             customer.till = None
@@ -165,18 +167,18 @@ class Seller:
         yield "econode_call_credits_total", ("unpaid",), self.billing.lost / MICRO
 
     def list_warnings(self) -> list[str]:
-        return [self._runs.kept.trouble] if self._runs.kept.trouble else []
+        return [self._runs.stored_results.trouble] if self._runs.stored_results.trouble else []
 
     # --- messages -----------------------------------------------------------------------------
 
     def handle(self, peer: bytes, message: messages.ToSeller) -> None:
         customer = self.customers.get(peer)
         if isinstance(message, messages.Ask):
-            self.load_reports.note_asked(peer, self._send_quote(peer, message.capability))
+            self.load_reports.subscribe(peer, self._send_quote(peer, message.capability))
         elif isinstance(message, messages.BeginSession):
-            self._begin(peer, message)
+            self._begin_session(peer, message)
         elif customer and (session := customer.session) and session.number == message.session:
-            session.heard_at = trio.current_time()
+            session.last_message_at = trio.current_time()
             self._handle_in_session(customer, session, message)
         else:
             self._wire.send(peer, messages.Gone(message.session, "lost"))
@@ -186,13 +188,13 @@ class Seller:
     ) -> None:
         match message:
             case messages.Call():
-                self._receive(customer, session, message)
+                self._receive_input(customer, session, message)
             case messages.Pay():
-                self._take_payment(customer, message)
+                self._handle_payment(customer, message)
             case messages.Ping():
                 self._answer_ping(customer, session)
             case messages.Follow():
-                self._follow(customer, session, message)
+                self._handle_follow(customer, session, message)
             case messages.Release():
                 known = [customer.runs[id_] for id_ in customer.runs.keys() & set(message.runs)]
                 self.billing.note_loss(customer.buyer, sum(map(self._runs.drop, known)))
@@ -206,8 +208,8 @@ class Seller:
         session.answered_at = trio.current_time()
         self._wire.send(customer.buyer, messages.Ready(session.number))
 
-    def _take_payment(self, customer: Customer, pay: messages.Pay) -> None:
-        for bill in self.billing.take_payment(customer, pay):
+    def _handle_payment(self, customer: Customer, pay: messages.Pay) -> None:
+        for bill in self.billing.apply_payment(customer, pay):
             if (run := customer.runs.get(bill.run)) is None:
                 continue
             run.paid += bill.price
@@ -220,7 +222,7 @@ class Seller:
 
     # --- quotes -------------------------------------------------------------------------------
 
-    def _offer(self, buyer: bytes, capability: bytes) -> Ware | str:
+    def _find_ware_or_refusal(self, buyer: bytes, capability: bytes) -> Ware | str:
         if self._totals.trouble or self._is_stopping or not self._is_running:
             return "its node cannot take calls now"
         if pause_ms := self.billing.debtors.get_pause_ms(buyer, read_trio_ms()):
@@ -242,15 +244,15 @@ class Seller:
         return not isinstance(ware, str) and self._describe_capacity(run.capability, ware).queue > 0
 
     def _send_quote(self, buyer: bytes, requested_id: bytes) -> messages.Quote:
-        quote = self._quote(buyer, requested_id)
+        quote = self._make_quote(buyer, requested_id)
         self._wire.send(buyer, quote)
         return quote
 
-    def _quote(self, buyer: bytes, requested_id: bytes) -> messages.Quote:
+    def _make_quote(self, buyer: bytes, requested_id: bytes) -> messages.Quote:
         capability = (
             self._wares.choose_any(buyer) if requested_id == messages.ANY_WARE else requested_id
         )
-        ware = self._offer(buyer, capability)
+        ware = self._find_ware_or_refusal(buyer, capability)
         if isinstance(ware, str):
             return messages.Quote(requested_id, None, 1, ware, wide_tabs=True, keeps_runs=True)
         is_timed = self._wares.is_timed(capability)
@@ -287,13 +289,15 @@ class Seller:
             return None
         return terms
 
-    def _begin(self, buyer: bytes, begin: messages.BeginSession) -> None:
+    def _begin_session(self, buyer: bytes, begin: messages.BeginSession) -> None:
         terms = self._find_tab(buyer, begin.total)
         has_account = bool(begin.account) and begin.runs is not UNSET and self._debts.is_usable
         # If the two ledgers differ and the committee works, they will agree in a moment.
         needs_no_tab = bool(begin.runs) and not self._totals.read_cover(buyer, self._me).credits
         needs_no_tab = needs_no_tab or buyer in self._node.own_machines
-        may_begin = terms or (has_account and (needs_no_tab or self._debts.is_committee_away))
+        may_begin = terms or (
+            has_account and (needs_no_tab or self._debts.is_committee_unreachable)
+        )
         if not (may_begin and self._is_running):
             self._wire.send(buyer, messages.Gone(begin.session, "unknown"))
             return
@@ -309,7 +313,7 @@ class Seller:
         customer.till = till
         customer.has_account = has_account
         customer.session = Session(begin.session, account, begin.runs is not UNSET)
-        self._keep_wanted(customer, begin.runs or (), new_on_tab + new_on_account)
+        self._reconcile_runs(customer, begin.runs or (), new_on_tab + new_on_account)
         known = tuple(
             messages.KnownRun(run.id, None if run.has_input else run.input_bytes)
             for run in customer.runs.values()
@@ -322,7 +326,7 @@ class Seller:
         )
         self._wire.send(buyer, ready)
 
-    def _keep_wanted(
+    def _reconcile_runs(
         self, customer: Customer, wanted: tuple[messages.WantedRun, ...], newly_signed: int
     ) -> None:
         """Drop the other runs, and credit the payments that were lost with the last session.
@@ -365,7 +369,7 @@ class Seller:
 
     # --- calls --------------------------------------------------------------------------------
 
-    def _follow(self, customer: Customer, session: Session, follow: messages.Follow) -> None:
+    def _handle_follow(self, customer: Customer, session: Session, follow: messages.Follow) -> None:
         if (run := customer.runs.get(follow.run)) is None:
             fail = messages.Fail(session.number, follow.call, "failed", "it has no such run")
             self._wire.send(customer.buyer, fail)
@@ -382,12 +386,12 @@ class Seller:
             run.follower.offset = follow.offset
         run.ceiling_ms = max(run.ceiling_ms, follow.ceiling_ms)
         if run.ceiling is not None:
-            run.ceiling.take_offer(follow.ceiling or 0, is_final=bool(follow.final))
+            run.ceiling.record_offer(follow.ceiling or 0, is_final=bool(follow.final))
         if follow.cancelled:
             self._runs.cancel(run)
         self._runs.resume(run)
 
-    def _receive(self, customer: Customer, session: Session, call: messages.Call) -> None:
+    def _receive_input(self, customer: Customer, session: Session, call: messages.Call) -> None:
         if call.more and len(call.data) < PIECE_BYTES_MAX:
             raise InvalidSchema("a short piece before the end of an input")
         run = session.runs.get(call.call) or self._open_run(customer, session, call)
@@ -403,7 +407,7 @@ class Seller:
         if run.input_bytes > BODY_BYTES_MAX or is_full:
             self._refuse(run, "the seller has no room for so much input")
         elif not call.more:
-            self._start(session, run)
+            self._start_run(session, run)
         elif trio.current_time() > session.answered_at + _ANSWER_SECONDS:
             self._answer_ping(customer, session)  # on a slow line, pings queue behind the input
 
@@ -434,12 +438,12 @@ class Seller:
         else:
             self._end_session(run.customer.buyer, reason)
 
-    def _start(self, session: Session, run: SoldRun) -> None:
+    def _start_run(self, session: Session, run: SoldRun) -> None:
         buyer = run.customer.buyer
         capability = run.capability
         data = b"".join(run.pieces)
         run.pieces.clear()
-        ware = self._offer(buyer, capability)
+        ware = self._find_ware_or_refusal(buyer, capability)
         if isinstance(ware, str):
             self._runs.fail(run, CallFailed("failed", ware))
             return

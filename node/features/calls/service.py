@@ -55,7 +55,7 @@ class CallService:
         await self._buyer.look_at_market(is_known=name in self._names)
         capability = self._choose(name)
         sellers = partial(self._list_sellers, capability)
-        judge = partial(self._judge, capability.id)
+        judge = partial(self._object_to_rates, capability.id)
         return await self._buyer.call(
             Order(capability.id, name, sellers, data, judge=judge), deliver
         )
@@ -110,20 +110,20 @@ class CallService:
         except (InvalidBytes, KeyError):
             return None
 
-    def _judge(self, capability: bytes, seller: bytes, rates: Rates) -> str:
+    def _object_to_rates(self, capability: bytes, seller: bytes, rates: Rates) -> str:
         posted = self.read_rates(seller, capability)
         return "" if posted is None or rates.is_within(posted) else ABOVE_POSTED
 
     def describe(self) -> schemas.Tabs:
         return schemas.Tabs(
-            tabs=tuple(self._describe(*tab) for tab in self._totals.list_open()),
-            sellers=tuple(self._list_known()),
+            tabs=tuple(self._describe_tab(*tab) for tab in self._totals.list_open()),
+            sellers=tuple(self._list_known_sellers()),
             spent=self._buyer.spent / MICRO,
             earned=self._seller.billing.earned / MICRO,
             prepaid=self._node.services[Outlook].describe(),
         )
 
-    def _describe(self, terms: Terms, statement: bytes) -> schemas.OpenTab:
+    def _describe_tab(self, terms: Terms, statement: bytes) -> schemas.OpenTab:
         is_buyer = terms.buyer == self._node.key.public
         total = terms.read(statement)
         deal = self._buyer.deals.all.get(terms.seller)
@@ -141,7 +141,7 @@ class CallService:
             ends_ms=cover.ends_ms,
         )
 
-    def _list_known(self) -> Iterator[schemas.KnownSeller]:
+    def _list_known_sellers(self) -> Iterator[schemas.KnownSeller]:
         for market in self._buyer.markets.values():
             for record in (market.records[seller] for seller in market.invited):
                 yield schemas.KnownSeller(

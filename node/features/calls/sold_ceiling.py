@@ -31,7 +31,7 @@ class SoldCeiling:
         self.on_excess: Callable[[int], None] = lambda _: None
         """Receives the part of the answer's price that lay above the last ceiling."""
 
-    def take_offer(self, amount: int, *, is_final: bool) -> None:
+    def record_offer(self, amount: int, *, is_final: bool) -> None:
         self._offered = max(self._offered, amount)
         self._is_final |= is_final
 
@@ -50,7 +50,7 @@ class SoldCeiling:
             self.on_request()
         return price <= self.amount
 
-    async def reach(self, price: int) -> bool:
+    async def wait_until_allowed(self, price: int) -> bool:
         """Wait until the answer may cost `price`; False if it never may. Cancellation also returns
         False, because raising would leave the generators of an HTTP response unclosed."""
         while not self.allows(price):

@@ -12,7 +12,7 @@ from msgspec import UNSET
 
 from identity.errors import InvalidBytes
 from node.features.calls.billing import CHARGE_MS, UNSIGNED_MS_MAX, Billing
-from node.features.calls.kept_results import KEPT_MS, KeptResults
+from node.features.calls.kept_results import RETENTION_MS, KeptResults
 from node.features.calls.sales import Customer, Follower, SoldRun
 from node.features.calls.wares import CallFailed, Ware, Work
 from node.features.calls.wire import Wire, is_interactive, split
@@ -21,7 +21,7 @@ from node.place import NodeContext
 from protocols.calls import messages
 from protocols.calls.messages import DETAIL_CHARS_MAX, PIECE_BYTES_MAX, Frozen
 from protocols.calls.metering import ByteMeter
-from protocols.calls.rates import compute_most
+from protocols.calls.rates import compute_max_price
 
 COVER_SECONDS = 8.0
 """The longest time that a call waits for this node's log to show a prepayment that the buyer has
@@ -50,10 +50,10 @@ class SoldRuns:
         self._wire = node.services[Wire]
         self._billing = billing
         self._has_queue = has_queue
-        self.kept = KeptResults(node)
+        self.stored_results = KeptResults(node)
 
     def start(self, run: SoldRun, ware: Ware, data: bytes, meter: ByteMeter) -> None:
-        price_max = compute_most(run.rates, meter)
+        price_max = compute_max_price(run.rates, meter)
         work = run.work = Work(run.customer.buyer, data, meter, partial(self._emit, run, meter))
         run.is_timed = meter.is_timed
         if not (run.is_timed and run.is_durable):
@@ -71,15 +71,15 @@ class SoldRuns:
             work.ceiling = run.ceiling
             run.ceiling.on_request = partial(self.resume, run)
             run.ceiling.reserve = partial(self._billing.extend, run)
-        self.nursery.start_soon(self._work, run, work, ware, price_max)
+        self.nursery.start_soon(self._execute, run, work, ware, price_max)
 
-    async def _work(self, run: SoldRun, work: Work, ware: Ware, price_max: int) -> None:
+    async def _execute(self, run: SoldRun, work: Work, ware: Ware, price_max: int) -> None:
         with run.scope:
             try:
-                await self._admit(run, price_max)
+                await self._wait_for_cover(run, price_max)
                 await ware.run(work)
                 if run.ceiling is not None:  # servers count the input only at the end
-                    await run.ceiling.reach(run.compute_price() - work.discount)
+                    await run.ceiling.wait_until_allowed(run.compute_price() - work.discount)
             except CallFailed as error:
                 run.failed = run.failed or error
         if run.scope.cancel_called and not work.has_begun:
@@ -95,7 +95,7 @@ class SoldRuns:
         self._end(run)
         await self._send(run)
 
-    async def _admit(self, run: SoldRun, price_max: int) -> None:
+    async def _wait_for_cover(self, run: SoldRun, price_max: int) -> None:
         deadline = trio.current_time() + COVER_SECONDS
         await trio.lowlevel.checkpoint_if_cancelled()
         while not self._billing.admit(run, price_max):
@@ -115,13 +115,13 @@ class SoldRuns:
         run.failed = failure
         run.scope.cancel()
         self._end(run)
-        self._send_ending(run)
+        self._send_outcome(run)
 
     def cancel(self, run: SoldRun) -> None:
         run.is_cancelled = True
         run.scope.cancel()
         if run.has_input:
-            self._send_ending(run)
+            self._send_outcome(run)
         else:
             self.fail(run, CallFailed("cancelled", ""))
 
@@ -135,7 +135,7 @@ class SoldRuns:
         self.detach(run)
         run.customer.release(run)
         run.customer.runs.pop(run.id, None)
-        self.kept.remove(run)
+        self.stored_results.remove(run)
         return unpaid
 
     # --- output -----------------------------------------------------------------------------------
@@ -150,7 +150,7 @@ class SoldRuns:
         if run.follower is not None:
             del run.follower.session.runs[run.follower.call]
             run.follower = None
-            run.left_at = trio.current_time()
+            run.detached_at = trio.current_time()
 
     def resume(self, run: SoldRun) -> None:
         """Send whatever the run's follower is due."""
@@ -198,7 +198,7 @@ class SoldRuns:
         run.is_sending = True
         try:
             while (unsent := self._count_unsent(run)) and not self._billing.withholds(run):
-                run.output = run.output or await self.kept.read(run)
+                run.output = run.output or await self.stored_results.read(run)
                 size = min(unsent, PIECE_BYTES_MAX)
                 is_urgent = is_interactive(run.output_bytes, run.is_timed)
                 await self._wire.wait_room(run.customer.buyer, size, run.scope, is_urgent=is_urgent)
@@ -208,7 +208,7 @@ class SoldRuns:
         finally:
             run.is_sending = False
         self._billing.charge_answer(run)
-        self._send_ending(run)
+        self._send_outcome(run)
 
     def _send_piece(self, run: SoldRun) -> None:
         follower = run.follower
@@ -219,13 +219,13 @@ class SoldRuns:
         output = messages.Output(follower.session.number, follower.call, piece)
         self._wire.send(run.customer.buyer, output)
 
-    def _send_ending(self, run: SoldRun) -> None:
+    def _send_outcome(self, run: SoldRun) -> None:
         follower = run.follower
-        if follower is None or follower.has_ending or run.ended_ms is None:
+        if follower is None or follower.is_outcome_sent or run.ended_ms is None:
             return
         if not _needs_no_output(run) and (follower.offset is None or self._count_unsent(run)):
             return
-        follower.has_ending = True
+        follower.is_outcome_sent = True
         if (failure := run.failed) is None:
             self._billing.send_bill(run, follower)
             return
@@ -245,7 +245,7 @@ class SoldRuns:
         running = [run for run in customer.runs.values() if run.limit_ms and run.work]
         unfunded = set(self._billing.list_unfunded(customer, running))
         for run in running:
-            self._regulate(run, is_funded=run not in unfunded)
+            self._freeze_or_thaw(run, is_funded=run not in unfunded)
         lost = 0
         now_ms = read_clock_ms()
         for run in list(customer.runs.values()):
@@ -257,7 +257,7 @@ class SoldRuns:
                 self._billing.charge_if_due(run)
         self._billing.note_loss(customer.buyer, lost)
 
-    def _regulate(self, run: SoldRun, *, is_funded: bool) -> None:
+    def _freeze_or_thaw(self, run: SoldRun, *, is_funded: bool) -> None:
         if run.work is None or (turn := run.work.turn) is None:
             return
         cause: Frozen | None = None
@@ -273,7 +273,7 @@ class SoldRuns:
         frozen_s = now - run.frozen_at
         if cause is None or frozen_s <= max(FROZEN_SECONDS_MIN, turn.used_s):
             return
-        if 1_000 * frozen_s > KEPT_MS or self._has_queue(run):
+        if 1_000 * frozen_s > RETENTION_MS or self._has_queue(run):
             self._billing.note_loss(run.customer.buyer, run.count_unpaid())
             detail = f"the run stood still for {frozen_s:.0f} s at the end of the buyer's {cause}"
             self.fail(run, CallFailed("failed", detail))
@@ -288,8 +288,8 @@ class SoldRuns:
             _, run_ms = run.units
             is_due = is_old or is_stopping or run_ms >= CHARGE_MS
             if run.limit_ms and is_due and not _needs_no_output(run):
-                await self.kept.store(run)
-            if (run in self.kept or _needs_no_output(run)) and not run.is_sending:
+                await self.stored_results.store(run)
+            if (run in self.stored_results or _needs_no_output(run)) and not run.is_sending:
                 run.output = bytearray()
             elif is_old:
                 waiting_bytes += len(run.output)
@@ -309,5 +309,5 @@ def _needs_no_output(run: SoldRun) -> bool:
 
 def _has_expired(run: SoldRun, now_ms: int) -> bool:
     if run.limit_ms and run.has_input:
-        return run.ended_ms is not None and now_ms > run.ended_ms + KEPT_MS
-    return run.follower is None and trio.current_time() > run.left_at + UNFOLLOWED_SECONDS_MAX
+        return run.ended_ms is not None and now_ms > run.ended_ms + RETENTION_MS
+    return run.follower is None and trio.current_time() > run.detached_at + UNFOLLOWED_SECONDS_MAX

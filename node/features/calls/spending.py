@@ -45,17 +45,17 @@ class Spending:
 
     def __init__(self) -> None:
         self._purses: dict[int, _Purse] = {}
-        self._spender: Asker | None = None
-        self._news = trio.Event()
+        self._last_spender: Asker | None = None
+        self._needs_flush = trio.Event()
 
     async def run(self) -> None:
         """Write the tokens' spending to disk as it changes, until cancelled."""
         while True:
-            await self._news.wait()
-            self._news = trio.Event()
-            if self._spender is not None:
+            await self._needs_flush.wait()
+            self._needs_flush = trio.Event()
+            if self._last_spender is not None:
                 with suppress(Problem):  # it is logged, and tokens spend nothing meanwhile
-                    await self._spender.book.flush()
+                    await self._last_spender.book.flush()
             await trio.sleep(_FLUSH_SECONDS)
 
     def find_left(self, asker: Asker | None) -> int | None:
@@ -66,12 +66,12 @@ class Spending:
             return None
         grant = asker.grant
         grant.begin_period(read_clock_ms())
-        purse = self._get(asker)
+        purse = self._get_purse(asker)
         reserved_elsewhere = grant.reserved - purse.reserved
         return max(0, asker.grant.limit - grant.spent - reserved_elsewhere) * MICRO + purse.change
 
     def find_held(self, asker: Asker | None) -> int:
-        return 0 if asker is None else self._get(asker).held
+        return 0 if asker is None else self._get_purse(asker).held
 
     def refuse(self, asker: Asker | None, price_max: int) -> None:
         """Raise the spending-limit Problem for a call that may cost more than `find_left`."""
@@ -88,7 +88,7 @@ class Spending:
         """
         if asker is None:
             return True
-        purse = self._get(asker)
+        purse = self._get_purse(asker)
         remaining = self.find_left(asker)
         if remaining is not None and grows and price_max:
             remaining -= remaining // 4
@@ -106,7 +106,7 @@ class Spending:
         """
         if asker is None:
             return
-        purse = self._get(asker)
+        purse = self._get_purse(asker)
         credits = purse.count_credits(price)
         purse.change += credits * MICRO - price
         purse.held -= price_max
@@ -115,10 +115,10 @@ class Spending:
         purse.reserved -= released
         if credits:
             asker.book.spend(asker.grant, credits)
-            self._spender = asker
-            self._news.set()
+            self._last_spender = asker
+            self._needs_flush.set()
 
-    def _get(self, asker: Asker) -> _Purse:
+    def _get_purse(self, asker: Asker) -> _Purse:
         purse = self._purses.get(asker.grant.id) or _Purse()
         put_newest(self._purses, asker.grant.id, purse, 4 * GRANTS_MAX)
         return purse

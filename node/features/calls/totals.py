@@ -78,7 +78,7 @@ class TotalFile:
         return os.open(self.path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
 
 
-class _Kept(NamedTuple):
+class _StoredTotal(NamedTuple):
     slot: int
     tab: int
     statement: bytes
@@ -93,9 +93,9 @@ class Totals:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._file = TotalFile(node.home.path / NAME)
-        self._kept: dict[tuple[bytes, bytes], _Kept] = {}
+        self._by_pair: dict[tuple[bytes, bytes], _StoredTotal] = {}
         self._unwritten: dict[int, bytes] = {}
-        self.is_read = False
+        self.is_loaded = False
         self._damaged = 0
         self.trouble = ""
 
@@ -107,14 +107,14 @@ class Totals:
                 f"{self._file.path} cannot be read: {error.strerror}; mend it and restart"
             )
             return
-        self.is_read = True
+        self.is_loaded = True
         for slot, statement in stored.items():
             try:
                 buyer, total = read_total(statement, self._node.network, self._node.main_id)
             except InvalidBytes:
                 self._damaged += 1
             else:
-                self._kept[buyer, total.seller] = _Kept(slot, total.tab, statement)
+                self._by_pair[buyer, total.seller] = _StoredTotal(slot, total.tab, statement)
 
     async def run(self) -> None:
         while True:
@@ -128,9 +128,9 @@ class Totals:
 
     async def rewind(self, cut: Cut) -> None:
         """Drop the totals of lost tabs, which would supersede the tabs of the other history."""
-        for pair, stored in list(self._kept.items()):
+        for pair, stored in list(self._by_pair.items()):
             if cut.is_main and cut.is_exact and stored.tab > self.read_cover(*pair).tab:
-                del self._kept[pair]
+                del self._by_pair[pair]
                 self._write(stored.slot, b"")
         with suppress(OSError):  # as in `run`
             await self._file.sync()
@@ -181,7 +181,7 @@ class Totals:
 
     def list_open(self) -> Iterator[tuple[Terms, bytes]]:
         """Yield the tabs that are open in the log, each with its latest signed total."""
-        for pair, stored in self._kept.items():
+        for pair, stored in self._by_pair.items():
             if self.read_cover(*pair).tab == stored.tab:
                 yield self.make_terms(*pair, stored.tab), stored.statement
 
@@ -190,27 +190,27 @@ class Totals:
         happens after a restore from a backup, while the committee's log here still shows an earlier
         tab.
         """
-        stored = self._kept.get((terms.buyer, terms.seller))
+        stored = self._by_pair.get((terms.buyer, terms.seller))
         return stored is not None and stored.tab > terms.tab > 0
 
     def get(self, terms: Terms) -> bytes | None:
-        stored = self._kept.get((terms.buyer, terms.seller))
+        stored = self._by_pair.get((terms.buyer, terms.seller))
         if stored is not None and stored.tab == terms.tab:
             return stored.statement
         return None
 
     def put(self, terms: Terms, statement: bytes) -> None:
         pair = (terms.buyer, terms.seller)
-        if self.is_read and not self.is_superseded(terms):
-            slot = self._kept[pair].slot if pair in self._kept else self._find_slot()
-            self._kept[pair] = _Kept(slot, terms.tab, statement)
+        if self.is_loaded and not self.is_superseded(terms):
+            slot = self._by_pair[pair].slot if pair in self._by_pair else self._find_slot()
+            self._by_pair[pair] = _StoredTotal(slot, terms.tab, statement)
             self._write(slot, statement)
 
     def _find_slot(self) -> int:
-        if len(self._kept) >= TABS_MAX:
-            closed_pair = next(pair for pair in self._kept if not self.read_cover(*pair).tab)
-            return self._kept.pop(closed_pair).slot
-        taken = {stored.slot for stored in self._kept.values()}
+        if len(self._by_pair) >= TABS_MAX:
+            closed_pair = next(pair for pair in self._by_pair if not self.read_cover(*pair).tab)
+            return self._by_pair.pop(closed_pair).slot
+        taken = {stored.slot for stored in self._by_pair.values()}
         return next(slot for slot in count() if slot not in taken)
 
     def _write(self, slot: int, statement: bytes) -> None:

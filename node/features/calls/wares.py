@@ -27,7 +27,7 @@ from protocols.calls.metering import ByteMeter
 from protocols.calls.rates import MICRO, RATE_MAX, Rates
 from protocols.genesis import PPM
 
-_KNOWN_SECONDS = 0.5
+_CACHE_SECONDS = 0.5
 
 
 class CallFailed(Exception):
@@ -141,7 +141,7 @@ class ModelWare(Ware, Protocol):
     def describe_load(self, buyer: bytes) -> ModelLoad: ...
 
 
-class _Capability:
+class _CapabilityWare:
     """A capability that the node's own processes run. Its calls queue here, so that a task waits
     behind at most one of them."""
 
@@ -149,13 +149,13 @@ class _Capability:
         self._executor = node.executor
         self._offers = node.services[Offers]
         self._id = offered.id
-        self._turns = trio.CapacityLimiter(1)
+        self._limiter = trio.CapacityLimiter(1)
         self.update(offered)
 
     def update(self, offered: OfferedCapability) -> None:
         self.name = offered.name
         self.rates = make_rates(self._offers.costs[self._id])
-        self.jobs = self._turns.total_tokens = self._executor.get_load(self._id).workers
+        self.jobs = self._limiter.total_tokens = self._executor.get_load(self._id).workers
 
     def serves(self, buyer: bytes) -> bool:
         return self._offers.serves(self._id, buyer)
@@ -167,7 +167,7 @@ class _Capability:
         work.units = (len(work.data), 0)
         context = RunContext(work.buyer, emit=work.emit)
         try:
-            async with self._turns:
+            async with self._limiter:
                 outcome = await self._executor.execute(self._id, work.data, context=context)
         except ExecutorClosed:
             raise CallFailed("failed", "the seller's node is stopping") from None
@@ -178,7 +178,7 @@ class _Capability:
             await work.emit(rest)
 
 
-class _Free:
+class _FreeWare:
     """A ware without its price."""
 
     rates = Rates(0, 0, 0)
@@ -207,8 +207,8 @@ class Wares:
         """By id: makes a further ware, with the price and the buyers of one that is sold by time,
         or says why that is not sold."""
         self._timed: dict[bytes, Ware] = {}
-        self._capabilities: dict[bytes, _Capability] = {}
-        self._known = (-1, 0.0)
+        self._capabilities: dict[bytes, _CapabilityWare] = {}
+        self._cache_stamp = (-1, 0.0)
 
     def find(self, capability: bytes, buyer: bytes) -> Ware | str:
         """Return the ware for a capability's id, or a text that says why this buyer cannot
@@ -233,7 +233,7 @@ class Wares:
             return "it serves other buyers only"
         free_peers = self._offers.sharing.free
         is_free = free_peers and self.is_timed(capability) and compute_peer_id(buyer) in free_peers
-        return _Free(ware) if is_free else ware
+        return _FreeWare(ware) if is_free else ware
 
     def find_refusal(self, buyer: bytes) -> str:
         """The reason to refuse this buyer's calls (a block or a pause); empty if there is none."""
@@ -241,7 +241,7 @@ class Wares:
             return ""
         if self._offers.is_blocked(buyer):
             return "it serves other buyers only"
-        return "its owner has paused sharing" if self._offers.absence else ""
+        return "its owner has paused sharing" if self._offers.suspension_reason else ""
 
     def choose_any(self, buyer: bytes) -> bytes:
         """The id of some ware that this buyer can have; empty if there is none."""
@@ -262,10 +262,10 @@ class Wares:
         return Capacity(max(0, slots - calls), max(0, calls - slots), memory_bytes)
 
     def _look(self) -> None:
-        changes, until = self._known
+        changes, until = self._cache_stamp
         if changes == self._offers.changes and trio.current_time() < until:
             return
-        self._known = (self._offers.changes, trio.current_time() + _KNOWN_SECONDS)
+        self._cache_stamp = (self._offers.changes, trio.current_time() + _CACHE_SECONDS)
         state = self._node.main.chain.state
         me = self._node.key.public
         unavailable = {
@@ -280,6 +280,6 @@ class Wares:
         ):
             self._timed |= self.make_timed(offered)
             if takes_calls(offered):
-                ware = previous.get(offered.id) or _Capability(self._node, offered)
+                ware = previous.get(offered.id) or _CapabilityWare(self._node, offered)
                 ware.update(offered)
                 self._capabilities[offered.id] = ware

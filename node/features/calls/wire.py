@@ -54,7 +54,7 @@ class Wire:
 
     def __init__(self, node: NodeContext) -> None:
         self._streams = node.transport.open_side(
-            FEATURE, MESSAGE_BYTES_MAX, self._on_frame, self._on_away
+            FEATURE, MESSAGE_BYTES_MAX, self._on_frame, self._end_sessions
         )
         self.can_reach: Callable[[bytes], bool] = self._streams.can_reach
         self.on_billed: Callable[[bytes, bytes, int, int], None] = lambda *_: None
@@ -62,16 +62,16 @@ class Wire:
         and the price in millionths of a credit.
         """
         self._node = node
-        self._streams.meet = self._meet
-        self._is_breaking = False
+        self._streams.look_up_peer = self._look_up_account
+        self._is_ending_sessions = False
 
-    async def _meet(self, peer: bytes) -> None:
+    async def _look_up_account(self, peer: bytes) -> None:
         """On a light node (one without a ledger) that sells, ask the committee's members whether a
         newly connected peer has an account.
         """
         main = self._node.places.get(self._node.main_id)
         if main and main.light and main.chain.state.get_standing_bond(self._node.key.public):
-            await main.light.meet(peer)
+            await main.light.look_up_peer(peer)
 
     async def run(self) -> None:
         await self._streams.run()
@@ -80,7 +80,7 @@ class Wire:
         """Send a message. Returns False, and ends the peer's sessions, if it is unreachable."""
         if self._streams.send(peer, schema.encode(message), is_patient=isinstance(message, Pay)):
             return True
-        self._on_away(peer)
+        self._end_sessions(peer)
         return False
 
     def note_paid(self, peer: bytes, size: int, messages: int = 0) -> None:
@@ -115,14 +115,14 @@ class Wire:
             self.buyer.handle(peer, message)
         return _IN_FLIGHT_BYTES
 
-    def _on_away(self, peer: bytes) -> None:
-        if not self._is_breaking:
-            self._is_breaking = True
+    def _end_sessions(self, peer: bytes) -> None:
+        if not self._is_ending_sessions:
+            self._is_ending_sessions = True
             try:
                 self.buyer.on_away(peer)
                 self.seller.on_away(peer)
             finally:
-                self._is_breaking = False
+                self._is_ending_sessions = False
 
 
 def is_interactive(body_bytes: int, is_timed: bool) -> bool:

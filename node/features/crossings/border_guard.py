@@ -35,7 +35,7 @@ WAITING_MAX = 64
 """The most incoming transfers that wait to have their certificates compared. This node skips
 further ones, and relies on other nodes to check them.
 """
-_TOLD_OF_IMPORTS = (Imported, BorderRenewed, Rejected)
+_IMPORT_FACTS = (Imported, BorderRenewed, Rejected)
 """Events that show that a batch may contain an incoming transfer. `Rejected` is among them, because
 the certificate of a refused transfer may reveal a fork too.
 """
@@ -52,7 +52,9 @@ class BorderGuard:
         self._places = places
         self._ledger = ledger
         self._docket = docket
-        self._put, self._get = trio.open_memory_channel[light.Bundle](WAITING_MAX)
+        self._bundle_sender, self._bundle_receiver = trio.open_memory_channel[light.Bundle](
+            WAITING_MAX
+        )
 
     def list_alarms(self) -> list[str]:
         return list_closing(self._places.values())
@@ -70,9 +72,9 @@ class BorderGuard:
                 fact.reason,
                 extra=about("border_frozen_alarm", committee=place.name),
             )
-        if executed.find(*_TOLD_OF_IMPORTS):
+        if executed.find(*_IMPORT_FACTS):
             for data in executed.operations:
-                self._note(place, data)
+                self._queue_if_import(place, data)
 
     def on_transferred(self, transferred: Transferred) -> None:
         """Nothing to do: other nodes saw the imports that this state transfer skipped."""
@@ -82,10 +84,10 @@ class BorderGuard:
 
     async def run(self) -> None:
         """Compare queued certificates until cancelled. Raises LedgerError."""
-        async for bundle in self._get:
+        async for bundle in self._bundle_receiver:
             await self._compare(bundle)
 
-    def _note(self, place: Place, data: bytes) -> None:
+    def _queue_if_import(self, place: Place, data: bytes) -> None:
         """Queue an operation for comparison, if it is an import from a committee that we follow."""
         try:
             body = parse_request(data, place.committee)[0].operation.body
@@ -94,7 +96,7 @@ class BorderGuard:
             return  # malformed: the committee has already rejected it
         if bundle is not None and bundle.committee in self._places:
             try:
-                self._put.send_nowait(bundle)
+                self._bundle_sender.send_nowait(bundle)
             except trio.WouldBlock:
                 logger.warning(
                     "an incoming transfer from another committee was not compared with this node's"

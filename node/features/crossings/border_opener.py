@@ -41,11 +41,11 @@ async def reopen(place: Place, other: Place) -> Reopened:
             " between the committees",
         )
     for here, there in member_sides:
-        _check_sight(here, there)
-    return Reopened(borders=tuple([await _vouch(here, there) for here, there in member_sides]))
+        _check_can_attest(here, there)
+    return Reopened(borders=tuple([await _attest(here, there) for here, there in member_sides]))
 
 
-def _check_sight(here: Place, there: Place) -> None:
+def _check_can_attest(here: Place, there: Place) -> None:
     """Raise Problem if this node cannot attest, in committee `here`, the members of `there`."""
     if not here.committee.rules.reopened_borders:
         version = here.committee.semantics
@@ -68,7 +68,7 @@ def _check_sight(here: Place, there: Place) -> None:
         )
 
 
-async def _vouch(here: Place, there: Place) -> Reopening:
+async def _attest(here: Place, there: Place) -> Reopening:
     committee = there.committee
     body = ReopenBorder(there.id, committee.epoch, committee.start, committee.members)
     ordered = await purse.submit(here, body)

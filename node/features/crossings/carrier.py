@@ -33,7 +33,7 @@ from protocols.step import Certified, Executed, Transferred
 
 logger = logging.getLogger("econode.carrier")
 
-LOOK_SECONDS = 1.0
+POLL_SECONDS = 1.0
 """The interval at which the bridges are polled when no event arrives."""
 PROOF_SECONDS = 0.2
 """The pause between two attempts to prove a transfer that is not certified yet."""
@@ -53,7 +53,7 @@ RENEW_SHARE = 3
 
 
 @dataclass(slots=True)
-class _Task:
+class _Backlog:
     """The pending transfers of credits from one committee to another, which this node may have to
     deliver.
 
@@ -79,11 +79,11 @@ class Carrier:
 
     def __init__(self, places: dict[bytes, Place]) -> None:
         self._places = places
-        self._tasks: dict[tuple[bytes, bytes], _Task] = {}
+        self._backlogs: dict[tuple[bytes, bytes], _Backlog] = {}
         """The pending transfers in each direction of each bridge, by the ids of the source and the
         target committee.
         """
-        self._news = trio.Event()
+        self._changed = trio.Event()
 
     def on_executed(self, executed: Executed) -> None:
         self._wake()
@@ -96,23 +96,23 @@ class Carrier:
 
     def _wake(self) -> None:
         if len(self._places) > 1:
-            self._news.set()
+            self._changed.set()
 
     async def run(self) -> None:
         """Deliver transfers and renew bridges until cancelled. Raises LedgerError."""
         async with trio.open_nursery() as nursery:
             while True:
-                with trio.move_on_after(LOOK_SECONDS):
-                    await self._news.wait()
-                self._news = trio.Event()
+                with trio.move_on_after(POLL_SECONDS):
+                    await self._changed.wait()
+                self._changed = trio.Event()
                 for source, target in list(list_pairs(self._places)):
-                    backlog = self._tasks.setdefault((source.id, target.id), _Task())
+                    backlog = self._backlogs.setdefault((source.id, target.id), _Backlog())
                     await self._look(source, target, backlog)
                     if not backlog.is_under_way and self._is_due(source, target, backlog):
                         backlog.is_under_way = True
-                        nursery.start_soon(self._carry, source, target, backlog)
+                        nursery.start_soon(self._import_or_renew, source, target, backlog)
 
-    async def _look(self, source: Place, target: Place, backlog: _Task) -> None:
+    async def _look(self, source: Place, target: Place, backlog: _Backlog) -> None:
         """Update `backlog` with the first pending transfer and the senders, if they changed."""
         border = target.chain.state.get_border(source.id)
         assert border is not None
@@ -127,7 +127,7 @@ class Carrier:
             exports = await list_exports(source, target, number)
             backlog.senders = frozenset(fact.account for _, fact in exports)
 
-    def _is_due(self, source: Place, target: Place, backlog: _Task) -> bool:
+    def _is_due(self, source: Place, target: Place, backlog: _Backlog) -> bool:
         """Whether it is this node's turn to submit an import or a renewal now."""
         now = trio.current_time()
         border = target.chain.state.get_border(source.id)
@@ -146,7 +146,7 @@ class Carrier:
             return False
         return bool(backlog.number) or now >= backlog.renew_not_before
 
-    async def _carry(self, source: Place, target: Place, backlog: _Task) -> None:
+    async def _import_or_renew(self, source: Place, target: Place, backlog: _Backlog) -> None:
         try:
             if backlog.number:
                 await self._import(source, target, backlog)
@@ -154,20 +154,24 @@ class Carrier:
                 await self._renew(source, target, backlog)
         finally:
             backlog.is_under_way = False
-        self._news.set()
+        self._changed.set()
 
-    async def _import(self, source: Place, target: Place, backlog: _Task) -> None:
+    async def _import(self, source: Place, target: Place, backlog: _Backlog) -> None:
         me = source.node.key.public
         body = await _prove(source, target)
         ordered = None if body is None else target.account.try_submit(body)
         if ordered is None:
-            if body is None and await _is_out_of_reach(source, target) and _can_pay(source, me):
+            if (
+                body is None
+                and await _exports_predate_known_epoch(source, target)
+                and _can_pay(source, me)
+            ):
                 source.account.try_submit(Export(target.id, me, 1))
             await trio.sleep(PROOF_SECONDS)
         else:
-            await self._wait(source, target, ordered, backlog)
+            await self._await_import(source, target, ordered, backlog)
 
-    async def _renew(self, source: Place, target: Place, backlog: _Task) -> None:
+    async def _renew(self, source: Place, target: Place, backlog: _Backlog) -> None:
         backlog.renew_not_before = trio.current_time() + RENEW_PAUSE_SECONDS
         me = source.node.key.public
         if is_old(source, source.chain.get_time_ms()) and _can_pay(source, me):
@@ -185,7 +189,9 @@ class Carrier:
                 await trio.sleep(PROOF_SECONDS)
         await self._import(source, target, backlog)
 
-    async def _wait(self, source: Place, target: Place, ordered: Ordered, backlog: _Task) -> None:
+    async def _await_import(
+        self, source: Place, target: Place, ordered: Ordered, backlog: _Backlog
+    ) -> None:
         try:
             await ordered.wait()
         except Rejection as rejection:
@@ -238,7 +244,7 @@ async def _prove(source: Place, target: Place) -> Import | None:
     return await trio.to_thread.run_sync(prove)
 
 
-async def _is_out_of_reach(source: Place, target: Place) -> bool:
+async def _exports_predate_known_epoch(source: Place, target: Place) -> bool:
     """Whether all pending transfers left `source` before the start of the epoch (membership period)
     that `target` has on record for it.
 

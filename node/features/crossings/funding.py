@@ -20,7 +20,7 @@ from node.consensus.account import Ordered
 from node.consensus.driver import read_clock_ms
 from node.features.crossings.border_state import is_shut
 from node.features.crossings.schemas import Stage
-from node.grants.costs import Part, compute_task_most, list_parts
+from node.grants.costs import Part, compute_task_cost_max, list_parts
 from node.grants.purse import reserving
 from node.ledger import funding_notes
 from node.ledger.funding_notes import ENDED, Funding
@@ -48,7 +48,7 @@ PREPARE_PAUSE_SECONDS = 0.2
 """The pause between two attempts to sign, while too many operations are pending."""
 
 
-class _Failed(EconodeError):
+class _StepFailed(EconodeError):
     """A step failed while paying for tasks with credits from another committee. The message gives
     the reason."""
 
@@ -60,17 +60,17 @@ class Funder:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._open: dict[bytes, Funding] = {}
-        self._resumed: dict[bytes, Ordered] = {}
+        self._pending_operations: dict[bytes, Ordered] = {}
         """For each funding, by its id, the signed operation whose outcome is not known yet."""
-        self._news = trio.Event()
+        self._changed = trio.Event()
         self._started: set[bytes] = set()
         self._steps: dict[Stage, Callable[[Funding], Awaitable[Funding]]] = {
             "leaving": self._leave,
-            "crossing": self._cross,
+            "crossing": self._await_import,
             "opening": self._begin_tasks,
-            "working": self._work,
-            "returning": self._return,
-            "homeward": self._come_home,
+            "working": self._await_tasks,
+            "returning": self._return_unspent,
+            "homeward": self._await_return,
         }
 
     # --- events from the consensus driver -----------------------------------------------------
@@ -86,8 +86,8 @@ class Funder:
         """Nothing to do: the `Carrier` service delivers the transfers."""
 
     def _wake(self) -> None:
-        self._news.set()
-        self._news = trio.Event()
+        self._changed.set()
+        self._changed = trio.Event()
 
     # --- calls from other services ------------------------------------------------------------
 
@@ -134,7 +134,7 @@ class Funder:
             with self._sending(funding, source, ordered):
                 await hold(ordered)
                 await once.note(source, ordered)
-                await self._keep(funding)
+                await self._store(funding)
         return funding
 
     @contextmanager
@@ -156,7 +156,7 @@ class Funder:
         finally:
             if not is_exiting:
                 self._open[funding.id] = funding
-                self._resumed[funding.id] = ordered
+                self._pending_operations[funding.id] = ordered
                 place.account.release(ordered)
                 self._wake()
 
@@ -183,7 +183,7 @@ class Funder:
             if funding.statement and place is not None:
                 ordered = place.account.resume(funding.statement)
                 if ordered is not None:
-                    self._resumed[funding.id] = ordered
+                    self._pending_operations[funding.id] = ordered
 
     async def run(self) -> None:
         """Advance all open fundings until cancelled. Raises LedgerError.
@@ -193,10 +193,10 @@ class Funder:
         self._started.clear()
         async with trio.open_nursery() as nursery:
             while True:
-                changed = self._news
+                changed = self._changed
                 for id_ in [id_ for id_ in self._open if id_ not in self._started]:
                     self._started.add(id_)
-                    nursery.start_soon(self._node.ledger.troubles.contain, self._run, id_)
+                    nursery.start_soon(self._node.ledger.troubles.supervise, self._run, id_)
                 await changed.wait()
 
     async def _run(self, id_: bytes) -> None:
@@ -208,9 +208,9 @@ class Funder:
         while funding.stage not in ENDED:
             try:
                 funding = await self._steps[funding.stage](funding)
-            except _Failed as failed:
+            except _StepFailed as failed:
                 funding = replace(funding, stage="failed", reason=str(failed))
-            await self._keep(funding)
+            await self._store(funding)
             logger.info(
                 "task funding %s: %s %s",
                 id_.hex()[:8],
@@ -220,7 +220,7 @@ class Funder:
             )
         self._started.discard(id_)
 
-    async def _keep(self, funding: Funding) -> None:
+    async def _store(self, funding: Funding) -> None:
         is_open = funding.stage not in ENDED
         self._node.ledger.put_funding(funding.id, is_open, funding_notes.encode(funding))
         await self._node.ledger.flush()
@@ -236,9 +236,9 @@ class Funder:
         source, target = self._get_places(funding)
         body = Export(target.id, self._node.key.public, funding.amount)
         try:
-            fact, position = await self._order(funding, source, body)
+            fact, position = await self._submit_once(funding, source, body)
         except Rejection as rejection:
-            raise _Failed(
+            raise _StepFailed(
                 f"committee {source.name} refused to send the credits for the tasks to the"
                 f" committee that runs them: {rejection.reason}"
             ) from None
@@ -251,7 +251,7 @@ class Funder:
             exported_position=position,
         )
 
-    async def _cross(self, funding: Funding) -> Funding:
+    async def _await_import(self, funding: Funding) -> Funding:
         source, target = self._get_places(funding)
         await self._wait_arrival(source, target, funding.sent_number)
         return replace(funding, stage="opening")
@@ -260,9 +260,9 @@ class Funder:
         """Open the tasks in the target committee. If that fails, go on to return the credits."""
         _, target = self._get_places(funding)
         try:
-            receipts = () if funding.statement else await self._gather(funding, target)
+            receipts = () if funding.statement else await self._gather_receipts(funding, target)
             body = OpenTasks(funding.tasks, receipts)
-            fact, position = await self._order(funding, target, body)
+            fact, position = await self._submit_once(funding, target, body)
         except Rejection as rejection:
             cost = target.chain.state.parameters.operation_fee
             return self._plan_return(funding, -cost, f"the tasks were refused: {rejection.reason}")
@@ -274,7 +274,7 @@ class Funder:
             funding, stage="working", statement=b"", opened=ids, opened_position=position
         )
 
-    async def _work(self, funding: Funding) -> Funding:
+    async def _await_tasks(self, funding: Funding) -> Funding:
         _, target = self._get_places(funding)
         state = target.chain.state
         await self._wait_for(
@@ -296,7 +296,7 @@ class Funder:
         unspent = max(0, funding.amount + change - fee)
         return replace(funding, stage="returning", statement=b"", returned=unspent, reason=reason)
 
-    async def _return(self, funding: Funding) -> Funding:
+    async def _return_unspent(self, funding: Funding) -> Funding:
         source, target = self._get_places(funding)
         state = target.chain.state
         me = self._node.key.public
@@ -306,12 +306,12 @@ class Funder:
             free = state.stake.get(me, "free") - state.parameters.operation_fee
             amount = max(0, min(amount, free))
         if not amount:
-            return replace(funding, stage=_get_end(funding), returned=0)
+            return replace(funding, stage=_get_final_stage(funding), returned=0)
         funding = replace(funding, returned=amount)
         try:
-            fact, position = await self._order(funding, target, Export(source.id, me, amount))
+            fact, position = await self._submit_once(funding, target, Export(source.id, me, amount))
         except Rejection as rejection:
-            raise _Failed(
+            raise _StepFailed(
                 f"committee {target.name} refused to send the tasks' unspent credits back to the"
                 f" committee that they came from: {rejection.reason}"
             ) from None
@@ -325,20 +325,20 @@ class Funder:
             returned_position=position,
         )
 
-    async def _come_home(self, funding: Funding) -> Funding:
+    async def _await_return(self, funding: Funding) -> Funding:
         source, target = self._get_places(funding)
         await self._wait_arrival(target, source, funding.back_number)
-        return replace(funding, stage=_get_end(funding))
+        return replace(funding, stage=_get_final_stage(funding))
 
     # --- helpers of the steps -----------------------------------------------------------------
 
-    async def _order(self, funding: Funding, place: Place, body: AnyBody) -> tuple[Fact, int]:
+    async def _submit_once(self, funding: Funding, place: Place, body: AnyBody) -> tuple[Fact, int]:
         """Submit or resume this stage's operation; return its ledger event and log position.
 
         Raises Rejection or _Failed.
         """
         while True:
-            ordered = self._resumed.get(funding.id)
+            ordered = self._pending_operations.get(funding.id)
             if ordered is None and not funding.statement:
                 ordered = await _prepare(place, body)
                 funding = replace(
@@ -348,18 +348,18 @@ class Funder:
                     returned=funding.returned,
                 )
                 with self._sending(funding, place, ordered):
-                    await self._keep(funding)
+                    await self._store(funding)
             if ordered is not None:
                 try:
                     await ordered.wait()
                 except Rejection:
-                    del self._resumed[funding.id]
+                    del self._pending_operations[funding.id]
                     raise
                 except EconodeError:
                     pass  # another operation took its nonce, or it ran without our seeing it
-                del self._resumed[funding.id]
+                del self._pending_operations[funding.id]
             else:
-                await self._wait_displaced(funding, place)
+                await self._wait_nonce_used(funding, place)
             await self._wait_for(lambda: not place.seat.catch_up.is_behind())
             await place.flush()
             outcome = await self._find_outcome(funding, place)
@@ -367,7 +367,7 @@ class Funder:
                 return outcome
             funding = replace(funding, statement=b"")
 
-    async def _wait_displaced(self, funding: Funding, place: Place) -> None:
+    async def _wait_nonce_used(self, funding: Funding, place: Place) -> None:
         """Wait until no other pending operation of this node uses the same nonce as the funding's
         stored operation.
 
@@ -408,7 +408,7 @@ class Funder:
             after = (rows[-1].position, rows[-1].item) if len(rows) == FACTS_PAGE else None
         gaps = await ledger.read_gaps(place.id)
         if any(end > funding.signed_at for _, end in gaps):
-            raise _Failed(
+            raise _StepFailed(
                 "this node cannot tell how the payment for the tasks ended, because it skipped"
                 f" that part of the log of committee {place.name} while catching up: see the log"
                 " of another node, and `econode stake show`"
@@ -443,10 +443,10 @@ class Funder:
                 deltas = compute_deltas(facts)
                 total += sum(amount for (account, _), amount in deltas.items() if account == me)
             else:
-                total -= compute_task_most(target, spec)
+                total -= compute_task_cost_max(target, spec)
         return total
 
-    async def _gather(self, funding: Funding, target: Place) -> tuple[bytes, ...]:
+    async def _gather_receipts(self, funding: Funding, target: Place) -> tuple[bytes, ...]:
         """Collect signed receipts in which members confirm that they store the tasks' inputs.
 
         Raises NotHeld after RECEIPT_TRIES_MAX tries.
@@ -470,7 +470,7 @@ class Funder:
         await self._wait_for(is_over)
         border = target.chain.state.get_border(source.id)
         if border is not None and border.imported < number:
-            raise _Failed(
+            raise _StepFailed(
                 f"committee {target.name} has frozen all transfers from the sending committee: the"
                 " credits stay in transit, and neither side can spend them"
             )
@@ -478,7 +478,7 @@ class Funder:
     async def _wait_for(self, is_done: Callable[[], bool]) -> None:
         while not is_done():
             with trio.move_on_after(1.0):  # also poll, for changes that raise no event
-                await self._news.wait()
+                await self._changed.wait()
 
     # --- small helpers ------------------------------------------------------------------------
 
@@ -516,7 +516,7 @@ async def _prepare(place: Place, body: AnyBody) -> Ordered:
     return ordered
 
 
-def _get_end(funding: Funding) -> Stage:
+def _get_final_stage(funding: Funding) -> Stage:
     return "failed" if funding.reason else "done"
 
 
@@ -525,4 +525,4 @@ def compute_amount(target: Place, tasks: Sequence[TaskSpec]) -> int:
     opening them and one for sending the unspent credits back.
     """
     fees = 2 * target.chain.state.parameters.operation_fee
-    return sum(compute_task_most(target, spec) for spec in tasks) + fees
+    return sum(compute_task_cost_max(target, spec) for spec in tasks) + fees

@@ -19,7 +19,7 @@ from protocols.economy.operations.operation import Export
 
 logger = logging.getLogger("econode.homing")
 
-LOOK_SECONDS = 1.0
+POLL_SECONDS = 1.0
 REFUSED_PAUSE_SECONDS = 600.0
 """The pause after a refused export, since each refusal costs a fee."""
 FEES_MIN = 20
@@ -37,7 +37,7 @@ class Homing:
         self._funder = funder
         settings = node.config.committees
         self._home = settings.home
-        self._keep = settings.keep_free
+        self._keep_free = settings.keep_free
         self._busy: set[bytes] = set()
         """Committees with a pending export of this node, or that refused one lately."""
         self.is_held: Callable[[bytes], bool] = lambda _: False
@@ -47,7 +47,7 @@ class Homing:
         """Send surplus credits to the home committee until cancelled."""
         async with trio.open_nursery() as nursery:
             while self._home:
-                await trio.sleep(LOOK_SECONDS)
+                await trio.sleep(POLL_SECONDS)
                 places = list(self._node.places.values())
                 for home in (place for place in places if place.name == self._home):
                     for place in places:
@@ -68,7 +68,7 @@ class Homing:
         if is_needed or place.seat.catch_up.is_behind():
             return 0
         fee = state.parameters.operation_fee
-        amount = state.stake.get(me, "free") - self._keep - fee
+        amount = state.stake.get(me, "free") - self._keep_free - fee
         return amount if amount >= max(1, FEES_MIN * fee) else 0
 
     async def _send(self, place: Place, home: Place, amount: int) -> None:

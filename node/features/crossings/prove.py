@@ -47,7 +47,7 @@ def prove_import(
     with open_snapshot(path) as connection:
         prover = _Prover(connection, path, network, source, border)
         with suppress(Problem):
-            return prover.carry(target)
+            return prover.build_import(target)
     return None
 
 
@@ -59,7 +59,7 @@ def prove_renewal(path: Path, network: bytes, source: bytes, border: Border) -> 
     with open_snapshot(path) as connection:
         prover = _Prover(connection, path, network, source, border)
         with suppress(Problem):
-            return prover.renew()
+            return prover.build_renewal()
     return None
 
 
@@ -76,27 +76,29 @@ class _Prover:
         self._network = network
         self._source = source
         self._border = border
-        self._known = border.epochs[-1]
+        self._known_epoch = border.epochs[-1]
         self._reader = ProofReader(connection, path, source)
 
-    def carry(self, target: bytes) -> Import | None:
+    def build_import(self, target: bytes) -> Import | None:
         exports = self._find_exports(target)
         if not exports:
             return None
         position, item, _ = exports[-1]
         entry = self._reader.prove_items(position, [item])
         # The receiver ignores certificates from before the epoch that it knows.
-        certified, certificate = self._reader.find_certificate(max(position, self._known.start + 1))
+        certified, certificate = self._reader.find_certificate(
+            max(position, self._known_epoch.start + 1)
+        )
         proof = self._prove(entry, certified, certificate)
         if proof is None:
-            return self._renew_part(certified)
+            return self._build_partial_renewal(certified)
         return _make_import(proof, [crossing for _, _, crossing in exports])
 
-    def renew(self) -> Import | None:
+    def build_renewal(self) -> Import | None:
         row = self._connection.execute(
             "SELECT position, data FROM certificates WHERE committee = ? AND position > ? "
             "ORDER BY position DESC LIMIT 1",
-            (self._source, self._known.start),
+            (self._source, self._known_epoch.start),
         ).fetchone()
         if row is None:
             return None
@@ -106,18 +108,18 @@ class _Prover:
             return None
         proof = self._prove(entry, certified, certificate)
         if proof is None:
-            return self._renew_part(certified)
+            return self._build_partial_renewal(certified)
         return _make_import(proof, [])
 
     def _is_known(self, entry: ProvenEntry, certificate: bytes) -> bool:
-        is_same_epoch = self._read_epoch(certificate) == self._known.epoch
+        is_same_epoch = self._read_epoch(certificate) == self._known_epoch.epoch
         return is_same_epoch and entry.header.time_ms <= self._border.time_ms
 
-    def _renew_part(self, certified: int) -> Import | None:
+    def _build_partial_renewal(self, certified: int) -> Import | None:
         """Build a renewal that advances the receiver's record by as many epochs as one import may
         carry. Used when the certificate at position `certified` is too many epochs ahead.
         """
-        epoch_ends = self._list_ends(certified)
+        epoch_ends = self._list_epoch_ends(certified)
         if len(epoch_ends) <= IMPORT_EPOCHS_MAX:
             return None  # too large for another reason: many headers, or many members
         end = self._reader.prove_epoch(epoch_ends[IMPORT_EPOCHS_MAX])
@@ -131,11 +133,11 @@ class _Prover:
         None if it needs more epochs or headers than one import may carry, or an epoch end is
         missing.
         """
-        epoch_ends = self._list_ends(certified)
+        epoch_ends = self._list_epoch_ends(certified)
         position = entry.header.position
         if len(epoch_ends) > IMPORT_EPOCHS_MAX or certified - position > HEADERS_MAX:
             return None
-        if self._known.epoch + len(epoch_ends) != self._read_epoch(certificate):
+        if self._known_epoch.epoch + len(epoch_ends) != self._read_epoch(certificate):
             return None  # an epoch's end is missing: this node skipped it by a state transfer
         return Bundle(
             network=self._network,
@@ -150,13 +152,13 @@ class _Prover:
         decoded = Certificate.decode(certificate, self._network, size_max=CERTIFICATE_BYTES_MAX)
         return decoded.context.epoch
 
-    def _list_ends(self, certified: int) -> list[int]:
+    def _list_epoch_ends(self, certified: int) -> list[int]:
         """List the log positions, before `certified`, at which epochs ended, beginning with the
         last epoch that the receiver knows.
 
         Returns at most one more than an import may carry.
         """
-        return self._reader.list_ends(self._known.start, certified, IMPORT_EPOCHS_MAX + 1)
+        return self._reader.list_ends(self._known_epoch.start, certified, IMPORT_EPOCHS_MAX + 1)
 
     def _find_exports(self, target: bytes) -> list[tuple[int, int, Crossing]]:
         """List the next transfers to import, in order, as (log position, index in the entry,

@@ -78,7 +78,7 @@ def set_value(
         raise typer.BadParameter("give a VALUE or --file FILE as the data to publish")
     data = os.fsencode(value) if value is not None else _read(file or Path())
     with open_client(home) as client:
-        written = client.set_data(_check(namespace), _check(key), data)
+        written = client.set_data(_require_utf8(namespace), _require_utf8(key), data)
     pairs = [("set", f"{len(data)} bytes"), ("log position", written.position)]
     show(written, json, lambda: render_pairs(pairs))
 
@@ -99,7 +99,7 @@ def remove(
       econode data remove chess opening
     """
     with open_client(home) as client:
-        written = client.set_data(_check(namespace), _check(key), None)
+        written = client.set_data(_require_utf8(namespace), _require_utf8(key), None)
     show(
         written, json, lambda: render_pairs([("removed", key), ("log position", written.position)])
     )
@@ -131,7 +131,7 @@ def get(
     if out is not None and peer is None:
         raise typer.BadParameter("--out needs --peer PEERID, to say whose value to save")
     with open_client(home) as client:
-        values = _read_all(client, _check(namespace), _check(key), peer)
+        values = _read_all(client, _require_utf8(namespace), _require_utf8(key), peer)
     if peer is not None and not values:
         raise not_found("value", f"{namespace} {key}", "`econode data list` shows the keys")
     if out is not None:
@@ -171,7 +171,7 @@ def list_keys(
       econode data list chess
     """
     with open_client(home) as client:
-        page = client.list_data(_check(namespace), peer, cursor, limit)
+        page = client.list_data(_require_utf8(namespace), peer, cursor, limit)
     head = ("peer", "key", "bytes", "position")
     rows = [
         (_shorten_peer(entry.peer_id), entry.key, entry.size_bytes, entry.position)
@@ -207,7 +207,9 @@ def watch(
     """
     lines = 0
     with open_client(home) as client:
-        for change in client.watch_data(_check(namespace), _check(key), peer, wildcard):
+        for change in client.watch_data(
+            _require_utf8(namespace), _require_utf8(key), peer, wildcard
+        ):
             if not change.ready:
                 _print_change(change, json)
                 lines += 1
@@ -257,7 +259,7 @@ def _read(file: Path) -> bytes:
     return data
 
 
-def _check(name: str) -> str:
+def _require_utf8(name: str) -> str:
     """Return `name`, or raise BadParameter if the argument is not valid UTF-8."""
     try:
         name.encode()

@@ -59,11 +59,11 @@ class DataService:
         """
         place = Place(namespace, key)
         if value is not None:
-            self._check_room(place, len(value))
+            self._check_quota(place, len(value))
         position = await self._write(Data(namespace, key, value))
         stored = self._logs.directory.get_data(self._me, namespace, key)
         if value is not None and (stored is None or stored.position < position):
-            self._check_room(place, len(value))  # a concurrent write may have used up the quota
+            self._check_quota(place, len(value))  # a concurrent write may have used up the quota
         return schemas.DataWritten(
             peer_id=compute_peer_id(self._me), namespace=namespace, key=key, position=position
         )
@@ -88,7 +88,7 @@ class DataService:
             status=503,
         )
 
-    def _check_room(self, place: Place, size: int) -> None:
+    def _check_quota(self, place: Place, size: int) -> None:
         if not self._logs.directory.has_room(self._me, place, size):
             raise Problem(
                 "data-full",
@@ -201,7 +201,7 @@ class DataWatch:
     ) -> None:
         self._data = data
         self._place = place
-        self._watched = watched
+        self._watched_author = watched
         self._wildcard = wildcard
         self._pending = dict.fromkeys(
             (author, key)
@@ -209,9 +209,9 @@ class DataWatch:
             for key in (data.list_keys(author, place.namespace) if wildcard else [place.key])
             if self._is_watched(key)
         )
-        self._shown: set[tuple[bytes, str]] = set()
+        self._reported: set[tuple[bytes, str]] = set()
         self._is_ready = False
-        self._news = trio.Event()
+        self._changed = trio.Event()
 
     def _is_watched(self, key: str) -> bool:
         if self._wildcard:
@@ -220,14 +220,14 @@ class DataWatch:
 
     def hear(self, touched: Touched) -> None:
         """Queue the watched keys that an author's new log entries have changed."""
-        if self._watched not in (None, touched.author):
+        if self._watched_author not in (None, touched.author):
             return
         for place in touched.data:
             if place.namespace == self._place.namespace and self._is_watched(place.key):
                 slot = (touched.author, place.key)
-                if slot in self._shown or self._data.look(touched.author, place):
+                if slot in self._reported or self._data.look(touched.author, place):
                     self._pending[slot] = None
-                    self._news.set()
+                    self._changed.set()
                 else:  # removed before it was reported: do not let such keys pile up
                     self._pending.pop(slot, None)
 
@@ -235,27 +235,27 @@ class DataWatch:
         """Wait for changes and return them. A cancelled call loses none."""
         await trio.lowlevel.checkpoint()
         while True:
-            changes = self._take()
+            changes = self._pop_changes()
             if changes:
                 return tuple(changes)
             if not self._is_ready:
                 self._is_ready = True
                 return (schemas.DataChange(ready=True),)
-            self._news = trio.Event()
-            await self._news.wait()
+            self._changed = trio.Event()
+            await self._changed.wait()
 
-    def _take(self) -> list[schemas.DataChange]:
+    def _pop_changes(self) -> list[schemas.DataChange]:
         changes: list[schemas.DataChange] = []
         while self._pending and len(changes) < CHANGES_PER_READ:
             author, key = slot = next(iter(self._pending))
             del self._pending[slot]
             value = self._data.look(author, Place(self._place.namespace, key))
             if value is not None:
-                self._shown.add(slot)
-            elif slot not in self._shown:
+                self._reported.add(slot)
+            elif slot not in self._reported:
                 continue
             else:
-                self._shown.discard(slot)
+                self._reported.discard(slot)
             reported_key = key if self._wildcard else None
             changes.append(
                 schemas.DataChange(peer_id=compute_peer_id(author), value=value, key=reported_key)

@@ -69,7 +69,7 @@ class EvidenceService:
         if claim.kind == "log":
             await self._freeze_author(proof)
         else:
-            for place in self._choose_courts(claim, committee):
+            for place in self._choose_punishing_committees(claim, committee):
                 await self._accuse(place, claim, proof)
         return await self.show(claim.id.hex())
 
@@ -114,7 +114,7 @@ class EvidenceService:
             "submit it to a node that takes part in that committee, or follows it",
         )
 
-    def _choose_courts(self, claim: Claim, committee: str | None) -> Sequence[Place]:
+    def _choose_punishing_committees(self, claim: Claim, committee: str | None) -> Sequence[Place]:
         if claim.kind == "votes":
             places = [self._node.places[claim.committee]]
         else:

@@ -84,7 +84,7 @@ class FileService:
         known = self._files.marks.get(request.mark)
         if known is not None and store.find(known):
             return schemas.UploadPlan(self._describe(known))
-        with _explain("cannot store the file"):
+        with _errors_as_problems("cannot store the file"):
             size = request.size_bytes
             if sealed:
                 size += compute_sealed_size(request.size_bytes)
@@ -94,7 +94,7 @@ class FileService:
     async def put(
         self, pieces: AsyncIterable[bytes], size: int, sealed: bool, mark: str | None
     ) -> schemas.StoredFile:
-        with _explain("cannot store the file"):
+        with _errors_as_problems("cannot store the file"):
             file = await self._files.put(pieces, size, sealed)
         if mark is not None:
             put_newest(self._files.marks, mark, file, REMEMBERED_MAX)
@@ -121,7 +121,7 @@ class FileService:
             places = []
             parties = [read_peer_id(request.seller, "seller")]
         seconds = _BRIEF_SECONDS if brief else FETCH_SECONDS_MAX
-        with trio.move_on_after(seconds), _explain("cannot get the file"):
+        with trio.move_on_after(seconds), _errors_as_problems("cannot get the file"):
             await self._files.fetch(file, places, parties, node.key.public, inf if patient else 0.0)
         if patient:
             return replace(self._describe(file), unreachable=self._files.transfers.is_cut_off(file))
@@ -131,7 +131,7 @@ class FileService:
         """The content of a stored file, decrypted if it is sealed."""
         head = _read_head(self._files, NamedFile(file.root, file.size, ""))
         path = self._files.store.locate(file)
-        with _explain("cannot read the file"):
+        with _errors_as_problems("cannot read the file"):
             if is_sealed_file(head):
                 pieces = read_sealed(path, file.size, self._node.seals.derive_file_key(head))
             else:
@@ -253,7 +253,7 @@ def _check_sealed(file: NamedFile, head: bytes, is_task_sealed: bool) -> None:
 
 
 @contextmanager
-def _explain(failure: str) -> Iterator[None]:
+def _errors_as_problems(failure: str) -> Iterator[None]:
     try:
         yield
     except NoRoom as error:

@@ -2,7 +2,7 @@
 
 from fastapi import Response
 
-from econode.pool.scheduling.check_rate import find_one_in
+from econode.pool.scheduling.check_rate import compute_check_interval
 from identity.keys import compute_peer_id, parse_peer_id
 from node.api.bodies import answer
 from node.api.checks import check_peer
@@ -35,7 +35,7 @@ class SellerRecordHandlers(Handlers):
             CheckedSeller(
                 peer_id=compute_peer_id(seller),
                 passed=record.passed,
-                one_in=find_one_in(record.passed, record.is_suspect),
+                one_in=compute_check_interval(record.passed, record.is_suspect),
                 avoided=record.is_avoided,
                 suspect_through=None if blamed is None else compute_peer_id(blamed),
             )

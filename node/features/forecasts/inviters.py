@@ -19,11 +19,12 @@ FIRST_FACTS_MAX = 16
 class Inviters(NamedTuple):
     """The chain of an account's inviters: its first payer, that payer's first payer, and so on.
 
-    `is_cut` means that the chain goes on beyond `CHAIN_MAX`, so any account may be in the rest.
+    `is_truncated` means that the chain goes on beyond `CHAIN_MAX`, so any account may be in the
+    rest.
     """
 
     accounts: tuple[bytes, ...] = ()
-    is_cut: bool = False
+    is_truncated: bool = False
 
 
 async def trace_inviters(
@@ -42,7 +43,7 @@ async def trace_inviters(
         if payer is None or payer == me or payer in chain:
             return Inviters(tuple(chain[1:]))
         chain.append(payer)
-    return Inviters(tuple(chain[1:]), is_cut=True)
+    return Inviters(tuple(chain[1:]), is_truncated=True)
 
 
 async def _find_first_payer(

@@ -24,14 +24,16 @@ def forecast_job(
     checks_per_task = (plan.verifiers_min or 0) / (ONE_IN if plan.checks.startswith("spot") else 1)
     forecast = JobForecast(credits=_count_credits(supply, demand, plan, size, checks_per_task))
     if forecast.credits:
-        shortfall = _tell_shortfall(forecast.credits, demand.count, books.count_task_credits(me))
+        shortfall = _describe_shortfall(
+            forecast.credits, demand.count, books.count_task_credits(me)
+        )
         forecast = replace(forecast, shortfall=shortfall)
     if (history := place.services[Forecasts].find(demand.capability)) is None:
         return forecast
     track = history.choose_track()
     forecast = replace(forecast, failed=sum(track.failed), ended=len(track.failed))
-    median_ms = track.half.forecast(size)
-    upper_ms = track.most.forecast(size)
+    median_ms = track.median.forecast(size)
+    upper_ms = track.p90.forecast(size)
     if median_ms is None or upper_ms is None:
         return forecast
     run_us = track.find_run_us(size) or track.find_run_us()
@@ -45,14 +47,14 @@ def forecast_job(
         forecast,
         half_ms=round(median_ms),
         most_ms=round(max(median_ms, upper_ms)),
-        held=sum(track.most.held),
-        judged=len(track.most.held),
+        held=sum(track.p90.held),
+        judged=len(track.p90.held),
         job_ms=round(median_ms + (demand.count - 1) * run_ms * (1 + checks_per_task) / workers),
-        why=f"by {whose} tasks; what erred least lately: {track.most.contest.best}",
+        why=f"by {whose} tasks; what erred least lately: {track.p90.contest.best}",
     )
 
 
-def _tell_shortfall(credits: int, count: int, available: int) -> str:
+def _describe_shortfall(credits: int, count: int, available: int) -> str:
     """Return a warning if the account or the request's API token cannot pay for the job, or ""."""
     funds_text = f"the account has {available}"
     remedy = "credits come in"
@@ -84,5 +86,5 @@ def _count_credits(
         return (
             int(demand.count * (plan.price + checks_per_task * (plan.check_fee or 0))) + plan.fees
         )
-    asks = supply.fix(size, replace(terms, items=demand.count)).list_asks(0)
+    asks = supply.with_flat_prices(size, replace(terms, items=demand.count)).list_asks(0)
     return int(expect_award(asks, terms, demand.count * demand.budget) * (1 + checks_per_task))

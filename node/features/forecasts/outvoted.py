@@ -35,17 +35,19 @@ class Outvoted:
         self._path = node.home.path / NAME
         self._me = node.key.public
         self._sellers = dict[bytes, int]()
-        self._trouble = ""
+        self._file_error = ""
         try:
             stored = msgspec.json.decode(self._path.read_bytes(), type=dict[str, int])
             self._sellers = {parse_peer_id(peer): at_ms for peer, at_ms in stored.items()}
         except FileNotFoundError:
             pass
         except (OSError, ValueError, InvalidKey) as error:
-            self._trouble = f"{self._path} cannot be read, so nobody is avoided; delete it: {error}"
+            self._file_error = (
+                f"{self._path} cannot be read, so nobody is avoided; delete it: {error}"
+            )
 
     def list_warnings(self) -> list[str]:
-        return [self._trouble] if self._trouble else []
+        return [self._file_error] if self._file_error else []
 
     def get_time_ms(self, seller: bytes) -> int | None:
         """When the seller was outvoted last; None if it never was, or is forgiven."""
@@ -54,7 +56,7 @@ class Outvoted:
     def list_sellers(self) -> list[bytes]:
         return list(self._sellers)
 
-    def note(self, fact: SpotChecked, now_ms: int) -> None:
+    def record_spot_check(self, fact: SpotChecked, now_ms: int) -> None:
         """Remember the sellers that `fact` outvotes, if this node paid for the task."""
         if not _is_paid_by(self._me, fact):
             return
@@ -81,11 +83,11 @@ class Outvoted:
         by_peer_id = {compute_peer_id(key): at_ms for key, at_ms in self._sellers.items()}
         try:
             write_atomic(self._path, msgspec.json.encode(by_peer_id))
-            self._trouble = ""
+            self._file_error = ""
         except OSError as error:
-            self._trouble = f"{self._path} cannot be written: {error.strerror}"
+            self._file_error = f"{self._path} cannot be written: {error.strerror}"
 
-    def narrow(self, place: Place, capability: bytes, terms: TaskTerms) -> TaskTerms:
+    def exclude_from_terms(self, place: Place, capability: bytes, terms: TaskTerms) -> TaskTerms:
         """Return a task's `terms`, changed to exclude the outvoted sellers. If the committee would
         refuse the task with that exclusion, return `terms` unchanged.
         """
@@ -108,7 +110,7 @@ class OutvotedListener(Woken):
         for fact in executed.find(SpotChecked, facts.Outvoted, facts.Slashed):
             match fact:
                 case SpotChecked():
-                    self._outvoted.note(fact, executed.time_ms)
+                    self._outvoted.record_spot_check(fact, executed.time_ms)
                 case (
                     facts.Outvoted(party=seller, task=task, strike=True)
                     | facts.Slashed(offender=seller, task=bytes(task))

@@ -29,7 +29,7 @@ NAME = "seller-records.json"
 RECORDS_MAX = 1024
 FILE_BYTES_MAX = 1 << 19
 _SAVE_SECONDS = 30.0
-_LOSS = "all sellers are checked like new ones"
+_EFFECT_OF_DAMAGE = "all sellers are checked like new ones"
 
 
 class SellerRecord(NamedTuple):
@@ -80,7 +80,7 @@ class SellerRecords:
         self._wake = trio.Event()
         self._saving = trio.Lock()
         self._is_changed = False
-        self._trouble = ""
+        self._file_error = ""
 
     def read(self, seller: bytes) -> SellerRecord:
         """Return the seller's record, without I/O.
@@ -117,7 +117,7 @@ class SellerRecords:
         """Stop avoiding and suspecting the seller. Its own lost vote no longer counts against the
         accounts that it invited. Raises LedgerError.
         """
-        await self._trace(seller)
+        await self._trace_inviters(seller)
         entry = self._find_entry(seller)
         self._outvoted.remove(seller)
         if entry.blamed is not None:
@@ -129,21 +129,23 @@ class SellerRecords:
         Raises LedgerError."""
         sellers = dict.fromkeys([*self._entries, *self._outvoted.list_sellers()])
         for seller in sellers:
-            await self._trace(seller)
+            await self._trace_inviters(seller)
         return {seller: (self.read(seller), self._find_entry(seller).blamed) for seller in sellers}
 
     async def load(self) -> None:
         try:
-            file = read_json(self._path, _File, FILE_BYTES_MAX, _LOSS)
+            file = read_json(self._path, _File, FILE_BYTES_MAX, _EFFECT_OF_DAMAGE)
             stored = file.sellers if file else {}
             self._entries = {parse_peer_id(peer): entry for peer, entry in stored.items()}
         except (Problem, InvalidKey) as error:
-            self._trouble = f"{NAME} is damaged, so {_LOSS}; it will be written again: {error}"
+            self._file_error = (
+                f"{NAME} is damaged, so {_EFFECT_OF_DAMAGE}; it will be written again: {error}"
+            )
 
     async def run(self) -> None:
         while True:
             while self._untraced:
-                await self._trace(self._untraced.popitem()[0])
+                await self._trace_inviters(self._untraced.popitem()[0])
             await self._save()
             with trio.move_on_at(find_beat(_SAVE_SECONDS)):
                 await self._wake.wait()
@@ -153,7 +155,7 @@ class SellerRecords:
         await self._save()
 
     def list_warnings(self) -> list[str]:
-        return [self._trouble] if self._trouble else []
+        return [self._file_error] if self._file_error else []
 
     def _find_entry(self, seller: bytes) -> _Entry:
         """The seller's entry, updated for the votes that the seller or its inviters have lost."""
@@ -162,7 +164,7 @@ class SellerRecords:
         # If the chain of inviters is too long to follow, its unseen part may contain an outvoted
         # account. So treat the last known inviter as outvoted at time 1 ms: that makes the seller a
         # suspect, and any real lost vote takes precedence.
-        lost_votes = [(1, inviters.accounts[-1])] if inviters.is_cut else []
+        lost_votes = [(1, inviters.accounts[-1])] if inviters.is_truncated else []
         for account in filter(None, (*inviters.accounts, entry.blamed)):
             if (at_ms := self._outvoted.get_time_ms(account)) is not None:
                 lost_votes.append((at_ms, account))
@@ -180,7 +182,7 @@ class SellerRecords:
         put_newest(self._entries, seller, entry, RECORDS_MAX)
         self._is_changed = True
 
-    async def _trace(self, seller: bytes) -> None:
+    async def _trace_inviters(self, seller: bytes) -> None:
         """Look up the seller's inviters, unless they are known. A light node finds none, because
         its ledger does not hold payments between other accounts.
         """
@@ -200,10 +202,10 @@ class SellerRecords:
             try:
                 await trio.to_thread.run_sync(self._write, entries)
             except Problem as problem:
-                self._trouble = f"{problem.detail}; {problem.remedy}"
+                self._file_error = f"{problem.detail}; {problem.remedy}"
             else:
                 self._is_changed = entries != self._entries
-                self._trouble = ""
+                self._file_error = ""
 
     def _write(self, entries: dict[bytes, _Entry]) -> None:
         write_json(

@@ -16,14 +16,14 @@ from node.machine.beat import await_beat
 from node.place import Place
 from node.service_set import Sample
 from protocols.agents.quotes import Supply
-from protocols.forecast.history import INTERVAL_MS, KINDS, History, Known
+from protocols.forecast.history import INTERVAL_MS, KINDS, CapabilityStats, History
 from protocols.pbft.clock import STALE_MS_MAX
 from protocols.step import Executed
 
 RECALLED_MAX = 1_000
 """How many of the newest facts (ledger events) of each kind are read back at startup."""
 UNKNOWN_RUN_US = 1_000_000
-_LOOK_SECONDS = 30.0
+_POLL_SECONDS = 30.0
 _RUN_ANY_CODE = (*RATES, CAPABILITY, ACCEPTED_CAPABILITY)
 
 
@@ -62,27 +62,27 @@ class Forecasts(Woken):
         """
         place = self._place
         while place.id == place.node.main_id:
-            await await_beat(_LOOK_SECONDS)
+            await await_beat(_POLL_SECONDS)
             self._history.pass_time(place.estimate_agreed_ms())
             books = place.chain.state.books
             busy = 0.0
             for offer in place.chain.state.get_offer(self._me) or ():
-                if stats := self._history.known.get(offer.id):
-                    needed_workers = _count_busy(stats)
+                if stats := self._history.stats.get(offer.id):
+                    needed_workers = _forecast_busy_workers(stats)
                     sellers = books.list_eligible(offer.id, b"", None)
                     busy += needed_workers / max(1, len(sellers))
             place.node.executor.keep_workers(ceil(busy))
 
     def on_executed(self, executed: Executed) -> None:
         if facts := executed.find(*KINDS):
-            self._history.apply(facts, self._refine(executed.time_ms))
+            self._history.apply(facts, self._estimate_execution_ms(executed.time_ms))
 
-    def _refine(self, batch_ms: int) -> int:
+    def _estimate_execution_ms(self, batch_ms: int) -> int:
         """Estimate when a batch was executed; its own timestamp is too coarse for short tasks."""
         return min(self._place.estimate_agreed_ms(), batch_ms + 2 * STALE_MS_MAX)
 
-    def find(self, capability: bytes) -> Known | None:
-        return self._history.known.get(capability)
+    def find(self, capability: bytes) -> CapabilityStats | None:
+        return self._history.stats.get(capability)
 
     def add_run_time(
         self,
@@ -119,7 +119,7 @@ class Forecasts(Woken):
         They cover the capabilities that this node offers, or that had tasks lately.
         """
         place = self._place
-        stats = self._history.known
+        stats = self._history.stats
         if place.light:
             return
         state = place.chain.state
@@ -144,16 +144,16 @@ class Forecasts(Woken):
             item_us = run_us or _guess_run_us(stats.get(capability), (1 << size_bits) - 1)
             waiting[names[capability]] += count * item_us / 1e6
         for capability in shown & stats.keys():
-            busy[names[capability]] += _count_busy(stats[capability])
+            busy[names[capability]] += _forecast_busy_workers(stats[capability])
         for name, seconds in waiting.items():
             yield "econode_work_waiting_seconds", (place.name, name), seconds
             yield "econode_demand_forecast", (place.name, name), busy[name]
 
 
-def _guess_run_us(stats: Known | None, size: int | None = None) -> int:
+def _guess_run_us(stats: CapabilityStats | None, size: int | None = None) -> int:
     run_us = stats and (stats.public.find_run_us(size) or stats.public.find_run_us())
     return run_us or UNKNOWN_RUN_US
 
 
-def _count_busy(stats: Known) -> float:
+def _forecast_busy_workers(stats: CapabilityStats) -> float:
     return stats.demand.forecast * _guess_run_us(stats) / (1_000 * INTERVAL_MS)

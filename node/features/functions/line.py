@@ -58,7 +58,9 @@ async def serve_line(services: ServiceSet, scope: Scope, receive: Receive, send:
     query = parse_qs(scope["query_string"].decode(errors="replace"))
     run, capability = (query.get(name, [""])[0] for name in ("run", "capability"))
     services[Jobs].get_run(run)
-    await serve_packs(services[Purchases], run, services[Sellers].choose(capability), receive, send)
+    await serve_packs(
+        services[Purchases], run, services[Sellers].resolve_capability(capability), receive, send
+    )
 
 
 async def serve_packs(shop: Shop, run: str, native: bytes, receive: Receive, send: Send) -> None:
@@ -78,8 +80,8 @@ class _Line:
         self._native = native
         self._send = send
         self._packs: dict[int, tuple[Purchase, trio.CancelScope]] = {}
-        self._held_bytes = 0
-        self._sending = trio.StrictFIFOLock()
+        self._buffered_bytes = 0
+        self._send_lock = trio.StrictFIFOLock()
 
     async def read(self, receive: Receive, nursery: trio.Nursery) -> None:
         """Start and cancel packs, until the program hangs up or breaks the format."""
@@ -92,7 +94,7 @@ class _Line:
                     elif kind != CANCEL:
                         purchase = self._admit(kind, number, body)
                         purchase.on_notice = partial(self._start_notice, nursery, number)
-                        nursery.start_soon(self._answer, number, TARGET.unpack_from(body)[0])
+                        nursery.start_soon(self._serve_pack, number, TARGET.unpack_from(body)[0])
         except InvalidPack:
             return
 
@@ -100,7 +102,7 @@ class _Line:
         header_bytes = TARGET.size
         if kind == DURABLE_RUN:
             header_bytes += RUN_TERMS.size
-        is_full = len(self._packs) >= PACKS_MAX or self._held_bytes + len(body) > HELD_BYTES_MAX
+        is_full = len(self._packs) >= PACKS_MAX or self._buffered_bytes + len(body) > HELD_BYTES_MAX
         if (
             kind not in (RUN, DURABLE_RUN)
             or number in self._packs
@@ -113,7 +115,7 @@ class _Line:
         if kind == DURABLE_RUN:
             terms = RUN_TERMS.unpack_from(body, TARGET.size)
             purchase.id, purchase.limit_ms, purchase.is_kept = terms
-        self._held_bytes += len(purchase.data)
+        self._buffered_bytes += len(purchase.data)
         self._packs[number] = purchase, trio.CancelScope()
         return purchase
 
@@ -129,14 +131,14 @@ class _Line:
             body = text.encode()
             nursery.start_soon(self._write, [FRAME.pack(NOTICE, number, len(body)), body])
 
-    async def _answer(self, number: int, peer: bytes) -> None:
+    async def _serve_pack(self, number: int, peer: bytes) -> None:
         purchase, _ = self._packs[number]
         size = None
         try:
             size = await self._buy(number, peer)
         finally:
             self._purchases.finish(purchase, size)
-            self._held_bytes -= len(purchase.data)
+            self._buffered_bytes -= len(purchase.data)
             del self._packs[number]
 
     async def _buy(self, number: int, peer: bytes) -> int:
@@ -155,16 +157,16 @@ class _Line:
         price, billed_ms = purchase.read_bill()
         size = BILL.size + sum(map(len, pieces))
         head = FRAME.pack(kind, number, size) + BILL.pack(price, billed_ms, purchase.allowance_ms)
-        self._held_bytes += size
+        self._buffered_bytes += size
         await self._write([head, *pieces])
-        self._held_bytes -= size
+        self._buffered_bytes -= size
         return size
 
     async def _write(self, pieces: list[bytes]) -> None:
         try:
-            self._sending.acquire_nowait()  # saves a turn of the loop
+            self._send_lock.acquire_nowait()  # saves a turn of the loop
         except trio.WouldBlock:
-            await self._sending.acquire()
+            await self._send_lock.acquire()
         try:
             start = size = 0
             for end, piece in enumerate(pieces, 1):
@@ -176,7 +178,7 @@ class _Line:
                     start = end
                     size = 0
         finally:
-            self._sending.release()
+            self._send_lock.release()
 
 
 @lru_cache(256)

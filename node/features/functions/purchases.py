@@ -40,7 +40,7 @@ from node.services.files import Files
 from node.services.trading import describe_trading
 from protocols.calls.allowance import Fund, fit_allowance
 from protocols.calls.rates import MICRO, Rates, round_up
-from protocols.calls.routing import Record
+from protocols.calls.routing import SellerRecord
 from protocols.calls.timed import TimeMeter
 
 _WAIT_SECONDS = 0.05
@@ -88,7 +88,7 @@ class Purchase:
 
 
 @dataclass(frozen=True, slots=True)
-class _Claim:
+class _CreditRequest:
     """A pack's request for credits. `rates` include its cores. `slots` counts the packs with its
     needs that its seller runs at once, and `all_slots` those at all sellers."""
 
@@ -101,7 +101,7 @@ class _Claim:
     least_ms: int
     slots: int
     all_slots: int
-    is_run: bool
+    is_paid_as_it_runs: bool
 
     def price(self, run_ms: int) -> int:
         return self.rates.compute_price(self.size, run_ms)
@@ -178,7 +178,7 @@ class Purchases:
         cores = self._sellers.count_paid_cores(market, needs) if record.bills_cores else 1
         slots, all_slots = self._count_slots(market, record, needs)
         asked_ms = max(1, head.allowance_ms)
-        claim = _Claim(
+        claim = _CreditRequest(
             job=job,
             payer=self._buyer.runs.make_payer(ASKER.get(), job, purchase.seller),
             seller=purchase.seller,
@@ -188,14 +188,14 @@ class Purchases:
             least_ms=min(max(purchase.least_ms, ALLOWANCE_MS_MIN), asked_ms),
             slots=slots,
             all_slots=all_slots,
-            is_run=bool(purchase.id and record.quote and record.quote.keeps_runs),
+            is_paid_as_it_runs=bool(purchase.id and record.quote and record.quote.keeps_runs),
         )
         allowance_ms, held_ms = await self._wait_for_allowance(claim)
         purchase.allowance_ms = allowance_ms
         data = purchase.data
         if allowance_ms != head.allowance_ms:
             data = replace_head(data, head._replace(allowance_ms=allowance_ms))
-        if claim.is_run:
+        if claim.is_paid_as_it_runs:
             purchase.bought = _make_run(purchase, claim, market.capability, held_ms)
             purchase.allowance_ms = purchase.bought.limit_ms
         order = Order(
@@ -204,33 +204,37 @@ class Purchases:
             market.list_sellers,
             data,
             _make_meter,
-            judge=partial(self._judge, purchase, rates),
+            judge=partial(self._object_to_rates, purchase, rates),
             may_move=purchase.market is None,
             seller=purchase.seller,
             on_paid=partial(setattr, purchase, "paid"),
             cores=cores,
             payer=claim.payer,
-            run=purchase.bought if claim.is_run else None,
+            run=purchase.bought if claim.is_paid_as_it_runs else None,
             on_notice=purchase.on_notice,
         )
-        with self._hold(claim, allowance_ms, held_ms):
+        with self._reserve_credits(claim, allowance_ms, held_ms):
             return (await self._buyer.call(order)).pieces
 
-    def _judge(self, purchase: Purchase, rates: Rates, seller: bytes, quoted: Rates) -> str:
+    def _object_to_rates(
+        self, purchase: Purchase, rates: Rates, seller: bytes, quoted: Rates
+    ) -> str:
         if not quoted.is_within(rates):
             return "it has raised its rates"
         if purchase.market:
             return ""
         return self._sellers.judge(purchase.native, seller, quoted)
 
-    def _count_slots(self, market: Market, record: Record, needs: Needs) -> tuple[int, int]:
+    def _count_slots(self, market: Market, record: SellerRecord, needs: Needs) -> tuple[int, int]:
         """The packs with these needs that run at once at one seller, and at all quoting sellers."""
         slots = max(1, self._sellers.count_slots(record, needs))
         others = (other for other in market.records.values() if other.rates and other is not record)
         return slots, slots + sum(self._sellers.count_slots(other, needs) for other in others)
 
     @contextmanager
-    def _hold(self, claim: _Claim, covered_ms: int, held_ms: int) -> Iterator[None]:
+    def _reserve_credits(
+        self, claim: _CreditRequest, covered_ms: int, held_ms: int
+    ) -> Iterator[None]:
         """Hold the price of `covered_ms` in the tab, and of `held_ms` in the budget and limit."""
 
         def add_demand(amount: int) -> None:
@@ -247,7 +251,7 @@ class Purchases:
             claim.payer.release()
             self._released.unpark_all()
 
-    async def _wait_for_allowance(self, claim: _Claim) -> tuple[int, int]:
+    async def _wait_for_allowance(self, claim: _CreditRequest) -> tuple[int, int]:
         """Wait until credits are free for a pack, behind its job's earlier packs for that seller.
         The caller must hold the credits before it awaits anything else."""
         key = claim.job.record.id, claim.seller
@@ -259,7 +263,7 @@ class Purchases:
                     await self._released.park()
             return times
 
-    def _fit_allowance(self, claim: _Claim) -> tuple[int, int] | None:
+    def _fit_allowance(self, claim: _CreditRequest) -> tuple[int, int] | None:
         """Choose the pack's allowance in milliseconds: the requested one, lowered to one slot's
         share of the job's budget, of the API token's limit and of the cover at the seller. Also
         returns the time to hold in the first two, which for a run may be longer.
@@ -285,7 +289,7 @@ class Purchases:
             if left < price_min:
                 self._spending.refuse(asker, price_min)
         funds = claim.payer.list_funds(sharing_slots)
-        if not claim.is_run:
+        if not claim.is_paid_as_it_runs:
             allowance_ms = self._fit_cover(claim, funds)
             return (allowance_ms, allowance_ms) if allowance_ms else None
         held_ms = fit_allowance(claim.rates, claim.size, claim.asked_ms, claim.least_ms, funds)
@@ -296,14 +300,14 @@ class Purchases:
         allowance_ms = self._fit_cover(initial_claim, [])
         return (allowance_ms, held_ms) if allowance_ms else None
 
-    def _fit_cover(self, claim: _Claim, funds: list[Fund]) -> int | None:
+    def _fit_cover(self, claim: _CreditRequest, funds: list[Fund]) -> int | None:
         price_min = claim.price(claim.least_ms)
         # `Buyer.call` refuses a pack whose least price is above `credits_max`.
         cap = Fund(max(price_min, self._node.config.calls.credits_max * MICRO), 0, 1)
         funds = [*funds, cap, self._find_cover(claim, price_min)]
         return fit_allowance(claim.rates, claim.size, claim.asked_ms, claim.least_ms, funds)
 
-    def _find_cover(self, claim: _Claim, price_min: int) -> Fund:
+    def _find_cover(self, claim: _CreditRequest, price_min: int) -> Fund:
         """The cover that the seller's tab has or can get. Raises Problem."""
         tab = self._buyer.deals.get(claim.seller).tab
         demand = self._prepayments.demands.get(claim.seller)
@@ -317,7 +321,7 @@ class Purchases:
                 raise Problem("not-ordered", detail, remedy="see `econode status`", status=503)
             return current_cover
         cover_limit = (
-            self._prepayments.find_reach(tab, Demand(claim.slots, claim.all_slots)) * MICRO
+            self._prepayments.compute_cover_limit(tab, Demand(claim.slots, claim.all_slots)) * MICRO
         )
         # One pack is always admitted: `Buyer.call` funds it, or says why it cannot.
         return current_cover._replace(
@@ -325,7 +329,9 @@ class Purchases:
         )
 
 
-def _make_run(purchase: Purchase, claim: _Claim, capability: bytes, held_ms: int) -> BoughtRun:
+def _make_run(
+    purchase: Purchase, claim: _CreditRequest, capability: bytes, held_ms: int
+) -> BoughtRun:
     limit_ms = max(purchase.limit_ms, held_ms)
     asker = claim.payer.asker
     return BoughtRun(

@@ -33,7 +33,7 @@ from node.schemas.needs import read_needs
 from node.schemas.peer_ids import read_peer_id
 from node.services.trading import describe_trading
 from protocols.calls.rates import MICRO, Rates
-from protocols.calls.routing import Record
+from protocols.calls.routing import SellerRecord
 from protocols.calls.timed import compute_functions_id
 
 DIRECT_MAX, LISTED_MAX = 16, 256
@@ -42,7 +42,7 @@ RATE_FACTOR = 3
 """A seller's rate may be at most this multiple of the median of the sellers' posted prices per
 second. Direct calls have no auction that would keep rates low.
 """
-_QUOTES_SECONDS, _AGAIN_SECONDS = 1.0, 1.0
+_QUOTES_SECONDS, _REQUOTE_SECONDS = 1.0, 1.0
 """The longest wait for the first quotes, and the pause before sellers that gave no quote are asked
 again.
 """
@@ -57,7 +57,7 @@ def rank_sellers(
 
     def sort_key(key: bytes) -> tuple[bool, bool, int, bytes]:
         seller = sellers[key]
-        record = market.records.get(key) or Record(key)
+        record = market.records.get(key) or SellerRecord(key)
         rank = record.rank(round(seller.rate * MICRO), now_ms)
         return not seller.slots, seller.avoided, rank, key
 
@@ -79,7 +79,7 @@ class Sellers:
         self._rates_max: dict[bytes, int] = {}
         """By the id of a version of `native`: the highest acceptable price of a millisecond."""
 
-    def choose(self, name: str) -> bytes:
+    def resolve_capability(self, name: str) -> bytes:
         """Resolve a name to the id of a version of `native`, the capability that runs Python
         functions. Raises Problem."""
         if name.partition("@")[0] != CAPABILITY:
@@ -115,7 +115,7 @@ class Sellers:
             return f"it asks more than {RATE_FACTOR} times the usual price of a second"
         return ""
 
-    def count_slots(self, record: Record, needs: Needs | None) -> int:
+    def count_slots(self, record: SellerRecord, needs: Needs | None) -> int:
         """The number of packs with these needs that a seller runs at once."""
         if needs is None or not any(needs.amounts):
             return record.slots
@@ -172,17 +172,17 @@ class Sellers:
         amounts = (needs.cores, needs.memory_bytes) if needs else (0, 0)
         is_trading = describe_trading(main).works
         try:
-            native = self.choose(request.capability)
+            native = self.resolve_capability(request.capability)
         except Problem as problem:
             if problem.type != "unknown-capability":
                 raise
             self._note_verdicts(request)
             return FunctionSellers((), *amounts, is_trading)
         market = self.get_market(native)
-        await self._ask(market)
+        await self._refresh_quotes(market)
         self._note_verdicts(request)  # not earlier: a request that fails is sent again
         prices = self._listings.list_second_prices(native)
-        suitable = [seller for seller in prices if self._meets(seller, needs or None)]
+        suitable = [seller for seller in prices if self._meets_needs(seller, needs or None)]
         suitable.sort(key=lambda key: key not in market.invited)
         sellers = {
             key: self._describe(native, market, key, prices[key], needs or None, is_trading)
@@ -195,20 +195,20 @@ class Sellers:
             }
         return FunctionSellers(rank_sellers(market, sellers), *amounts, is_trading)
 
-    def _meets(self, seller: bytes, needs: Needs | None) -> bool:
+    def _meets_needs(self, seller: bytes, needs: Needs | None) -> bool:
         if needs is None:
             return True
         resources = self._listings.find_resources(seller)
         return resources is not None and resources.meets(needs)
 
-    async def _ask(self, market: Market) -> None:
+    async def _refresh_quotes(self, market: Market) -> None:
         """Renew stale quotes in the background. If there are none yet, wait briefly for the
         first."""
         quoted = [seller for seller in market.invited if market.records[seller].rates]
         have_all_quoted = len(quoted) >= min(DIRECT_MAX, len(market.list_sellers()))
-        age_max_s = FRESH_SECONDS if have_all_quoted else _AGAIN_SECONDS
+        age_max_s = FRESH_SECONDS if have_all_quoted else _REQUOTE_SECONDS
         if trio.current_time() - market.asked_at > age_max_s:
-            self._buyer.start_asking(market)
+            self._buyer.request_quotes(market)
         with trio.move_on_at(market.asked_at + _QUOTES_SECONDS):
             while market.is_deciding and not quoted:
                 await market.lot.park()

@@ -37,7 +37,7 @@ from econode.formats.pack_format import (
     count_result_overhead,
     split_results,
 )
-from econode.selling.calling import RunFailed, fail_in_output
+from econode.selling.calling import RunFailed, make_output_failure
 from identity.errors import EconodeError
 from node.agents.offers import Offers
 from node.features.calls.sold_runs import UNFOLLOWED_SECONDS_MAX
@@ -50,7 +50,7 @@ from node.place import NodeContext
 from node.services.files import Files
 from node.work.context import NO_FILE, RunContext
 from node.work.executor import ExecutorClosed, Failed
-from node.work.items import FAILURES_MAX, Ran
+from node.work.items import FAILURES_MAX, RunResult
 from protocols.calls.rates import RATE_MAX, Rates
 from protocols.calls.timed import TimeMeter, compute_functions_id
 from protocols.genesis import PPM
@@ -60,7 +60,7 @@ PACK_SECONDS_MAX, OUTPUT_BYTES_MAX = 1.0, 8 << 20
 returned without being run. The buyer has underestimated them, and can spread them over more
 sellers.
 """
-_LATER_PATIENCE_SECONDS = 2.0
+_NEXT_TURN_TIMEOUT_SECONDS = 2.0
 """The longest time that a pack which already has results waits for its next turn."""
 _REASON_BYTES_MAX = 1_000
 _SELLER_FAULTS = ("unreachable", NO_FILE)
@@ -132,7 +132,7 @@ class _Functions:
         finally:
             self._turns.leave(work.buyer, turn)
         if turn.used_s:
-            work.units = (sum(map(len, items[: len(results.found)])), 0)
+            work.units = (sum(map(len, items[: len(results.collected)])), 0)
         for part in results.encode():
             await work.emit(part)
 
@@ -144,7 +144,7 @@ class _Functions:
         timeout_s = head.patience_ms / 1_000
         assert turn is not None
         while not (results.is_full or turn.is_over or turn.used_s > PACK_SECONDS_MAX):
-            done = len(results.found)
+            done = len(results.collected)
             used_s = turn.used_s
             with trio.move_on_after(timeout_s) as waiting:
                 turn.on_worker = lambda: setattr(waiting, "deadline", math.inf)
@@ -163,10 +163,10 @@ class _Functions:
             results.add(
                 [RunFailed("unreachable", outcome.detail)]
                 if isinstance(outcome, Failed)
-                else outcome.ran
+                else outcome.results
             )
             results.is_full |= turn.awaits_files
-            timeout_s = _LATER_PATIENCE_SECONDS
+            timeout_s = _NEXT_TURN_TIMEOUT_SECONDS
 
 
 class _Results:
@@ -176,29 +176,29 @@ class _Results:
     """
 
     def __init__(self, count: int) -> None:
-        self.found: list[ItemResult] = []
+        self.collected: list[ItemResult] = []
         self.is_full = False
         self._count = count
         self._size = count_result_overhead(count)
         self._failures = 0
 
-    def add(self, outcomes: Sequence[Ran]) -> None:
+    def add(self, outcomes: Sequence[RunResult]) -> None:
         for outcome in outcomes:
             bytes_left = DIRECT_BYTES_MAX - _REASON_BYTES_MAX - self._size
             if isinstance(outcome, bytes) and len(outcome) > bytes_left:
-                if self.found:  # leave it out; it may fit into a pack of its own
+                if self.collected:  # leave it out; it may fit into a pack of its own
                     self.is_full = True
                     return
-                outcome = fail_in_output(len(outcome), bytes_left)
+                outcome = make_output_failure(len(outcome), bytes_left)
             status, body = (
-                (OUTPUT, outcome) if isinstance(outcome, bytes) else self._describe(outcome)
+                (OUTPUT, outcome) if isinstance(outcome, bytes) else self._record_failure(outcome)
             )
-            self.found.append((status, body))
+            self.collected.append((status, body))
             self._size += len(body)
         is_over_limit = self._size > OUTPUT_BYTES_MAX or self._failures >= FAILURES_MAX
-        self.is_full |= is_over_limit or len(self.found) == self._count
+        self.is_full |= is_over_limit or len(self.collected) == self._count
 
-    def _describe(self, failed: RunFailed) -> ItemResult:
+    def _record_failure(self, failed: RunFailed) -> ItemResult:
         if failed.reason == OVERRUN:
             failure = Failure.ALLOWANCE
         elif failed.reason in _SELLER_FAULTS:
@@ -213,8 +213,8 @@ class _Results:
         """Encode the pack's output as one or two pieces to send. A large last result is a piece of
         its own, which saves copying it.
         """
-        left_out = [(LEFT_OUT, b"")] * (self._count - len(self.found))
-        *parts, last = filter(None, split_results(self.found + left_out))
+        left_out = [(LEFT_OUT, b"")] * (self._count - len(self.collected))
+        *parts, last = filter(None, split_results(self.collected + left_out))
         if len(last) > OUTPUT_BYTES_MAX:
             return [b"".join(parts), last]
         return [b"".join([*parts, last])]

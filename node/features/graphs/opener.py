@@ -2,8 +2,8 @@
 
 It builds their inputs, stores those on committee members, and pays for each task exactly once. An
 `At` identifies one input: its step's name and its index. An input is "taken" while it is being
-submitted. A pack is one task with many inputs, and a `Room` says how many tasks a step may submit
-now, with how many inputs each.
+submitted. A pack is one task with many inputs, and a `Capacity` says how many tasks a step may
+submit now, with how many inputs each.
 """
 
 import contextlib
@@ -19,7 +19,7 @@ from crdt.facts import TaskTerms, Verification
 from econode.formats.file_list import FILES_MAX
 from econode.formats.fuel import RATES
 from econode.formats.pack_format import PACK_BYTES_MAX, PACK_ITEMS_MIN, encode_items
-from econode.jobs.scheduler import ABSENT, Room
+from econode.jobs.scheduler import NO_SELLER_REFUSALS, Capacity
 from identity.errors import EconodeError
 from node.agents.supply import read_supply
 from node.consensus.account import Ordered
@@ -32,7 +32,7 @@ from node.features.tasks.pacing import add_reserves
 from node.features.tasks.specs import make_specs
 from node.grants import purse
 from node.grants.book import GrantBook
-from node.grants.costs import compute_task_most
+from node.grants.costs import compute_task_cost_max
 from node.grants.purse import ASKER, Asker
 from node.ledger.graph_notes import Work
 from node.place import NodeContext, Place
@@ -45,7 +45,7 @@ from node.schemas.task_options import TaskOptions
 from node.services import once
 from node.services.once import Begun
 from protocols.agents.keys import sum_key_fees
-from protocols.agents.quotes import Quote, Supply, Wanted, cut_budget, make_quote
+from protocols.agents.quotes import Quote, RequestedTerms, Supply, cut_budget, make_quote
 from protocols.economy.checking import WAYS
 from protocols.economy.model import compute_task_id
 from protocols.economy.operations.operation import BLOB_BYTES_MAX, ITEMS_MAX, OpenTasks, TaskSpec
@@ -76,7 +76,7 @@ class TaskOpener:
         self._grants = grants
         self._wake = wake
 
-    def take_operations(self, run: Run, place: Place) -> list[tuple[list[At], Room]]:
+    def take_operations(self, run: Run, place: Place) -> list[tuple[list[At], Capacity]]:
         """Take the inputs that can be submitted now, and group them into operations. Each operation
         opens either one pack, or several one-input tasks of the same step.
         """
@@ -92,7 +92,7 @@ class TaskOpener:
                     singles += part
                 else:
                     found.append((part, room))
-            found += [(part, Room(1, 1, room.run_us)) for part in _cut(singles, ITEMS_MAX)]
+            found += [(part, Capacity(1, 1, room.run_us)) for part in _cut(singles, ITEMS_MAX)]
         return found
 
     def take(self, run: Run, place: Place, room: dict[str, int] | None = None) -> list[At]:
@@ -130,7 +130,7 @@ class TaskOpener:
         return max(compute_cost(place, step, work.verification, quote), run.costs.get(name, 0))
 
     async def open(
-        self, run: Run, place: Place, pack: Sequence[At], room: Room | None = None
+        self, run: Run, place: Place, pack: Sequence[At], room: Capacity | None = None
     ) -> None:
         """Submit the taken inputs `pack` in one operation, and record the outcome.
 
@@ -238,12 +238,12 @@ class TaskOpener:
         except Problem as problem:
             if place.id != run.order.committee:
                 chooser.note_refusal(place, problem)
-            elif problem.type not in ABSENT and problem.status != 503:
+            elif problem.type not in NO_SELLER_REFUSALS and problem.status != 503:
                 raise GraphError(f"{problem.detail}; {problem.remedy}", f"step.{name}") from None
             raise
         run.supplies.pop(name, None)
         fees = FEES * place.chain.state.parameters.operation_fee
-        most = max(compute_task_most(place, spec) for spec in specs)
+        most = max(compute_task_cost_max(place, spec) for spec in specs)
         if most + fees > sum(run.walk.get(at).held for at in tasks[0]):
             run.costs[name] = -(-(most + max(0, fees - own_fees)) // items)
             return place, []
@@ -251,7 +251,7 @@ class TaskOpener:
         extended = add_reserves(place, specs, limits=limits)
         for places, spec, larger in zip(tasks, specs, extended, strict=False):
             run.walk.reserve(
-                places[0], compute_task_most(place, larger) - compute_task_most(place, spec)
+                places[0], compute_task_cost_max(place, larger) - compute_task_cost_max(place, spec)
             )
         return place, extended
 
@@ -359,10 +359,10 @@ def _cut(places: Sequence[At], size: int) -> list[list[At]]:
     return [list(places[start : start + size]) for start in range(0, len(places), size)]
 
 
-def make_wanted(step: Step, work: Work, input_bytes: int) -> Wanted:
+def make_wanted(step: Step, work: Work, input_bytes: int) -> RequestedTerms:
     """The terms that a step requests for a task whose input has `input_bytes`."""
     duration_ms = None if step.seconds is None else step.seconds * 1_000
-    return Wanted(
+    return RequestedTerms(
         input_bytes,
         make_options(step, work).make_terms(work.verification),
         step.budget,

@@ -1,12 +1,20 @@
 """Decides how many tasks a step of a graph (a job of dependent tasks) may submit now.
 
-It passes the step's load and measured run times to the scheduler, `choose_room`. The resulting
-`Room` gives the number of tasks, and how many inputs to pack into each.
+It passes the step's load and measured run times to the scheduler, `choose_capacity`. The resulting
+`Capacity` gives the number of tasks, and how many inputs to pack into each.
 """
 
 import trio
 
-from econode.jobs.scheduler import AHEAD, MEASURE_S_MAX, Advice, Load, Pace, Room, choose_room
+from econode.jobs.scheduler import (
+    AHEAD,
+    MEASURE_S_MAX,
+    Advice,
+    Capacity,
+    Load,
+    Pace,
+    choose_capacity,
+)
 from node.features.graphs.run import Run
 from node.features.growth.chooser import Chooser
 from node.features.tasks.run_times import RunTimes
@@ -15,7 +23,7 @@ from protocols.economy.checking import WAYS
 from protocols.graphs.graph import TASKS_MAX
 
 
-def find_room(run: Run, place: Place, name: str) -> Room:
+def find_room(run: Run, place: Place, name: str) -> Capacity:
     """Return how many tasks the step `name` may submit now, and how many inputs each may have.
 
     A step is throttled and packed only if it has many inputs and checkers can verify its results by
@@ -27,7 +35,7 @@ def find_room(run: Run, place: Place, name: str) -> Room:
     work = run.order.works[name]
     is_packable = step.capability and (WAYS[work.verification].reruns or work.tolerance is not None)
     if not (is_packable and left and len(items) > AHEAD) or not place.committee.rules.packs:
-        return Room(TASKS_MAX)
+        return Capacity(TASKS_MAX)
     tasks = [*dict.fromkeys(item.task for item in items)]
     places = place.node.places.values()
     busy = sum(item.state == "taken" for item in items)
@@ -44,5 +52,5 @@ def find_room(run: Run, place: Place, name: str) -> Room:
         now = trio.current_time()
         busy += sum(item.state == "open" and item.speaks_for_task for item in items)
         is_young = now < run.began.setdefault(name, now) + MEASURE_S_MAX
-    load = Load(busy, committees=len({item.committee for item in items}), is_young=is_young)
-    return choose_room(Pace(), load, advice) or Room(0)
+    load = Load(busy, committees=len({item.committee for item in items}), awaits_run_times=is_young)
+    return choose_capacity(Pace(), load, advice) or Capacity(0)

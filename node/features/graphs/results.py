@@ -17,7 +17,7 @@ from node.consensus.account import Ordered
 from node.features.files.schemas import FetchRequest
 from node.features.files.service import FileService
 from node.features.graphs.run import Run
-from node.features.jobs.service import TAKEN_BACK_UNTIL, Jobs
+from node.features.jobs.service import CANCELLABLE_STAGES, Jobs
 from node.features.tasks.items import Items
 from node.grants import purse
 from node.grants.book import GrantBook
@@ -64,7 +64,7 @@ class ResultTaker:
         is_compared = place.chain.state.books.tasks[task.task].terms.checks
         if task.stage == "acceptance" and not is_compared:
             return AcceptWork(task.task, task.round, PPM)
-        if run.state.progress.is_cancelled and task.stage in TAKEN_BACK_UNTIL:
+        if run.state.progress.is_cancelled and task.stage in CANCELLABLE_STAGES:
             return CancelTask(task.task)
         return None
 

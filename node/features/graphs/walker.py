@@ -160,7 +160,7 @@ class Walker:
         A graph that raises an error sets an alarm and is restarted, while the others go on.
         """
         self._started.clear()
-        contain = self._node.ledger.troubles.contain
+        contain = self._node.ledger.troubles.supervise
         async with trio.open_nursery() as nursery:
             while True:
                 news = self._news

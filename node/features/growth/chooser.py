@@ -20,7 +20,7 @@ from node.features.tasks.capability_names import Chosen
 from node.features.tasks.run_times import RunTimes
 from node.features.tasks.schemas import PackSize
 from node.features.tasks.specs import choose_for, make_specs
-from node.grants.costs import Part, compute_task_most
+from node.grants.costs import Part, compute_task_cost_max
 from node.grants.purse import ASKER, reserving
 from node.logger.lines import about
 from node.place import NodeContext, Place
@@ -33,7 +33,7 @@ from protocols.growth.buying import Queue
 
 logger = logging.getLogger("econode.growth")
 
-_ARRIVAL_SECONDS, _LOOK_SECONDS = 10.0, 0.05
+_ARRIVAL_SECONDS, _POLL_SECONDS = 10.0, 0.05
 """The longest wait for sent credits while `main` has open tasks; and the polling interval."""
 _AVOIDED_SECONDS = 30.0
 """How long a committee gets no tasks after it refused some, or a transfer to it was refused."""
@@ -52,7 +52,7 @@ class Chooser:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._avoided_until: dict[bytes, float] = {}
-        self._sums: dict[bytes, Ordered] = {}
+        self._last_transfers: dict[bytes, Ordered] = {}
         """By committee, the operation that last sent credits there."""
 
     @property
@@ -74,7 +74,7 @@ class Chooser:
     async def quote(self, batch: TaskBatch) -> tuple[Chosen, int]:
         """Return the batch's capability, and the most that its first task can cost."""
         (spec,) = await make_specs(self._node.main, replace(batch, tasks=batch.tasks[:1]))
-        return self.choose_capability(batch), compute_task_most(self._node.main, spec)
+        return self.choose_capability(batch), compute_task_cost_max(self._node.main, spec)
 
     def choose_pack_size(self, similar_tasks: Sequence[bytes], inputs_left: int | None) -> PackSize:
         """Choose how many inputs go into one task (a pack), for a job in several committees.
@@ -99,7 +99,7 @@ class Chooser:
         inputs_per_committee = (
             None if inputs_left is None else (inputs_left + committees - 1) // committees
         )
-        size = main.services[RunTimes].fit(earlier, inputs_per_committee)
+        size = main.services[RunTimes].choose_size_from(earlier, inputs_per_committee)
         if size.slots:
             return replace(size, slots=size.slots + sum(slots))
         return size
@@ -121,7 +121,7 @@ class Chooser:
 
         `cost_max` is the highest possible cost of one task.
         """
-        self._note_refused_sums()
+        self._note_refused_transfers()
         places = self._node.places
         consent = self._grown.consent
         count = len(batch.tasks)
@@ -129,7 +129,7 @@ class Chooser:
         queues = self._list_queues(batch, capability)
         best, _ = buying.choose_queue(consent, main_queue, queues, count)
         if best is not main_queue:
-            await self._fill(places[best.committee], best, cost_max, len(queues))
+            await self._top_up(places[best.committee], best, cost_max, len(queues))
         states = {queue.committee: places[queue.committee].chain.state for queue in queues}
         affordable = {
             id_: buying.count_spendable(consent, state) // cost_max for id_, state in states.items()
@@ -184,7 +184,7 @@ class Chooser:
         asks = supply.list_asks(max(sizes, default=0), batch.options.lease_ms)
         return bool(asks) and asks[0] <= batch.budget
 
-    async def _fill(self, place: Place, queue: Queue, cost_max: int, committees: int) -> None:
+    async def _top_up(self, place: Place, queue: Queue, cost_max: int, committees: int) -> None:
         """Send credits to a committee in which this node's balance is low.
 
         Waits for them to arrive if the balance there cannot pay for even one task.
@@ -192,32 +192,34 @@ class Chooser:
         grown = self._grown
         main = self._node.main
         state = place.chain.state
-        if grown.moving.locked() or not buying.is_low(grown.consent, state, queue, cost_max):
+        if grown.transfer_lock.locked() or not buying.needs_top_up(
+            grown.consent, state, queue, cost_max
+        ):
             return
-        async with grown.moving:
+        async with grown.transfer_lock:
             funds = await grown.read_funds()
-            if funds is None or funds.on_the_way[place.id]:
+            if funds is None or funds.in_transit[place.id]:
                 return
-            allowance = min(funds.allowance, _read_token_room(main, funds.allowance))
-            amount = buying.compute_sum(
+            allowance = min(funds.allowance, _read_token_allowance(main, funds.allowance))
+            amount = buying.compute_lump_sum(
                 grown.consent, main.chain.state, state, queue, cost_max, committees, allowance
             )
             if not amount or (ordered := await self._send(place, amount)) is None:
                 return
-        self._sums[place.id] = ordered
+        self._last_transfers[place.id] = ordered
         with trio.move_on_after(_ARRIVAL_SECONDS):
             while (
                 ordered.rejected is None
                 and main.chain.state.books.tasks
                 and buying.count_spendable(grown.consent, state) < cost_max
             ):
-                await trio.sleep(_LOOK_SECONDS)
+                await trio.sleep(_POLL_SECONDS)
 
-    def _note_refused_sums(self) -> None:
+    def _note_refused_transfers(self) -> None:
         """Avoid committees to which a transfer was refused: a retry would only cost another fee."""
-        for committee, ordered in list(self._sums.items()):
+        for committee, ordered in list(self._last_transfers.items()):
             if ordered.rejected is not None:
-                del self._sums[committee]
+                del self._last_transfers[committee]
                 self._avoided_until[committee] = trio.current_time() + _AVOIDED_SECONDS
                 logger.warning(
                     "this node %s, but that failed: %s",
@@ -261,7 +263,7 @@ class Chooser:
             )
 
 
-def _read_token_room(main: Place, unlimited: int) -> int:
+def _read_token_allowance(main: Place, unlimited: int) -> int:
     """Return the credits that the request's API token may still spend after the transfer fees, or
     `unlimited` if the token has no spending limit.
     """

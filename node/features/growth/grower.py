@@ -25,14 +25,14 @@ from node.service_set import Sample
 from protocols.economy.model import Formed
 from protocols.economy.operations.operation import AnyBody, Bond, Export, FormCommittee
 from protocols.growth.buying import IDLE_MS, compute_return
-from protocols.growth.consent import can_export, count_held, has_settled, is_trusted
+from protocols.growth.consent import can_export, count_held, has_joined, is_trusted
 from protocols.growth.forming import Founder
 from protocols.growth.load import REPORT, Gauge, Report, encode_load_report
 from protocols.growth.working import Mover, plan_move
 
 logger = logging.getLogger("econode.growth")
 
-_LOOK_MS = 1_000
+_POLL_MS = 1_000
 _REPORT_SECONDS = 2.0
 """The least time between two published load reports."""
 _ORDER_SECONDS = 10.0
@@ -56,25 +56,25 @@ class Grower:
         self._founder = Founder(consent)
         self._mover = Mover(consent)
         self._gauge = Gauge(consent)
-        self._chosen: set[bytes] = set()
+        self._selling_in: set[bytes] = set()
         """The committees in which this node sells work, or is about to."""
         self._paused_until: dict[str, float] = {}
         self._reported_at = float("-inf")
-        node.services[Homing].is_held = self._is_held
+        node.services[Homing].is_held = self._needs_credits_in
 
     async def run(self) -> None:
         """Take steps until cancelled; return at once if no role is enabled. Raises LedgerError."""
         settings = self._settings
         grown = self._grown
         while settings.serve or settings.work or settings.buy:
-            await trio.sleep(_LOOK_MS / 1_000)
+            await trio.sleep(_POLL_MS / 1_000)
             if not grown.is_ready(self._node.main):
                 continue
             latest = (read_report(self._node, formed) for formed in grown.list_formed())
             reports = {report.committee: report for report in latest if report is not None}
             if settings.serve:
-                self._report()
-            async with grown.moving:
+                self._publish_load()
+            async with grown.transfer_lock:
                 funds = await grown.read_funds()
                 if funds is not None:
                     await self._take_step(reports, funds)
@@ -86,24 +86,24 @@ class Grower:
         settings = self._settings
         if settings.serve and await self._serve(reports, funds):
             return
-        if settings.work and await self._work(reports, funds):
+        if settings.work and await self._step_as_seller(reports, funds):
             return
         if settings.buy:
-            await self._tend_sums(funds)
+            await self._step_as_buyer(funds)
 
     # --- as a member --------------------------------------------------------------------------
 
     async def _serve(self, reports: dict[bytes, Report], funds: Funds) -> bool:
         main = self._node.main
-        body = self._founder.plan(main.chain.state, reports, funds.allowance, _LOOK_MS)
+        body = self._founder.plan(main.chain.state, reports, funds.allowance, _POLL_MS)
         if body is None or len(self._node.places) >= COMMITTEES_MAX:
             return False
         if isinstance(body, FormCommittee):
-            return await self._order(main, body, "proposed", f"proposes committee {body.name}")
+            return await self._submit(main, body, "proposed", f"proposes committee {body.name}")
         name = main.chain.state.books.proposals[body.committee].name
-        return await self._order(main, body, "consented", f"consents to committee {name}")
+        return await self._submit(main, body, "consented", f"consents to committee {name}")
 
-    def _report(self) -> None:
+    def _publish_load(self) -> None:
         """Publish the load of the grown committee of which this node is a member, if it changed."""
         logs = self._node.logs
         me = self._consent.me
@@ -111,7 +111,7 @@ class Grower:
         place = next((place for place in places if place.committee.is_member(me)), None)
         if place is None or not self._grown.is_ready(place):
             return
-        data = encode_load_report(self._gauge.read(place.chain.state, _LOOK_MS))
+        data = encode_load_report(self._gauge.read(place.chain.state, _POLL_MS))
         published = logs.directory.get_data(me, *REPORT)
         is_due = trio.current_time() >= self._reported_at + _REPORT_SECONDS
         is_new = published is None or published.value != data
@@ -121,48 +121,52 @@ class Grower:
 
     # --- as a seller --------------------------------------------------------------------------
 
-    async def _work(self, reports: dict[bytes, Report], funds: Funds) -> bool:
+    async def _step_as_seller(self, reports: dict[bytes, Report], funds: Funds) -> bool:
         node = self._node
         me = self._consent.me
         main = self._node.main
         followed = self._grown.list_followed()
-        settled = {place.id for place in followed if has_settled(me, place.chain.state)}
-        self._chosen |= settled
+        settled = {place.id for place in followed if has_joined(me, place.chain.state)}
+        self._selling_in |= settled
         if not self._settings.buy:  # a buyer's credits there may be meant for tasks instead
-            self._chosen.update(place.id for place in followed if count_held(me, place.chain.state))
-            self._chosen.update(id_ for id_, amount in funds.on_the_way.items() if amount > 0)
+            self._selling_in.update(
+                place.id for place in followed if count_held(me, place.chain.state)
+            )
+            self._selling_in.update(id_ for id_, amount in funds.in_transit.items() if amount > 0)
         untrusted = {
             place.id for place in followed if not is_trusted(self._consent, place.committee)
         }
-        self._chosen -= untrusted
+        self._selling_in -= untrusted
         for place in self._grown.list_usable():
-            if place.id in self._chosen and await self._move_to(place, funds):
+            if place.id in self._selling_in and await self._fund_and_bond(place, funds):
                 return True
-        if self._chosen <= settled:
+        if self._selling_in <= settled:
             state = main.chain.state
             trusted_reports = {
                 id_: report for id_, report in reports.items() if id_ not in untrusted
             }
             self._choose(
-                self._mover.look(state, trusted_reports, settled, funds.allowance, _LOOK_MS)
+                self._mover.list_joinable(
+                    state, trusted_reports, settled, funds.allowance, _POLL_MS
+                )
             )
-        elif node.sought_peers and all(id_ in node.places for id_ in self._chosen):
-            self._seek([])
+        elif node.sought_peers and all(id_ in node.places for id_ in self._selling_in):
+            self._connect_to_members([])
         return False
 
-    async def _move_to(self, place: Place, funds: Funds) -> bool:
+    async def _fund_and_bond(self, place: Place, funds: Funds) -> bool:
         main = self._node.main
-        in_transit = funds.on_the_way[place.id]
+        in_transit = funds.in_transit[place.id]
         if any(isinstance(operation.body, Bond) for operation in place.account.get_pending()):
             return False
         states = main.chain.state, place.chain.state
         body = plan_move(self._consent, *states, funds.allowance, in_transit)
         if isinstance(body, Export):
             description = f"sends {body.amount} credits to {place.name} to work there"
-            return await self._order(main, body, "sent", description)
+            return await self._submit(main, body, "sent", description)
         if body is None:
             return False
-        return await self._order(
+        return await self._submit(
             place, body, "bonded", f"bonds {body.amount} credits in {place.name}"
         )
 
@@ -170,7 +174,7 @@ class Grower:
         """Measure the network latency to the members of the `candidates`. If one of them is then
         chosen for selling work, start following its log.
         """
-        self._seek(candidates)
+        self._connect_to_members(candidates)
         links = self._node.transport.links()
         measured = {
             link.peer: round(link.rtt_ms)
@@ -183,10 +187,10 @@ class Grower:
             if 3 * len(times_ms) > 2 * len(formed.members):
                 round_trips_ms[formed.committee] = times_ms[len(times_ms) // 2]
         if (chosen := self._mover.choose(round_trips_ms)) is not None:
-            self._chosen.add(chosen)
+            self._selling_in.add(chosen)
             self._node.follow(chosen)
 
-    def _seek(self, committees: list[Formed]) -> None:
+    def _connect_to_members(self, committees: list[Formed]) -> None:
         peers = frozenset(key for formed in committees for key in formed.members)
         if peers != self._node.sought_peers:
             self._node.sought_peers = peers
@@ -194,7 +198,7 @@ class Grower:
 
     # --- as a buyer ---------------------------------------------------------------------------
 
-    async def _tend_sums(self, funds: Funds) -> None:
+    async def _step_as_buyer(self, funds: Funds) -> None:
         """Follow all grown committees, and return to `main` the credits that lie idle in one."""
         node = self._node
         me = self._consent.me
@@ -205,10 +209,10 @@ class Grower:
             state = place.chain.state
             now = trio.current_time()
             states = node.main.chain.state, state
-            is_joining = place.id in self._chosen and plan_move(
+            is_joining = place.id in self._selling_in and plan_move(
                 self._consent, *states, funds.allowance, 0
             )
-            is_held = state.stake.get(me, "escrow") or funds.on_the_way[place.id]
+            is_held = state.stake.get(me, "escrow") or funds.in_transit[place.id]
             is_leaving = any(
                 isinstance(operation.body, Export) for operation in place.account.get_pending()
             )
@@ -218,10 +222,10 @@ class Grower:
             amount = compute_return(self._consent, state)
             if is_idle and amount and place.name != node.config.committees.home:
                 description = f"returns {amount} credits from {place.name}"
-                await self._order(place, Export(node.main_id, me, amount), "returned", description)
+                await self._submit(place, Export(node.main_id, me, amount), "returned", description)
                 return
 
-    def _is_held(self, committee: bytes) -> bool:
+    def _needs_credits_in(self, committee: bytes) -> bool:
         """Whether this node needs its free credits in a grown committee for tasks or for a bond, so
         that `Homing` must not send them to the owner's home committee.
         """
@@ -233,11 +237,11 @@ class Grower:
         if place is None:
             return False
         may_bond = settings.work and is_trusted(consent, place.committee)
-        return settings.buy or (may_bond and not has_settled(consent.me, place.chain.state))
+        return settings.buy or (may_bond and not has_joined(consent.me, place.chain.state))
 
     # --- in each role -------------------------------------------------------------------------
 
-    async def _order(self, place: Place, body: AnyBody, step: str, description: str) -> bool:
+    async def _submit(self, place: Place, body: AnyBody, step: str, description: str) -> bool:
         """Submit an operation and wait for it; False if it was not submitted."""
         if trio.current_time() < self._paused_until.get(step, float("-inf")):
             return False

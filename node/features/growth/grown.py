@@ -26,18 +26,18 @@ STEPS = ("proposed", "consented", "sent", "bonded", "returned")
 @dataclass(frozen=True, slots=True)
 class Funds:
     """This node's credits for grown committees. `allowance` is how many more it may send to them,
-    and `on_the_way` is how many are in transit to each, by committee id.
+    and `in_transit` is how many are in transit to each, by committee id.
     """
 
     allowance: int
-    on_the_way: Counter[bytes]
+    in_transit: Counter[bytes]
 
 
 class GrownCommittees:
     """Lists the grown committees that this node uses, and counts its credits in them.
 
-    A caller that moves credits must hold the lock `moving` from its call of `read_funds` until it
-    has signed the operation, so that two callers do not spend the same allowance.
+    A caller that moves credits must hold the lock `transfer_lock` from its call of `read_funds`
+    until it has signed the operation, so that two callers do not spend the same allowance.
     """
 
     def __init__(self, node: NodeContext) -> None:
@@ -53,7 +53,7 @@ class GrownCommittees:
             queue_tasks=settings.queue_tasks,
             queue_ms=1_000 * settings.queue_s,
         )
-        self.moving = trio.Lock()
+        self.transfer_lock = trio.Lock()
         self.steps = dict.fromkeys(STEPS, 0)
         """How many operations this node has submitted for each kind of step in `STEPS`, for the
         metrics.

@@ -38,7 +38,7 @@ class SpreadService:
 
     def __init__(self, node: NodeContext, at: Callable[[str], TaskService]) -> None:
         self._node = node
-        self._at = at
+        self._get_task_service = at
         self._grown = node.services[GrownCommittees]
         self._chooser = node.services[Chooser]
         self.choose_pack_size = self._chooser.choose_pack_size
@@ -56,7 +56,7 @@ class SpreadService:
             capability = self._chooser.choose_capability(batch)
             return await self._open(self._node.places[earlier_committee], batch, capability)
         if earlier_committee or not self._chooser.may_spread(batch):
-            return await self._at(MAIN_COMMITTEE).submit_tasks(batch)
+            return await self._get_task_service(MAIN_COMMITTEE).submit_tasks(batch)
         capability, cost_max = await self._chooser.quote(batch)
         place, count = await self._chooser.choose_place(batch, capability, cost_max)
         batch = replace(batch, tasks=batch.tasks[:count])
@@ -66,14 +66,14 @@ class SpreadService:
             except Problem as problem:  # any Problem means that no task was opened
                 self._chooser.note_refusal(place, problem)
                 if once.is_repeated():  # the idempotency key is bound to the refused operation
-                    raise _wait(
+                    raise _must_wait_problem(
                         f"committee {place.name} refused the tasks, and opened none"
                     ) from None
         try:
             return await self._open(main, batch, None)
         except Problem as problem:
-            if problem.type == "insufficient-credits" and self._is_coming_back(cost_max):
-                raise _wait(
+            if problem.type == "insufficient-credits" and self._are_credits_returning(cost_max):
+                raise _must_wait_problem(
                     "the credits for the next task have not returned to `main` yet"
                 ) from None
             raise
@@ -107,10 +107,13 @@ class SpreadService:
         """Submit the tasks in `place`, with the `capability` chosen in `main`, if one is given."""
         self._grown.used_at[place.id] = trio.current_time()
         names = list_named(self._node.main.id, batch)
-        batch = batch if capability is None else _pin(batch, capability)
-        return replace(await self._at(place.name).submit_tasks(batch, names), committee=place.name)
+        batch = batch if capability is None else _pin_capability(batch, capability)
+        return replace(
+            await self._get_task_service(place.name).submit_tasks(batch, names),
+            committee=place.name,
+        )
 
-    def _is_coming_back(self, cost_max: int) -> bool:
+    def _are_credits_returning(self, cost_max: int) -> bool:
         """Whether this node will be able to pay `cost_max` credits for a task in `main` once its
         credits have returned from grown committees. Also True while any transfer is in transit.
         """
@@ -127,11 +130,11 @@ class SpreadService:
         return total > cost_max + node.main.chain.state.parameters.operation_fee
 
 
-def _wait(detail: str) -> Problem:
+def _must_wait_problem(detail: str) -> Problem:
     return Problem("must-wait", detail, remedy="try again in a moment", status=403)
 
 
-def _pin(batch: TaskBatch, capability: Chosen) -> TaskBatch:
+def _pin_capability(batch: TaskBatch, capability: Chosen) -> TaskBatch:
     """Return the batch with its capability's name replaced by the id and the verification that were
     chosen in `main`, so that another committee runs the same capability.
     """

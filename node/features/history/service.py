@@ -44,8 +44,8 @@ class HistoryService:
         self, states: Collection[TaskState], limit: int, cursor: str | None, mine: bool = False
     ) -> schemas.TaskHistory:
         """Return a page of tasks, newest first; with `mine`, only this account's."""
-        page = await self._read(TaskRow, states, limit, cursor, mine)
-        await self._waits.recall_names(self._place, page.rows)
+        page = await self._read_page(TaskRow, states, limit, cursor, mine)
+        await self._waits.load_former_names(self._place, page.rows)
         tasks = tuple(
             replace(describe_task(row, self._waits), paid=page.paid.get(row.task))
             for row in page.rows
@@ -58,7 +58,7 @@ class HistoryService:
         """
         if (row := await self._node.ledger.get_task(self._place.id, id_)) is None:
             return None
-        await self._waits.recall_names(self._place, [row])
+        await self._waits.load_former_names(self._place, [row])
         return describe_task(row, self._waits)
 
     async def auctions(
@@ -66,13 +66,13 @@ class HistoryService:
     ) -> schemas.AuctionHistory:
         """Return a page of auctions, newest first; with `mine`, only this account's."""
         states = () if state is None else (state,)
-        page = await self._read(AuctionRow, states, limit, cursor, mine)
+        page = await self._read_page(AuctionRow, states, limit, cursor, mine)
         auctions = tuple(
             replace(describe_summary(row), paid=page.paid.get(row.auction)) for row in page.rows
         )
         return schemas.AuctionHistory(counts=page.counts, auctions=auctions, next=page.next)
 
-    async def _read(
+    async def _read_page(
         self,
         kind: type[Row],
         states: Collection[str],

@@ -36,7 +36,7 @@ INVITATIONS_MAX = 100
 """The most invitations that are kept. At the limit, the oldest finished one is forgotten."""
 ID_DIGITS = 32
 """The length of an invitation's id: 16 bytes in hex."""
-LOOK_SECONDS = 1.0
+POLL_SECONDS = 1.0
 REPEAT_SECONDS = 2.0
 """The time after which a payment that was not executed is sent again."""
 FAILED_PAUSE_SECONDS = 600.0
@@ -57,8 +57,8 @@ class InvitationBook:
         self._admission = node.services[Admission]
         self._path = node.home.invitations_path
         self._read: dict[str, Kept] | None = None
-        self._writing = trio.Lock()
-        self._returning = trio.Lock()
+        self._write_lock = trio.Lock()
+        self._reclaim_lock = trio.Lock()
 
     def list(self) -> builtins.list[Invitation]:
         """All invitations, the oldest first. Raises Problem."""
@@ -83,7 +83,7 @@ class InvitationBook:
             return invitations[id_]
         if len(invitations) >= INVITATIONS_MAX:
             finished_ids = [
-                invitation.id for invitation in self.list() if self._is_over(invitation)
+                invitation.id for invitation in self.list() if self._is_finished(invitation)
             ]
             if not finished_ids:
                 raise Problem(
@@ -97,7 +97,7 @@ class InvitationBook:
         now_ms = self._node.main.estimate_agreed_ms()
         record = Kept(id_, credits, now_ms, now_ms + duration_ms)
         try:
-            await self._keep(record)
+            await self._store(record)
         except Problem:
             del invitations[id_]
             raise
@@ -115,8 +115,8 @@ class InvitationBook:
         now_ms = self._node.main.estimate_agreed_ms()
         self._admission.close(id_)
         if now_ms < record.expires_ms:
-            await self._keep(replace(record, expires_ms=now_ms))
-        await self._return(id_)
+            await self._store(replace(record, expires_ms=now_ms))
+        await self._reclaim_credits(id_)
         return self.get(id_)
 
     async def rewind(self, cut: Cut) -> None:
@@ -126,18 +126,18 @@ class InvitationBook:
         for record in tuple(self._load().values()):
             unreturned = replace(record, returned=0)
             if record.returned and self._describe(unreturned).state != "used":
-                await self._keep(unreturned)
+                await self._store(unreturned)
 
     async def run(self) -> None:
         """Take back the credits of expired invitations, until cancelled."""
         while True:
-            await await_beat(LOOK_SECONDS)
+            await await_beat(POLL_SECONDS)
             if lacks_own_operations(self._node.main) or find_refusal(self._node.main):
                 continue  # a lost return would count twice if it were repeated before `rewind`
             try:
                 for invitation in self.list():
-                    if invitation.state == "expired" or self._is_spent(invitation):
-                        await self._return(invitation.id)
+                    if invitation.state == "expired" or self._admits_no_more_machines(invitation):
+                        await self._reclaim_credits(invitation.id)
             except Problem as problem:
                 logger.error(
                     "the unclaimed credits of invitations cannot be taken back: %s",
@@ -146,17 +146,17 @@ class InvitationBook:
                 )
                 await trio.sleep(FAILED_PAUSE_SECONDS)
 
-    def _is_spent(self, invitation: Invitation) -> bool:
+    def _admits_no_more_machines(self, invitation: Invitation) -> bool:
         """Whether an invitation for the owner's machines admits none, but still holds credits."""
         if invitation.state != "open" or not invitation.machines:
             return False
         return self._admission.find_obstacle(invitation.id) is not None
 
-    async def _return(self, id_: str) -> None:
+    async def _reclaim_credits(self, id_: str) -> None:
         """Transfer an invitation's remaining credits to this node, until none are left. Raises
         Problem."""
         key = derive_key(self._node.key, id_)
-        async with self._returning:
+        async with self._reclaim_lock:
             while amount := self._compute_returnable(key.public):
                 if await self._pay_back(key, amount):
                     record = self._find(id_)
@@ -166,7 +166,7 @@ class InvitationBook:
                         amount,
                         extra=about("invitation_returned", invitation=id_, amount=amount),
                     )
-                    await self._keep(replace(record, returned=record.returned + amount))
+                    await self._store(replace(record, returned=record.returned + amount))
 
     async def _pay_back(self, key: PrivateKey, amount: int) -> bool:
         """Try once to transfer `amount` from the invitation's account to this node. Raises Problem.
@@ -204,7 +204,7 @@ class InvitationBook:
         account = derive_key(self._node.key, record.id).public
         return Invitation(
             id=record.id,
-            state=self._tell_state(record, account),
+            state=self._compute_state(record, account),
             credits=record.credits,
             left=self._node.main.chain.state.stake.get(account, "free"),
             returned=record.returned,
@@ -213,7 +213,7 @@ class InvitationBook:
             machines=self._admission.count_allowed(record.id),
         )
 
-    def _tell_state(self, record: Kept, account: bytes) -> State:
+    def _compute_state(self, record: Kept, account: bytes) -> State:
         if self._compute_returnable(account):
             return "expired" if self._has_expired(record.expires_ms) else "open"
         if record.returned:
@@ -227,7 +227,7 @@ class InvitationBook:
         # One that was made in a wrong year would otherwise stay open for years.
         return not 0 < left_ms <= 2 * DURATION_MS_MAX
 
-    def _is_over(self, invitation: Invitation) -> bool:
+    def _is_finished(self, invitation: Invitation) -> bool:
         """Whether the invitation's account is empty, and will stay so."""
         return invitation.state in ("used", "returned") or (
             invitation.state == "unpaid" and self._has_expired(invitation.expires_ms)
@@ -248,12 +248,12 @@ class InvitationBook:
             raise not_found("invitation", id_, "`econode invite list` shows all invitations")
         return record
 
-    async def _keep(self, record: Kept) -> None:
+    async def _store(self, record: Kept) -> None:
         self._load()[record.id] = record
         await self._write()
 
     async def _write(self) -> None:
         with trio.CancelScope(shield=True):
-            async with self._writing:
+            async with self._write_lock:
                 invitations = tuple(self._load().values())
                 await trio.to_thread.run_sync(write_file, self._path, invitations)

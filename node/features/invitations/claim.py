@@ -32,7 +32,7 @@ from protocols.invitation import Invitation
 
 STUCK_SECONDS_MAX = 60.0
 """The claim fails after this long without a new batch in the committee's log."""
-LOOK_SECONDS = 0.05
+POLL_SECONDS = 0.05
 
 
 async def claim(
@@ -84,16 +84,16 @@ async def _claim(
                 nursery.start_soon(place.account.run)
                 if place.light is not None:
                     nursery.start_soon(place.light.run)
-                    nursery.start_soon(place.light.logs.keep_cards)
+                    nursery.start_soon(place.light.logs.refresh_cards)
                 share = invitation.credits if invitation.mine else None
-                credits = await _move(place, key.public, to, share)
+                credits = await _move_credits(place, key.public, to, share)
                 nursery.cancel_scope.cancel()
             return credits
         finally:
             vote_log.close()
 
 
-async def _move(place: Place, source: bytes, to: bytes, share: int | None) -> int:
+async def _move_credits(place: Place, source: bytes, to: bytes, share: int | None) -> int:
     """Transfer all credits of `source` to `to`, or one `share` of them, and return the latter's
     balance. Raises Problem."""
     position = -1
@@ -122,7 +122,7 @@ async def _move(place: Place, source: bytes, to: bytes, share: int | None) -> in
                 " whether enough members are running",
                 status=504,
             )
-        await trio.sleep(LOOK_SECONDS)
+        await trio.sleep(POLL_SECONDS)
 
 
 async def _find_members(node: NodeContext) -> None:

@@ -26,7 +26,7 @@ from protocols.genesis import Genesis, InvalidGenesis, Member, dump_genesis, par
 BOND = FOUNDER_BOND
 FREE = FOUNDER_FREE
 ASK_SECONDS_MAX = 2.0
-LOOK_SECONDS = 0.2
+POLL_SECONDS = 0.2
 HELLO = b"\x13/multistream/1.0.0\n"
 """The first bytes of a libp2p connection. A node that is already running echoes them."""
 LINE_BYTES_MAX = 1_024
@@ -84,12 +84,12 @@ class Meeting:
         self._home = home
         self._founders = founders
         self._own = own
-        self._tell = tell
+        self._report_progress = tell
         # The genesis's creation time comes from the key files' modification times, and not from the
         # clock, so that an attempt after an interruption computes the same genesis.
         made_ms = home.key_path.stat().st_mtime_ns // 1_000_000
-        self._known = {own: Founder(home.load_peer_id(), made_ms)}
-        self._missing = ""
+        self._founders_by_address = {own: Founder(home.load_peer_id(), made_ms)}
+        self._reported_missing = ""
 
     async def run(self, listen: str) -> None:
         """Answer and ask the other founders until all agree. Raises Problem and OSError."""
@@ -97,19 +97,21 @@ class Meeting:
         async with trio.open_nursery() as nursery:
             serve = partial(trio.serve_tcp, self._answer, int(port), host=host)
             await nursery.start(serve)
-            while not await self._is_over():
-                await trio.sleep(LOOK_SECONDS)
+            while not await self._poll_founders():
+                await trio.sleep(POLL_SECONDS)
             nursery.cancel_scope.cancel()
 
     async def _answer(self, stream: trio.SocketStream) -> None:
         with trio.move_on_after(ASK_SECONDS_MAX):
             try:
                 await stream.receive_some(LINE_BYTES_MAX)
-                await stream.send_all(msgspec.json.encode(self._known[self._own]) + b"\n")
+                await stream.send_all(
+                    msgspec.json.encode(self._founders_by_address[self._own]) + b"\n"
+                )
             except trio.BrokenResourceError:
                 return  # the asker has hung up, and will ask again
 
-    async def _is_over(self) -> bool:
+    async def _poll_founders(self) -> bool:
         """Ask all other founders once, and return whether the founding is complete."""
         running = set[str]()
         async with trio.open_nursery() as nursery:
@@ -128,16 +130,20 @@ class Meeting:
                 status=409,
             )
         missing = ", ".join(
-            address for address in self._founders.addresses if address not in self._known
+            address
+            for address in self._founders.addresses
+            if address not in self._founders_by_address
         )
         if missing:
-            if missing != self._missing:
-                self._tell(f"waiting for the founders at {missing}")
-            self._missing = missing
+            if missing != self._reported_missing:
+                self._report_progress(f"waiting for the founders at {missing}")
+            self._reported_missing = missing
             return False
         network = self._write_genesis()
-        self._known[self._own] = msgspec.structs.replace(self._known[self._own], network=network)
-        return all(founder.network == network for founder in self._known.values())
+        self._founders_by_address[self._own] = msgspec.structs.replace(
+            self._founders_by_address[self._own], network=network
+        )
+        return all(founder.network == network for founder in self._founders_by_address.values())
 
     async def _ask(self, address: str, running: set[str]) -> None:
         _, _, host, _, port = address.split("/")
@@ -158,13 +164,15 @@ class Meeting:
         else:
             founder = read_founder(answer)
             if founder is not None:
-                self._known[address] = founder
+                self._founders_by_address[address] = founder
 
     def _write_genesis(self) -> str:
         """Compute and write the genesis, and return the network's id. The file is on disk before
         this founder reports the id to the others.
         """
-        members = [(self._known[address], address) for address in self._founders.addresses]
+        members = [
+            (self._founders_by_address[address], address) for address in self._founders.addresses
+        ]
         genesis = Genesis(
             name=self._founders.name,
             created_ms=max(founder.made_ms for founder, _ in members),
@@ -183,6 +191,6 @@ class Meeting:
                 remedy="name each founder once, and give each a key of its own",
             ) from None
         network = genesis.compute_network_id().hex()
-        if network != self._known[self._own].network:
+        if network != self._founders_by_address[self._own].network:
             self._home.write_genesis(genesis)
         return network

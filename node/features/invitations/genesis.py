@@ -33,7 +33,7 @@ nobody dials that node, and peers answer on the connections that it opens.
 CONNECT_SECONDS = 8.0
 FETCH_SECONDS_MAX = 30.0
 ASK_SECONDS = 1.0
-LOOK_SECONDS = 0.05
+POLL_SECONDS = 0.05
 
 
 def list_contacts(invitation: Invitation) -> list[KeptContact]:
@@ -110,7 +110,7 @@ async def _fetch(
                 if not is_reached and any(map(transport.list_connections, contacts)):
                     is_reached = True
                     scope.relative_deadline = FETCH_SECONDS_MAX
-                await trio.sleep(LOOK_SECONDS)
+                await trio.sleep(POLL_SECONDS)
         links = transport.links()
         nursery.cancel_scope.cancel()
     if store.store.has(invitation.network):

@@ -15,7 +15,9 @@ from protocols.rendezvous import JoinReply, write_reply
 
 def needs_stun(invitation: Invitation) -> bool:
     """Whether the inviter has an outside IPv4 address, and this machine does not know its own."""
-    return Distance.IPV4 in _find_inviters(invitation) and Distance.IPV4 not in _find_own()
+    return (
+        Distance.IPV4 in _find_inviter_hosts(invitation) and Distance.IPV4 not in _find_own_hosts()
+    )
 
 
 async def list_reply_hosts(invitation: Invitation, network: Network) -> list[str]:
@@ -23,8 +25,8 @@ async def list_reply_hosts(invitation: Invitation, network: Network) -> list[str
 
     Raises Problem if the obstacle is on this side. The list is empty if it is on the inviter's.
     """
-    own_hosts = _find_own()
-    if not network.ipv6 or Distance.IPV6 not in _find_inviters(invitation):
+    own_hosts = _find_own_hosts()
+    if not network.ipv6 or Distance.IPV6 not in _find_inviter_hosts(invitation):
         own_hosts.pop(Distance.IPV6, None)
     if needs_stun(invitation):
         try:
@@ -43,11 +45,11 @@ def make_reply(invitation: Invitation, key: bytes, hosts: list[str], network: Ne
     return write_reply(reply, invitation.network)
 
 
-def _find_inviters(invitation: Invitation) -> dict[Distance, str]:
+def _find_inviter_hosts(invitation: Invitation) -> dict[Distance, str]:
     return find_internet_hosts(contact.address for contact in invitation.contacts)
 
 
-def _find_own() -> dict[Distance, str]:
+def _find_own_hosts() -> dict[Distance, str]:
     hosts = {find_host_distance(host): host for host in reversed(list_hosts())}
     return {
         distance: hosts[distance]

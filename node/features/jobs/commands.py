@@ -18,7 +18,7 @@ JobArgument = Annotated[
         metavar="ID", help="A job's id, or a prefix of 4 digits or more.", parser=read_id
     ),
 ]
-_LISTED = ("job", "name", "state", "done", "failed", "left", "paid", "begun")
+_LIST_COLUMNS = ("job", "name", "state", "done", "failed", "left", "paid", "begun")
 
 app = common.make_app("""Follow and cancel jobs.
 
@@ -43,8 +43,8 @@ def _list(
 
     with open_client(home) as client:
         page = client.call(LIST, limit=limit, cursor=cursor)
-    rows = [[fields[name] for name in _LISTED] for fields in map(_describe, page.jobs)]
-    show(page, json, lambda: common.render_table(_LISTED, rows) if rows else ["no jobs"])
+    rows = [[fields[name] for name in _LIST_COLUMNS] for fields in map(_describe, page.jobs)]
+    show(page, json, lambda: common.render_table(_LIST_COLUMNS, rows) if rows else ["no jobs"])
     if page.next is not None:
         common.hint_next("--cursor", page.next, json)
 
@@ -60,7 +60,7 @@ def _show(job: JobArgument, home: HomeOption = None, json: JsonOption = False) -
     from node.features.jobs.routes import SHOW
 
     with open_client(home) as client:
-        _tell(client.call(SHOW, prefix=job), json)
+        _print_job(client.call(SHOW, prefix=job), json)
 
 
 @app.command("cancel")
@@ -76,10 +76,10 @@ def _cancel(job: JobArgument, home: HomeOption = None, json: JsonOption = False)
     from node.features.jobs.routes import CANCEL
 
     with open_client(home) as client:
-        _tell(client.call(CANCEL, prefix=job), json)
+        _print_job(client.call(CANCEL, prefix=job), json)
 
 
-def _tell(job: "JobShown", json: bool) -> None:
+def _print_job(job: "JobShown", json: bool) -> None:
     pairs: list[tuple[str, object]] = [
         (name, value) for name, value in _describe(job).items() if value is not None
     ]

@@ -2,7 +2,8 @@
 job's own program.
 
 A job is all work of one program. An `econode.Executor` may send its function calls straight to a
-seller or run them itself, so no task records them. The job keeps one `Use` for each machine.
+seller or run them itself, so no task records them. The job keeps one `MachineUsage` for each
+machine.
 """
 
 import msgspec
@@ -19,7 +20,7 @@ this.
 """
 
 
-class Use(msgspec.Struct):
+class MachineUsage(msgspec.Struct):
     """One machine's share of a job's calls. `price` is in millionths of a credit, and `spans` are
     the (start, end) times of the periods in which the machine was busy.
     """

@@ -15,7 +15,7 @@ from crdt.facts import Verification
 from node.problem import Problem
 
 
-class Named(msgspec.Struct, frozen=True, array_like=True):
+class CapabilityName(msgspec.Struct, frozen=True, array_like=True):
     """A capability as a request named it, and the committee in which that name is looked up."""
 
     name: str
@@ -27,17 +27,17 @@ class Named(msgspec.Struct, frozen=True, array_like=True):
         return f"{self.name} {self.verification or ''}"
 
 
-class Meaning(msgspec.Struct, frozen=True, array_like=True):
+class ResolvedName(msgspec.Struct, frozen=True, array_like=True):
     """The capability id that a name resolves to in the current attempt at a job."""
 
-    named: Named
+    named: CapabilityName
     id: bytes
 
 
 class CapabilityLookup(NamedTuple):
     """A service that gives the id which a name stands for now, or None if nobody offers it."""
 
-    find: Callable[[Named], Awaitable[bytes | None]]
+    find: Callable[[CapabilityName], Awaitable[bytes | None]]
 
 
 def explain_change(name: str, earlier: bytes, present: bytes) -> Problem:

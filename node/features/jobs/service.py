@@ -22,11 +22,16 @@ from econode.formats import failure_codes
 from identity.errors import EconodeError
 from identity.keys import compute_peer_id
 from node.feature import Cut
-from node.features.jobs.machines import OWN, Use
-from node.features.jobs.meanings import CapabilityLookup, Meaning, Named, explain_change
+from node.features.jobs.machines import OWN, MachineUsage
+from node.features.jobs.meanings import (
+    CapabilityLookup,
+    CapabilityName,
+    ResolvedName,
+    explain_change,
+)
 from node.features.jobs.schemas import JobOrder, JobPage, JobReport, JobShown, JobTask, JobTasks
 from node.features.jobs.settling import Settling
-from node.features.jobs.store import FILE, Entry, Job, JobStore, Record
+from node.features.jobs.store import FILE, Job, JobRecord, JobStore, TaskEntry
 from node.grants import purse
 from node.grants.book import GrantBook
 from node.grants.makers import check_maker
@@ -41,10 +46,10 @@ from protocols.economy.operations.tasks import CancelTask
 JOBS_MAX = 10_000
 """The most jobs that are kept for the owner and for each API token, beside those with open
 tasks."""
-KEPT_MS = 30 * 24 * 3_600_000
-TAKEN_BACK_UNTIL = ("queued", "bid_commit", "bid_reveal", "lease")
+RETENTION_MS = 30 * 24 * 3_600_000
+CANCELLABLE_STAGES = ("queued", "bid_commit", "bid_reveal", "lease")
 """Stages in which the committee lets a buyer cancel its task."""
-_LOOK_SECONDS = 1.0
+_POLL_SECONDS = 1.0
 _DECIDE_SECONDS = 20.0
 _PAGE_TASKS = 1_000
 
@@ -62,14 +67,14 @@ class Jobs:
         """
         self._jobs: dict[bytes, Job] = {}
         self._runs: dict[str, Job] = {}
-        self._asked: dict[tuple[str, int], None] = {}
-        self._damage: Problem | None = None
+        self._cancels_sent: dict[tuple[str, int], None] = {}
+        self._load_error: Problem | None = None
 
     async def load(self) -> None:
         try:
             self._jobs = await self._store.read_all()
         except Problem as problem:
-            self._damage = problem
+            self._load_error = problem
             problem.status = 409
         for job in self._jobs.values():
             self._runs[job.record.order.run] = job
@@ -82,14 +87,14 @@ class Jobs:
         await self._store.flush()
 
     def list_alarms(self) -> list[str]:
-        if self._damage:
-            return [f"{self._damage.detail}; {self._damage.remedy}"]
+        if self._load_error:
+            return [f"{self._load_error.detail}; {self._load_error.remedy}"]
         return []
 
     async def run(self) -> None:
         try:
             while True:
-                await trio.sleep(_LOOK_SECONDS)
+                await trio.sleep(_POLL_SECONDS)
                 for job in list(self.settling.busy):
                     await self.settling.settle(job)
                     await self._cancel_tasks(job)
@@ -111,27 +116,27 @@ class Jobs:
         with trio.move_on_after(_DECIDE_SECONDS):
             async with job.turn:
                 while (shown := await self._describe(job)) and job.record.undecided:
-                    await trio.sleep(_LOOK_SECONDS / 10)
+                    await trio.sleep(_POLL_SECONDS / 10)
                 job.record.began = read_clock_ms(), shown.done
-                await self._renew_meanings(job.record)
+                await self._resolve_names_again(job.record)
                 return shown
         detail = "the committee has not yet decided on the last request of the interrupted job"
         remedy = "try again; `econode status` shows whether the committee makes progress"
         raise Problem("job-undecided", detail, remedy=remedy, status=503)
 
-    async def _renew_meanings(self, record: Record) -> None:
+    async def _resolve_names_again(self, record: JobRecord) -> None:
         """Resolve the job's capability names again for a new attempt. If nobody offers a name any
         more, it keeps its earlier id, so that a finished job can still return its results.
         """
         for key, known in list(record.meanings.items()):
             current_id = await self._node.services[CapabilityLookup].find(known.named)
-            record.meanings[key] = Meaning(known.named, current_id or known.id)
+            record.meanings[key] = ResolvedName(known.named, current_id or known.id)
         after = 0
         has_more = bool(record.tasks and not record.meanings)
         while has_more:
             page, has_more = await self._store.read_tasks(record.id, after, _PAGE_TASKS)
             for entry in reversed(page):
-                if await self._is_of_use(entry) and (
+                if await self._is_reusable(entry) and (
                     capability := await self._read_capability(entry)
                 ):
                     record.unnamed = capability
@@ -139,7 +144,7 @@ class Jobs:
             after = page[-1].number if page else after
         self._store.put(record.id, record)
 
-    def check_meanings(self, job: Job, requested: Iterable[tuple[Named, bytes]]) -> None:
+    def check_meanings(self, job: Job, requested: Iterable[tuple[CapabilityName, bytes]]) -> None:
         """Raise Problem if a name resolves to another capability than in the job's earlier tasks.
 
         `requested` pairs each requested name with the id that it resolves to now. A name that has
@@ -156,14 +161,14 @@ class Jobs:
             else:
                 continue
             if earlier_id != current_id:
-                record.meanings[named.key] = Meaning(named, earlier_id)
+                record.meanings[named.key] = ResolvedName(named, earlier_id)
                 self._store.put(record.id, record)
                 raise explain_change(named.name, earlier_id, current_id)
 
     def begin(self, id_: bytes, grant: int | None, order: JobOrder) -> Job:
         """Create the job if it is new, and make `order` its current attempt. Raises Problem."""
-        if self._damage:
-            raise self._damage
+        if self._load_error:
+            raise self._load_error
         now_ms = read_clock_ms()
         report = JobReport(order.run)
         job = self._jobs.get(id_)
@@ -172,7 +177,7 @@ class Jobs:
         if job is None:
             self._forget_old(grant, now_ms)
             number = next((newest.record.number + 1 for newest in reversed(self._jobs.values())), 1)
-            record = Record(id_, number, grant, order, report, now_ms, now_ms, (now_ms, 0))
+            record = JobRecord(id_, number, grant, order, report, now_ms, now_ms, (now_ms, 0))
             job = self._jobs[id_] = Job(record, {}, trio.Lock())
         elif (record := job.record).order.run != order.run:
             del self._runs[record.order.run]
@@ -189,7 +194,7 @@ class Jobs:
         return job
 
     def _forget_old(self, grant: int | None, now_ms: int) -> None:
-        """Forget the jobs without open tasks that have not changed for KEPT_MS.
+        """Forget the jobs without open tasks that have not changed for RETENTION_MS.
 
         If the API token `grant` has JOBS_MAX such jobs, also forget the one that changed least
         recently. Jobs that their program has closed go first, since nobody will resume them.
@@ -200,7 +205,7 @@ class Jobs:
             if not (job.open or job.runs or job.turn.locked())
         ]
         idle = [record for record in idle if record.id not in self.cancellers]
-        old = {record.id for record in idle if record.changed_ms < now_ms - KEPT_MS}
+        old = {record.id for record in idle if record.changed_ms < now_ms - RETENTION_MS}
         if len(own := [record for record in idle if record.grant == grant]) >= JOBS_MAX:
             old.add(min(own, key=lambda record: (not record.report.closed, record.changed_ms)).id)
         for id_ in old:
@@ -216,7 +221,7 @@ class Jobs:
         before = job.record.report
         now_ms = read_clock_ms()
         if report.own_calls > before.own_calls:
-            usage = job.record.machines.setdefault(OWN, Use())
+            usage = job.record.machines.setdefault(OWN, MachineUsage())
             usage.calls += report.own_calls - before.own_calls
             run_ms = max(0, report.own_ms - before.own_ms)
             usage.run_ms += run_ms
@@ -236,7 +241,7 @@ class Jobs:
         record = job.record
         now_ms = read_clock_ms()
         credits_before = round_up(job.direct_price)
-        usage = record.machines.get(seller) or record.machines.setdefault(seller, Use())
+        usage = record.machines.get(seller) or record.machines.setdefault(seller, MachineUsage())
         usage.calls += calls
         usage.run_ms += run_ms
         usage.price += price
@@ -264,7 +269,7 @@ class Jobs:
         if run not in self._runs:
             detail = "another program has resumed this job, or the node has forgotten it"
             remedy = "see `econode job list`; jobs that run at one time need different keys"
-            raise self._damage or Problem("job-replaced", detail, remedy=remedy, status=409)
+            raise self._load_error or Problem("job-replaced", detail, remedy=remedy, status=409)
         _check_own(self._runs[run])
         return self._runs[run]
 
@@ -307,7 +312,7 @@ class Jobs:
         tasks = list[JobTask]()
         outdated = list[JobTask]()
         for entry in page:
-            if not await self._is_of_use(entry):
+            if not await self._is_reusable(entry):
                 continue
             if await self._is_current(job.record, entry):
                 tasks.append(entry.shown)
@@ -315,7 +320,7 @@ class Jobs:
                 outdated.append(entry.shown)
         return JobTasks(tuple(tasks), next_cursor, tuple(outdated))
 
-    async def _is_current(self, record: Record, entry: Entry) -> bool:
+    async def _is_current(self, record: JobRecord, entry: TaskEntry) -> bool:
         """Whether a task ran the same version of its capability as the job's current attempt.
 
         Earlier releases did not record by which name a task asked for its capability. Such a task
@@ -327,7 +332,7 @@ class Jobs:
         current_ids = {meaning.id for meaning in record.meanings.values()} or {record.unnamed}
         return await self._read_capability(entry) in current_ids & {record.unnamed}
 
-    async def _read_capability(self, entry: Entry) -> bytes | None:
+    async def _read_capability(self, entry: TaskEntry) -> bytes | None:
         if entry.capability:
             return entry.capability
         if place := self._node.places.get(entry.committee):
@@ -335,7 +340,7 @@ class Jobs:
         row = await self._node.ledger.get_task(entry.committee, bytes.fromhex(entry.shown.id))
         return row.capability if row else None
 
-    def _describe_task(self, entry: Entry) -> JobTask:
+    def _describe_task(self, entry: TaskEntry) -> JobTask:
         shown = replace(entry.shown, marks=b"")
         place = self._node.places.get(entry.committee)
         task = place and place.chain.state.books.tasks.get(bytes.fromhex(shown.id))
@@ -343,7 +348,7 @@ class Jobs:
             return replace(shown, seller=compute_peer_id(task.executor), awarded_ms=task.awarded_ms)
         return shown
 
-    async def _is_of_use(self, entry: Entry) -> bool:
+    async def _is_reusable(self, entry: TaskEntry) -> bool:
         """Whether a resumed job should reuse this task instead of submitting its input again. It
         should if the task is open, has a result, or failed in a way that the same input would
         repeat. A second copy is reused only if it has a result.
@@ -380,8 +385,8 @@ class Jobs:
             task = place and place.chain.state.books.tasks.get(bytes.fromhex(id_))
             if not (place and task and job.record.is_cancelled):
                 continue
-            if task.stage in TAKEN_BACK_UNTIL and (id_, task.round) not in self._asked:
-                put_newest(self._asked, (id_, task.round), None, JOBS_MAX)
+            if task.stage in CANCELLABLE_STAGES and (id_, task.round) not in self._cancels_sent:
+                put_newest(self._cancels_sent, (id_, task.round), None, JOBS_MAX)
                 self.note_fee(place, task.id)
                 with suppress(EconodeError):  # the task then runs to its end
                     await purse.cancel(place, CancelTask(task.id), grants, job.record.grant)
@@ -403,7 +408,7 @@ class Jobs:
             detail = f"the ids of several jobs begin with {prefix}"
             raise Problem("ambiguous", detail, remedy="give more digits")
         if not matches:
-            raise self._damage or not_found("job", prefix, "`econode job list` shows all jobs")
+            raise self._load_error or not_found("job", prefix, "`econode job list` shows all jobs")
         return matches[0]
 
 

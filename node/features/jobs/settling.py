@@ -17,10 +17,10 @@ from crdt.tasks import TaskRow
 from identity.keys import compute_peer_id
 from node.consensus.account import Ordered
 from node.feature import Cut
-from node.features.jobs.meanings import Meaning, Named
+from node.features.jobs.meanings import CapabilityName, ResolvedName
 from node.features.jobs.schemas import JobTask
-from node.features.jobs.store import Entry, Job, JobStore
-from node.grants.costs import compute_task_most
+from node.features.jobs.store import Job, JobStore, TaskEntry
+from node.grants.costs import compute_task_cost_max
 from node.ledger.history import read_ended
 from node.machine.clock import read_clock_ms
 from node.place import NodeContext, Place
@@ -31,7 +31,7 @@ from protocols.economy.model import compute_task_id
 from protocols.economy.operations.operation import OpenTasks
 from protocols.requests import parse_request
 
-_REWOUND_AT_ONCE = 1_000
+_REWIND_PAGE_SIZE = 1_000
 
 
 class Settling:
@@ -41,12 +41,12 @@ class Settling:
     def __init__(self, node: NodeContext, store: JobStore) -> None:
         self._node = node
         self._store = store
-        self._turn = trio.Lock()
+        self._lock = trio.Lock()
         self.busy: set[Job] = set()
-        self.tasks: dict[str, tuple[Job, Entry]] = {}
+        self.tasks: dict[str, tuple[Job, TaskEntry]] = {}
         self._signed: dict[bytes, Ordered] = {}
 
-    def follow(self, job: Job, entry: Entry) -> None:
+    def follow(self, job: Job, entry: TaskEntry) -> None:
         job.open[entry.number] = entry
         self.tasks[entry.shown.id] = (job, entry)
         self.busy.add(job)
@@ -58,7 +58,7 @@ class Settling:
         marks: Sequence[bytes],
         ordered: Ordered,
         is_copy: bool = False,
-        names: Sequence[Named] = (),
+        names: Sequence[CapabilityName] = (),
     ) -> None:
         """Add to a job the tasks of a signed operation, before the committee has executed it.
 
@@ -85,13 +85,13 @@ class Settling:
             )
             record.numbered += 1
             record.tasks += 1
-            cost_max = compute_task_most(place, spec)
-            entry = Entry(record.numbered, shown, place.id, request.digest, cost_max, is_copy)
+            cost_max = compute_task_cost_max(place, spec)
+            entry = TaskEntry(record.numbered, shown, place.id, request.digest, cost_max, is_copy)
             entry.capability = spec.capability
             if index < len(names):
                 named = names[index]
                 entry.named = named.key
-                record.meanings.setdefault(named.key, Meaning(named, spec.capability))
+                record.meanings.setdefault(named.key, ResolvedName(named, spec.capability))
             self.follow(job, entry)
             self._store.put_task(record, entry.number, entry)
         if any(marks) or record.order.budget is not None:
@@ -104,7 +104,7 @@ class Settling:
         place: Place,
         marks: Sequence[bytes],
         ordered: Ordered,
-        names: Sequence[Named] = (),
+        names: Sequence[CapabilityName] = (),
     ) -> None:
         """Like `record`, for a request that is repeated after the node restarted. Does nothing if
         the operation was already recorded before the restart.
@@ -115,9 +115,9 @@ class Settling:
 
     async def settle(self, job: Job) -> None:
         """Update the job from the ledger, without waiting for any committee."""
-        async with self._turn:
+        async with self._lock:
             for digest, pending in list(job.record.undecided.items()):
-                await self._decide(job, digest, pending)
+                await self._resolve_operation(job, digest, pending)
             for place in list(self._node.places.values()):
                 running = place.chain.state.books.tasks
                 ended = {
@@ -132,7 +132,7 @@ class Settling:
                     outcomes = await trio.to_thread.run_sync(read_ended, path, place.id, [*ended])
                     for id_, entry in ended.items():
                         row, paid, awarded_ms = outcomes.get(id_, (None, entry.most, None))
-                        self._end(job, entry, row, paid, awarded_ms)
+                        self._record_end(job, entry, row, paid, awarded_ms)
             if not job.open:
                 self.busy.discard(job)
 
@@ -142,7 +142,7 @@ class Settling:
         Other tasks will get the lost ones' ids, and a resumed job would take their results.
         """
         record = job.record
-        async with self._turn:
+        async with self._lock:
             for digest, pending in record.undecided.items():
                 if pending.committee == cut.place.id and pending.position >= cut.position:
                     record.undecided[digest] = replace(pending, position=cut.position - 1)
@@ -151,7 +151,7 @@ class Settling:
                 return
             lost = set[bytes]()
             after = 0
-            while page := (await self._store.read_tasks(record.id, after, _REWOUND_AT_ONCE))[0]:
+            while page := (await self._store.read_tasks(record.id, after, _REWIND_PAGE_SIZE))[0]:
                 after = page[-1].number
                 for entry in page:
                     if entry.committee == cut.place.id and entry.request not in record.undecided:
@@ -168,7 +168,7 @@ class Settling:
             return False
         return await cut.is_log_whole() or id_ in cut.unused_task_ids
 
-    def _rewind_task(self, job: Job, entry: Entry, *, is_running: bool) -> None:
+    def _rewind_task(self, job: Job, entry: TaskEntry, *, is_running: bool) -> None:
         record = job.record
         task = entry.shown
         record.paid -= task.paid
@@ -182,9 +182,9 @@ class Settling:
             self._store.put_task(record, entry.number, entry)
         else:
             record.tasks -= 1
-            self._drop(job, entry, None)
+            self._untrack(job, entry, None)
 
-    async def _decide(self, job: Job, digest: bytes, pending: once.Begun) -> None:
+    async def _resolve_operation(self, job: Job, digest: bytes, pending: once.Begun) -> None:
         if (place := self._node.places.get(pending.committee)) is None:
             return
         ordered = self._signed.get(digest)
@@ -212,10 +212,10 @@ class Settling:
                 record.paid -= place.chain.state.parameters.operation_fee
             for entry in [entry for entry in job.open.values() if entry.request == digest]:
                 record.tasks -= 1
-                self._drop(job, entry, None)
+                self._untrack(job, entry, None)
 
-    def _end(
-        self, job: Job, entry: Entry, row: TaskRow | None, paid: int, awarded_ms: int | None
+    def _record_end(
+        self, job: Job, entry: TaskEntry, row: TaskRow | None, paid: int, awarded_ms: int | None
     ) -> None:
         """Record a task's end. Without a `row`, the node's ledger lacks that end, and the task
         counts as failed at its highest possible cost."""
@@ -239,9 +239,9 @@ class Settling:
             awarded_ms=awarded_ms,
             ended_ms=row.ended_ms if row else None,
         )
-        self._drop(job, entry, entry)
+        self._untrack(job, entry, entry)
 
-    def _drop(self, job: Job, entry: Entry, to_store: Entry | None) -> None:
+    def _untrack(self, job: Job, entry: TaskEntry, to_store: TaskEntry | None) -> None:
         del job.open[entry.number]
         # If an operation was never executed, a later one may have reused its nonce, and so its task
         # ids. The id may therefore belong to another entry by now.

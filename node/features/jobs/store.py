@@ -18,8 +18,8 @@ import msgspec
 import trio
 from msgspec.msgpack import decode, encode
 
-from node.features.jobs.machines import Use
-from node.features.jobs.meanings import Meaning
+from node.features.jobs.machines import MachineUsage
+from node.features.jobs.meanings import ResolvedName
 from node.features.jobs.schemas import JobCommand, JobOrder, JobReport, JobShown, JobTask, State
 from node.machine.database import open_private
 from node.machine.disk_words import explain
@@ -29,7 +29,7 @@ from protocols.calls.rates import MICRO, round_up
 
 FILE = "jobs.sqlite3"
 SILENT_MS = 60_000
-_UNHEARD_MS = 15_000
+_REPORT_TIMEOUT_MS = 15_000
 """After this long without a report, an Executor may be dead: it reports every two seconds."""
 _PAGE_BYTES = 4 << 20
 _TABLES = (
@@ -43,13 +43,13 @@ _TABLES = (
 T = TypeVar("T")
 
 
-class Entry(msgspec.Struct, eq=False):
+class TaskEntry(msgspec.Struct, eq=False):
     """One task of a job. `most` is its highest possible cost, and `request` the digest of the
     operation that opens it.
 
     A second copy (`is_copy`) does not count as progress unless it wins. `named` is the entry of
-    `Record.meanings` for the name by which the task's capability was requested. It is empty for the
-    tasks of graphs, and for those that earlier releases recorded.
+    `JobRecord.meanings` for the name by which the task's capability was requested. It is empty for
+    the tasks of graphs, and for those that earlier releases recorded.
     """
 
     number: int
@@ -63,7 +63,7 @@ class Entry(msgspec.Struct, eq=False):
     capability: bytes = b""
 
 
-class Record(msgspec.Struct):
+class JobRecord(msgspec.Struct):
     """The stored state of a job. `undecided` holds its signed operations whose outcome is not yet
     known, by digest."""
 
@@ -85,13 +85,13 @@ class Record(msgspec.Struct):
     paid: int = 0
     reason: str = ""
     undecided: dict[bytes, Begun] = {}
-    meanings: dict[str, Meaning] = {}
+    meanings: dict[str, ResolvedName] = {}
     """The capability that each requested name resolves to in this job, by `Named.key`."""
     unnamed: bytes = b""
     """The capability id of the job's last reusable task, if an earlier release recorded that task
     without the capability's name.
     """
-    machines: dict[str, Use] = {}
+    machines: dict[str, MachineUsage] = {}
     """The calls without a task, by the seller's PeerId; `machines.OWN` is the program's machine."""
     notes: tuple[str, ...] = ()
     """The last report's notes. Release 0.3.0 could not read a `report` that contains them."""
@@ -107,8 +107,8 @@ class Job:
     most that the job's direct calls under way may cost, in millionths of a credit.
     """
 
-    record: Record
-    open: dict[int, Entry]
+    record: JobRecord
+    open: dict[int, TaskEntry]
     turn: trio.Lock
     heard_ms: int = 0
     reserved: int = 0
@@ -213,7 +213,7 @@ class Job:
         record = self.record
         if record.order.kind != "executor" or record.report.closed:
             return ""
-        if self.heard_ms and now_ms > self.heard_ms + _UNHEARD_MS:
+        if self.heard_ms and now_ms > self.heard_ms + _REPORT_TIMEOUT_MS:
             return "its program does not report: it may have been killed"
         return record.report.waits
 
@@ -224,49 +224,51 @@ class JobStore:
 
     def __init__(self, path: Path) -> None:
         self.path = path
-        self._turn = trio.Lock()
+        self._lock = trio.Lock()
         self._db: sqlite3.Connection | None = None
-        self._jobs: dict[bytes, Record | None] = {}
-        self._tasks: dict[tuple[bytes, int], Entry | None] = {}
+        self._pending_jobs: dict[bytes, JobRecord | None] = {}
+        self._pending_tasks: dict[tuple[bytes, int], TaskEntry | None] = {}
 
-    def put(self, id_: bytes, record: Record | None) -> None:
-        self._jobs[id_] = record
+    def put(self, id_: bytes, record: JobRecord | None) -> None:
+        self._pending_jobs[id_] = record
 
-    def put_task(self, record: Record, number: int, entry: Entry | None) -> None:
-        self._jobs[record.id] = record
-        self._tasks[record.id, number] = entry
+    def put_task(self, record: JobRecord, number: int, entry: TaskEntry | None) -> None:
+        self._pending_jobs[record.id] = record
+        self._pending_tasks[record.id, number] = entry
 
     async def read_all(self) -> dict[bytes, Job]:
         def read(db: sqlite3.Connection) -> dict[bytes, Job]:
-            records = [decode(data, type=Record) for (data,) in db.execute("SELECT data FROM jobs")]
+            records = [
+                decode(data, type=JobRecord) for (data,) in db.execute("SELECT data FROM jobs")
+            ]
             records.sort(key=lambda record: record.number)
             jobs = {record.id: Job(record, {}, trio.Lock()) for record in records}
             for id_, number, data in db.execute(
                 "SELECT job, number, data FROM tasks WHERE is_open"
             ):
-                jobs[id_].open[number] = decode(data, type=Entry)
+                jobs[id_].open[number] = decode(data, type=TaskEntry)
             return jobs
 
-        async with self._turn:
-            return await self._use(read) if self.path.exists() else {}
+        async with self._lock:
+            return await self._run_in_thread(read) if self.path.exists() else {}
 
-    async def read_tasks(self, job: bytes, after: int, limit: int) -> tuple[list[Entry], bool]:
+    async def read_tasks(self, job: bytes, after: int, limit: int) -> tuple[list[TaskEntry], bool]:
         """A page of a job's tasks after the number `after`, and whether more follow."""
 
-        def read(db: sqlite3.Connection) -> tuple[list[Entry], bool]:
-            entries = list[Entry]()
+        def read(db: sqlite3.Connection) -> tuple[list[TaskEntry], bool]:
+            entries = list[TaskEntry]()
             size = 0
             query = "SELECT data FROM tasks WHERE job = ? AND number > ? ORDER BY number"
             for (data,) in db.execute(query, (job, after)):
                 if len(entries) == limit or size > _PAGE_BYTES:
                     return entries, True
-                entries.append(decode(data, type=Entry))
+                entries.append(decode(data, type=TaskEntry))
                 size += len(data)
             return entries, False
 
         await self.flush()
-        async with self._turn:
-            return await self._use(read)
+        async with self._lock:
+            return await self._run_in_thread(read)
 
     async def has_request(self, job: bytes, digest: bytes) -> bool:
         """Whether the job has a task that the operation with this digest opened. This is slow,
@@ -274,32 +276,34 @@ class JobStore:
         """
         query = "SELECT 1 FROM tasks WHERE job = ? AND instr(data, ?)"
         await self.flush()
-        async with self._turn:
-            return await self._use(lambda db: bool(db.execute(query, (job, digest)).fetchone()))
+        async with self._lock:
+            return await self._run_in_thread(
+                lambda db: bool(db.execute(query, (job, digest)).fetchone())
+            )
 
     async def flush(self) -> None:
         with trio.CancelScope(shield=True):
-            async with self._turn:
-                jobs = self._jobs
-                tasks = self._tasks
-                self._jobs = {}
-                self._tasks = {}
+            async with self._lock:
+                jobs = self._pending_jobs
+                tasks = self._pending_tasks
+                self._pending_jobs = {}
+                self._pending_tasks = {}
                 statements = _list_statements(jobs, tasks)
                 try:
                     if jobs:
-                        await self._use(lambda db: _write(db, statements))
+                        await self._run_in_thread(lambda db: _write(db, statements))
                 except Problem:
-                    self._jobs = jobs | self._jobs
-                    self._tasks = tasks | self._tasks
+                    self._pending_jobs = jobs | self._pending_jobs
+                    self._pending_tasks = tasks | self._pending_tasks
                     raise
 
     async def close(self) -> None:
-        async with self._turn:
+        async with self._lock:
             if self._db is not None:
                 self._db.close()
             self._db = None
 
-    async def _use(self, work: Callable[[sqlite3.Connection], T]) -> T:
+    async def _run_in_thread(self, work: Callable[[sqlite3.Connection], T]) -> T:
         def run() -> T:
             self._db = self._db or open_private(self.path, _TABLES, 1, "newer-jobs")
             return work(self._db)
@@ -317,7 +321,7 @@ class JobStore:
 
 
 def _list_statements(
-    jobs: dict[bytes, Record | None], tasks: dict[tuple[bytes, int], Entry | None]
+    jobs: dict[bytes, JobRecord | None], tasks: dict[tuple[bytes, int], TaskEntry | None]
 ) -> dict[str, list[Any]]:
     deleted_ids = [(id_,) for id_, record in jobs.items() if not record]
     return {

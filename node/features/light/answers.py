@@ -19,7 +19,7 @@ from node.ledger.epoch_ends import read_ends
 from node.ledger.excerpts import read_history
 from node.place import Place
 from node.problem import Problem
-from protocols.briefs.content import cut_account, cut_market
+from protocols.briefs.content import extract_account, extract_market
 from protocols.briefs.messages import PART_BYTES_MAX, AskMember
 from protocols.messages import EPOCHS_OFFERED_MAX
 
@@ -52,7 +52,7 @@ class Answers:
             case "account":
                 is_known = books.stake.has(asked.subject)
                 if is_known:
-                    return [schema.encode(cut_account(books, asked.subject))]
+                    return [schema.encode(extract_account(books, asked.subject))]
                 return []
             case "checked":
                 return list(map(schema.encode, await list_cases(place, peer, asked.subject)))
@@ -85,7 +85,7 @@ class Answers:
         now_s = trio.current_time()
         position, cut_s, _ = self._market
         if position != books.position and now_s >= cut_s + MARKET_SECONDS:
-            self._market = (books.position, now_s, list(map(schema.encode, cut_market(books))))
+            self._market = (books.position, now_s, list(map(schema.encode, extract_market(books))))
         return self._market[2]
 
     async def _read_history(self, peer: bytes, asked: AskMember) -> list[bytes]:

@@ -10,7 +10,7 @@ from identity.errors import InvalidBytes
 from node.features.tasks.capability_names import Chosen, choose_capability
 from node.machine.clock import read_clock_ms
 from node.place import NodeContext
-from node.services.direct_sellers import is_committee_away, may_sell_directly
+from node.services.direct_sellers import is_committee_unavailable, may_sell_directly
 from protocols.calls.listing import LISTING, SellerListing, decode_seller_listing
 
 DECODED_MAX = 256
@@ -58,21 +58,24 @@ class Listings:
 
     def find_resources(self, seller: bytes) -> Resources | None:
         """The machine that a seller states; None if it states none."""
-        if seller in self._list_current() and (listing := self._read(seller)):
+        if seller in self._list_current() and (listing := self._read_listing(seller)):
             return listing.resources
         agent = self._node.main.chain.state.books.agents.get(seller)
         return None if agent is None else agent.resources or None
 
     def is_seller(self, account: bytes) -> bool:
         """Whether the account has a listing, or has ever made an offer in the ledger."""
-        return account in self._node.main.chain.state.books.agents or bool(self._read(account))
+        return account in self._node.main.chain.state.books.agents or bool(
+            self._read_listing(account)
+        )
 
     def _list_current(self) -> Offered:
         if trio.current_time() > self._listed_at + _FRESH_SECONDS:
             self._listed = {
                 seller: listing.capabilities
                 for seller in self._list_candidates()
-                if (listing := self._read(seller)) and may_sell_directly(self._node.main, seller)
+                if (listing := self._read_listing(seller))
+                and may_sell_directly(self._node.main, seller)
             }
             self._listed_at = trio.current_time()
         return self._listed
@@ -84,13 +87,13 @@ class Listings:
         the ledger nor a connection to this node is taken to be off, and no call waits for it.
         """
         node = self._node
-        if is_committee_away(node.main):
+        if is_committee_unavailable(node.main):
             return [key for key in node.logs.directory.get_authors() if key != node.key.public]
         state = node.main.chain.state
         connected = node.transport.list_connected()
         return [key for key in connected if key in node.own_machines or not state.get_offer(key)]
 
-    def _read(self, seller: bytes) -> SellerListing | None:
+    def _read_listing(self, seller: bytes) -> SellerListing | None:
         """A seller's listing. It expires with the seller's card, except for the owner's machines:
         those may be unable to renew their cards while the committee is away."""
         directory = self._node.logs.directory

@@ -23,16 +23,18 @@ class ListingWriter:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._offers = node.services[Offers]
-        self._trouble = ""
+        self._warning = ""
 
     async def run(self) -> None:
         while True:
             await await_beat(_POLL_SECONDS)
-            if self._node.logs.may_write() and not (self._offers.is_closed or self._offers.absence):
+            if self._node.logs.may_write() and not (
+                self._offers.is_closed or self._offers.suspension_reason
+            ):
                 self._publish(self._encode())
 
     def list_warnings(self) -> list[str]:
-        return [self._trouble] if self._trouble else []
+        return [self._warning] if self._warning else []
 
     def _encode(self) -> bytes | None:
         """Encode the listing, with the owner's prices: learnt ones apply only to tasks."""
@@ -51,14 +53,14 @@ class ListingWriter:
         me = self._node.key.public
         logs = self._node.logs
         published = logs.directory.get_data(me, *LISTING)
-        self._trouble = ""
+        self._warning = ""
         if listing == (published.value if published else None):
             return
         size = len(listing or b"")
         if size <= VALUE_BYTES_MAX and logs.directory.has_room(me, LISTING, size):
             logs.append([Data(*LISTING, listing)])
         else:
-            self._trouble = (
+            self._warning = (
                 f"this node's published data has no room for its offers ({size} bytes), so buyers"
                 " find it only through the committee; offer less, or see `econode data --help`"
             )

@@ -24,7 +24,7 @@ class Admission:
 
     def open(self, id_: str, terms: Terms, listed: Collection[str]) -> None:
         """Let machines join by an invitation, and forget those that are no longer `listed`."""
-        self._book.found()
+        self._book.ensure_group()
         still_listed = {
             key: entry for key, entry in self._book.stored.invitations.items() if key in listed
         }
@@ -47,7 +47,9 @@ class Admission:
         if group is None or not self.count_allowed(id_):
             return None
         invitation = bytes.fromhex(id_)
-        return MachineTicket(group, self._node.key.public, invitation, self._derive(invitation))
+        return MachineTicket(
+            group, self._node.key.public, invitation, self._derive_secret(invitation)
+        )
 
     def find_obstacle(self, id_: str) -> Reason | None:
         """The reason why no further machine can join by an invitation."""
@@ -64,7 +66,7 @@ class Admission:
     def admit(self, machine: bytes, request: MachinesJoin) -> Reason | None:
         """Add a machine, or return the reason for refusing it."""
         roster = self._book.get_current()
-        proof = compute_proof(self._derive(request.invitation), machine)
+        proof = compute_proof(self._derive_secret(request.invitation), machine)
         is_genuine = hmac.compare_digest(proof, request.proof)
         if roster is None or roster.group.id != request.group or not is_genuine:
             return "unknown"
@@ -77,5 +79,5 @@ class Admission:
         self._book.sign(MachineAdded(machine, request.invitation))
         return None
 
-    def _derive(self, invitation: bytes) -> bytes:
+    def _derive_secret(self, invitation: bytes) -> bytes:
         return hmac.digest(self._node.key.seed, b"econode/machines" + invitation, "sha256")

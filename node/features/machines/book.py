@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from msgspec.structs import replace
 
 from identity.keys import compute_peer_id
-from node.features.machines.file import FILE, Stored, read_machines
+from node.features.machines.file import FILE, MachinesFile, read_machines
 from node.features.machines.rights import delete_removed, list_others
 from node.features.machines.schemas import OwnMachine, OwnMachines
 from node.logger.lines import about
@@ -33,23 +33,23 @@ class MachineBook:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._me = node.key.public
-        self.stored = Stored()
+        self.stored = MachinesFile()
         self.roster: Roster | None = None
         self.on_change: Callable[[], None] = lambda: None
-        self._damage: Problem | None = None
+        self._load_error: Problem | None = None
         self._written = self.stored
 
     async def load(self) -> None:
         try:
             self.stored, self.roster = read_machines(self._node.home)
         except Problem as problem:
-            self._damage = problem
+            self._load_error = problem
         self._written = self.stored
         self._node.own_machines = list_others(self.roster, self._me)
 
     def list_alarms(self) -> list[str]:
-        if self._damage:
-            return [f"{self._damage.detail}; {self._damage.remedy}"]
+        if self._load_error:
+            return [f"{self._load_error.detail}; {self._load_error.remedy}"]
         return []
 
     def list_warnings(self) -> list[str]:
@@ -90,7 +90,7 @@ class MachineBook:
         )
         return OwnMachines(machines, removed)
 
-    def found(self) -> Roster:
+    def ensure_group(self) -> Roster:
         """Return this machine's group, and begin a new one if it has none."""
         roster = self.get_current() or Roster(MachineGroup(secrets.token_bytes(32), self._me))
         self.adopt(roster)
@@ -128,9 +128,9 @@ class MachineBook:
             self.adopt(Roster(self.roster.group, [*self.roster.records, *new]))
 
     def adopt(self, roster: Roster) -> None:
-        if self._damage is not None and (self._node.home.path / FILE).exists():
-            raise self._damage
-        self._damage = None
+        if self._load_error is not None and (self._node.home.path / FILE).exists():
+            raise self._load_error
+        self._load_error = None
         stored = replace(self.stored, group=roster.group, records=tuple(roster.records))
         if self.roster and _has_lost_machines(self.roster, roster):
             # A lost machine may have seen any invitation.

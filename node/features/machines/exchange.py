@@ -37,14 +37,14 @@ class MachineExchange:
         self._sent: WeakKeyDictionary[Any, messages.MachinesRecords] = WeakKeyDictionary()
         """By connection: the records that were last sent over it."""
         self._pace = Pace(CHECKED_PER_SECOND_MAX)
-        self._trouble = ""
+        self._alarm = ""
         self._is_loaded = trio.Event()
         self._streams = node.transport.open_side(
-            messages.FEATURE, messages.MESSAGE_BYTES_MAX, self._take, self._forget_sent
+            messages.FEATURE, messages.MESSAGE_BYTES_MAX, self._handle_frame, self._forget_sent
         )
 
     def list_alarms(self) -> list[str]:
-        return [self._trouble] if self._trouble else []
+        return [self._alarm] if self._alarm else []
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
@@ -54,10 +54,10 @@ class MachineExchange:
                 try:
                     self._book.save()
                     self._joining.poll()
-                    self._trouble = ""
+                    self._alarm = ""
                 except Problem as problem:
-                    self._note(problem)
-                self._dial_and_ask()
+                    self._set_alarm(problem)
+                self._dial_and_request_join()
                 self.send_records()
                 await await_beat(_TICK_SECONDS)
 
@@ -75,7 +75,7 @@ class MachineExchange:
                 if self._sent.get(connection) != message and self.send(peer, message):
                     self._sent[connection] = message
 
-    def _dial_and_ask(self) -> None:
+    def _dial_and_request_join(self) -> None:
         peers = set(self._node.own_machines)
         if (ticket := self._joining.ticket) is not None:
             peers.add(ticket.inviter)
@@ -85,27 +85,27 @@ class MachineExchange:
             )
         self._node.dial("machines", sorted(peers))
 
-    def _note(self, problem: Problem) -> None:
-        self._trouble = f"{problem.detail}; {problem.remedy}"
+    def _set_alarm(self, problem: Problem) -> None:
+        self._alarm = f"{problem.detail}; {problem.remedy}"
 
     def _forget_sent(self, peer: bytes) -> None:
         if (connection := self._node.transport.list_connected().get(peer)) is not None:
             self._sent.pop(connection, None)
 
-    async def _take(self, peer: bytes, frame: bytes) -> int:
+    async def _handle_frame(self, peer: bytes, frame: bytes) -> int:
         await self._is_loaded.wait()
         try:
             match message := messages.decode_machine_message(frame):
                 case messages.MachinesJoin():
                     self._answer_join(peer, message)
                 case messages.MachinesRefuse():
-                    self._joining.take_refusal(peer, message)
+                    self._joining.handle_refusal(peer, message)
                 case messages.MachinesRecords():
-                    await self._take_records(peer, message)
+                    await self._handle_records(peer, message)
                 case messages.MachinesTakeSeat():
                     self._apply_for_seat(peer)
         except Problem as problem:
-            self._note(problem)
+            self._set_alarm(problem)
         return 0  # the stream's usual window is enough
 
     def _answer_join(self, peer: bytes, request: messages.MachinesJoin) -> None:
@@ -115,9 +115,9 @@ class MachineExchange:
             self._forget_sent(peer)
             self.send_records()
 
-    async def _take_records(self, peer: bytes, message: messages.MachinesRecords) -> None:
+    async def _handle_records(self, peer: bytes, message: messages.MachinesRecords) -> None:
         book = self._book
-        self._joining.take_records(peer, message)
+        self._joining.handle_records(peer, message)
         if book.roster is None or book.roster.group.id != message.group:
             return
         if peer in book.roster.removed:

@@ -20,7 +20,7 @@ FILE = "machines.json"
 FILE_BYTES_MAX = 1 << 20
 TICKET_FILE = "machines.ticket"
 TICKET_BYTES_MAX = 1 << 10
-_LOSS = "this machine must then run `econode join --mine` again"
+_EFFECT_OF_DAMAGE = "this machine must then run `econode join --mine` again"
 
 
 class Terms(msgspec.Struct, frozen=True):
@@ -30,7 +30,7 @@ class Terms(msgspec.Struct, frozen=True):
     expires_ms: U63
 
 
-class Stored(msgspec.Struct, frozen=True, kw_only=True):
+class MachinesFile(msgspec.Struct, frozen=True, kw_only=True):
     """The content of machines.json."""
 
     format: Annotated[int, msgspec.Meta(le=1)] = 1
@@ -41,21 +41,21 @@ class Stored(msgspec.Struct, frozen=True, kw_only=True):
     """The machines that have confirmed every removal in `records`."""
 
 
-def read_machines(home: Home) -> tuple[Stored, Roster | None]:
+def read_machines(home: Home) -> tuple[MachinesFile, Roster | None]:
     """Raises Problem."""
     path = home.path / FILE
-    stored = read_json(path, Stored, FILE_BYTES_MAX, _LOSS) or Stored()
+    stored = read_json(path, MachinesFile, FILE_BYTES_MAX, _EFFECT_OF_DAMAGE) or MachinesFile()
     try:
         return stored, Roster(stored.group, stored.records) if stored.group else None
     except InvalidBytes as error:
         detail = f"{FILE} cannot be read: {error}"
-        remedy = f"move it away: {_LOSS}"
+        remedy = f"move it away: {_EFFECT_OF_DAMAGE}"
         raise Problem("damaged-file", detail, where=str(path), remedy=remedy, status=409) from None
 
 
 def read_ticket(home: Home) -> MachineTicket | None:
     """Raises Problem."""
-    return read_json(home.path / TICKET_FILE, MachineTicket, TICKET_BYTES_MAX, _LOSS)
+    return read_json(home.path / TICKET_FILE, MachineTicket, TICKET_BYTES_MAX, _EFFECT_OF_DAMAGE)
 
 
 def write_ticket(home: Home, ticket: MachineTicket) -> None:

@@ -20,7 +20,7 @@ _POLL_SECONDS = 0.2
 async def hand_over(place: Place, machine: bytes) -> Executed:
     """Have the machine apply, admit it, and swap seats once it has caught up. Raises Problem."""
     node = place.node
-    _check(place, machine)
+    _check_preconditions(place, machine)
     group = node.services[MachineBook].stored.group
     assert group is not None
     steward = node.services[Steward]
@@ -40,7 +40,7 @@ async def hand_over(place: Place, machine: bytes) -> Executed:
     )
 
 
-def _check(place: Place, machine: bytes) -> None:
+def _check_preconditions(place: Place, machine: bytes) -> None:
     node = place.node
     state = place.chain.state
     peer = compute_peer_id(machine)

@@ -12,11 +12,11 @@ from protocols.machines.roster import Roster
 
 logger = logging.getLogger("econode.machines")
 
-_AGAIN = "join by a new line from `econode invite --mine`"
+_REJOIN_HINT = "join by a new line from `econode invite --mine`"
 _REFUSALS: dict[Reason, str] = {
-    "unknown": f"the inviter has made no such invitation; {_AGAIN}",
-    "ended": f"the invitation has expired or was revoked; {_AGAIN}",
-    "used": f"the invitation is used up; {_AGAIN}",
+    "unknown": f"the inviter has made no such invitation; {_REJOIN_HINT}",
+    "ended": f"the invitation has expired or was revoked; {_REJOIN_HINT}",
+    "used": f"the invitation is used up; {_REJOIN_HINT}",
     "removed": "it was removed for good; join with a new home",
     "full": "no more machines can be added; use `econode peers --trust` and `--grant`",
 }
@@ -41,7 +41,7 @@ class Joining:
     def poll(self) -> None:
         self.ticket = read_ticket(self._node.home)
 
-    def take_records(self, peer: bytes, message: MachinesRecords) -> None:
+    def handle_records(self, peer: bytes, message: MachinesRecords) -> None:
         """Enter the ticket's group if its inviter lists this machine. Also raises InvalidBytes."""
         ticket = self.ticket
         if ticket is None or (peer, message.group) != (ticket.inviter, ticket.group.id):
@@ -51,15 +51,17 @@ class Joining:
         roster = Roster(ticket.group, [*known, *message.records])
         if self._node.key.public in roster.machines:
             self._book.adopt(roster)
-            self._end("")
+            self._discard_ticket("")
 
-    def take_refusal(self, peer: bytes, message: MachinesRefuse) -> None:
+    def handle_refusal(self, peer: bytes, message: MachinesRefuse) -> None:
         ticket = self.ticket
         if ticket and (peer, message.invitation) == (ticket.inviter, ticket.invitation):
-            self._end(f"this machine was not added to yours: {_REFUSALS[message.reason]}")
+            self._discard_ticket(
+                f"this machine was not added to yours: {_REFUSALS[message.reason]}"
+            )
             logger.warning("%s", self._refusal, extra=about("machine_refused"))
 
-    def _end(self, refusal: str) -> None:
+    def _discard_ticket(self, refusal: str) -> None:
         if read_ticket(self._node.home) == self.ticket:
             (self._node.home.path / TICKET_FILE).unlink()
         self.ticket = None

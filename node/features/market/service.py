@@ -18,7 +18,7 @@ from node.ledger.rows import ExecutedBatch
 from node.place import Place
 from node.problem import Problem, not_found
 from node.services.fact_pages import read_fact_page
-from protocols.agents.quotes import Wanted, make_quote
+from protocols.agents.quotes import RequestedTerms, make_quote
 from protocols.agents.task_plan import find_check_fee
 from protocols.anomalies.watch import Anomaly
 from protocols.auction.screening import Evidence, Screening
@@ -70,7 +70,7 @@ class MarketService:
         except Problem:  # nobody offers it any more
             return replace(price, recent=tuple(recent))
         supply = read_supply(state, node.logs.directory, b"", id_, way)
-        quote = make_quote(state, supply, Wanted(1, TaskTerms(verification=way)))
+        quote = make_quote(state, supply, RequestedTerms(1, TaskTerms(verification=way)))
         fee = find_check_fee(state.parameters, quote.terms, quote.budget)
         return replace(price, asks=quote.asks, recent=tuple(recent), check_fee=fee)
 

@@ -30,7 +30,7 @@ class Encoder:
         self._layers = config["num_hidden_layers"]
         self._heads = config["num_attention_heads"]
         self._epsilon = config["layer_norm_eps"]
-        self._pools_first = pools_first
+        self._uses_cls_pooling = pools_first
         self._weights = {
             name.removeprefix("bert."): numpy.asarray(values, numpy.float32)
             for name, values in load_file(folder / "model.safetensors").items()
@@ -56,7 +56,7 @@ class Encoder:
             state = self._run_layer(f"encoder.layer.{number}", state, spans)
         pooled = numpy.stack(
             [
-                state[start] if self._pools_first else state[start:end].mean(0)
+                state[start] if self._uses_cls_pooling else state[start:end].mean(0)
                 for start, end in spans
             ]
         )

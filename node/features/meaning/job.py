@@ -15,12 +15,12 @@ _CHUNK_VECTORS = 2048
 _NICENESS = 5
 
 
-class _Holder:
+class _VectorIndex:
     def __init__(self, folder: str, pools_first: bool) -> None:
         from node.features.meaning.encoder import Encoder
 
         self._encoder = Encoder(Path(folder), pools_first)
-        self._authors: dict[int, list[tuple[Any, ...]]] = {}
+        self._chunks_by_author: dict[int, list[tuple[Any, ...]]] = {}
         """The vectors of each author's notes, in chunks. A chunk is three parallel arrays: ids,
         vectors and their norms. New vectors go into the last chunk.
         """
@@ -43,7 +43,7 @@ class _Holder:
             vectors = numpy.frombuffer(data, "int8").reshape(len(own), -1)
             norms = numpy.linalg.norm(vectors.astype("float32"), axis=1)
             columns: Any = numpy.array([id_ for id_, _ in own]), vectors, norms
-            chunks = self._authors.setdefault(author, [])
+            chunks = self._chunks_by_author.setdefault(author, [])
             if chunks:
                 columns = tuple(map(numpy.concatenate, zip(chunks.pop(), columns, strict=True)))
             for start in range(0, len(columns[0]), _CHUNK_VECTORS):
@@ -56,7 +56,9 @@ class _Holder:
         import numpy
 
         live = numpy.array(ids, "int64")
-        self._authors = {author: list(self._choose(author, live)) for author in self._authors}
+        self._chunks_by_author = {
+            author: list(self._choose(author, live)) for author in self._chunks_by_author
+        }
 
     def find(
         self, question: str, authors: list[int], among: list[int] | None, count: int
@@ -69,7 +71,7 @@ class _Holder:
         query_vector = self._encoder.encode([question])[0]
         allowed_ids = None if among is None else numpy.array(among, "int64")
         matches: list[tuple[int, float]] = []
-        for author in self._authors.keys() & authors:
+        for author in self._chunks_by_author.keys() & authors:
             scored = [
                 (ids, vectors.astype("float32") @ query_vector / norms)
                 for ids, vectors, norms in self._choose(author, allowed_ids)
@@ -84,14 +86,14 @@ class _Holder:
         """Yield the author's non-empty chunks, reduced to these `ids` unless that is None."""
         import numpy
 
-        for chunk in self._authors[author]:
+        for chunk in self._chunks_by_author[author]:
             if ids is None or (mask := numpy.isin(chunk[0], ids)).all():
                 yield chunk
             elif mask.any():
                 yield tuple(column[mask] for column in chunk)
 
 
-_holder: _Holder | None = None
+_holder: _VectorIndex | None = None
 
 
 def serve(data: bytes) -> bytes:
@@ -103,5 +105,5 @@ def serve(data: bytes) -> bytes:
     # Use one thread, at low priority. The libraries read these variables when they are imported.
     os.environ.update(OPENBLAS_NUM_THREADS="1", OMP_NUM_THREADS="1", TOKENIZERS_PARALLELISM="false")
     os.nice(_NICENESS)
-    _holder = _Holder(*arguments)
+    _holder = _VectorIndex(*arguments)
     return msgspec.msgpack.encode(None)

@@ -47,16 +47,16 @@ def install(home: Path, source: str) -> Card:
     with tempfile.TemporaryDirectory(dir=home, prefix=".model-") as scratch:
         folder = Path(source) if Path(source).is_dir() else _download(source, Path(scratch) / "hub")
         if missing := [name for name in _FILES if not (folder / name).is_file()]:
-            raise _unfit(source, f"it lacks {' and '.join(missing)}")
+            raise _unfit_model_problem(source, f"it lacks {' and '.join(missing)}")
         staged = Path(scratch) / FOLDER
         staged.mkdir()
         for name in _FILES:
             shutil.copyfile(folder / name, staged / name)
         try:
             card = _make_card(source, folder)
-            _try(staged, card)
+            _smoke_test(staged, card)
         except Exception as error:  # tokenizers and safetensors raise bare Exceptions
-            raise _unfit(source, name_cause(error)) from None
+            raise _unfit_model_problem(source, name_cause(error)) from None
         (staged / _CARD).write_bytes(msgspec.json.encode(card))
         remove(home)
         staged.rename(home / FOLDER)
@@ -102,13 +102,13 @@ def _make_card(source: str, folder: Path) -> Card:
     return Card(name, digest.hexdigest(), *prefixes, pools_first)
 
 
-def _try(folder: Path, card: Card) -> None:
+def _smoke_test(folder: Path, card: Card) -> None:
     from node.features.meaning.encoder import Encoder
 
     Encoder(folder, card.pools_first).encode(["a trial"])
 
 
-def _unfit(source: str, reason: str) -> Problem:
+def _unfit_model_problem(source: str, reason: str) -> Problem:
     return Problem(
         "unfit-model",
         f"the model {source!r} cannot be used: {reason}",

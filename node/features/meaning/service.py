@@ -56,7 +56,7 @@ class _Embedder:
     def __init__(self, process: WorkerProcess, card: model.Card) -> None:
         self._process = process
         self.card = card
-        self._turn = trio.Lock()
+        self._lock = trio.Lock()
         self.failure: str | None = None
         self.held = 0
         """The number of vectors in the worker's memory."""
@@ -64,7 +64,7 @@ class _Embedder:
     async def call(self, method: str, *arguments: Any) -> Any:
         """Call a method in the worker. Raises _WorkerFailed. The call is shielded from
         cancellation, so that its reply cannot reach the next caller."""
-        async with self._turn:
+        async with self._lock:
             if self.failure is None:
                 self.failure = f"the worker took longer than {CALL_S_MAX:.0f} s"
                 with trio.move_on_after(CALL_S_MAX, shield=True):
@@ -81,17 +81,17 @@ class _Embedder:
 
     async def check(self) -> None:
         """Raise _WorkerFailed if a call has failed."""
-        async with self._turn:
+        async with self._lock:
             if self.failure is not None:
                 raise _WorkerFailed(self.failure)
 
-    async def hold(self, rows: list[tuple[int, int, bytes]]) -> None:
+    async def add_vectors(self, rows: list[tuple[int, int, bytes]]) -> None:
         await self.call("hold", rows)
         self.held += len(rows)
 
     async def close(self) -> None:
         with trio.CancelScope(shield=True):
-            async with self._turn:
+            async with self._lock:
                 self.failure = self.failure or "the worker was stopped"
                 await self._process.close()
 
@@ -127,7 +127,7 @@ class Meaning:
                     await trio.sleep_forever()
                     continue
                 try:
-                    await self._work(self._card)
+                    await self._run_worker(self._card)
                 except Problem as problem:
                     self._failure = f"{problem.detail} ({problem.remedy})"
                 except (_WorkerFailed, OSError) as error:
@@ -165,7 +165,7 @@ class Meaning:
         if (embedder := self._embedder) is None or not question.strip():
             return []
         authors = await self._store.run(vectors.list_authors, space)
-        allowed_ids = await self._store.run(vectors.list_among, space, note_filter)
+        allowed_ids = await self._store.run(vectors.list_matching_ids, space, note_filter)
         query = embedder.card.question_prefix + question
         try:
             nearest = await embedder.call("find", query, authors, allowed_ids, CANDIDATES_MAX)
@@ -175,7 +175,7 @@ class Meaning:
             return []
         return await self._store.run(vectors.find_rows, nearest)
 
-    async def _work(self, card: model.Card) -> None:
+    async def _run_worker(self, card: model.Card) -> None:
         check_extra("tokenizers", "meaning")
         await self._store.run(vectors.adopt_model, card.digest)
         process = await WorkerProcess.start(
@@ -188,16 +188,16 @@ class Meaning:
             await embedder.call("load", str(self._home.absolute() / model.FOLDER), card.pools_first)
             after = 0
             while page := await self._store.run(vectors.read_page, after):
-                await embedder.hold(page)
+                await embedder.add_vectors(page)
                 after = page[-1][0]
             self._embedder = embedder
             self._failure = None
-            await self._keep_up(embedder)
+            await self._sync_vectors(embedder)
         finally:
             self._embedder = None
             await embedder.close()
 
-    async def _keep_up(self, embedder: _Embedder) -> None:
+    async def _sync_vectors(self, embedder: _Embedder) -> None:
         """Embed new notes, and drop the vectors of those that are gone."""
         counted_change = None
         recount_at = 0.0
@@ -218,7 +218,7 @@ class Meaning:
                     (id_, author, vector)
                     for (id_, author, _), vector in zip(batch, embeddings, strict=True)
                 ]
-                await embedder.hold(rows)
+                await embedder.add_vectors(rows)
                 await self._store.run(vectors.save, rows)
                 self._retry_s = _RETRY_S
             else:

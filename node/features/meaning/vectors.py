@@ -79,7 +79,7 @@ def list_authors(tables: Tables, space: HeldSpace) -> list[int]:
     return tables.column("SELECT id FROM search_authors WHERE space = ?", space.id)
 
 
-def list_among(tables: Tables, space: HeldSpace, note_filter: Filter) -> list[int] | None:
+def list_matching_ids(tables: Tables, space: HeldSpace, note_filter: Filter) -> list[int] | None:
     """List the ids of the vectors whose notes match the tags and key prefix in `note_filter`; None
     if it has neither.
 

@@ -44,7 +44,7 @@ class Episodes:
         self._place = place
         self._memory = place.services[Memory]
         self._waits = Waits(place.chain, place.node.logs.directory)
-        self._setting = f"episodes_until_{place.id.hex()}"
+        self._progress_setting = f"episodes_until_{place.id.hex()}"
         self._ended: list[bytes] | None = None
         """The ids of the tasks that have ended since the last poll. None means that some may have
         been missed, so the ledger must be searched by time.
@@ -75,26 +75,27 @@ class Episodes:
                     ended = self._ended
                     self._ended = []
                     try:
-                        await self._note(private, ended)
+                        await self._write_episodes(private, ended)
                     except Exception:  # whatever failed, read the rest from the ledger later
                         self._ended = None
                         raise
 
-    async def _note(self, private: HeldSpace, ended: list[bytes] | None) -> None:
+    async def _write_episodes(self, private: HeldSpace, ended: list[bytes] | None) -> None:
         place = self._place
         run = self._memory.store.run
         await place.flush()
-        last_episode_ms = await run(Tables.get_setting, self._setting)
+        last_episode_ms = await run(Tables.get_setting, self._progress_setting)
         since_ms = max(last_episode_ms or 0, read_clock_ms() - KEEP_MS)
         own_ledger = (place.node.home.ledger_path, place.id, place.node.key.public)
         rows = await trio.to_thread.run_sync(_read_ended, *own_ledger, ended, since_ms)
         if rows:
-            await self._waits.recall_names(place, rows)
+            await self._waits.load_former_names(place, rows)
         for start in range(0, len(rows), _BATCH):
             notes = [
-                _tell(row, self._waits.get_name(row.capability)) for row in rows[start:][:_BATCH]
+                _make_episode(row, self._waits.get_name(row.capability))
+                for row in rows[start:][:_BATCH]
             ]
-            await run(_keep, private, notes, self._setting)
+            await run(_store_episodes, private, notes, self._progress_setting)
 
 
 def _read_ended(
@@ -114,7 +115,7 @@ def _read_ended(
     return [TaskRow(*row[1:]) for row in rows]
 
 
-def _tell(row: TaskRow, capability: str) -> Note:
+def _make_episode(row: TaskRow, capability: str) -> Note:
     assert row.ended_ms is not None
     executor = row.winner and compute_peer_id(row.winner)
     took_ms = row.ended_ms - row.opened_ms
@@ -135,8 +136,8 @@ def _tell(row: TaskRow, capability: str) -> Note:
     )
 
 
-def _keep(tables: Tables, private: HeldSpace, notes: list[Note], setting: str) -> None:
-    new = [note for note in notes if not finder.list_held(tables, private, note.key or "")]
+def _store_episodes(tables: Tables, private: HeldSpace, notes: list[Note], setting: str) -> None:
+    new = [note for note in notes if not finder.list_all_versions(tables, private, note.key or "")]
     with tables.change():
         writer.add(tables, private, list(map(writer.Draft, new)), read_clock_ms())
         tables.put_setting(setting, max(note.written_ms for note in notes))

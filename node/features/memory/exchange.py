@@ -53,16 +53,16 @@ class _Pull:
     """The peer's version of the space when the pull began."""
     began_at: float
     asked_at: float
-    gained_at: float
+    progressed_at: float
     rows: list[int] | None = None
     """The rows of the notes whose bodies were requested; None while entries are requested."""
 
-    def is_awaited(self, now: float) -> bool:
-        return now - self.gained_at < STALLED_SECONDS and now - self.began_at < PULL_SECONDS_MAX
+    def is_progressing(self, now: float) -> bool:
+        return now - self.progressed_at < STALLED_SECONDS and now - self.began_at < PULL_SECONDS_MAX
 
 
 @dataclass(slots=True)
-class _Talks:
+class _SyncState:
     """The replication state of one space with its peers. It is reset when the roster changes."""
 
     roster: bytes
@@ -72,20 +72,20 @@ class _Talks:
     which to pull again even if that version has not changed.
     """
     pulls: dict[bytes, _Pull] = field(default_factory=dict)
-    lacks: dict[bytes, tuple[int, float]] = field(default_factory=dict)
+    skipped_rows: dict[bytes, tuple[int, float]] = field(default_factory=dict)
     """By peer: the last row of a full batch of bodies that the peer could not supply, and the time
     until which requests to that peer skip all rows up to that one. Without this, bodies that their
     author withholds would be requested again before every new body.
     """
     followers: dict[bytes, None] = field(default_factory=dict)
-    told: dict[bytes, tuple[int, float]] = field(default_factory=dict)
+    announced: dict[bytes, tuple[int, float]] = field(default_factory=dict)
     """By peer: the version last announced to it (-1 for none), and when it was last contacted."""
     held: dict[bytes, m.SpaceHeld] = field(default_factory=dict)
     heads: tuple[int, bytes] = (-1, b"")
 
-    def get_lacked(self, peer: bytes, now: float) -> tuple[int, float]:
-        """The peer's entry in `lacks`, or a fresh one if that entry has expired."""
-        row, until = self.lacks.get(peer, (0, now))
+    def get_skipped_rows(self, peer: bytes, now: float) -> tuple[int, float]:
+        """The peer's entry in `skipped_rows`, or a fresh one if that entry has expired."""
+        row, until = self.skipped_rows.get(peer, (0, now))
         return (row, until) if now < until else (0, now + RETRY_SECONDS)
 
 
@@ -98,7 +98,7 @@ class Exchange:
         self._tables = tables
         self._cite = cite
         self._me = tables.key.public
-        self._talks: dict[int, _Talks] = {}
+        self._sync_states: dict[int, _SyncState] = {}
         self.received = 0
         """The number of bodies received since the start."""
 
@@ -106,11 +106,11 @@ class Exchange:
         """Return the announcements and requests that are due. Call this about once a second, and
         after each write."""
         spaces = [space for space in self._tables.spaces.values() if not space.is_private]
-        self._talks = {space.number: self._get_talks(space) for space in spaces}
+        self._sync_states = {space.number: self._get_sync_state(space) for space in spaces}
         outgoing: Outgoing = []
         for space in spaces:
             if not space.is_current and space.recorded is not None:
-                outgoing += self._seek_roster(space, now, reachable)
+                outgoing += self._request_roster(space, now, reachable)
             outgoing += self._advance(space, now, reachable)
         return outgoing
 
@@ -127,22 +127,24 @@ class Exchange:
             if isinstance(message, m.SpaceHave) and message.roster == space.recorded:
                 answer = m.SpaceWantRoster(space.id, message.roster)
             elif isinstance(message, m.SpaceRoster):
-                self._take_roster(space, message.data)
+                self._accept_roster(space, message.data)
         elif isinstance(message, m.SpaceWantRoster):
             is_known = peer in space.members or space.may_read(peer)
             if is_known and message.digest == space.digest and space.roster is not None:
                 answer = m.SpaceRoster(space.id, schema.encode(space.roster))
-                self._get_talks(space).told.pop(peer, None)  # it ignored announcements so far
+                self._get_sync_state(space).announced.pop(
+                    peer, None
+                )  # it ignored announcements so far
         elif space.may_read(peer):
             answer = self._answer(space, peer, message, now)
         return ([(peer, answer)] if answer else []) + self._advance(space, now, reachable)
 
     def list_followers(self, space: HeldSpace) -> list[bytes]:
         """The space's followers. Another thread may call this."""
-        sync = self._talks.get(space.number)
+        sync = self._sync_states.get(space.number)
         return list(sync.followers) if sync else []
 
-    def is_in_touch(self, space: HeldSpace, reachable: Collection[bytes]) -> bool:
+    def has_caught_up(self, space: HeldSpace, reachable: Collection[bytes]) -> bool:
         """Whether this node has caught up with a connected writer of the space, or there are no
         other writers.
 
@@ -154,8 +156,8 @@ class Exchange:
         }
         if not space.is_current or not writers:
             return space.is_current
-        pulled = writers & self._get_talks(space).pulled.keys()
-        return self._takes_entries() and any(peer in reachable for peer in pulled)
+        pulled = writers & self._get_sync_state(space).pulled.keys()
+        return self._has_space_for_entries() and any(peer in reachable for peer in pulled)
 
     def count_copies(
         self, space: HeldSpace, log: logs.Log, reachable: Collection[bytes]
@@ -163,7 +165,7 @@ class Exchange:
         """Count the other members that have confirmed that they hold all entries of `log`, which is
         this node's own. Also returns messages that ask the remaining reachable members to confirm.
         """
-        confirmations = self._get_talks(space).held
+        confirmations = self._get_sync_state(space).held
         holders = {
             peer
             for peer, confirmation in confirmations.items()
@@ -175,10 +177,10 @@ class Exchange:
         )
         return len(holders), [(peer, request) for peer in others]
 
-    def _get_talks(self, space: HeldSpace) -> _Talks:
-        sync = self._talks.get(space.number)
+    def _get_sync_state(self, space: HeldSpace) -> _SyncState:
+        sync = self._sync_states.get(space.number)
         if sync is None or sync.roster != space.digest:
-            sync = self._talks[space.number] = _Talks(space.digest)
+            sync = self._sync_states[space.number] = _SyncState(space.digest)
         return sync
 
     def _list_members(self, space: HeldSpace) -> list[bytes]:
@@ -188,13 +190,15 @@ class Exchange:
             if peer != self._me and space.get_role(peer) in MEMBER_ROLES
         ]
 
-    def _seek_roster(self, space: HeldSpace, now: float, reachable: Collection[bytes]) -> Outgoing:
+    def _request_roster(
+        self, space: HeldSpace, now: float, reachable: Collection[bytes]
+    ) -> Outgoing:
         assert space.recorded is not None
         select = "SELECT data FROM proposals WHERE space = ? AND digest = ?"
         if (proposed := self._tables.one(select, space.number, space.recorded)) is not None:
-            self._take_roster(space, proposed)
+            self._accept_roster(space, proposed)
             return []
-        announced = self._get_talks(space).told
+        announced = self._get_sync_state(space).announced
         outgoing = []
         for peer in dict.fromkeys([space.keeper, *self._list_members(space)]):
             version, sent_at = announced.get(peer, (0, now))
@@ -203,7 +207,7 @@ class Exchange:
                 outgoing.append((peer, m.SpaceWantRoster(space.id, space.recorded)))
         return list(outgoing)
 
-    def _take_roster(self, space: HeldSpace, data: bytes) -> None:
+    def _accept_roster(self, space: HeldSpace, data: bytes) -> None:
         if hashlib.sha256(data).digest() == space.recorded:
             if decode_roster(data).space != space.id:
                 raise InvalidSchema("the roster of another space")
@@ -212,7 +216,7 @@ class Exchange:
     def _answer(
         self, space: HeldSpace, peer: bytes, message: m.SpaceMessage, now: float
     ) -> m.SpaceMessage | None:
-        sync = self._get_talks(space)
+        sync = self._get_sync_state(space)
         pull = sync.pulls.get(peer)
         match message:
             case m.SpaceHave() if peer not in space.members:
@@ -220,27 +224,27 @@ class Exchange:
             case m.SpaceHave() if message.roster == space.digest:
                 sync.news[peer] = message
             case m.SpaceWantEntries():
-                return self._give_entries(space, message)
+                return self._serve_entries(space, message)
             case m.SpaceWantBodies():
-                return self._give_bodies(space, message.ids)
+                return self._serve_bodies(space, message.ids)
             case m.SpaceEntries() if pull and pull.rows is None:
                 entries, _ = _cut_batch(message.entries)
-                has_progressed = self._take_entries(space, entries)
+                has_progressed = self._store_entries(space, entries)
                 if has_progressed:
-                    pull.gained_at = now
-                return self._ask(
+                    pull.progressed_at = now
+                return self._make_next_request(
                     space, peer, now, None if has_progressed and message.has_more else 0
                 )
             case m.SpaceBodies() if pull and pull.rows:
                 bodies, _ = _cut_batch(message.bodies)
                 rows = pull.rows[: len(bodies)] or pull.rows
-                if self._take_bodies(space, dict(zip(rows, bodies, strict=False))):
-                    pull.gained_at = now
+                if self._store_bodies(space, dict(zip(rows, bodies, strict=False))):
+                    pull.progressed_at = now
                 elif len(rows) == m.BATCH_MAX and not any(bodies):
-                    _, skip_until = sync.get_lacked(peer, now)
-                    sync.lacks[peer] = (rows[-1], skip_until)
-                return self._ask(space, peer, now, rows[-1])
-            case m.SpaceAskHeld() if self._holds(space, message.log, message.length):
+                    _, skip_until = sync.get_skipped_rows(peer, now)
+                    sync.skipped_rows[peer] = (rows[-1], skip_until)
+                return self._make_next_request(space, peer, now, rows[-1])
+            case m.SpaceAskHeld() if self._has_whole_log(space, message.log, message.length):
                 return m.SpaceHeld(space.id, message.log, message.length)
             case m.SpaceHeld() if peer in space.members:
                 sync.held[peer] = message
@@ -252,14 +256,14 @@ class Exchange:
         """
         if not space.is_current or not space.may_read(self._me):
             return []
-        sync = self._get_talks(space)
+        sync = self._get_sync_state(space)
         outgoing = self._announce(space, sync, now, reachable)
         sync.pulled = {peer: last for peer, last in sync.pulled.items() if peer in reachable}
         for peer, pull in list(sync.pulls.items()):
             if peer not in reachable or now - pull.asked_at > PULL_SECONDS_MAX:
                 del sync.pulls[peer]
         for peer, announcement in list(sync.news.items()):
-            if any(pull.is_awaited(now) for pull in sync.pulls.values()):
+            if any(pull.is_progressing(now) for pull in sync.pulls.values()):
                 break
             if peer in sync.pulls or peer not in reachable:
                 continue
@@ -270,44 +274,47 @@ class Exchange:
                 has_same_heads = (
                     announcement.heads == hashlib.sha256(self._pack_heads(space)).digest()
                 )
-                if request := self._ask(space, peer, now, 0 if has_same_heads else None):
+                if request := self._make_next_request(
+                    space, peer, now, 0 if has_same_heads else None
+                ):
                     outgoing.append((peer, request))
         return outgoing
 
     def _announce(
-        self, space: HeldSpace, sync: _Talks, now: float, reachable: Collection[bytes]
+        self, space: HeldSpace, sync: _SyncState, now: float, reachable: Collection[bytes]
     ) -> Outgoing:
         peers = [
             peer for peer in (*self._list_members(space), *sync.followers) if peer in reachable
         ]
-        sync.told = {
-            peer: sync.told.get(peer, (-1, now)) for peer in peers[: MEMBERS_MAX + FOLLOWERS_MAX]
+        sync.announced = {
+            peer: sync.announced.get(peer, (-1, now))
+            for peer in peers[: MEMBERS_MAX + FOLLOWERS_MAX]
         }
         due = [
             peer
-            for peer, (version, sent_at) in sync.told.items()
+            for peer, (version, sent_at) in sync.announced.items()
             if version != space.version or now - sent_at >= ANNOUNCE_SECONDS
         ]
         if not due:
             return []
-        sync.told |= dict.fromkeys(due, (space.version, now))
+        sync.announced |= dict.fromkeys(due, (space.version, now))
         heads = hashlib.sha256(self._pack_heads(space)).digest()
         return [(peer, m.SpaceHave(space.id, space.digest, heads, space.version)) for peer in due]
 
     def _pack_heads(self, space: HeldSpace) -> bytes:
-        sync = self._get_talks(space)
+        sync = self._get_sync_state(space)
         version, packed = sync.heads
         if version != space.version:
             packed = m.pack_heads(logs.list_heads(self._tables, space))
             sync.heads = (space.version, packed)
         return packed
 
-    def _ask(
+    def _make_next_request(
         self, space: HeldSpace, peer: bytes, now: float, after: int | None
     ) -> m.SpaceMessage | None:
         """A pull's next request: for entries if `after` is None, otherwise for the missing bodies
         after that row. Returns None, and ends the pull, if there is nothing to ask for."""
-        sync = self._get_talks(space)
+        sync = self._get_sync_state(space)
         tables = self._tables
         pull = sync.pulls[peer]
         pull.asked_at = now
@@ -318,7 +325,7 @@ class Exchange:
             f"SELECT row, id FROM notes INDEXED BY notes_missing WHERE space = ? AND {MISSING}"
             " AND row > ? ORDER BY row LIMIT ?",
             space.number,
-            max(after, sync.get_lacked(peer, now)[0]),
+            max(after, sync.get_skipped_rows(peer, now)[0]),
             m.BATCH_MAX,
         )
         is_full = tables.is_full()
@@ -333,37 +340,37 @@ class Exchange:
         del sync.pulls[peer]
         return None
 
-    def _give_entries(self, space: HeldSpace, request: m.SpaceWantEntries) -> m.SpaceEntries:
+    def _serve_entries(self, space: HeldSpace, request: m.SpaceWantEntries) -> m.SpaceEntries:
         heads = m.unpack_heads(request.heads)
         at_limit = set(request.at_limit)
         lacking = logs.list_lacking(self._tables, space, heads, at_limit)
         return m.SpaceEntries(space.id, *_cut_batch(lacking))
 
-    def _give_bodies(self, space: HeldSpace, ids: tuple[bytes, ...]) -> m.SpaceBodies:
+    def _serve_bodies(self, space: HeldSpace, ids: tuple[bytes, ...]) -> m.SpaceBodies:
         select = "SELECT data FROM notes JOIN bodies USING (row) WHERE space = ? AND id = ?"
         bodies = (
             self._tables.one(f"{select} AND is_counted", space.number, id_) or b"" for id_ in ids
         )
         return m.SpaceBodies(space.id, _cut_batch(bodies)[0])
 
-    def _takes_entries(self) -> bool:
+    def _has_space_for_entries(self) -> bool:
         """Whether the database has space for more log entries. Entries are accepted up to a quarter
         above the owner's storage limit, because they may say which notes to forget, and so free
         space.
         """
         return self._tables.count_bytes() <= self._tables.bytes_max * 5 // 4
 
-    def _take_entries(self, space: HeldSpace, statements: tuple[bytes, ...]) -> bool:
+    def _store_entries(self, space: HeldSpace, statements: tuple[bytes, ...]) -> bool:
         tables = self._tables
-        if not statements or not self._takes_entries():
+        if not statements or not self._has_space_for_entries():
             return False
         opened = [open_entry(data, space.id) for data in statements]
         with tables.change():
-            accepted = [logs.take_entry(tables, space, entry) for entry in opened]
+            accepted = [logs.accept_entry(tables, space, entry) for entry in opened]
             fold.apply_quotas(tables, space)
         return any(accepted)
 
-    def _take_bodies(self, space: HeldSpace, bodies: dict[int, bytes]) -> bool:
+    def _store_bodies(self, space: HeldSpace, bodies: dict[int, bytes]) -> bool:
         select = f"SELECT row, n.id, l.id, size FROM {fold.NOTES} WHERE row {IN_LIST} AND {MISSING}"
         arrived = []
         invalid = []
@@ -379,17 +386,17 @@ class Exchange:
                 invalid.append(row)
             else:
                 citation = self._cite(body) if isinstance(body, Note) else None
-                arrived.append(fold.Arrived(row, data, body, citation))
+                arrived.append(fold.ReceivedBody(row, data, body, citation))
         if not arrived and not invalid:
             return False
         with self._tables.change():
-            fold.keep_bodies(self._tables, space, arrived)
+            fold.store_bodies(self._tables, space, arrived)
             fold.erase(self._tables, space, invalid)
             fold.apply_quotas(self._tables, space)
         self.received += len(arrived)
         return True
 
-    def _holds(self, space: HeldSpace, id_: bytes, length: int) -> bool:
+    def _has_whole_log(self, space: HeldSpace, id_: bytes, length: int) -> bool:
         log = logs.find_log(self._tables, space, id_)
         if log is None or min(log.length, log.writes) < length:
             return False

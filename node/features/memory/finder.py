@@ -77,7 +77,7 @@ def render_filter(
         parts[-1] = f"is_replaced AND {_READABLE}"
     elif note_filter.at_ms is not None and not note_filter.conflicts:
         parts[-1] = f"(is_live OR n.row {IN_LIST})"
-        values.append(json.dumps(_list_former(tables, space, note_filter.at_ms)))
+        values.append(json.dumps(_list_versions_valid_at(tables, space, note_filter.at_ms)))
     if note_filter.trusted is not None:
         parts.append(f"(hex(author) {IN_LIST}) = ?")
         values += [_list_trusted(tables, space), note_filter.trusted]
@@ -112,7 +112,7 @@ def _list_trusted(tables: Tables, space: HeldSpace) -> str:
     return json.dumps([key.hex().upper() for key in fold.list_trusted(tables, space)])
 
 
-def _list_former(tables: Tables, space: HeldSpace, at_ms: int) -> list[int]:
+def _list_versions_valid_at(tables: Tables, space: HeldSpace, at_ms: int) -> list[int]:
     """Find the earlier versions that were valid at the time `at_ms`. For each live note that was
     not valid then, returns the rows of its latest earlier versions that were.
     """
@@ -197,7 +197,7 @@ def list_live(tables: Tables, space: HeldSpace, key: str, limit: int = -1) -> li
     return tables.column(f"{select} AND is_live LIMIT ?", space.number, key, limit)
 
 
-def list_held(tables: Tables, space: HeldSpace, key: str) -> list[int]:
+def list_all_versions(tables: Tables, space: HeldSpace, key: str) -> list[int]:
     """The rows of all notes under a key, including replaced and withdrawn versions."""
     return tables.column("SELECT row FROM notes WHERE space = ? AND key = ?", space.number, key)
 
@@ -411,14 +411,14 @@ def _describe(
         proven=bool(citation and citation.is_proven),
         trusted=is_trusted,
         replaced=bool(is_replaced),
-        conflicts=_list_rivals(tables, row) if is_in_conflict else (),
+        conflicts=_list_conflicting(tables, row) if is_in_conflict else (),
         cites_closed=any(space.get_role(account) == "closed" for account in authors),
         useful=useful,
         agent=next((tag[len(AGENT_TAG) :] for tag in note.tags if tag.startswith(AGENT_TAG)), None),
     )
 
 
-def _list_rivals(tables: Tables, row: int) -> tuple[str, ...]:
+def _list_conflicting(tables: Tables, row: int) -> tuple[str, ...]:
     selects = (
         f"SELECT r.id FROM notes n CROSS JOIN {rivals} AND n.row = ? LIMIT ?" for rivals in _RIVALS
     )

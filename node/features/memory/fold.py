@@ -31,7 +31,7 @@ from protocols.memory.roster import ALL
 
 EXPIRED_MAX = 2_000
 """The most notes that expire in one step."""
-_SETTLED_AT_ONCE = 5_000
+_BATCH_ROWS = 5_000
 _CONTENT_BYTES = 16
 VALID_MARK = (
     "m.position < min(w.writes, w.length) AND (w.author = l.author OR m.position < w.edits)"
@@ -62,7 +62,7 @@ class Citation(msgspec.Struct, frozen=True):
     is_proven: bool
 
 
-class Arrived(NamedTuple):
+class ReceivedBody(NamedTuple):
     """A body that has been validated and is ready to be stored for the note in the database row
     `row`.
     """
@@ -79,7 +79,7 @@ def load_body(data: bytes) -> Body:
     return body
 
 
-def keep_bodies(tables: Tables, space: HeldSpace, arrived: Collection[Arrived]) -> None:
+def store_bodies(tables: Tables, space: HeldSpace, arrived: Collection[ReceivedBody]) -> None:
     db = tables.db
     notes = {item.row: item.body for item in arrived if isinstance(item.body, Note)}
     db.executemany(
@@ -136,11 +136,11 @@ def settle(
     bodies by row, which need not be read again."""
     space.version += 1
     ordered = sorted(rows)
-    for start in range(0, len(ordered), _SETTLED_AT_ONCE):
-        _settle_some(tables, space, ordered[start : start + _SETTLED_AT_ONCE], decoded or {})
+    for start in range(0, len(ordered), _BATCH_ROWS):
+        _settle_batch(tables, space, ordered[start : start + _BATCH_ROWS], decoded or {})
 
 
-def _settle_some(
+def _settle_batch(
     tables: Tables, space: HeldSpace, rows: list[int], decoded: dict[int, Note]
 ) -> None:
     states = tables.all(
@@ -219,8 +219,8 @@ def renew_index(tables: Tables) -> None:
         for space in tables.spaces.values():
             tables.index.set_insiders(space.id, list_insiders(tables, space))
             rows = tables.column("SELECT row FROM notes WHERE space = ? AND is_held", space.number)
-            for start in range(0, len(rows), _SETTLED_AT_ONCE):
-                _index(tables, space, rows[start : start + _SETTLED_AT_ONCE], {})
+            for start in range(0, len(rows), _BATCH_ROWS):
+                _index(tables, space, rows[start : start + _BATCH_ROWS], {})
         # Notes may have been erased since an earlier attempt failed.
         tables.all("DELETE FROM search_vectors WHERE row NOT IN (SELECT row FROM search_rows)")
         tables.put_setting("terms", terms.VERSION)
@@ -297,14 +297,14 @@ def apply_quotas(tables: Tables, space: HeldSpace) -> None:
             space.number,
             author,
         )
-        if changed := set(counted) ^ set(_list_within(tables, space, author)):
+        if changed := set(counted) ^ set(_list_within_quota(tables, space, author)):
             flip = f"UPDATE notes SET is_over = NOT is_over WHERE row {IN_LIST}"
             tables.all(flip, json.dumps(list(changed)))
             settle(tables, space, changed)
     tables.all("UPDATE logs SET is_changed = 0 WHERE space = ? AND is_changed", space.number)
 
 
-def _list_within(tables: Tables, space: HeldSpace, author: bytes) -> Iterator[int]:
+def _list_within_quota(tables: Tables, space: HeldSpace, author: bytes) -> Iterator[int]:
     """The rows of an account's bodies in log order, until its quota is used up."""
     assert space.roster is not None
     notes_left = space.roster.notes_max
@@ -342,7 +342,7 @@ def settle_entries(tables: Tables, space: HeldSpace, log: int, start: int, end: 
 def adopt_roster(tables: Tables, space: HeldSpace, data: bytes) -> None:
     """Store a new roster, and recompute the notes that it affects. Raises InvalidBytes."""
     with tables.change():
-        space.take_roster(data)
+        space.set_roster(data)
         update = "UPDATE spaces SET roster = ?, revision = ? WHERE number = ?"
         tables.all(update, data, space.revision, space.number)
         changed = []

@@ -39,7 +39,7 @@ from protocols.memory.notes import (
     check_note,
 )
 
-_MEANT_CHARS_MAX = 4_096
+_EMBEDDED_CHARS_MAX = 4_096
 """A question is cut to this length for the embedding model, which reads even less."""
 STEPS_MAX = 3
 
@@ -91,7 +91,7 @@ async def _read_filter(
     )
 
 
-_Wanted = Annotated[finder.Filter, Depends(_read_filter)]
+_NoteFilter = Annotated[finder.Filter, Depends(_read_filter)]
 
 
 class MemoryHandlers(Handlers):
@@ -161,7 +161,7 @@ class MemoryHandlers(Handlers):
     @handles(routes.LIST)
     async def _list(
         self,
-        wanted: _Wanted,
+        wanted: _NoteFilter,
         space: SpaceQuery = PRIVATE,
         key: _Label = None,
         thread: _Label = None,
@@ -204,35 +204,35 @@ class MemoryHandlers(Handlers):
     async def _search(
         self,
         q: Annotated[str, Query(description="Plain words.")],
-        wanted: _Wanted,
+        wanted: _NoteFilter,
         space: SpaceQuery = PRIVATE,
         after: After = None,
         limit: _Count = 10,
     ) -> Response:
         """Search the live notes of a space. Outsiders, such as the writers of a public space, get
         at most a fifth of the places, and those that stay empty."""
-        return await self._find(q, wanted, await self._open(space, after), limit)
+        return await self._run_search(q, wanted, await self._open(space, after), limit)
 
     @handles(routes.SEARCH_LONG)
     async def _search_long(
         self,
         request: Request,
-        wanted: _Wanted,
+        wanted: _NoteFilter,
         space: SpaceQuery = PRIVATE,
         after: After = None,
         limit: _Count = 10,
     ) -> Response:
         """Search like `GET`, with the question in the body. It may be a whole long message."""
         question = parse(await request.body(), schemas.Question).q
-        return await self._find(question, wanted, await self._open(space, after), limit)
+        return await self._run_search(question, wanted, await self._open(space, after), limit)
 
-    async def _find(
+    async def _run_search(
         self, question: str, note_filter: finder.Filter, space: HeldSpace, limit: int
     ) -> Response:
         scores = self._memory.list_scores(space)
         run = self._memory.store.run
         near = await self._node.services[Meaning].find(
-            space, question[:_MEANT_CHARS_MAX], note_filter
+            space, question[:_EMBEDDED_CHARS_MAX], note_filter
         )
         return answer(await run(finder.search, space, question, limit, note_filter, scores, near))
 

@@ -28,7 +28,14 @@ from typing import NamedTuple
 
 from node.features.memory import terms
 from node.features.memory.coverage import Coverage, count_matches
-from node.features.memory.ranking import Candidate, Found, Measure, rank, share_places, take_turns
+from node.features.memory.ranking import (
+    Candidate,
+    Measure,
+    SearchHit,
+    interleave,
+    merge_results,
+    rank,
+)
 
 CANDIDATES_MAX = 100
 """The most candidate notes that a search ranks for all insiders together, and for each outsider. A
@@ -45,7 +52,7 @@ to find them, the notes that contain each word are counted up to `_RARE_MAX`.
 _WEIGHTS = "1, 0.5, 0.25, 0.5"
 """BM25 weights of a note's own terms, the previous note's, the other neighbours', and its
 labels."""
-_REACH = 2
+_NEIGHBOURS = 2
 """A note is also indexed with the words of this many neighbours on each side in its thread."""
 _TOKENIZER = "porter unicode61 remove_diacritics 2 categories ''L* N* Co M*''"
 _MONTHS = "january february march april may june july august september october november december"
@@ -72,7 +79,7 @@ _SCHEMA = (
     "CREATE INDEX IF NOT EXISTS search_unembedded ON search_vectors (id) WHERE vector IS NULL",
 )
 
-Keep = Callable[[list[int]], Collection[int]]
+RowFilter = Callable[[list[int]], Collection[int]]
 """A search's filter: given the rows of matching notes, it returns those that may be shown."""
 
 
@@ -117,11 +124,11 @@ class Index:
 
     def __init__(self, connection: sqlite3.Connection) -> None:
         self._db = connection
-        self._drop_first_form()
+        self._drop_legacy_tables()
         for statement in _SCHEMA:
             connection.execute(statement)
 
-    def _drop_first_form(self) -> None:
+    def _drop_legacy_tables(self) -> None:
         """Drop the index's tables if they have the layout of the first release.
 
         `fold.renew_index` then fills the new tables; the embedding vectors are kept. `search_notes`
@@ -152,8 +159,8 @@ class Index:
         for row, note in new.items():
             by_author[by_row[row].author].setdefault(by_row[row].thread or None, []).append(note)
         for author, threads in by_author.items():
-            number, is_insider = self._enter_author(space, author)
-            self._put_in(space, number, is_insider, threads)
+            number, is_insider = self._register_author(space, author)
+            self._insert_notes(space, number, is_insider, threads)
             numbers = [(note.row,) for notes in threads.values() for note in notes]
             self._db.executemany(f"INSERT INTO search_rows VALUES (?, {number})", numbers)
             self._db.executemany("INSERT OR IGNORE INTO search_vectors (row) VALUES (?)", numbers)
@@ -170,19 +177,19 @@ class Index:
         ):
             by_author[number, is_insider].setdefault(thread, []).append(_Indexed(*rest))
         for (number, is_insider), threads in by_author.items():
-            removed_json = self._take_out(space, number, is_insider, threads)
+            removed_json = self._delete_notes(space, number, is_insider, threads)
             for name in ("search_rows", "search_vectors"):
                 self._db.execute(f"DELETE FROM {name} WHERE row {_IN_LIST}", (removed_json,))
 
     def set_insiders(self, space: bytes, authors: Collection[bytes]) -> None:
         """Set all insiders of a space. An author who becomes or stops being one is indexed anew."""
         for author in authors:
-            self._enter_author(space, author)
+            self._register_author(space, author)
         for number, author, was_insider in self._db.execute(
             "SELECT id, author, is_insider FROM search_authors WHERE space = ?", (space,)
         ).fetchall():
             if (author in authors) != was_insider:
-                self._move(space, number, not was_insider)
+                self._move_author(space, number, not was_insider)
 
     def list_equal(self, digest: bytes) -> list[int]:
         """The rows of the indexed notes, in any space, whose content has this digest."""
@@ -222,9 +229,9 @@ class Index:
         text: str,
         k: int,
         others: Sequence[bytes] = (),
-        keep: Keep | None = None,
+        keep: RowFilter | None = None,
         near: Sequence[tuple[int, float]] = (),
-    ) -> list[Found]:
+    ) -> list[SearchHit]:
         """The best `k` notes for a question.
 
         `others` are the outsiders whose notes may be returned; they take turns in this order.
@@ -248,7 +255,7 @@ class Index:
             groups = [0] if is_insider else outsider_order
             if not notes or not groups:
                 continue
-            words = self._choose_telling(table, keywords)
+            words = self._choose_search_words(table, keywords)
             searched_words += words
             measure = partial(coverage.measure, words)
             for matches in self._match(table, is_insider, notes, words):
@@ -262,17 +269,17 @@ class Index:
             if is_insider:
                 insiders = rankings[0][:k] if rankings else []
             else:
-                outsiders = take_turns(rankings, k)
+                outsiders = interleave(rankings, k)
         overlaps = coverage.measure(
             searched_words, [candidate.row for candidate in (*insiders, *outsiders)]
         )
         coverages = {row: overlap.coverage for row, overlap in overlaps.items()}
-        return share_places(insiders, outsiders, coverages, k)
+        return merge_results(insiders, outsiders, coverages, k)
 
     def _count(self, table: int, expression: str, rows_max: int = SCORED_MAX + 1) -> int:
         return count_matches(self._db, table, expression, rows_max)
 
-    def _choose_telling(self, table: int, words: list[str]) -> list[str]:
+    def _choose_search_words(self, table: int, words: list[str]) -> list[str]:
         """Choose which of a question's words to search for. A question of up to SEARCHED_MAX words
         keeps all. A longer one keeps the rarest of the words that occur in any note.
         """
@@ -288,7 +295,7 @@ class Index:
         similar: dict[int, list[tuple[int, float]]],
         question_words: set[str],
         k: int,
-        keep: Keep | None,
+        keep: RowFilter | None,
         measure: Measure,
     ) -> Iterator[list[Candidate]]:
         """Yield the ranked candidates of each group of authors that has a match. A group is
@@ -296,8 +303,8 @@ class Index:
         """
         count = max(k, CANDIDATES_MAX)
         for group in groups:
-            by_words = self._take_best(matches.get(group, []), count, keep)
-            by_meaning = self._take_best(similar.get(group, []), count, keep)
+            by_words = self._select_best(matches.get(group, []), count, keep)
+            by_meaning = self._select_best(similar.get(group, []), count, keep)
             if by_words or by_meaning:
                 yield rank(by_words, by_meaning, question_words, measure)
 
@@ -347,8 +354,8 @@ class Index:
         )
         return _group((group, row, similarities[row]) for group, row in cursor)
 
-    def _take_best(
-        self, scored: list[tuple[int, float]], count: int, keep: Keep | None
+    def _select_best(
+        self, scored: list[tuple[int, float]], count: int, keep: RowFilter | None
     ) -> list[Candidate]:
         """The best `count` of the rows that `keep` lets through, best first."""
         scored.sort(key=itemgetter(1), reverse=True)
@@ -371,7 +378,7 @@ class Index:
         candidates = (Candidate(row, scores[row], *rest) for row, *rest in cursor)
         return sorted(candidates, key=lambda candidate: (-candidate.score, candidate.row))
 
-    def _enter_author(self, space: bytes, author: bytes) -> tuple[int, bool]:
+    def _register_author(self, space: bytes, author: bytes) -> tuple[int, bool]:
         """The author's number in this space, and whether the author is an insider."""
         self._db.execute(
             "INSERT OR IGNORE INTO search_authors VALUES (NULL, ?, ?, 0)", (space, author)
@@ -401,7 +408,7 @@ class Index:
         )
         return new_table
 
-    def _move(self, space: bytes, author: int, is_insider: bool) -> None:
+    def _move_author(self, space: bytes, author: int, is_insider: bool) -> None:
         self._db.execute(
             "UPDATE search_authors SET is_insider = ? WHERE id = ?", (is_insider, author)
         )
@@ -413,10 +420,10 @@ class Index:
         ):
             threads.setdefault(thread, []).append(_Indexed(*rest))
         if threads:
-            self._take_out(space, author, not is_insider, threads)
-            self._put_in(space, author, is_insider, threads)
+            self._delete_notes(space, author, not is_insider, threads)
+            self._insert_notes(space, author, is_insider, threads)
 
-    def _put_in(self, space: bytes, author: int, is_insider: bool, threads: _Threads) -> None:
+    def _insert_notes(self, space: bytes, author: int, is_insider: bool, threads: _Threads) -> None:
         table = self._open_table(space, is_insider)
         circle = -table if is_insider else author
         self._rewrite(table, circle, threads, is_adding=True)
@@ -425,7 +432,7 @@ class Index:
             ((circle, thread, *note) for thread, notes in threads.items() for note in notes),
         )
 
-    def _take_out(self, space: bytes, author: int, is_insider: bool, threads: _Threads) -> str:
+    def _delete_notes(self, space: bytes, author: int, is_insider: bool, threads: _Threads) -> str:
         """Remove one author's notes from a word table. Returns their rows, as JSON."""
         table = self._open_table(space, is_insider)
         self._rewrite(table, -table if is_insider else author, threads, is_adding=False)
@@ -451,8 +458,8 @@ class Index:
         self._write(table, stale, fresh)
 
     def _read_around(self, circle: int, thread: str, notes: list[_Indexed]) -> set[_Indexed]:
-        """Read the notes within twice `_REACH` of `notes` in their thread: the neighbours, whose
-        entries change, and the neighbours' neighbours, whose words those entries hold. Long
+        """Read the notes within twice `_NEIGHBOURS` of `notes` in their thread: the neighbours,
+        whose entries change, and the neighbours' neighbours, whose words those entries hold. Long
         stretches of the thread between two of `notes` are skipped.
         """
         query = (
@@ -467,15 +474,15 @@ class Index:
             return {_Indexed(*fields) for fields in cursor}
 
         notes = sorted(notes)
-        rows_max = (4 * _REACH + 1) * len(notes)
+        rows_max = (4 * _NEIGHBOURS + 1) * len(notes)
         first = (notes[0].position, notes[0].row)
         last = (notes[-1].position, notes[-1].row)
         between = read(">= (?, ?) AND (position, row) <= (?, ?)", first + last, rows_max)
         if len(between) == rows_max:
             halves = notes[: len(notes) // 2], notes[len(notes) // 2 :]
             return {note for half in halves for note in self._read_around(circle, thread, half)}
-        before = read("< (?, ?) ORDER BY position DESC, row DESC", first, 2 * _REACH)
-        return before | between | read("> (?, ?) ORDER BY position, row", last, 2 * _REACH)
+        before = read("< (?, ?) ORDER BY position DESC, row DESC", first, 2 * _NEIGHBOURS)
+        return before | between | read("> (?, ?) ORDER BY position, row", last, 2 * _NEIGHBOURS)
 
     def _write(self, table: int, stale: list[_Columns], fresh: list[_Columns]) -> None:
         """Delete the stale entries and insert the fresh ones, in row order: FTS5 begins a new

@@ -49,7 +49,7 @@ class Keeper:
         self._me = node.key.public
         self._memory = node.services[Memory]
         self._store = self._memory.store
-        self._turn = trio.Lock()
+        self._lock = trio.Lock()
 
     def list_warnings(self) -> Iterator[str]:
         """Warn of accounts that could add themselves to this node's spaces.
@@ -82,7 +82,7 @@ class Keeper:
         if "/" in request.name:
             detail = f"expected a name without a slash, got {request.name!r}"
             raise Problem("invalid-request", detail, where="name")
-        async with self._turn:
+        async with self._lock:
             if self._find_cell(self._me, request.name) is not None:
                 raise Problem(
                     "name-taken",
@@ -92,13 +92,15 @@ class Keeper:
                     f" or free the name: econode cell delete {SPACES}{request.name}",
                     status=409,
                 )
-            space = await self._hold(self._me, request.name, request.name)
+            space = await self._ensure_local_space(self._me, request.name, request.name)
             quota = (rosters.NOTES_DEFAULT, rosters.BYTES_DEFAULT)
             first_roster = Roster(
                 space.id, bytes(16), False, *quota, 0, (RosterMember(self._me, "editor"),)
             )
             try:
-                await self._record(space, _apply(space.roster or first_roster, request), 0)
+                await self._publish_roster(
+                    space, _apply_settings(space.roster or first_roster, request), 0
+                )
             except Problem as problem:
                 if space.roster is None and problem.status < 500:
                     await self._store.run(Tables.drop_space, space)
@@ -113,8 +115,8 @@ class Keeper:
                 await trio.sleep(_CELL_SECONDS / 20)
         if self._find_cell(keeper, title) is None:
             raise not_found("space", request.address, "ask its keeper for: econode space show NAME")
-        async with self._turn:
-            space = await self._hold(keeper, title, request.name or title)
+        async with self._lock:
+            space = await self._ensure_local_space(keeper, title, request.name or title)
         with trio.move_on_after(request.wait_ms / 1_000):
             await self._wait_current(space)
             await self._memory.wait_caught_up(space)
@@ -122,12 +124,12 @@ class Keeper:
 
     async def abandon(self, space: HeldSpace) -> None:
         _check_shared(space)
-        async with self._turn:
+        async with self._lock:
             await self._store.run(Tables.drop_space, space)
 
     async def change(self, request: schemas.SpaceOrder) -> HeldSpace:
         space = self._memory.find(request.name)
-        await self._revise(space, lambda _, roster: _apply(roster, request))
+        await self._revise_roster(space, lambda _, roster: _apply_settings(roster, request))
         return space
 
     async def set_role(self, space: HeldSpace, account: bytes, role: schemas.Role) -> None:
@@ -140,7 +142,7 @@ class Keeper:
         def revise(tables: Tables, roster: Roster) -> Roster:
             return rosters.set_role(roster, account, role, logs.list_cuts(tables, space, account))
 
-        await self._revise(space, revise)
+        await self._revise_roster(space, revise)
 
     async def set_regard(self, space: HeldSpace, account: bytes, regard: schemas.Regard) -> None:
         if account == self._me or account not in space.members:
@@ -164,7 +166,7 @@ class Keeper:
         state = self._node.main.chain.state
         return state.books.cells.get(keeper, SPACES + title, state.time_ms)
 
-    async def _hold(self, keeper: bytes, title: str, name: str) -> HeldSpace:
+    async def _ensure_local_space(self, keeper: bytes, title: str, name: str) -> HeldSpace:
         id_ = rosters.compute_space_id(self._node.genesis.compute_origin(), keeper, title)
         spaces = self._store.get_tables().spaces
         if id_ in spaces and not spaces[id_].is_private:
@@ -186,9 +188,11 @@ class Keeper:
         while not space.is_current:
             await self._store.news.wait()
 
-    async def _revise(self, space: HeldSpace, revise: Callable[[Tables, Roster], Roster]) -> None:
+    async def _revise_roster(
+        self, space: HeldSpace, revise: Callable[[Tables, Roster], Roster]
+    ) -> None:
         _check_shared(space)
-        async with self._turn:
+        async with self._lock:
             with trio.move_on_after(_CELL_SECONDS):
                 await self._wait_current(space)
             cell = self._find_cell(space.keeper, space.title)
@@ -201,9 +205,9 @@ class Keeper:
                     status=409,
                 )
             if (roster := await self._store.run(revise, former)) != former:
-                await self._record(space, roster, cell.revision)
+                await self._publish_roster(space, roster, cell.revision)
 
-    async def _record(self, space: HeldSpace, roster: Roster, revision: int) -> None:
+    async def _publish_roster(self, space: HeldSpace, roster: Roster, revision: int) -> None:
         place = self._node.main
         require_rules(place, SINCE.cells, "spaces have rosters")
         books = place.chain.state.books
@@ -234,7 +238,7 @@ def _check_shared(space: HeldSpace) -> None:
         raise Problem("invalid-request", detail, remedy="create another: econode space new NAME")
 
 
-def _apply(roster: Roster, request: schemas.SpaceOrder) -> Roster:
+def _apply_settings(roster: Roster, request: schemas.SpaceOrder) -> Roster:
     settings = {"is_public": request.public, "keep_ms": request.keep_ms}
     settings |= {"notes_max": request.notes_max, "bytes_max": request.bytes_max}
     return replace(roster, **{name: value for name, value in settings.items() if value is not None})

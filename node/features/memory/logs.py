@@ -41,17 +41,17 @@ class Log(NamedTuple):
     is_forked: bool
 
 
-_LOG = "SELECT number, id, length, writes, fork IS NOT NULL FROM logs WHERE space = ?"
+_SELECT_LOGS = "SELECT number, id, length, writes, fork IS NOT NULL FROM logs WHERE space = ?"
 
 
 def find_log(tables: Tables, space: HeldSpace, id_: bytes) -> Log | None:
-    rows = tables.all(f"{_LOG} AND id = ?", space.number, id_)
+    rows = tables.all(f"{_SELECT_LOGS} AND id = ?", space.number, id_)
     return Log(*rows[0]) if rows else None
 
 
 def list_cuts(tables: Tables, space: HeldSpace, author: bytes) -> list[Cut]:
     """The length of each of an account's logs on this node."""
-    rows = tables.all(f"{_LOG} AND author = ? ORDER BY id", space.number, author)
+    rows = tables.all(f"{_SELECT_LOGS} AND author = ? ORDER BY id", space.number, author)
     return [Cut(log.id, log.length) for log in map(Log._make, rows)]
 
 
@@ -121,7 +121,7 @@ def list_lacking(
                 yield from proof
 
 
-def take_entry(tables: Tables, space: HeldSpace, signed: Signed) -> bool:
+def accept_entry(tables: Tables, space: HeldSpace, signed: Signed) -> bool:
     """Store an entry if the roster allows it and it continues its log. A different entry for a
     known position is a fork, and ends the log before that position.
 
@@ -259,7 +259,7 @@ def open_own_log(tables: Tables, space: HeldSpace, now_ms: int) -> Log:
 def write_items(tables: Tables, space: HeldSpace, log: Log, items: Sequence[Item]) -> Log:
     """Sign and store items in the log from `open_own_log`. Returns the updated log."""
     assert space.nonce is not None
-    for batch in _cut(items):
+    for batch in _split_into_batches(items):
         previous = _get_digest(tables, log, log.length - 1)
         entry = SpaceEntry(space.nonce, log.length, previous, tuple(batch))
         _append(tables, space, log, entries.sign_entry(tables.key, space.id, entry))
@@ -267,7 +267,7 @@ def write_items(tables: Tables, space: HeldSpace, log: Log, items: Sequence[Item
     return log
 
 
-def _cut(items: Sequence[Item]) -> Iterator[list[Item]]:
+def _split_into_batches(items: Sequence[Item]) -> Iterator[list[Item]]:
     batch: list[Item] = []
     ids = 0
     for item in items:

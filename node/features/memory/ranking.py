@@ -13,10 +13,10 @@ from math import inf
 from typing import NamedTuple
 
 _THREAD_WEIGHT = _SPEAKER_WEIGHT = _MEANING_WEIGHT = 0.5
-_PLACES_FOR_ONE_OUTSIDER = 5
+_SLOTS_PER_OUTSIDER = 5
 _JUDGED_MATCHES = 10
-_KEPT_MATCHES = 3
-_KEPT_WEIGHT = 0.9 * _MEANING_WEIGHT
+_PROTECTED_MATCHES = 3
+_PROTECTED_WEIGHT = 0.9 * _MEANING_WEIGHT
 """The best few matches by words stay close behind the nearest note by meaning: the model may not
 know their word or their language, or may not have embedded them yet."""
 
@@ -46,7 +46,7 @@ class Candidate(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class SearchHit:
     """A result of a search. Scores never increase along a list of results."""
 
     row: int
@@ -72,19 +72,19 @@ def rank(
         high = by_meaning[0].score
         nearness = (candidate.score - low) / (high - low) if high > low else 1.0
         scores[candidate.row] = scores.get(candidate.row, 0.0) + _MEANING_WEIGHT * nearness
-    for candidate in by_words[:_KEPT_MATCHES]:
+    for candidate in by_words[:_PROTECTED_MATCHES]:
         scores[candidate.row] = max(
-            scores[candidate.row], _KEPT_WEIGHT * candidate.score / by_words[0].score
+            scores[candidate.row], _PROTECTED_WEIGHT * candidate.score / by_words[0].score
         )
     notes = {candidate.row: candidate for candidate in chain(by_words, by_meaning)}.values()
     best_by_thread: dict[object, float] = {}
     for candidate in notes:
-        best_by_thread[_name_thread(candidate)] = max(
-            best_by_thread.get(_name_thread(candidate), 0.0), scores[candidate.row]
+        best_by_thread[_thread_key(candidate)] = max(
+            best_by_thread.get(_thread_key(candidate), 0.0), scores[candidate.row]
         )
     ranked = []
     for candidate in notes:
-        score = scores[candidate.row] + _THREAD_WEIGHT * best_by_thread[_name_thread(candidate)]
+        score = scores[candidate.row] + _THREAD_WEIGHT * best_by_thread[_thread_key(candidate)]
         if candidate.speaker and words.issuperset(candidate.speaker.split()):
             score *= 1 + _SPEAKER_WEIGHT
         ranked.append(candidate._replace(score=score))
@@ -103,7 +103,7 @@ def _weigh_words(by_words: Sequence[Candidate], measure: Measure) -> float:
     return max(overlap.coverage for overlap in overlaps) ** 2
 
 
-def take_turns(outsiders: Iterable[Sequence[Candidate]], k: int) -> list[Candidate]:
+def interleave(outsiders: Iterable[Sequence[Candidate]], k: int) -> list[Candidate]:
     """Take at most `k` notes from the outsiders in turn, each one's best first, so that an author
     with many notes cannot crowd out the others."""
     return [
@@ -111,12 +111,12 @@ def take_turns(outsiders: Iterable[Sequence[Candidate]], k: int) -> list[Candida
     ][:k]
 
 
-def share_places(
+def merge_results(
     insiders: Sequence[Candidate],
     outsiders: Sequence[Candidate],
     coverages: Mapping[int, float],
     k: int,
-) -> list[Found]:
+) -> list[SearchHit]:
     """Merge the two lists into at most `k` results. Outsiders get at most a fifth of the slots,
     plus any that insiders leave empty.
 
@@ -124,7 +124,7 @@ def share_places(
     insiders' notes as match the question at least as well, according to `coverages`, which gives by
     row the weighted share of the question's words in a note.
     """
-    outsider_slots = 0 if k == 1 else -(-k // _PLACES_FOR_ONE_OUTSIDER)
+    outsider_slots = 0 if k == 1 else -(-k // _SLOTS_PER_OUTSIDER)
     # Sorted by slot, then outsiders (0) before the insider (1), then the best coverage first.
     placed = [((slot, 1, 0.0), candidate) for slot, candidate in enumerate(insiders)]
     for candidate in outsiders[: max(outsider_slots, k - len(insiders))]:
@@ -134,11 +134,11 @@ def share_places(
     score = inf
     for (slot, _, _), note in sorted(placed, key=lambda pair: pair[0])[:k]:
         score = min(score, insiders[slot].score if slot < len(insiders) else note.score)
-        results.append(Found(note.row, score, coverages.get(note.row, 0.0)))
+        results.append(SearchHit(note.row, score, coverages.get(note.row, 0.0)))
     return results
 
 
-def _name_thread(note: Candidate) -> object:
+def _thread_key(note: Candidate) -> object:
     """The key by which notes of one thread are grouped for the thread's bonus. An outsider's notes
     are grouped apart, so that it gains no bonus by writing into another author's thread.
     """

@@ -71,7 +71,7 @@ class Memory:
         self.store = Store(node.home.path / FILE)
         self.sources = Sources(node)
         self._streams = node.transport.open_side(
-            FEATURE, MESSAGE_BYTES_MAX, self._take, lambda _: None
+            FEATURE, MESSAGE_BYTES_MAX, self._handle_frame, lambda _: None
         )
         self._exchange: Exchange | None = None
         self._is_indexed = False
@@ -130,7 +130,9 @@ class Memory:
         tables = self.store.tables
         spaces = tables.spaces.values() if tables else ()
         return [
-            space for space in spaces if asker is None or _identify(space) in asker.grant.spaces
+            space
+            for space in spaces
+            if asker is None or _name_for_tokens(space) in asker.grant.spaces
         ]
 
     def find(self, name: str) -> HeldSpace:
@@ -138,7 +140,7 @@ class Memory:
         self.store.get_tables()
         for space in self.list_spaces():
             if name == space.name or ("/" in name and name == render_address(space)):
-                self._read_cell(space)
+                self._refresh_roster_digest(space)
                 return space
         if (asker := ASKER.get()) is not None and name not in asker.grant.spaces:
             raise Problem(
@@ -180,7 +182,7 @@ class Memory:
         result = await self.store.run(work, space, *arguments, now_ms=read_clock_ms(), **keywords)
         if not space.is_private:
             await self.tick()
-        holders = await self._wait_held(space, result.log, copies, wait_ms)
+        holders = await self._wait_replicated(space, result.log, copies, wait_ms)
         return NotesWritten(tuple(id_.hex() for id_ in result.ids), holders)
 
     async def wait_copies(self, space: HeldSpace, written: str, copies: int, wait_ms: int) -> int:
@@ -189,16 +191,20 @@ class Memory:
         log = await self.store.run(_find_log_of, space, bytes.fromhex(written)) if copies else None
         if log is None:
             return 0
-        return await self._wait_held(space, log, copies, wait_ms)
+        return await self._wait_replicated(space, log, copies, wait_ms)
 
-    async def _wait_held(self, space: HeldSpace, log: logs.Log, copies: int, wait_ms: int) -> int:
+    async def _wait_replicated(
+        self, space: HeldSpace, log: logs.Log, copies: int, wait_ms: int
+    ) -> int:
         holders = 0
         with trio.move_on_after(wait_ms / 1_000):
             pause = _ASK_COPIES_SECONDS
             while holders < copies:
                 await trio.sleep(pause)
                 pause = min(pause * 1.5, TICK_SECONDS)
-                holders, requests = await self._talk([space], Exchange.count_copies, space, log)
+                holders, requests = await self._call_exchange(
+                    [space], Exchange.count_copies, space, log
+                )
                 self._send(requests)
         return holders
 
@@ -229,7 +235,7 @@ class Memory:
             if space.get_role(peer) in WRITING_ROLES and peer != self._me
         ]
         while space.may_read(self._me) and any(map(self.is_connected, writers)):
-            if await self._talk([space], Exchange.is_in_touch, space):
+            if await self._call_exchange([space], Exchange.has_caught_up, space):
                 return
             await trio.sleep(_CAUGHT_UP_SECONDS)
 
@@ -269,18 +275,20 @@ class Memory:
         """Read the current roster digests from the keepers' cells, and announce changes to
         peers."""
         spaces = self.store.get_tables().spaces.values()
-        self._send(await self._talk(spaces, Exchange.tick, trio.current_time()))
+        self._send(await self._call_exchange(spaces, Exchange.tick, trio.current_time()))
 
-    async def _take(self, peer: bytes, frame: bytes) -> int:
+    async def _handle_frame(self, peer: bytes, frame: bytes) -> int:
         message = decode_space_message(frame)
         space = self.store.tables and self.store.tables.spaces.get(message.space)
-        if self._exchange is not None and space and self._has_room(peer):
+        if self._exchange is not None and space and self._can_queue_for(peer):
             with suppress(Problem):  # an alarm reports it
                 arguments = (peer, message, trio.current_time())
-                self._send(await self._talk([space], Exchange.handle, *arguments, asker=peer))
+                self._send(
+                    await self._call_exchange([space], Exchange.handle, *arguments, asker=peer)
+                )
         return _WINDOW_BYTES
 
-    async def _talk(
+    async def _call_exchange(
         self,
         spaces: Iterable[HeldSpace],
         method: Callable[..., Any],
@@ -294,20 +302,20 @@ class Memory:
         peers = {asker} if asker else set()
         assert exchange is not None
         for space in spaces:
-            self._read_cell(space)
+            self._refresh_roster_digest(space)
             peers.update(space.members, [space.keeper], exchange.list_followers(space))
         reachable = {peer for peer in peers if peer != self._me and self._streams.can_reach(peer)}
         return await self.store.run(lambda _: method(exchange, *arguments, reachable))
 
     def _send(self, outgoing: Outgoing) -> None:
         for peer, message in outgoing:
-            if self._has_room(peer):
+            if self._can_queue_for(peer):
                 self._streams.send(peer, schema.encode(message))
 
-    def _has_room(self, peer: bytes) -> bool:
+    def _can_queue_for(self, peer: bytes) -> bool:
         return self._streams.count_waiting_bytes(peer) < WAITING_BYTES_MAX
 
-    def _read_cell(self, space: HeldSpace) -> None:
+    def _refresh_roster_digest(self, space: HeldSpace) -> None:
         state = self._node.main.chain.state
         cell = state.books.cells.get(space.keeper, SPACES + space.title, state.time_ms)
         if cell is not None and len(cell.value) == 32:
@@ -340,8 +348,8 @@ class Memory:
                     await self._renew_index()
             for space in self.list_spaces():
                 with suppress(Problem):  # an alarm reports it
-                    applies_default_expiry = is_default_expiry_due and await self._talk(
-                        [space], Exchange.is_in_touch, space
+                    applies_default_expiry = is_default_expiry_due and await self._call_exchange(
+                        [space], Exchange.has_caught_up, space
                     )
                     await self.store.run(
                         writer.expire, space, read_clock_ms(), applies_default_expiry
@@ -377,10 +385,10 @@ def render_address(space: HeldSpace) -> str:
 
 
 def make_lookup(node: NodeContext) -> SpaceLookup:
-    return SpaceLookup(lambda name: _identify(node.services[Memory].find(name)))
+    return SpaceLookup(lambda name: _name_for_tokens(node.services[Memory].find(name)))
 
 
-def _identify(space: HeldSpace) -> str:
+def _name_for_tokens(space: HeldSpace) -> str:
     """The name by which API tokens refer to a space: its address. The space's name on this node
     would be unsafe, because the owner can later give that name to another space.
     """

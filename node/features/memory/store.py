@@ -24,7 +24,7 @@ class Store:
 
     def __init__(self, path: Path) -> None:
         self._path = path
-        self._turn = trio.CapacityLimiter(1)
+        self._limiter = trio.CapacityLimiter(1)
         self.tables: Tables | None = None
         self.trouble: Problem | None = None
         self.news = trio.Event()
@@ -63,7 +63,7 @@ class Store:
             return result
 
         try:
-            result = await trio.to_thread.run_sync(call, limiter=self._turn)
+            result = await trio.to_thread.run_sync(call, limiter=self._limiter)
         except sqlite3.DatabaseError as error:
             self.trouble = self._explain(error)
             raise self.trouble from error

@@ -166,7 +166,7 @@ class HeldSpace:
         self.touched += rows
         self.changes += len(rows)
 
-    def take_roster(self, data: bytes) -> None:
+    def set_roster(self, data: bytes) -> None:
         self.roster = decode_roster(data)
         self.members = {member.account: member for member in self.roster.members}
         self.digest = hashlib.sha256(data).digest()
@@ -192,13 +192,13 @@ class Tables:
             """The spaces by id. The dict is replaced, never changed, so another thread can read it.
             """
             self._read_spaces()
-            self._notice_copy(path)
+            self._detect_copied_file(path)
         except BaseException:  # nobody else could close the connection
             self.db.close()
             raise
         weakref.finalize(self, self.db.close)  # close it no earlier: services may be restarted
 
-    def _notice_copy(self, path: Path) -> None:
+    def _detect_copied_file(self, path: Path) -> None:
         """Detect by its inode that the file was restored or copied. Such a file may lack entries of
         logs that this node wrote, so `is_own` is cleared on all logs, and none is continued.
         """
@@ -216,7 +216,7 @@ class Tables:
                 space.members = {}
                 space.digest = b""
             else:
-                space.take_roster(roster)
+                space.set_roster(roster)
             regards = "SELECT account, regard FROM regards WHERE space = ?"
             space.regards = dict(self.all(regards, space.number))
             spaces[space.id] = space

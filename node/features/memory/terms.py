@@ -15,12 +15,12 @@ _NAME = re.compile(
     r"(?<![A-Za-z0-9])[A-Za-z0-9]++(?:(?:[._/@-]|::?)[A-Za-z0-9]++)*+(?:\+\+|#(?![A-Za-z0-9]))?"
 )
 """Matches a word, or words that punctuation joins into a name, an address or a path."""
-_HUMP = re.compile("(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z]{2})")
+_CAMEL_BOUNDARY = re.compile("(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z]{2})")
 _HASH = re.compile("(?=[a-f]*[0-9])[0-9a-f]{8,64}")
-_SIGNS = str.maketrans(dict.fromkeys("._/@-:", "0q") | {"+": "0p", "#": "0s"})
+_PUNCTUATION_CODES = str.maketrans(dict.fromkeys("._/@-:", "0q") | {"+": "0p", "#": "0s"})
 """Encodes punctuation as letters and digits, because FTS5 would split a term there."""
-_SIGNED = re.compile("0[qps]")
-_COMMON = frozenset(
+_ENCODED_PUNCTUATION = re.compile("0[qps]")
+_STOP_WORDS = frozenset(
     "a an the and or but if of to in on at by for with from as is are was were be been being am do "  # noqa: SIM905
     "does did done have has had having what which who whom whose when where why how this that "
     "these those it its i me my you your he him his she her we us our they them their s t would "
@@ -59,11 +59,11 @@ def _split_name(name: str) -> Iterator[str]:
     words in `getUserById`, and the short form of a commit's hash."""
     for whole in dict.fromkeys([name, *re.split("[/@:]+", name)]):
         if not whole.isalnum():
-            yield whole.lower().translate(_SIGNS)
+            yield whole.lower().translate(_PUNCTUATION_CODES)
     for word in re.split("[^A-Za-z0-9]+", name):
         if _HASH.fullmatch(word.lower()):
             yield word[:_HASH_CHARS].lower()
-        elif len(camel_parts := _HUMP.split(word)) > 1:
+        elif len(camel_parts := _CAMEL_BOUNDARY.split(word)) > 1:
             yield from map(str.lower, camel_parts)
 
 
@@ -76,19 +76,19 @@ def split_words(text: str) -> list[str]:
     text = _ACCENT.sub("", unicodedata.normalize("NFKD", text).casefold()).translate(_PLAIN)
     text = _EMOJI.sub(_name_emoji, unicodedata.normalize("NFC", text))
     for pattern, sizes in _UNSPACED:
-        text = _cut_runs(text, pattern, sizes)
-    return _NO_LETTER.sub(_keep_mark, text).split()
+        text = _split_into_ngrams(text, pattern, sizes)
+    return _NO_LETTER.sub(_blank_unless_vowel_sign, text).split()
 
 
 def choose_words(question: str) -> list[str]:
     """The words of a question that are worth a search. An identifier with punctuation is listed
     three times, so that it outweighs its parts; any other word is listed once."""
     words = list(dict.fromkeys(split(question)))
-    keywords = [word for word in words if word not in _COMMON] or words
+    keywords = [word for word in words if word not in _STOP_WORDS] or words
     half = WORDS_MAX // 2
     if len(keywords) > WORDS_MAX:
         keywords = keywords[:half] + keywords[-half:]
-    return keywords + [word for word in keywords if _SIGNED.search(word)] * 2
+    return keywords + [word for word in keywords if _ENCODED_PUNCTUATION.search(word)] * 2
 
 
 def match_any(words: list[str]) -> str:
@@ -100,14 +100,14 @@ def _name_emoji(match: re.Match[str]) -> str:
     return f" {''.join(f'0u{ord(character)}' for character in match[0])} "
 
 
-def _keep_mark(match: re.Match[str]) -> str:
+def _blank_unless_vowel_sign(match: re.Match[str]) -> str:
     """Replace a character that is no letter by a space, but keep a vowel sign: it is part of its
     word, although `re` does not count it as a letter.
     """
     return match[0] if unicodedata.category(match[0])[0] == "M" else " "
 
 
-def _cut_runs(text: str, pattern: re.Pattern[str], sizes: tuple[int, ...]) -> str:
+def _split_into_ngrams(text: str, pattern: re.Pattern[str], sizes: tuple[int, ...]) -> str:
     def cut(match: re.Match[str]) -> str:
         run = match[0]
         pieces = (

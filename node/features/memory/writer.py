@@ -69,13 +69,15 @@ def add(
         if not items:
             return Written(ids, log)
         log = logs.write_items(tables, space, log, items)
-        _check_room(tables, space, items)
+        _check_quotas(tables, space, items)
         select = "SELECT row FROM notes WHERE space = ? AND id = ?"
         arrived = [
-            fold.Arrived(tables.one(select, space.number, id_), data, draft.body, draft.citation)
+            fold.ReceivedBody(
+                tables.one(select, space.number, id_), data, draft.body, draft.citation
+            )
             for id_, (data, draft) in bodies.items()
         ]
-        fold.keep_bodies(tables, space, arrived)
+        fold.store_bodies(tables, space, arrived)
         if request:
             tables.all("INSERT INTO requests VALUES (?, ?)", request, b"".join(ids))
             tables.all(
@@ -94,7 +96,7 @@ def _prepare(
     bodies: dict[bytes, tuple[bytes, Draft]] = {}
     origins_by_key: dict[str, dict[bytes, bytes]] = {}
     ids = list[bytes]()
-    duplicates = _Repeats(tables, space, log, now_ms)
+    duplicates = _DuplicateFinder(tables, space, log, now_ms)
     for body, replaced_ids, citation in drafts:
         origins: dict[bytes, bytes] = {}
         if isinstance(body, Note):
@@ -103,14 +105,14 @@ def _prepare(
                 ids.append(earlier)
                 continue
             rows = [finder.find_row(tables, space, prefix) for prefix in replaced_ids]
-            _check_own(tables, space, rows, "replace")
+            _check_editable(tables, space, rows, "replace")
             if rows and body.key is None:
                 body = replace(body, key=_inherit_key(tables, rows))
             if rows and body.thread is None:
-                body = replace(body, thread=_inherit_page(tables, rows[0]))
+                body = replace(body, thread=_inherit_file_thread(tables, rows[0]))
             if body.key is not None and body.key not in origins_by_key:
                 _check_key(tables, space, body.key, "replace", now_ms)
-                rows += _keep_own(tables, space, finder.list_live(tables, space, body.key))
+                rows += _filter_editable(tables, space, finder.list_live(tables, space, body.key))
             select = f"SELECT id, coalesce(origin, id) FROM notes WHERE row {IN_LIST} LIMIT ?"
             if rows:
                 origins = dict(tables.all(select, json.dumps(rows), REPLACED_MAX))
@@ -133,7 +135,7 @@ def _prepare(
     return items, bodies, ids
 
 
-class _Repeats:
+class _DuplicateFinder:
     """Detects duplicates: finds the live note in this node's log that a new note would repeat."""
 
     def __init__(self, tables: Tables, space: HeldSpace, log: logs.Log, now_ms: int) -> None:
@@ -192,7 +194,7 @@ def _inherit_key(tables: Tables, rows: list[int]) -> str | None:
     return keys[0] if keys else None
 
 
-def _inherit_page(tables: Tables, row: int) -> str | None:
+def _inherit_file_thread(tables: Tables, row: int) -> str | None:
     """The thread of the note in `row` if that was imported from a file; else None.
 
     The thread stands for the file, so a correction inherits it, and is found and exported with the
@@ -206,17 +208,17 @@ def _inherit_page(tables: Tables, row: int) -> str | None:
 def forget(tables: Tables, space: HeldSpace, choice: NoteChoice, now_ms: int) -> Written:
     """Forget notes, and those earlier versions that this account may forget. Raises Problem."""
     rows = [finder.find_row(tables, space, prefix, "1") for prefix in choice.ids]
-    _check_own(tables, space, rows, "forget")
+    _check_editable(tables, space, rows, "forget")
     for key in choice.keys:
         _check_key(tables, space, key, "forget", now_ms)
-        own = _keep_own(tables, space, finder.list_held(tables, space, key))
+        own = _filter_editable(tables, space, finder.list_all_versions(tables, space, key))
         if not own:
-            _check_own(tables, space, finder.list_live(tables, space, key), "forget")
+            _check_editable(tables, space, finder.list_live(tables, space, key), "forget")
         rows += own
     earlier = finder.list_earlier(tables, rows)
     if choice.history:
         earlier += _list_history(tables, space)
-    return _mark(tables, space, _keep_own(tables, space, earlier), Forget, now_ms)
+    return _mark(tables, space, _filter_editable(tables, space, earlier), Forget, now_ms)
 
 
 def _list_history(tables: Tables, space: HeldSpace) -> list[int]:
@@ -244,10 +246,10 @@ def forget_document(tables: Tables, space: HeldSpace, document: str, now_ms: int
     is_counted_by_row = dict(tables.all(select, space.number, document))
     if not is_counted_by_row:
         raise not_found("document", document)
-    _check_own(
+    _check_editable(
         tables, space, [row for row in is_counted_by_row if is_counted_by_row[row]], "forget"
     )
-    return _mark(tables, space, _keep_own(tables, space, is_counted_by_row), Forget, now_ms)
+    return _mark(tables, space, _filter_editable(tables, space, is_counted_by_row), Forget, now_ms)
 
 
 def mark_useful(tables: Tables, space: HeldSpace, choice: NoteChoice, now_ms: int) -> Written:
@@ -322,7 +324,7 @@ def _open(tables: Tables, space: HeldSpace, now_ms: int) -> logs.Log:
     return logs.open_own_log(tables, space, now_ms)
 
 
-def _keep_own(tables: Tables, space: HeldSpace, rows: Iterable[int]) -> list[int]:
+def _filter_editable(tables: Tables, space: HeldSpace, rows: Iterable[int]) -> list[int]:
     """Filter `rows` to the notes that this account may replace or forget: all for an editor, and
     otherwise only its own.
     """
@@ -334,8 +336,8 @@ def _keep_own(tables: Tables, space: HeldSpace, rows: Iterable[int]) -> list[int
     return tables.column(select, json.dumps(chosen), me)
 
 
-def _check_own(tables: Tables, space: HeldSpace, rows: list[int], verb: str) -> None:
-    if set(rows) != set(_keep_own(tables, space, rows)):
+def _check_editable(tables: Tables, space: HeldSpace, rows: list[int], verb: str) -> None:
+    if set(rows) != set(_filter_editable(tables, space, rows)):
         raise Problem(
             "not-an-editor",
             f"only an editor of {space.name} may {verb} what another account wrote",
@@ -370,7 +372,7 @@ def _check_key(tables: Tables, space: HeldSpace, key: str, verb: str, now_ms: in
         )
 
 
-def _check_room(tables: Tables, space: HeldSpace, written: Sequence[Item]) -> None:
+def _check_quotas(tables: Tables, space: HeldSpace, written: Sequence[Item]) -> None:
     assert space.roster is not None
     notes, size = fold.count_used(tables, space, tables.key.public)
     if notes > space.roster.notes_max or size > space.roster.bytes_max:
@@ -378,7 +380,7 @@ def _check_room(tables: Tables, space: HeldSpace, written: Sequence[Item]) -> No
             "quota-reached",
             f"an account may keep {space.roster.notes_max} notes and {space.roster.bytes_max} bytes"
             f" in {space.name}; this write would make it {notes} and {size}"
-            + _blame(tables, space, written),
+            + _describe_history_usage(tables, space, written),
             remedy="forget notes, or have the keeper raise the quota: econode space set",
             status=409,
         )
@@ -386,13 +388,13 @@ def _check_room(tables: Tables, space: HeldSpace, written: Sequence[Item]) -> No
         raise Problem(
             "memory-full",
             f"the spaces here may take {tables.bytes_max} bytes, and take {tables.count_bytes()}"
-            + _blame(tables, space, written),
+            + _describe_history_usage(tables, space, written),
             remedy="forget notes, leave a space, or raise [storage] memory_bytes_max",
             status=409,
         )
 
 
-def _blame(tables: Tables, space: HeldSpace, written: Sequence[Item]) -> str:
+def _describe_history_usage(tables: Tables, space: HeldSpace, written: Sequence[Item]) -> str:
     """A sentence to add to a quota error: it says how many of this node's notes are replaced
     versions, which use quota although listings hide them. Empty if there are none. Notes that only
     the refused write would have replaced are not counted.

@@ -22,7 +22,7 @@ _FINISHED = re.compile(rb'"finish_reason":\s*"')
 _FIELDS = msgspec.json.Decoder(dict[str, msgspec.Raw])
 
 
-class Form(Protocol):
+class ResponseFormat(Protocol):
     """Formats one response for one API. The lines that it takes are the seller's JSON lines,
     already checked and counted by the call's meter."""
 
@@ -79,31 +79,35 @@ class Events:
 
     def __init__(self, wants_usage: bool) -> None:
         self._wants_usage = wants_usage
-        self._held = self._last = b""
+        self._withheld_event = self._last_event = b""
 
     def take(self, lines: list[bytes]) -> bytes:
         if not lines:
             return b""
-        ready = [self._held, *lines] if self._held else lines
-        self._last = ready[-1]
-        self._held = self._last if _FINISHED.search(self._last) else b""
-        return b"".join(map(frame, ready[:-1] if self._held else ready))
+        ready = [self._withheld_event, *lines] if self._withheld_event else lines
+        self._last_event = ready[-1]
+        self._withheld_event = self._last_event if _FINISHED.search(self._last_event) else b""
+        return b"".join(map(frame, ready[:-1] if self._withheld_event else ready))
 
     def keep_alive(self) -> bytes:
         return _COMMENT
 
     def end(self, receipt: Receipt) -> bytes:
         if self._wants_usage:
-            return self._release() + frame(_add_usage(self._last, receipt, choices=[])) + DONE
-        if self._held:
-            return frame(_add_usage(self._held, receipt)) + DONE
+            return (
+                self._frame_withheld()
+                + frame(_add_usage(self._last_event, receipt, choices=[]))
+                + DONE
+            )
+        if self._withheld_event:
+            return frame(_add_usage(self._withheld_event, receipt)) + DONE
         return DONE
 
     def fail(self, status: int, error: Json) -> bytes:
-        return self._release() + frame(msgspec.json.encode({"error": error}))
+        return self._frame_withheld() + frame(msgspec.json.encode({"error": error}))
 
     def make_whole(self, receipt: Receipt) -> bytes:
         return _add_usage(receipt.pieces[0], receipt)
 
-    def _release(self) -> bytes:
-        return frame(self._held) if self._held else b""
+    def _frame_withheld(self) -> bytes:
+        return frame(self._withheld_event) if self._withheld_event else b""

@@ -36,17 +36,17 @@ class Chat:
         if role == "system" and self._messages and self._messages[-1]["role"] != "system":
             role = "user"
         if content or role != "system":
-            self._continue(role)["content"] += content
+            self._current_message(role)["content"] += content
 
     def add_reasoning(self, text: str) -> None:
         """Add the assistant's earlier reasoning, which models need between their tool calls."""
         if text:
-            self._continue("assistant").setdefault("reasoning_content", []).append(text)
+            self._current_message("assistant").setdefault("reasoning_content", []).append(text)
 
     def add_call(self, call_id: str, name: str, arguments: str) -> None:
         function = {"name": name, "arguments": arguments or "{}"}
         call = {"id": call_id, "type": "function", "function": function}
-        self._continue("assistant").setdefault("tool_calls", []).append(call)
+        self._current_message("assistant").setdefault("tool_calls", []).append(call)
 
     def add_result(self, call_id: str, content: list[Json]) -> None:
         texts = [part for part in content if part["type"] == "text"]
@@ -62,7 +62,7 @@ class Chat:
                 message["reasoning_content"] = "\n".join(message["reasoning_content"])
         return self._messages
 
-    def _continue(self, role: str) -> Json:
+    def _current_message(self, role: str) -> Json:
         self._add_media()
         if not self._messages or self._messages[-1]["role"] != role:
             self._messages.append({"role": role, "content": []})

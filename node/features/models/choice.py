@@ -13,7 +13,7 @@ from protocols.calls import routing
 from protocols.calls.messages import WATCH_MS
 from protocols.calls.metering import TokenMeter
 from protocols.calls.model_routing import Candidate, Demand, choose_server, list_unpaused, read_load
-from protocols.calls.routing import Record
+from protocols.calls.routing import SellerRecord
 
 
 class OwnServerChosen(Exception):
@@ -49,7 +49,7 @@ class Choice:
         self._needs_slot = meter.path != "tokenize"
         self._began_ms = read_trio_ms()
         self._queue: list[Choice] = []
-        self._awaited: bytes | None = None
+        self._awaited_seller: bytes | None = None
 
     @contextmanager
     def join_queue(self, queue: "list[Choice]") -> Iterator[None]:
@@ -71,10 +71,10 @@ class Choice:
         )
 
     def choose(
-        self, priced: Sequence[tuple[Record, int]], now_ms: int, previous_seller: bytes | None
-    ) -> Record | None:
+        self, priced: Sequence[tuple[SellerRecord, int]], now_ms: int, previous_seller: bytes | None
+    ) -> SellerRecord | None:
         """See `Order.choose`. Raises OwnServerChosen."""
-        self._awaited = None
+        self._awaited_seller = None
         if not self._needs_slot:
             return routing.choose(priced, now_ms)
         if not priced:
@@ -98,7 +98,7 @@ class Choice:
         demand = Demand(self._inputs, self._outputs, now_ms - self._began_ms, previous_seller)
         older = takewhile(lambda choice: choice is not self, self._queue)
         waiting_by_seller = Counter(
-            choice._awaited for choice in older if choice._model == self._model
+            choice._awaited_seller for choice in older if choice._model == self._model
         )
         suited = [
             replace(candidate, earlier=waiting_by_seller[candidate.record.seller])
@@ -107,7 +107,7 @@ class Choice:
         record, is_due = choose_server(suited, demand, now_ms)
         if not is_due:
             # With one server there is nothing to choose.
-            self._awaited = record.seller if len(suited) > 1 else None
+            self._awaited_seller = record.seller if len(suited) > 1 else None
             return None
         if record.seller == self._me:
             raise OwnServerChosen
@@ -117,5 +117,5 @@ class Choice:
         if self.own is None:
             return None
         calls = self.own.slots.count_calls(self._me)
-        record = Record(self._me, window=calls + 1, under_way=calls)
+        record = SellerRecord(self._me, window=calls + 1, under_way=calls)
         return Candidate(record, self.own.describe_load(self._me), None)

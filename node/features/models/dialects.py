@@ -17,7 +17,7 @@ _NO_ROUTE = (404, 405, 501)
 _OK = 200
 
 
-class _Ranking(msgspec.Struct, frozen=True):
+class _RerankRequest(msgspec.Struct, frozen=True):
     query: Any
     documents: list[Any]
     top_n: Annotated[int, msgspec.Meta(ge=0)] | None = None
@@ -42,7 +42,7 @@ class _Vectors(msgspec.Struct, frozen=True):
 async def rank(request: Json, post: Post, explain: Explain) -> bytes:
     """The answer to a rerank request, in the form of Jina's and Cohere's API. Raises CallFailed."""
     try:
-        rerank = msgspec.convert(request, _Ranking)
+        rerank = msgspec.convert(request, _RerankRequest)
     except msgspec.ValidationError as error:
         raise CallFailed("rejected", f"the request's body is invalid: {error}") from None
     status, body = await post("rerank", request)
@@ -58,7 +58,9 @@ async def rank(request: Json, post: Post, explain: Explain) -> bytes:
     return body
 
 
-async def _rank_by_vectors(rerank: _Ranking, model: str, post: Post, refusal: CallFailed) -> bytes:
+async def _rank_by_vectors(
+    rerank: _RerankRequest, model: str, post: Post, refusal: CallFailed
+) -> bytes:
     """Rank by the cosine of embeddings, for a server without a reranker, such as Ollama."""
     texts = [
         item.get("text") if isinstance(item, dict) else item
@@ -83,7 +85,7 @@ def _cosine(one: list[float], other: list[float]) -> float:
     return 0.0
 
 
-def _list_results(rerank: _Ranking, scores: list[_Scored], extra_fields: Json) -> bytes:
+def _list_results(rerank: _RerankRequest, scores: list[_Scored], extra_fields: Json) -> bytes:
     results = []
     for scored in sorted(scores, key=lambda item: -item.score)[: rerank.top_n or None]:
         result: Json = {"index": scored.index, "relevance_score": scored.score}

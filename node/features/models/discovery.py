@@ -40,7 +40,7 @@ class _List(msgspec.Struct, frozen=True):
     data: list[Any] | None
 
 
-class Stock(NamedTuple):
+class Inventory(NamedTuple):
     """A server's models to offer, the reasons why others are left out, and the number of calls that
     it can run at once."""
 
@@ -49,7 +49,7 @@ class Stock(NamedTuple):
     jobs: int
 
 
-def make_offer(table: ModelServer, key: str, stock: Stock) -> ModelOfferRequest:
+def make_offer(table: ModelServer, key: str, stock: Inventory) -> ModelOfferRequest:
     """Build the offer of a server's models, with the prices and limits of its settings `table`."""
     prices = (table.price_in, table.price_out)
     jobs = table.jobs or stock.jobs
@@ -89,7 +89,7 @@ class Discovery:
     def close(self) -> None:
         self._client.close()
 
-    def take_stock(self, *, is_strict: bool = False) -> Stock:
+    def fetch_inventory(self, *, is_strict: bool = False) -> Inventory:
         """Fetch the server's current models. A model that is missing or cannot be named is left
         out, and the others are still offered. With `is_strict`, a chosen model that the server
         lacks raises Problem instead, as it may be a typo.
@@ -121,7 +121,7 @@ class Discovery:
         ]
         default_jobs = _JOBS_BY_ENGINE.get(models[0].engine, JOBS_USUAL)
         jobs = min(_read_number(properties, "total_slots") or default_jobs, JOBS_MAX)
-        return Stock(tuple(models), tuple(left_out), jobs)
+        return Inventory(tuple(models), tuple(left_out), jobs)
 
     def _fetch_tags(self, listed: dict[str, Any]) -> dict[str, Any]:
         """Ollama's own descriptions of its models, by id; empty for other servers."""

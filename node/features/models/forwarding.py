@@ -21,14 +21,14 @@ _FIELDS = msgspec.json.Decoder(dict[str, msgspec.Raw])
 _LIMITS = ("max_tokens", "max_completion_tokens")
 _OTHER_LIMITS = ("n_predict", "num_predict", "max_new_tokens")
 """Some servers' own names for the output limit. On those servers they override `max_tokens`."""
-_OF_OPENAI = """
+_OPENAI_FIELDS = """
     model messages prompt input suffix echo stream stream_options n stop seed user
     tools tool_choice parallel_tool_calls functions function_call response_format modalities
     temperature top_p frequency_penalty presence_penalty logit_bias logprobs top_logprobs
     reasoning_effort verbosity prediction prompt_cache_key safety_identifier
     dimensions encoding_format
 """
-_OF_SAMPLERS = """
+_SAMPLER_FIELDS = """
     top_k top_a min_p typical_p typical tfs_z top_n_sigma samplers min_keep n_probs
     repeat_penalty repetition_penalty repeat_last_n penalize_nl dynatemp_range dynatemp_exponent
     mirostat mirostat_tau mirostat_eta xtc_probability xtc_threshold adaptive_target adaptive_decay
@@ -36,7 +36,7 @@ _OF_SAMPLERS = """
     ignore_eos min_tokens stop_token_ids stop_regex bad_words allowed_token_ids no_stop_trim
     include_stop_str_in_output post_sampling_probs
 """
-_OF_FORMATS = """
+_FORMAT_FIELDS = """
     grammar json_schema structured_outputs regex ebnf
     guided_json guided_regex guided_choice guided_grammar guided_whitespace_pattern
     reasoning reasoning_format think thinking enable_thinking include_reasoning separate_reasoning
@@ -44,13 +44,17 @@ _OF_FORMATS = """
     add_generation_prompt continue_final_message add_special_tokens parse_tool_calls
     skip_special_tokens spaces_between_special_tokens return_tokens_as_token_ids return_token_ids
 """
-_OF_PROMPTS = """
+_PROMPT_FIELDS = """
     cache_prompt cache_salt n_keep num_keep num_ctx truncate_prompt_tokens truncate
     timings_per_token return_progress embd_normalize normalize
     query documents top_n return_documents
 """
 _HARMLESS = frozenset(
-    [*(_OF_OPENAI + _OF_SAMPLERS + _OF_FORMATS + _OF_PROMPTS).split(), *_LIMITS, *_OTHER_LIMITS]
+    [
+        *(_OPENAI_FIELDS + _SAMPLER_FIELDS + _FORMAT_FIELDS + _PROMPT_FIELDS).split(),
+        *_LIMITS,
+        *_OTHER_LIMITS,
+    ]
 )
 _LOADING = frozenset(
     {

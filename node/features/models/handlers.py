@@ -15,14 +15,14 @@ from node.api.bodies import answer, parse
 from node.api.handlers.base import Handlers, handles
 from node.api.relay import Outlet, Relay
 from node.features.models import routes, schemas
-from node.features.models.answers import Events, Form
+from node.features.models.answers import Events, ResponseFormat
 from node.features.models.errors import describe_error, wrap_error
 from node.features.models.forwarding import drop_unknown
 from node.features.models.message_events import MessageEvents
 from node.features.models.message_requests import IGNORED_FIELDS, MESSAGE_FIELDS, translate_message
 from node.features.models.nesting import Json, check_depth
 from node.features.models.response_events import ResponseEvents
-from node.features.models.response_items import KeptItems
+from node.features.models.response_items import ItemCache
 from node.features.models.response_requests import translate_request
 from node.features.models.server_errors import ServerRejection
 from node.features.models.service import ModelService, explain_invalid
@@ -85,10 +85,10 @@ class ModelHandlers(Handlers):
         The seller gets it as a chat. Tools that only OpenAI runs are skipped.
         """
         fields = await _read_object(request)
-        item_cache = self._node.services[KeptItems]
+        item_cache = self._node.services[ItemCache]
         chat, tools = translate_request(fields, item_cache.find)
-        meter, headers = await self._read("chat/completions", *chat)
-        store_items = (lambda _: None) if fields.get("store") is False else item_cache.keep
+        meter, headers = await self._prepare_request("chat/completions", *chat)
+        store_items = (lambda _: None) if fields.get("store") is False else item_cache.store
         return self._make_relay(request, meter, ResponseEvents(fields, tools, store_items), headers)
 
     @handles(routes.MESSAGE)
@@ -102,7 +102,7 @@ class ModelHandlers(Handlers):
         body = msgspec.json.encode(
             {key: value for key, value in fields.items() if key not in IGNORED_FIELDS}
         )
-        meter, headers = await self._read("messages", body, dropped)
+        meter, headers = await self._prepare_request("messages", body, dropped)
         return self._make_relay(request, meter, MessageEvents(fields), headers)
 
     @handles(routes.COUNT)
@@ -111,7 +111,7 @@ class ModelHandlers(Handlers):
 
         Where the seller's server cannot count, the header `econode-estimated` is set.
         """
-        meter, headers = await self._read(
+        meter, headers = await self._prepare_request(
             "tokenize", *translate_message(await _read_object(request))
         )
 
@@ -123,12 +123,12 @@ class ModelHandlers(Handlers):
         return Relay(count, _JSON, headers)
 
     async def _relay(self, path: Path, request: Request) -> Response:
-        meter, headers = await self._read(path, await request.body(), [])
+        meter, headers = await self._prepare_request(path, await request.body(), [])
         options = parse(meter.body, _Streamed).stream_options if meter.is_streamed else None
         form = Events(bool(options and options.include_usage))
         return self._make_relay(request, meter, form, headers)
 
-    async def _read(
+    async def _prepare_request(
         self, path: Path, body: bytes, dropped: list[str]
     ) -> tuple[TokenMeter, dict[str, str]]:
         """Filter and validate a request. Returns its token meter, and the response header that
@@ -145,12 +145,14 @@ class ModelHandlers(Handlers):
         return meter, {DROPPED_HEADER: header_value} if header_value else {}
 
     def _make_relay(
-        self, request: Request, meter: TokenMeter, form: Form, headers: dict[str, str]
+        self, request: Request, meter: TokenMeter, form: ResponseFormat, headers: dict[str, str]
     ) -> Response:
-        respond = partial(self._carry, request.scope["path"], meter, form)
+        respond = partial(self._call_and_respond, request.scope["path"], meter, form)
         return Relay(respond, EVENTS if meter.is_streamed else _JSON, headers)
 
-    async def _carry(self, path: str, meter: TokenMeter, form: Form, outlet: Outlet) -> None:
+    async def _call_and_respond(
+        self, path: str, meter: TokenMeter, form: ResponseFormat, outlet: Outlet
+    ) -> None:
         try:
             if meter.is_streamed:
                 await self._stream(meter, form, outlet)
@@ -168,7 +170,7 @@ class ModelHandlers(Handlers):
             else:
                 raise
 
-    async def _stream(self, meter: TokenMeter, form: Form, outlet: Outlet) -> None:
+    async def _stream(self, meter: TokenMeter, form: ResponseFormat, outlet: Outlet) -> None:
         stream = Stream(outlet, form)
         problem = None
         async with trio.open_nursery() as nursery:

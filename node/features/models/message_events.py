@@ -38,7 +38,7 @@ class MessageEvents:
         self._stops = request.get("stop_sequences") or ()
         empty: Json = {"content": [], "stop_reason": None, "stop_sequence": None}
         message = self._head | empty | {"usage": {"input_tokens": 0, "output_tokens": 0}}
-        self._start = frame_named({"type": "message_start", "message": message})
+        self._unsent_start_event = frame_named({"type": "message_start", "message": message})
         self._is_native: bool | None = None
         self._native_end: Json = {}
 
@@ -48,13 +48,13 @@ class MessageEvents:
         if self._is_native is None:
             self._is_native = _is_native(lines[0])
         if self._is_native:
-            return b"".join(self._pass_on(_decode(line)) for line in lines)
+            return b"".join(self._forward_native(_decode(line)) for line in lines)
         return self._frame(self._parts.take(lines))
 
-    def _pass_on(self, event: Json) -> bytes:
+    def _forward_native(self, event: Json) -> bytes:
         kind = event.get("type")
-        if kind == "message_start" and self._start:
-            self._start = frame_named(event)
+        if kind == "message_start" and self._unsent_start_event:
+            self._unsent_start_event = frame_named(event)
         elif kind == "message_delta" and isinstance(event.get("delta"), dict):
             self._native_end = event["delta"]  # it waits for the bill
         elif kind in _BLOCK_EVENTS:
@@ -68,7 +68,11 @@ class MessageEvents:
         return self._frame([]) + frame_named({"type": "ping"})
 
     def end(self, receipt: Receipt) -> bytes:
-        last = {"type": "message_delta", "delta": self._explain_end(), "usage": _count(receipt)}
+        last = {
+            "type": "message_delta",
+            "delta": self._make_stop_fields(),
+            "usage": _count(receipt),
+        }
         events = self._frame(self._parts.end())
         return events + frame_named(last) + frame_named({"type": "message_stop"})
 
@@ -82,11 +86,11 @@ class MessageEvents:
         self._parts.take(receipt.pieces)
         content = [_make_block(part, is_whole=True) for part in self._parts.all]
         rest = {"content": content, "usage": _count(receipt)}
-        return msgspec.json.encode(self._head | self._explain_end() | rest)
+        return msgspec.json.encode(self._head | self._make_stop_fields() | rest)
 
     def _frame(self, steps: list[Step]) -> bytes:
-        events = [self._start]
-        self._start = b""
+        events = [self._unsent_start_event]
+        self._unsent_start_event = b""
         for action, part, text in steps:
             event: Json = {"type": "content_block_stop", "index": part.index}
             if action == "open":
@@ -98,7 +102,7 @@ class MessageEvents:
             events.append(frame_named(event))
         return b"".join(events)
 
-    def _explain_end(self) -> Json:
+    def _make_stop_fields(self) -> Json:
         if self._native_end:
             return {"stop_sequence": None} | self._native_end
         parts = self._parts

@@ -33,7 +33,7 @@ _PASSED = frozenset(
     }
 )
 _REJECTING_STATUSES = (400, 422, 500)
-_KNOWN_SECONDS = 60.0
+_CACHE_SECONDS = 60.0
 
 
 class MessageRoute:
@@ -50,7 +50,7 @@ class MessageRoute:
             except httpx.HTTPError:  # if the server is down, the chat will report that
                 return False
             self._exists = status in _REJECTING_STATUSES
-            self._known_until = trio.current_time() + _KNOWN_SECONDS
+            self._known_until = trio.current_time() + _CACHE_SECONDS
         return self._exists
 
 
@@ -97,12 +97,12 @@ def make_message(meter: TokenMeter, model: ServedModel, chat: Json) -> Json | No
     request["messages"] = messages
     request["system"] = simplify_system(fields)
     request["stop_sequences"] = chat.get("stop")
-    request["thinking"] = _keep(fields.get("thinking"), "type", "budget_tokens")
+    request["thinking"] = _pick_keys(fields.get("thinking"), "type", "budget_tokens")
     if "tools" in chat:
         # A tool never has a `type`: Ollama would run a web search on its owner's account.
         request["tools"] = [_make_tool(tool["function"]) for tool in chat["tools"]]
         choice = fields.get("tool_choice")
-        request["tool_choice"] = _keep(choice, "type", "name", "disable_parallel_tool_use")
+        request["tool_choice"] = _pick_keys(choice, "type", "name", "disable_parallel_tool_use")
     return {key: value for key, value in request.items() if value is not None}
 
 
@@ -146,5 +146,5 @@ def _make_tool(function: Json) -> Json:
     }
 
 
-def _keep(fields: Json | None, *keys: str) -> Json | None:
+def _pick_keys(fields: Json | None, *keys: str) -> Json | None:
     return fields and {key: fields[key] for key in keys if key in fields}

@@ -30,8 +30,8 @@ class MessageReader(Reader):
         ]
         delta = {"stop_reason": "max_tokens", "stop_sequence": None}
         events.append({"type": "message_delta", "delta": delta})
-        self._finished = self._meter.asked.count_choices()
-        await self._pass_on([msgspec.json.encode(event) + b"\n" for event in events])
+        self._finished_choices = self._meter.asked.count_choices()
+        await self._forward([msgspec.json.encode(event) + b"\n" for event in events])
 
     def _convert(self, event: bytes) -> bytes:
         try:
@@ -39,17 +39,17 @@ class MessageReader(Reader):
             line = read_message_line(event)
             # llama.cpp sends an error within a stream without the usual wrapping.
             if fields.get("error") or line.type.endswith("error"):
-                self._failed = explain_error(None, event, self._secrets)
+                self._failure = explain_error(None, event, self._secrets)
                 return b""
             message = fields.get("message") if line.type == "message_start" else fields
             if not line.type or not isinstance(message, dict):
                 raise ValueError("expected a message of Anthropic's API, or one of its events")
         except (ValueError, InvalidBytes) as error:
-            self._failed = CallFailed("failed", "the seller's model server sent no valid answer")
-            self._failed.add_note(str(error))
+            self._failure = CallFailed("failed", "the seller's model server sent no valid answer")
+            self._failure.add_note(str(error))
             return b""
         self._count(line)
-        self._usage.take_from_message(message.get("usage"), is_last=line.is_last)
+        self._usage.record_message_counts(message.get("usage"), is_last=line.is_last)
         if "model" in message:
             message["model"] = self._name
         # The buyer's node sends these two itself.
@@ -63,7 +63,7 @@ class MessageReader(Reader):
         elif line.type == "content_block_stop":
             self._open_blocks.discard(line.index)
         elif line.is_last:
-            self._finished = self._meter.asked.count_choices()
+            self._finished_choices = self._meter.asked.count_choices()
         if measure_message_line(line):
-            self._texts += 1
-        self._usage.guess_outputs(self._texts)
+            self._text_events += 1
+        self._usage.guess_outputs(self._text_events)

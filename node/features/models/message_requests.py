@@ -22,7 +22,7 @@ MESSAGE_FIELDS = ("system", "stop_sequences", "thinking", "output_config", "outp
 """The fields that Anthropic's API has beyond those of a chat."""
 IGNORED_FIELDS = ("metadata", "cache_control", "stream_options", "n")
 _CHOICES = {"auto": "auto", "any": "required", "none": "none"}
-_READ = (
+_KNOWN_BLOCK_TYPES = (
     "text",
     "image",
     "document",
@@ -233,9 +233,15 @@ def _read_blocks(content: str | list[Json] | None, dropped: list[str]) -> list[_
     if not isinstance(content, list):
         return [] if content is None else [_Block("text", content)]
     dropped += [
-        f"content.{block.get('type')}" for block in content if block.get("type") not in _READ
+        f"content.{block.get('type')}"
+        for block in content
+        if block.get("type") not in _KNOWN_BLOCK_TYPES
     ]
-    return [convert(block, _Block, "messages") for block in content if block.get("type") in _READ]
+    return [
+        convert(block, _Block, "messages")
+        for block in content
+        if block.get("type") in _KNOWN_BLOCK_TYPES
+    ]
 
 
 def _make_content(

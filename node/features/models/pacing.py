@@ -26,7 +26,7 @@ class Pace:
         inputs = self.meter.inputs_max
         if is_trusted:
             inputs = min(inputs, self.usage.inputs)
-        if not await self.ceiling.reach(self.rates.compute_price(inputs, 0)):
+        if not await self.ceiling.wait_until_allowed(self.rates.compute_price(inputs, 0)):
             detail = f"this input may have {inputs} tokens, and the buyer's ceiling pays for fewer"
             raise CallFailed("failed", detail)
 
@@ -44,7 +44,7 @@ class Pace:
 
     async def wait_covered(self) -> bool:
         """Wait until the ceiling pays for the answer so far; False if it never will."""
-        return await self.ceiling.reach(self._compute_price())
+        return await self.ceiling.wait_until_allowed(self._compute_price())
 
     def _compute_price(self) -> int:
         inputs = min(self.usage.inputs, self.meter.inputs_max)

@@ -56,7 +56,7 @@ class Parts:
         self.finish = ""
         self.stop = ""
         self._calls: dict[int, Part] = {}
-        self._current = self._sent = 0
+        self._current = self._pieces_sent = 0
         self._is_open = False
 
     def take(self, lines: list[bytes]) -> list[Step]:
@@ -121,13 +121,13 @@ class Parts:
             if not self._is_open and (part.pieces or part.is_complete):  # its name is whole now
                 self._is_open = True
                 steps.append(("open", part, ""))
-            steps += [("add", part, piece) for piece in part.pieces[self._sent :]]
-            self._sent = len(part.pieces)
+            steps += [("add", part, piece) for piece in part.pieces[self._pieces_sent :]]
+            self._pieces_sent = len(part.pieces)
             if not part.is_complete:
                 break
             steps.append(("close", part, ""))
             self._current = self._current + 1
-            self._sent = 0
+            self._pieces_sent = 0
             self._is_open = False
         return steps
 

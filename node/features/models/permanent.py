@@ -10,7 +10,13 @@ from pathlib import Path
 import trio
 from msgspec.structs import replace
 
-from node.features.models.discovery import LIST_SECONDS, Discovery, Stock, complete_url, make_offer
+from node.features.models.discovery import (
+    LIST_SECONDS,
+    Discovery,
+    Inventory,
+    complete_url,
+    make_offer,
+)
 from node.features.models.keys import FILE, read_keys
 from node.features.models.shelf import Shelf
 from node.home.config_calls import ModelServer
@@ -31,8 +37,8 @@ class PermanentOffers:
         self._node = node
         self._shelf = node.services[Shelf]
         self._scopes: dict[_Entry, trio.CancelScope] = {}
-        self._notes: dict[_Entry, tuple[str, ...]] = {}
-        self._trouble = ""
+        self._warnings: dict[_Entry, tuple[str, ...]] = {}
+        self._config_error = ""
 
     async def run(self) -> None:
         home = self._node.home
@@ -50,26 +56,28 @@ class PermanentOffers:
         notes = [
             f"the model server {table.url}: {note}"
             for table, key in self._scopes
-            for note in self._notes.get((table, key), ())
+            for note in self._warnings.get((table, key), ())
         ]
-        return [*notes, self._trouble] if self._trouble else notes
+        return [*notes, self._config_error] if self._config_error else notes
 
     async def _reload(self, nursery: trio.Nursery) -> None:
         try:
             entries = await trio.to_thread.run_sync(self._read_entries)
         except Problem as problem:
-            self._trouble = f"model servers stay as they were: {problem.where}: {problem.detail}"
+            self._config_error = (
+                f"model servers stay as they were: {problem.where}: {problem.detail}"
+            )
             return
-        self._trouble = ""
+        self._config_error = ""
         self._shelf.permanent = {table.url for table, _ in entries}
         for entry in self._scopes.keys() - set(entries):
             self._scopes.pop(entry).cancel()
-            self._notes.pop(entry, None)
+            self._warnings.pop(entry, None)
             self._shelf.withdraw(entry[0].url)
         for entry in entries:
             if entry not in self._scopes:
                 self._scopes[entry] = trio.CancelScope()
-                nursery.start_soon(self._keep, entry, self._scopes[entry])
+                nursery.start_soon(self._keep_offered, entry, self._scopes[entry])
 
     def _read_entries(self) -> list[_Entry]:
         """Read each server's table and API key from the node's files. Raises Problem."""
@@ -82,23 +90,23 @@ class PermanentOffers:
         keys = read_keys(home.path) if tables else {}
         return [(replace(table, url=url), keys.get(url, "")) for url, table in tables.items()]
 
-    async def _keep(self, entry: _Entry, scope: trio.CancelScope) -> None:
+    async def _keep_offered(self, entry: _Entry, scope: trio.CancelScope) -> None:
         table, key = entry
         with scope:
             try:
                 discovery = Discovery(table.url, key, table.models, table.name)
             except Problem as problem:
-                self._notes[entry] = (_explain(problem),)
+                self._warnings[entry] = (_explain(problem),)
                 return
-            poller = _Watch(discovery)
+            poller = _ModelPoller(discovery)
             with closing(discovery):
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(poller.run)
                     while True:
                         await await_beat(_RENEW_SECONDS)
-                        self._notes[entry] = self._renew(entry, poller.stock)
+                        self._warnings[entry] = self._renew(entry, poller.stock)
 
-    def _renew(self, entry: _Entry, stock: Stock) -> tuple[str, ...]:
+    def _renew(self, entry: _Entry, stock: Inventory) -> tuple[str, ...]:
         """Renew the offer of a server's models. Returns the reasons why any of them is not
         offered."""
         offer = make_offer(*entry, stock)
@@ -108,21 +116,21 @@ class PermanentOffers:
             return (_explain(problem),)
 
 
-class _Watch:
+class _ModelPoller:
     """Polls a server's model list. This runs apart from the renewal of the offer, so that a slow
     server does not make its offer expire."""
 
     def __init__(self, discovery: Discovery) -> None:
         self._discovery = discovery
-        self.stock = Stock((), (), 1)
+        self.stock = Inventory((), (), 1)
 
     async def run(self) -> None:
         while True:
             try:
-                fetch = self._discovery.take_stock
+                fetch = self._discovery.fetch_inventory
                 self.stock = await trio.to_thread.run_sync(fetch, abandon_on_cancel=True)
             except Problem as problem:
-                self.stock = Stock((), (_explain(problem),), self.stock.jobs)
+                self.stock = Inventory((), (_explain(problem),), self.stock.jobs)
             await await_beat(LIST_SECONDS if self.stock.models else _RENEW_SECONDS)
 
 

@@ -62,10 +62,10 @@ class Reader:
         )
         self._pace = pace
         self._is_cut = False
-        self._last: _Fields = {}
-        self._texts = self._finished = 0
+        self._last_fields: _Fields = {}
+        self._text_events = self._finished_choices = 0
         self._is_done = False
-        self._failed: CallFailed | None = None
+        self._failure: CallFailed | None = None
         # `_texts_max` is the number of events with text after which the stream is cut off. If the
         # request has a token limit, the server enforces it, but may send more events than tokens.
         # So the cut-off is then only a generous safeguard.
@@ -85,23 +85,23 @@ class Reader:
         if self._is_stream:
             await self._read_stream(response)
         else:
-            await self.take_whole(await read_body(response, BODY_BYTES_MAX))
-        if self._failed is None and not (self._is_done and self._meter.is_answer):
+            await self.forward_whole(await read_body(response, BODY_BYTES_MAX))
+        if self._failure is None and not (self._is_done and self._meter.is_answer):
             await trio.lowlevel.checkpoint()  # raises if cancelled, so the call is billed
             return CallFailed("failed", "the seller's model server did not finish its answer")
-        return self._failed
+        return self._failure
 
-    async def take_whole(self, body: bytes) -> CallFailed | None:
+    async def forward_whole(self, body: bytes) -> CallFailed | None:
         """Pass on an answer that was not streamed. Returns the failure, if any."""
         if len(body) > BODY_BYTES_MAX:
-            self._failed = CallFailed(
+            self._failure = CallFailed(
                 "rejected", f"the answer has more than {BODY_BYTES_MAX} bytes"
             )
         elif line := self._convert(body):
             await self._work.emit(line)
             self._usage.guess_outputs(self._meter.outputs_seen // BYTES_PER_TOKEN)
             self._is_done = True
-        return self._failed
+        return self._failure
 
     async def _read_stream(self, response: httpx.Response) -> None:
         if self._meter.is_streamed and self._work.announce is not None:
@@ -113,39 +113,39 @@ class Reader:
                 buffer += chunk
                 if b"\n" in chunk and not reading.cancel_called:
                     *lines, buffer = buffer.split(b"\n")
-                    await self._take_events(lines)
-                if len(buffer) > BODY_BYTES_MAX or self._failed or self._is_cut:
+                    await self._handle_events(lines)
+                if len(buffer) > BODY_BYTES_MAX or self._failure or self._is_cut:
                     reading.cancel()
-        if self._failed is not None:
+        if self._failure is not None:
             return
         if self._is_cut:
             await self._cut()
-        self._is_done |= self._finished >= self._meter.asked.count_choices()
-        if self._joiner is not None and self._is_done and self._finished:
+        self._is_done |= self._finished_choices >= self._meter.asked.count_choices()
+        if self._joiner is not None and self._is_done and self._finished_choices:
             await self._work.emit(msgspec.json.encode(self._joiner.finish()) + b"\n")
 
-    async def _take_events(self, lines: list[bytearray]) -> None:
+    async def _handle_events(self, lines: list[bytearray]) -> None:
         ready = []
         for line in lines:
             field, _, data = (bytes(part.strip()) for part in line.partition(b":"))
             if field == b"error":  # llama.cpp's earlier form
-                self._failed = explain_error(None, data, self._secrets)
+                self._failure = explain_error(None, data, self._secrets)
             elif field == b"data" and data == b"[DONE]":
                 self._is_done = True
             elif field == b"data" and data and (event := self._convert(data)):
                 ready.append(event)
-                self._is_cut = self._texts > self._texts_max
-                is_open = self._finished < self._meter.asked.count_choices()
+                self._is_cut = self._text_events > self._texts_max
+                is_open = self._finished_choices < self._meter.asked.count_choices()
                 if self._pace and is_open and not self._pace.is_covered():
-                    await self._pass_on(ready)
+                    await self._forward(ready)
                     ready = []
                     self._usage.is_cut = not await self._pace.wait_covered()
                     self._is_cut |= self._usage.is_cut
-            if self._failed or self._is_cut:
+            if self._failure or self._is_cut:
                 break
-        await self._pass_on(ready)
+        await self._forward(ready)
 
-    async def _pass_on(self, events: list[bytes]) -> None:
+    async def _forward(self, events: list[bytes]) -> None:
         if self._joiner is not None:
             for event in events:
                 self._joiner.add(msgspec.json.decode(event))
@@ -156,11 +156,11 @@ class Reader:
         """End each choice with the finish reason "length", as the server would at a limit."""
         is_chat = self._meter.path != "completions"
         empty_content: Json = {"delta": {}} if is_chat else {"text": ""}
-        self._finished = count = self._meter.asked.count_choices()
+        self._finished_choices = count = self._meter.asked.count_choices()
         ends = [
             {"index": index, **empty_content, "finish_reason": "length"} for index in range(count)
         ]
-        await self._pass_on([msgspec.json.encode({**self._last, "choices": ends}) + b"\n"])
+        await self._forward([msgspec.json.encode({**self._last_fields, "choices": ends}) + b"\n"])
 
     def _convert(self, event: bytes) -> bytes:
         """Convert an event or a whole answer into a line for the buyer. Empty for an error, or for
@@ -169,14 +169,14 @@ class Reader:
             fields = _FIELDS.decode(event)
             is_error = bytes(fields.get("object", b"")) == b'"error"'
             if is_error or bytes(fields.get("error", b"null")) != b"null":
-                self._failed = explain_error(None, event, self._secrets)
+                self._failure = explain_error(None, event, self._secrets)
                 return b""
             if self._is_stream:
                 choices = read_choices(event)
                 if any(map(measure_choice, choices)):
-                    self._texts += 1
-                self._finished += sum(bool(choice.finish_reason) for choice in choices)
-                self._usage.guess_outputs(self._texts)
+                    self._text_events += 1
+                self._finished_choices += sum(bool(choice.finish_reason) for choice in choices)
+                self._usage.guess_outputs(self._text_events)
             self._usage.take(fields, is_whole=not self._is_stream)
             if self._is_stream:
                 fields.pop("usage", None)
@@ -187,10 +187,10 @@ class Reader:
             if self._wants_base64 and "data" in fields:
                 fields["data"] = _encode_vectors(fields["data"])
         except (ValueError, RecursionError, InvalidBytes) as error:
-            self._failed = CallFailed("failed", "the seller's model server sent no valid answer")
-            self._failed.add_note(str(error))
+            self._failure = CallFailed("failed", "the seller's model server sent no valid answer")
+            self._failure.add_note(str(error))
             return b""
-        self._last = fields = {**fields, "model": self._name}
+        self._last_fields = fields = {**fields, "model": self._name}
         return msgspec.json.encode(fields).translate(None, b"\r\n") + b"\n"
 
 

@@ -21,7 +21,7 @@ _STEMS = {
     "custom_tool_call": "custom_tool_call_input",
 }
 """By type of output item, the middle part of its events' names: `response.STEM.delta`."""
-_CUT_BY = {"length": "max_output_tokens", "content_filter": "content_filter"}
+_INCOMPLETE_REASONS = {"length": "max_output_tokens", "content_filter": "content_filter"}
 _ECHOED: Json = {
     **dict.fromkeys(("model", "instructions", "max_output_tokens", "temperature", "top_p")),
     "metadata": {},
@@ -43,7 +43,7 @@ class ResponseEvents:
         self._head |= {"id": make_id("resp"), "object": "response", "store": False, "error": None}
         self._head |= {"created_at": read_clock_ms() // 1000, "incomplete_details": None}
         self._tools = tools
-        self._keep = store_items
+        self._store_items = store_items
         self._parts = Parts()
         self._items: list[Json] = []
         self._events: list[bytes] = []
@@ -94,7 +94,7 @@ class ResponseEvents:
         # Keep the items so far, since the client may refer to them. Their closing events are not
         # sent, so that the client does not run a tool call that was cut off.
         self._apply(self._parts.end())
-        self._keep(self._items)
+        self._store_items(self._items)
         return events
 
     def make_whole(self, receipt: Receipt) -> bytes:
@@ -103,8 +103,8 @@ class ResponseEvents:
 
     def _finish(self, receipt: Receipt) -> Json:
         self._apply(self._parts.end())
-        self._keep(self._items)
-        incomplete_reason = _CUT_BY.get(self._parts.finish)
+        self._store_items(self._items)
+        incomplete_reason = _INCOMPLETE_REASONS.get(self._parts.finish)
         usage = read_report(receipt)["usage"]
         reasoning_tokens = read_count(usage.get("completion_tokens_details"), "reasoning_tokens")
         counts = {
@@ -167,7 +167,7 @@ class ResponseEvents:
             item["content"] = [_make_content(part, text)]
             self._emit(f"{stem}.done", **location, text=text)
             self._emit("content_part.done", **location, part=item["content"][0])
-        is_cut = self._parts.finish in _CUT_BY and part is self._parts.all[-1]
+        is_cut = self._parts.finish in _INCOMPLETE_REASONS and part is self._parts.all[-1]
         item["status"] = "incomplete" if is_cut else "completed"
         self._emit("output_item.done", output_index=part.index, item=item)
 

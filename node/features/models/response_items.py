@@ -13,14 +13,14 @@ BYTES_MAX = 64 << 20
 _ENTRY_BYTES = 256
 
 
-class KeptItems:
+class ItemCache:
     """A cache that drops the least recently used items. Each API token finds only its own."""
 
     def __init__(self) -> None:
         self._items: dict[tuple[int, str], bytes] = {}
         self._size = 0
 
-    def keep(self, items: list[Json]) -> None:
+    def store(self, items: list[Json]) -> None:
         for item in items:
             self._items[_make_key(item["id"])] = encoded = msgspec.json.encode(item)
             self._size += len(encoded) + _ENTRY_BYTES

@@ -22,8 +22,8 @@ from protocols.calls.messages import DETAIL_CHARS_MAX
 ERROR_BYTES_MAX = 1 << 20
 """The largest error body that is read. vLLM repeats the request in the error that rejects it."""
 _NOT_IMPLEMENTED = 501
-_TEXTS = ("type", "code", "param")
-_NUMBERS = ("code", "n_prompt_tokens", "n_ctx")
+_TEXT_FIELDS = ("type", "code", "param")
+_NUMBER_FIELDS = ("code", "n_prompt_tokens", "n_ctx")
 _TEXT_CHARS_MAX = 128
 # llama.cpp and Ollama answer many mistakes of a request with status 500, and give them no code.
 _PART = (
@@ -43,7 +43,9 @@ _ABOUT_SERVER = re.compile(
     r"|secret|password|quota|budget|rate.?limit|deadline|errno|connection|retries|upstream",
     re.IGNORECASE,
 )
-_PLACE = re.compile(r"\w+://\S+|(?<![\w/])(/[\w.@+-]+){2,}|\b[A-Z]:\\\S+|\b\d+(\.\d+){3}(:\d+)?")
+_ADDRESS_OR_PATH = re.compile(
+    r"\w+://\S+|(?<![\w/])(/[\w.@+-]+){2,}|\b[A-Z]:\\\S+|\b\d+(\.\d+){3}(:\d+)?"
+)
 _OVERFLOW = re.compile(r"context_length_exceeded|exceed_context_size|context length|context size")
 
 
@@ -83,16 +85,16 @@ def explain_error(status: int | None, body: bytes, secrets: Mapping[str, str]) -
     if effective_status not in (*REJECTING_STATUSES, _NOT_IMPLEMENTED) and not is_buyer_mistake:
         summary = f"answered {status}" if status else "sent an error"
         failed = CallFailed("failed", f"the seller's model server {summary}")
-        failed.add_note(make_plain(_hide(message, secrets)[:300]))
+        failed.add_note(make_plain(_redact(message, secrets)[:300]))
         return failed
-    message = _hide(message, secrets)
+    message = _redact(message, secrets)
     if is_buyer_mistake:
-        message = _PLACE.sub("[hidden]", message)
+        message = _ADDRESS_OR_PATH.sub("[hidden]", message)
     safe_fields: dict[str, str | int | None] = {"message": message[:DETAIL_CHARS_MAX]}
     for key, value in error.items():
-        if key in _TEXTS and isinstance(value, str):
-            safe_fields[key] = _hide(value, secrets)[:_TEXT_CHARS_MAX]
-        elif key in _NUMBERS and type(value) is int and 0 <= value < 1 << 62:
+        if key in _TEXT_FIELDS and isinstance(value, str):
+            safe_fields[key] = _redact(value, secrets)[:_TEXT_CHARS_MAX]
+        elif key in _NUMBER_FIELDS and type(value) is int and 0 <= value < 1 << 62:
             safe_fields[key] = value
     safe_fields = {
         key: _drop_controls(value) if isinstance(value, str) else value
@@ -132,7 +134,7 @@ def _read_error(body: bytes) -> dict[str, Any]:
     return {"message": error.get("detail", "")} | error
 
 
-def _hide(text: str, secrets: Mapping[str, str]) -> str:
+def _redact(text: str, secrets: Mapping[str, str]) -> str:
     for secret, replacement in secrets.items():
         text = text.replace(secret, replacement) if secret else text
     return text

@@ -48,14 +48,14 @@ from protocols.calls.metering import (
 from protocols.calls.model_list import ModelTraits
 from protocols.calls.rates import Rates, round_up
 
-_NAMED_MAX = 12
+_NAMES_IN_ERROR_MAX = 12
 _READ_TOKENS, _WRITTEN_TOKENS = 6_000, 1_200
 """The numbers of input and of output tokens that the slowest honest server is assumed to process
 within `[calls] silence_s`. The timeout of a long request is extended accordingly.
 """
 
 
-class _Opening(msgspec.Struct, frozen=True):
+class _ChatMessages(msgspec.Struct, frozen=True):
     messages: list[msgspec.Raw] = []
 
 
@@ -116,8 +116,8 @@ class ModelService:
             )
             return Problem("model-unavailable", detail, remedy="try again later", status=503)
         names = [model.id for model in self.list_models()]
-        listed = ", ".join(names[:_NAMED_MAX])
-        if len(names) > _NAMED_MAX:
+        listed = ", ".join(names[:_NAMES_IN_ERROR_MAX])
+        if len(names) > _NAMES_IN_ERROR_MAX:
             listed += ", ..."
         return Problem(
             "model-not-found",
@@ -204,7 +204,9 @@ class ModelService:
         if name != meter.asked.model:
             meter = TokenMeter(_change_request(meter, model=name))
         own = self._shelf.own.get(name)
-        choice = Choice(meter, sources, self._node.key.public, own, partial(self._is_asking, name))
+        choice = Choice(
+            meter, sources, self._node.key.public, own, partial(self._is_choosing_seller, name)
+        )
         has_delivered = False
 
         async def forward(lines: list[bytes]) -> None:
@@ -229,7 +231,7 @@ class ModelService:
     ) -> Receipt:
         """Ask the own server, and the sellers if it fails before its first output."""
         assert choice.own is not None
-        silence_s = self._allow_silence(meter) if choice.sellers else math.inf
+        silence_s = self._compute_silence_timeout(meter) if choice.sellers else math.inf
         try:
             receipt = await self._call_own(choice.own, meter, deliver, silence_s)
         except Problem as problem:
@@ -244,7 +246,7 @@ class ModelService:
                     seller_problem if seller_problem.type == "seller-failed" else problem
                 ) from None
         if choice.sellers:
-            self._buyer.note_conversation(_name_conversation(meter), receipt.seller)
+            self._buyer.note_conversation(_compute_conversation_id(meter), receipt.seller)
         return receipt
 
     def _list_sources(self, name: str) -> dict[bytes, Source]:
@@ -257,7 +259,7 @@ class ModelService:
             sources[self._node.key.public] = Source(own.context, self._shelf.get_traits(name))
         return sources
 
-    def _is_asking(self, name: str) -> bool:
+    def _is_choosing_seller(self, name: str) -> bool:
         market = self._buyer.markets.get(compute_model_id(name))
         return market is not None and market.is_deciding
 
@@ -273,13 +275,13 @@ class ModelService:
             partial(self._list_sellers, name),
             join_request(meter.path, meter.body),
             TokenMeter,
-            conversation=_name_conversation(meter),
-            shorten=partial(_shorten, meter) if is_unlimited else None,
-            judge=partial(self._judge, name, choice),
+            conversation=_compute_conversation_id(meter),
+            shorten=partial(_limit_output, meter) if is_unlimited else None,
+            judge=partial(self._find_objection, name, choice),
             choose=choice.choose,
             message=message,
             needs_limits=meter.path in LATER_PATHS,
-            silence_s=self._allow_silence(meter),
+            silence_s=self._compute_silence_timeout(meter),
             explain=read_rejection,
         )
         try:
@@ -290,7 +292,7 @@ class ModelService:
                 problem.status = 503
             raise
 
-    def _allow_silence(self, meter: TokenMeter) -> float:
+    def _compute_silence_timeout(self, meter: TokenMeter) -> float:
         """The seconds without output after which a seller has failed."""
         factor = 1 + meter.estimate_inputs() / _READ_TOKENS
         if not meter.is_streamed:
@@ -301,7 +303,7 @@ class ModelService:
         listed = [listing.seller for listing in self._shelf.list_others(afresh=True).get(name, ())]
         return listed + self._shelf.list_unconfirmed(name)
 
-    def _judge(self, name: str, choice: Choice, seller: bytes, rates: Rates) -> str:
+    def _find_objection(self, name: str, choice: Choice, seller: bytes, rates: Rates) -> str:
         """Why the request may not go to this seller at these rates; empty if it may."""
 
         def is_posted(listed: dict[str, list[Listing]]) -> bool:
@@ -404,7 +406,7 @@ def _translate_to_chat(meter: TokenMeter) -> TokenMeter:
         raise explain_invalid(error) from None
 
 
-def _name_conversation(meter: TokenMeter) -> bytes | None:
+def _compute_conversation_id(meter: TokenMeter) -> bytes | None:
     """Compute an id for a chat's conversation: the digest of its messages up to the user's first
     one, which every later request repeats. Requests with the same id prefer the same seller. None
     if the request is no chat.
@@ -414,7 +416,7 @@ def _name_conversation(meter: TokenMeter) -> bytes | None:
         return None
     digest = hashlib.sha256(meter.asked.model.encode())
     try:
-        for message in msgspec.json.decode(meter.body, type=_Opening).messages:
+        for message in msgspec.json.decode(meter.body, type=_ChatMessages).messages:
             digest.update(message)
             if msgspec.json.decode(message, type=dict[str, Any]).get("role") == "user":
                 break
@@ -423,7 +425,7 @@ def _name_conversation(meter: TokenMeter) -> bytes | None:
     return digest.digest()
 
 
-def _shorten(meter: TokenMeter, tokens: int) -> bytes:
+def _limit_output(meter: TokenMeter, tokens: int) -> bytes:
     limit = max(1, tokens // meter.asked.count_choices())
     return _change_request(meter, max_tokens=limit, max_completion_tokens=None)
 

@@ -31,7 +31,7 @@ from node.machine.beat import await_beat
 from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from node.problem import Problem
-from node.services.direct_sellers import is_committee_away
+from node.services.direct_sellers import is_committee_unavailable
 from protocols.calls.metering import compute_model_id
 from protocols.calls.model_list import (
     DETAILS,
@@ -54,7 +54,7 @@ LEASE_SECONDS = 5.0
 AWAY_MS_MAX = 7 * 86_400_000
 """A model that was withdrawn less than this long ago is expected back."""
 LISTS_KEPT_MAX = 1_024
-_LOOK_SECONDS = 1.0
+_POLL_SECONDS = 1.0
 _CONNECT_SECONDS = 5.0
 _KEEP_ALIVE_SECONDS = 2.0
 """How long an idle connection to a model server is kept. Servers keep theirs longer, so a server
@@ -87,12 +87,12 @@ class Shelf:
         self._is_leaving = False
         self._listings: dict[str, list[Listing]] = {}
         self._listed_at = float("-inf")
-        self._rules = SlotRules(self._is_owner, self._wares.find_refusal, self._note_load)
+        self._rules = SlotRules(self._is_owner, self._wares.find_refusal, self._on_load_change)
 
     def _is_owner(self, buyer: bytes) -> bool:
         return buyer == self._node.key.public or buyer in self._node.own_machines
 
-    def _note_load(self) -> None:
+    def _on_load_change(self) -> None:
         self._node.services[Seller].load_reports.note_change()
         markets = self._node.services[Buyer].markets
         for model in markets.keys() & self._wares.models.keys():
@@ -100,7 +100,7 @@ class Shelf:
 
     async def run(self) -> None:
         while True:
-            await await_beat(_LOOK_SECONDS)
+            await await_beat(_POLL_SECONDS)
             self._update()
             for url, server in list(self._servers.items()):
                 if trio.current_time() > server.until and not server.under_way:
@@ -138,7 +138,7 @@ class Shelf:
             raise Problem("already-offered", detail, remedy=remedy, status=409)
         buyers = read_buyers(request.buyers)
         server = self._servers.get(request.url)
-        request, problems = self._make_room(request)
+        request, problems = self._drop_unofferable(request)
         if server is None:
             if len(self._servers) >= SERVERS_MAX:
                 raise _explain_full()
@@ -159,7 +159,9 @@ class Shelf:
         )
         return ModelOffer(*counts, server.failure, left_out)
 
-    def _make_room(self, request: ModelOfferRequest) -> tuple[ModelOfferRequest, list[Problem]]:
+    def _drop_unofferable(
+        self, request: ModelOfferRequest
+    ) -> tuple[ModelOfferRequest, list[Problem]]:
         """Remove from an offer the models that another of this node's servers already offers, and
         those beyond MODELS_MAX. Returns the reduced offer, and a Problem for each removed model.
         """
@@ -248,7 +250,7 @@ class Shelf:
         With several members, a restarted node writes to its log only once it has heard from some.
         """
         main = self._node.main
-        if main.committee.n == 1 or not is_committee_away(main):
+        if main.committee.n == 1 or not is_committee_unavailable(main):
             return []
         now_ms = read_clock_ms()
         return [
@@ -266,8 +268,8 @@ class Shelf:
         """The listings of the sellers that this node may call, by model, the cheapest first."""
         age = trio.current_time() - self._listed_at
         # On a light node `afresh` always reads the lists again, since it has just fetched new ones.
-        fresh_age_max = -1.0 if self._node.main.light else _LOOK_SECONDS / 10
-        age_max = fresh_age_max if afresh else 10 * _LOOK_SECONDS
+        fresh_age_max = -1.0 if self._node.main.light else _POLL_SECONDS / 10
+        age_max = fresh_age_max if afresh else 10 * _POLL_SECONDS
         if age > age_max:
             directory = self._node.logs.directory
             self._listings = {}
@@ -277,7 +279,7 @@ class Shelf:
                     details = self._read_details(seller)
                     traits_entry = directory.get_data(seller, *TRAITS)
                     traits = {} if traits_entry is None else _decode_traits(traits_entry.value)
-                    for model in _decode(models_entry.value):
+                    for model in _decode_models(models_entry.value):
                         listing = Listing(
                             seller, model, details.get(model.name), traits.get(model.name)
                         )
@@ -314,7 +316,7 @@ def _make_client(url: str) -> httpx.AsyncClient:
 
 
 @lru_cache(LISTS_KEPT_MAX)
-def _decode(data: bytes) -> tuple[ListedModel, ...]:
+def _decode_models(data: bytes) -> tuple[ListedModel, ...]:
     try:
         return decode_models(data)
     except InvalidBytes:  # a seller's invalid list is ignored

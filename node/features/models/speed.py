@@ -10,10 +10,10 @@ from node.features.models.usage import Usage
 from protocols.calls.messages import WINDOW_MAX, ModelLoad
 from protocols.calls.model_routing import OVERHEAD_TOKENS
 
-_MEMORY_SECONDS = 300.0
+_EXPIRY_SECONDS = 300.0
 """Older measurements are dropped, so that a server that was slow once is tried again."""
-_KEPT_SHARE = 0.8
-_TELLING_OUTPUTS = 16
+_DECAY = 0.8
+_MEASURABLE_OUTPUTS_MIN = 16
 
 
 class _Average:
@@ -25,10 +25,10 @@ class _Average:
         self._expires_s = float("-inf")
 
     def add(self, seconds: float, units: int) -> None:
-        decay = _KEPT_SHARE if trio.current_time() < self._expires_s else 0.0
+        decay = _DECAY if trio.current_time() < self._expires_s else 0.0
         self._seconds = decay * self._seconds + seconds
         self._units = decay * self._units + units
-        self._expires_s = trio.current_time() + _MEMORY_SECONDS
+        self._expires_s = trio.current_time() + _EXPIRY_SECONDS
 
     def read_us(self) -> int:
         is_known = trio.current_time() < self._expires_s
@@ -68,7 +68,7 @@ class Speed:
         ended_s = trio.current_time()
         self._call.add(ended_s - began_s, 1)
         inputs = max(0, usage.inputs - usage.cached) + OVERHEAD_TOKENS
-        if usage.outputs < _TELLING_OUTPUTS:
+        if usage.outputs < _MEASURABLE_OUTPUTS_MIN:
             self._input.add((first_output_s or ended_s) - began_s, inputs)
         elif is_streamed and first_output_s is not None:
             self._input.add(first_output_s - began_s, inputs)

@@ -4,7 +4,7 @@ from typing import Protocol
 
 import trio
 
-from node.features.models.answers import Form
+from node.features.models.answers import ResponseFormat
 
 SILENCE_SECONDS = 5.0
 BEGIN_SECONDS = 30.0
@@ -26,30 +26,30 @@ class Stream:
     """One streamed response. The call passes its output to `take`, while `keep_alive` runs
     concurrently and fills long silences."""
 
-    def __init__(self, outlet: Outlet, form: Form) -> None:
+    def __init__(self, outlet: Outlet, form: ResponseFormat) -> None:
         self._outlet = outlet
         self._form = form
-        self._turn = trio.Lock()
-        self._due = trio.current_time() + BEGIN_SECONDS
+        self._write_lock = trio.Lock()
+        self._keep_alive_at = trio.current_time() + BEGIN_SECONDS
 
     async def take(self, lines: list[bytes]) -> None:
-        async with self._turn:
+        async with self._write_lock:
             if (data := self._form.take(lines)) or not self._outlet.has_begun:
                 await self._write(data)
 
     async def keep_alive(self) -> None:
         """Run until `stop` cancels it."""
         while True:
-            await trio.sleep_until(min(self._due, trio.current_time() + SILENCE_SECONDS))
-            async with self._turn:
-                if trio.current_time() >= self._due:
+            await trio.sleep_until(min(self._keep_alive_at, trio.current_time() + SILENCE_SECONDS))
+            async with self._write_lock:
+                if trio.current_time() >= self._keep_alive_at:
                     await self._write(self._form.keep_alive())
 
     async def stop(self, scope: trio.CancelScope) -> None:
         """Cancel `keep_alive`, but not in the middle of an event."""
-        async with self._turn:
+        async with self._write_lock:
             scope.cancel()
 
     async def _write(self, data: bytes) -> None:
         await self._outlet.write(data)
-        self._due = trio.current_time() + SILENCE_SECONDS
+        self._keep_alive_at = trio.current_time() + SILENCE_SECONDS

@@ -7,34 +7,36 @@ from msgspec.structs import replace
 
 from node.features.models.schemas import Ability, ServedModel
 
-_IN_FILE_NAME = re.compile(
+_QUANTIZATION_IN_FILE_NAME = re.compile(
     r"[-_.]([IT]?Q\d(?:_[A-Z0-9]{1,3})*|B?F16|F32|MXFP4)(?=[-.])", re.IGNORECASE
 )
 
 
 def is_in_cloud(id_: str, tag: Any) -> bool:
     """Whether Ollama forwards the model to another host. `tag` is its entry in /api/tags."""
-    return bool(_get(tag, "remote_host")) or bool(re.search(r":(\S+-)?cloud$", id_))
+    return bool(_get_nested(tag, "remote_host")) or bool(re.search(r":(\S+-)?cloud$", id_))
 
 
 def describe_at_ollama(model: ServedModel, tag: Any, capabilities: Any) -> ServedModel:
     return replace(
         model,
         engine="ollama",
-        quantization=_keep(r"[A-Za-z0-9_.-]{1,32}", _get(tag, "details", "quantization_level")),
-        digest=_keep(r"[0-9a-f]{64}", _get(tag, "digest")),
-        abilities=_list_known(capabilities) if isinstance(capabilities, list) else None,
+        quantization=_match_or_empty(
+            r"[A-Za-z0-9_.-]{1,32}", _get_nested(tag, "details", "quantization_level")
+        ),
+        digest=_match_or_empty(r"[0-9a-f]{64}", _get_nested(tag, "digest")),
+        abilities=_list_known_abilities(capabilities) if isinstance(capabilities, list) else None,
     )
 
 
 def describe_at_llamacpp(model: ServedModel, properties: Any) -> ServedModel:
     """llama.cpp reports no digest. The quantisation is read from the model's file name."""
-    file_name = str(_get(properties, "model_path") or model.id).rpartition("/")[2]
-    matches = _IN_FILE_NAME.findall(file_name)
+    file_name = str(_get_nested(properties, "model_path") or model.id).rpartition("/")[2]
+    matches = _QUANTIZATION_IN_FILE_NAME.findall(file_name)
     abilities = None
-    if isinstance(modalities := _get(properties, "modalities"), dict):
-        has_tools = _get(properties, "chat_template_caps", "supports_tools") is not False
-        abilities = _list_known(
+    if isinstance(modalities := _get_nested(properties, "modalities"), dict):
+        has_tools = _get_nested(properties, "chat_template_caps", "supports_tools") is not False
+        abilities = _list_known_abilities(
             [
                 ability
                 for ability, is_supported in (modalities | {"tools": has_tools}).items()
@@ -45,16 +47,16 @@ def describe_at_llamacpp(model: ServedModel, properties: Any) -> ServedModel:
     return replace(model, engine="llamacpp", quantization=quantization, abilities=abilities)
 
 
-def _list_known(names: list[Any]) -> tuple[Ability, ...]:
+def _list_known_abilities(names: list[Any]) -> tuple[Ability, ...]:
     return tuple(ability for ability in get_args(Ability) if ability in names)
 
 
-def _keep(pattern: str, value: Any) -> str:
+def _match_or_empty(pattern: str, value: Any) -> str:
     is_valid = isinstance(value, str) and value != "unknown" and re.fullmatch(pattern, value)
     return str(value) if is_valid else ""
 
 
-def _get(value: Any, *keys: str) -> Any:
+def _get_nested(value: Any, *keys: str) -> Any:
     for key in keys:
         value = value.get(key) if isinstance(value, dict) else None
     return value

@@ -29,12 +29,12 @@ from node.features.models.slots import SlotRules, Slots
 from node.features.models.speed import Speed
 from node.features.models.usage import Usage
 from node.text.causes import name_cause
-from protocols.calls.limits import Shortfalls, find_least
+from protocols.calls.limits import Shortfalls, find_lowest_limits
 from protocols.calls.messages import ModelLoad
 from protocols.calls.metering import BODY_BYTES_MAX, LATER_PATHS, OUTPUT_TOKENS_USUAL, TokenMeter
 from protocols.calls.rates import Rates
 
-_ENDLESS_SECONDS = 600.0
+_RUNAWAY_SECONDS = 600.0
 """A call without a token limit that ends unanswered after this long has probably used more tokens
 than its buyer pays for."""
 
@@ -105,16 +105,16 @@ class SoldModel:
         request = make_chat(meter, self.model) if is_message else make_request(meter, self._id)
         usage = Usage(meter.estimate_inputs(self.context))
         work.tally = partial(self._tally, work, meter, usage)
-        pace = await self._begin_pace(work, meter, usage)
+        pace = await self._start_pacing(work, meter, usage)
         server.under_way += 1
         try:
-            async with self._take_turn(work, meter, usage):
+            async with self._hold_slot(work, meter, usage):
                 self._guard_limits(work.buyer, meter, request, pace)
                 began = trio.current_time()
                 try:
-                    await self._ask(work, meter, request, usage, pace)
+                    await self._forward_request(work, meter, request, usage, pace)
                 finally:
-                    self._note_use(work, meter, usage, trio.current_time() - began)
+                    self._record_usage(work, meter, usage, trio.current_time() - began)
         except CallFailed as failed:
             server.failed += 1
             server.failure = ": ".join([failed.detail, *getattr(failed, "__notes__", ())])
@@ -125,7 +125,7 @@ class SoldModel:
             server.under_way -= 1
 
     @asynccontextmanager
-    async def _take_turn(self, work: Work, meter: TokenMeter, usage: Usage) -> AsyncIterator[None]:
+    async def _hold_slot(self, work: Work, meter: TokenMeter, usage: Usage) -> AsyncIterator[None]:
         if meter.path == "tokenize":  # it needs no slot
             yield
             return
@@ -133,7 +133,7 @@ class SoldModel:
             with self._speed.measure(work, usage, is_streamed=meter.is_streamed):
                 yield
 
-    async def _begin_pace(self, work: Work, meter: TokenMeter, usage: Usage) -> Pace | None:
+    async def _start_pacing(self, work: Work, meter: TokenMeter, usage: Usage) -> Pace | None:
         if work.ceiling is None:
             return None
         shortfalls = self.server.shortfalls
@@ -153,7 +153,7 @@ class SoldModel:
         """
         is_trusted = self.server.shortfalls.trusts(buyer)
         asked = meter.asked
-        inputs_min = find_least(meter, self.context).inputs
+        inputs_min = find_lowest_limits(meter, self.context).inputs
         if inputs_min and not is_trusted:  # files hide text from the usual estimate
             longest = self.context * asked.count_prompts() if meter.outputs_max else 0
             inputs_min = min(meter.inputs_possible, longest or meter.inputs_possible)
@@ -183,14 +183,14 @@ class SoldModel:
         cached = min(billed, max(0, billed - (usage.inputs - usage.cached)))
         work.discount = cached * (self.rates.per_input - self.per_cached)
 
-    def _note_use(self, work: Work, meter: TokenMeter, usage: Usage, seconds: float) -> None:
+    def _record_usage(self, work: Work, meter: TokenMeter, usage: Usage, seconds: float) -> None:
         """Add a call's tokens to the server's statistics, and record the unpaid ones against its
         buyer."""
         server = self.server
         asked = meter.asked
         work.tally()
         if not meter.size or meter.path == "tokenize":
-            if meter.outputs_max and asked.get_limit() is None and seconds > _ENDLESS_SECONDS:
+            if meter.outputs_max and asked.get_limit() is None and seconds > _RUNAWAY_SECONDS:
                 server.shortfalls.note(work.buyer, OUTPUT_TOKENS_USUAL, 0)
             return
         server.tokens_in += usage.inputs
@@ -205,14 +205,14 @@ class SoldModel:
             excess = 0
         server.shortfalls.note(work.buyer, unpaid + excess, inputs + outputs)
 
-    async def _ask(
+    async def _forward_request(
         self, work: Work, meter: TokenMeter, request: Json, usage: Usage, pace: Pace | None
     ) -> None:
         reader = Reader(work, request, usage, self.name, self._secrets, pace)
         try:
             await check_length(self.model, meter, request, self._post)
             if meter.path in LATER_PATHS:
-                failed = await reader.take_whole(await self._ask_in_dialect(meter, request))
+                failed = await reader.forward_whole(await self._tokenize_or_rank(meter, request))
             else:
                 path, request = await self._choose_route(meter, request)
                 if path == "messages":
@@ -234,7 +234,7 @@ class SoldModel:
             return "messages", message
         return "chat/completions", request
 
-    async def _ask_in_dialect(self, meter: TokenMeter, request: Json) -> bytes:
+    async def _tokenize_or_rank(self, meter: TokenMeter, request: Json) -> bytes:
         if meter.path == "tokenize":
             return await dialects.count_tokens(request, self._post)
         explain = partial(explain_error, secrets=self._secrets)

@@ -15,7 +15,7 @@ from protocols.calls.metering import TokenMeter
 from protocols.calls.rates import MICRO
 
 _COUNT_MAX = 1 << 40
-_PARTS = ("usage", "timings")
+_REPORT_FIELDS = ("usage", "timings")
 """llama.cpp adds `timings`, from which chat pages show their speed."""
 
 
@@ -27,27 +27,27 @@ class Usage:
     def __init__(self, inputs_estimate: int) -> None:
         self.inputs = inputs_estimate
         self.cached = 0
-        self._counted = self._guessed = self._guessed_at_count = 0
+        self._counted = self._estimated = self._estimated_at_last_count = 0
         self._is_final = False
         self.is_cut = False
         """Whether the answer was ended at its ceiling."""
-        self._told: dict[str, Json] = {}
+        self._reported: dict[str, Json] = {}
 
     @property
     def outputs(self) -> int:
         if self._is_final:
             return self._counted
-        return self._counted + self._guessed - self._guessed_at_count
+        return self._counted + self._estimated - self._estimated_at_last_count
 
     def guess_outputs(self, tokens: int) -> None:
         """Note an estimate of all output so far."""
-        self._guessed = tokens
+        self._estimated = tokens
 
     def take(self, fields: Mapping[str, msgspec.Raw], *, is_whole: bool) -> None:
         """Record the token counts that the server has put into an event or a whole answer. Counts
         of zero, which Ollama puts into every event, are ignored. Raises ValueError.
         """
-        present = (key for key in _PARTS if bytes(fields.get(key, b"")).startswith(b"{"))
+        present = (key for key in _REPORT_FIELDS if bytes(fields.get(key, b"")).startswith(b"{"))
         reported = {key: decode_object(fields[key]) for key in present}
         if not reported:
             return
@@ -62,14 +62,14 @@ class Usage:
             # llama.cpp counts each choice of a stream on its own; the others send running totals.
             is_one_choice = "timings" in reported and bytes(fields.get("choices", b"")) == b"[]"
             self._counted = outputs + (self._counted if is_one_choice else 0)
-            self._guessed_at_count = self._guessed
+            self._estimated_at_last_count = self._estimated
             self._is_final = is_whole
-        self._told |= reported
-        cached_in_timings = read_count(self._told.get("timings"), "cache_n")
-        details = self._told.get("usage", {}).get("prompt_tokens_details")
+        self._reported |= reported
+        cached_in_timings = read_count(self._reported.get("timings"), "cache_n")
+        details = self._reported.get("usage", {}).get("prompt_tokens_details")
         self.cached = read_count(details, "cached_tokens") or cached_in_timings
 
-    def take_from_message(self, usage: object, *, is_last: bool) -> None:
+    def record_message_counts(self, usage: object, *, is_last: bool) -> None:
         """Record the counts of a `usage` in Anthropic's form, whose input excludes the cache.
         llama.cpp counts the input in a stream's first event, and Ollama in its last."""
         cached = read_count(usage, "cache_read_input_tokens")
@@ -91,12 +91,12 @@ class Usage:
             "prompt_tokens": inputs,
             "completion_tokens": min(self.outputs, meter.outputs_seen),
         }
-        usage = self._told.get("usage", {}) | counts
+        usage = self._reported.get("usage", {}) | counts
         if self.cached:
             details = _read_object(usage.get("prompt_tokens_details"))
             usage["prompt_tokens_details"] = details | {"cached_tokens": min(self.cached, inputs)}
         cut = {"cut": True} if self.is_cut else {}
-        report = msgspec.json.encode({**self._told, "usage": usage, **cut})
+        report = msgspec.json.encode({**self._reported, "usage": usage, **cut})
         return report if len(report) <= REPORT_BYTES_MAX else b""
 
 
@@ -121,7 +121,7 @@ def read_report(receipt: Receipt, answer_usage: Any = None) -> Json:
     report = dict[str, Any]()
     with suppress(ValueError):
         report = decode_object(paid.report)
-    parts = {key: report[key] for key in _PARTS if isinstance(report.get(key), dict)}
+    parts = {key: report[key] for key in _REPORT_FIELDS if isinstance(report.get(key), dict)}
     inputs = max(paid.inputs, read_count(parts.get("usage"), "prompt_tokens"))
     outputs = max(paid.outputs, read_count(parts.get("usage"), "completion_tokens"))
     usage = _read_object(parts.get("usage", answer_usage)) | {

@@ -53,11 +53,11 @@ def _remove(
     Example:
       econode name remove ann
     """
-    from node.home.names import find_named, read_names, set_name
+    from node.home.names import find_peer_by_name, read_names, set_name
     from node.problem import not_found
 
     path = open_home(home).path
-    if (peer := find_named(read_names(path), name)) is None:
+    if (peer := find_peer_by_name(read_names(path), name)) is None:
         raise not_found("name", name, "`econode name list` shows your names")
     set_name(path, peer, None)
     show({"peer_id": peer, "name": None}, json, lambda: [f"{peer} has no name now"])
@@ -71,11 +71,11 @@ def _list(home: HomeOption = None, json: JsonOption = False) -> None:
     Example:
       econode name list
     """
-    from node.home.names import HEARD_FILE, read_names
+    from node.home.names import CLAIMED_NAMES_FILE, read_names
 
     (node_home := open_home(home)).check_initialised()
     chosen = read_names(node_home.path)
-    heard = read_names(node_home.path, HEARD_FILE)
+    heard = read_names(node_home.path, CLAIMED_NAMES_FILE)
     told = {node_home.load_peer_id(): "(this node)", **heard}
     rows = [(chosen.get(peer), told.get(peer), peer) for peer in {**told, **chosen}]
     head = ("your name", "calls itself", "peer")

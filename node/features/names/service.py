@@ -82,7 +82,7 @@ class Naming:
 
     def _note_heard(self) -> None:
         if (published := self._list_published()) != self._heard:
-            path = self._home / names.HEARD_FILE
+            path = self._home / names.CLAIMED_NAMES_FILE
             if published or path.exists():
                 names.write_names(path, _read_heard(published))
             self._heard = published

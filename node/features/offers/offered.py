@@ -7,7 +7,7 @@ from crdt.facts import OfferedCapability
 from crdt.facts.resources import LABELS_MAX, Resources
 from identity.keys import compute_peer_id
 from node.agents.specifications import find_specification
-from node.schemas.needs import tell_amounts
+from node.schemas.needs import format_resources
 from node.schemas.service import Capabilities, OfferedBy
 from protocols.economy.model import Agent
 
@@ -30,7 +30,9 @@ def list_offered(
                 version=capability.version,
                 agents=tuple(map(compute_peer_id, agents)),
                 specification=find_specification(directory, capability, agents),
-                resources=_tell_most(agent_records[key].resources for key in agents)
+                resources=_describe_largest_resources(
+                    agent_records[key].resources for key in agents
+                )
                 if agent_records
                 else "",
             )
@@ -39,7 +41,7 @@ def list_offered(
     )
 
 
-def _tell_most(resources: Iterable[Resources | None]) -> str:
+def _describe_largest_resources(resources: Iterable[Resources | None]) -> str:
     machines = [Resources(), *filter(None, resources)]
     largest = Resources(
         memory_bytes=max(machine.memory_bytes for machine in machines),
@@ -49,4 +51,4 @@ def _tell_most(resources: Iterable[Resources | None]) -> str:
             :LABELS_MAX
         ],
     )
-    return tell_amounts(largest)
+    return format_resources(largest)

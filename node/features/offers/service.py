@@ -53,7 +53,7 @@ class OfferService:
         self._offers = node.services[Offers]
         self._lock = trio.Lock()
         self._limits = read_limits(node.config)
-        self._lenders: dict[str, int] = {}
+        self._creator_tokens: dict[str, int] = {}
         """For each offer, by its name, the id of the API token that made it. Offers that the owner
         made are not listed.
         """
@@ -68,7 +68,7 @@ class OfferService:
         loans = self._offers.loans
         name = wanted.name
         if name in loans and self._offers.is_running(loans[name]):
-            check_maker(self._lenders.get(name), f"the offer {name}")
+            check_maker(self._creator_tokens.get(name), f"the offer {name}")
         self._check_answers(wanted)
         verification = "votes" if wanted.answers else wanted.verification
         if wanted.tolerance is not None:
@@ -76,7 +76,7 @@ class OfferService:
             verification = "judged"
         if verification is None:
             await self._node.main.look_at_market()
-        entry = _make_item(wanted, verification or self._choose(wanted, loans.get(name)))
+        entry = _make_config_entry(wanted, verification or self._choose(wanted, loans.get(name)))
         if name in loans and loans[name].item == entry:
             await trio.lowlevel.checkpoint()
         else:
@@ -84,13 +84,13 @@ class OfferService:
                 await self._check_new(entry, loans.get(name))
         limits = replace(self._limits, **msgspec.to_builtins(wanted.limits or {}))
         loan = self._offers.lend(entry, wanted.jobs, limits)
-        self._lenders = {
+        self._creator_tokens = {
             other: token_id
-            for other, token_id in self._lenders.items()
+            for other, token_id in self._creator_tokens.items()
             if other in loans and other != name
         }
         if asker := ASKER.get():
-            self._lenders[name] = asker.grant.id
+            self._creator_tokens[name] = asker.grant.id
         if wanted.sample is not None and WAYS[entry.verification].reruns:
             digests = map(bytes.fromhex, (wanted.sample.input, wanted.sample.output))
             loan.sample = Sample(loan.spec.id, *digests)
@@ -104,7 +104,7 @@ class OfferService:
         check_agent(self._node)
         strikes = [
             (place, strike)
-            for place, strike in self._list_struck()
+            for place, strike in self._list_strikes()
             if self._offers.get_name(strike.capability) == name
         ]
         if not strikes:
@@ -129,7 +129,7 @@ class OfferService:
             await order(place, msgspec.structs.replace(offer, again=(strike.capability,)))
         return schemas.Reoffered(name, tuple(place.name for place, _ in strikes), warning)
 
-    def _list_struck(self) -> Sequence[tuple[Place, Strike]]:
+    def _list_strikes(self) -> Sequence[tuple[Place, Strike]]:
         return [
             (place, strike)
             for place in self._node.places.values()
@@ -147,7 +147,7 @@ class OfferService:
             raise Problem("cannot-run", detail, remedy="try again once it runs", status=409)
 
     def _find_obstacle(self, capability: bytes) -> str:
-        for place, strike in self._list_struck():
+        for place, strike in self._list_strikes():
             if strike.capability == capability:
                 return place.services[Penalties].explain_strike(strike)
         return self._node.executor.health.get_obstacle(capability)
@@ -165,7 +165,7 @@ class OfferService:
         loan = self._offers.loans.get(name)
         if loan is None:
             raise not_found("offer", name, "`econode serve` offers one while it runs")
-        check_maker(self._lenders.get(name), f"the offer {name}")
+        check_maker(self._creator_tokens.get(name), f"the offer {name}")
         self._offers.withdraw(loan)
         return self._describe(loan)
 
@@ -196,10 +196,10 @@ class OfferService:
         and so can repeat its runs; otherwise `accepted`."""
         if (
             existing is not None
-            and _make_item(request, existing.spec.verification) == existing.item
+            and _make_config_entry(request, existing.spec.verification) == existing.item
         ):
             return existing.spec.verification
-        id_ = make_spec(_make_item(request, "exact")).id
+        id_ = make_spec(_make_config_entry(request, "exact")).id
         me = self._node.key.public
         is_common = any(
             list_bidders(place.chain.state, id_, me) for place in self._node.places.values()
@@ -286,7 +286,9 @@ class OfferService:
         )
 
 
-def _make_item(request: schemas.OfferRequest, verification: schemas.Verification) -> Capability:
+def _make_config_entry(
+    request: schemas.OfferRequest, verification: schemas.Verification
+) -> Capability:
     """Convert the request into the equivalent capability entry of config.toml."""
     url = f"http://node:{request.secret}@127.0.0.1:{request.port}/"
     priced = request.price is not None

@@ -17,14 +17,14 @@ from node.place import NodeContext, Place
 from node.schemas.service import Task
 
 _COUNTING_SECONDS = 1.0
-_SHOWN = 5
-_UNANSWERED = "acceptance", "accepted"
+_TASKS_SHOWN_MAX = 5
+_AWAITING_ACCEPTANCE = "acceptance", "accepted"
 """The stage and the verification method of a task whose unchecked result waits for its buyer to
 accept or reject it.
 """
 Describe = Callable[[str, bytes], Awaitable[Task | None]]
 """Describes a task of the committee with this name, if the ledger has it."""
-_Found = tuple[int, Place, bytes]
+_RankedTask = tuple[int, Place, bytes]
 """A task's sort key, its committee and its id."""
 
 
@@ -50,7 +50,7 @@ class Overviews:
             for task, time_ms in reader.tally.failed.items()
         ]
         awaiting = [task for place in places for task in self._list_awaiting(place)]
-        gaps = [await reader.find_whole_since_ms() for reader in readers]
+        gaps = [await reader.find_complete_since_ms() for reader in readers]
         return Overview(
             free=free,
             bonded=bonded,
@@ -66,14 +66,14 @@ class Overviews:
             answers=await _describe_first(awaiting, describe),
         )
 
-    def _list_awaiting(self, place: Place) -> Iterator[_Found]:
+    def _list_awaiting(self, place: Place) -> Iterator[_RankedTask]:
         """Yield the tasks whose results wait for the owner to accept or reject them. Tasks of a
         running `map` or Executor are left out, since that program accepts their results itself.
         """
         jobs = self._node.services[Jobs].settling.tasks
         now_ms = place.estimate_agreed_ms()
         for task in place.chain.state.books.tasks.values():
-            if (task.requester, task.stage, task.verification) == (self._me, *_UNANSWERED):
+            if (task.requester, task.stage, task.verification) == (self._me, *_AWAITING_ACCEPTANCE):
                 job = jobs.get(task.id.hex())
                 if not (job and job[0].is_attended(now_ms)):
                     yield task.stage_deadline_ms, place, task.id
@@ -96,7 +96,7 @@ class Overviews:
             yield Sold(name, 0, model.server.under_way, model.jobs, None)
 
 
-async def _describe_first(candidates: list[_Found], describe: Describe) -> tuple[Concern, ...]:
-    first = sorted(candidates, key=lambda candidate: candidate[0])[:_SHOWN]
+async def _describe_first(candidates: list[_RankedTask], describe: Describe) -> tuple[Concern, ...]:
+    first = sorted(candidates, key=lambda candidate: candidate[0])[:_TASKS_SHOWN_MAX]
     tasks = [(place.name, await describe(place.name, id_)) for _, place, id_ in first]
     return tuple(Concern(name, task) for name, task in tasks if task)

@@ -24,7 +24,7 @@ class Takings:
 
     def __init__(self, place: Place) -> None:
         self._place = place
-        self._turn = trio.Lock()
+        self._lock = trio.Lock()
         self.tally = Tally(place.node.key.public)
         self._newest: tuple[int, int] | None = None
         self._oldest: tuple[int, int] | None = None
@@ -32,19 +32,19 @@ class Takings:
 
     async def read(self) -> None:
         place = self._place
-        async with self._turn:
+        async with self._lock:
             position = place.chain.get_position()
             now_ms = place.estimate_agreed_ms()
             await place.flush()
-            self.tally.forget(now_ms)
+            self.tally.drop_expired(now_ms)
             if self._newest is None:
                 self._newest = self._oldest = position, U63_MAX
-            while last := await self._add(self._newest, now_ms, backwards=False):
+            while last := await self._add_batch(self._newest, now_ms, backwards=False):
                 self._newest = last
             while self._oldest:
-                self._oldest = await self._add(self._oldest, now_ms, backwards=True)
+                self._oldest = await self._add_batch(self._oldest, now_ms, backwards=True)
 
-    async def _add(
+    async def _add_batch(
         self, after: tuple[int, int], now_ms: int, *, backwards: bool
     ) -> tuple[int, int] | None:
         """Add to the tally a batch of the facts that follow `after`, or that precede it if
@@ -65,7 +65,7 @@ class Takings:
         is_over = not rows or (backwards and len(recent) < len(rows))
         return None if is_over else (rows[-1].position, rows[-1].item)
 
-    async def find_whole_since_ms(self) -> int | None:
+    async def find_complete_since_ms(self) -> int | None:
         """The time at which the last gap in this node's copy of the log ends; the tally lacks facts
         before it. None if the copy has no gap within the last week.
         """

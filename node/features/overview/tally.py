@@ -59,7 +59,7 @@ class Tally:
             return "sent"
         return "spent"
 
-    def forget(self, now_ms: int) -> None:
+    def drop_expired(self, now_ms: int) -> None:
         for start_ms in [start for start in self.sums if start < now_ms - KEPT_MS - PERIOD_MS]:
             del self.sums[start_ms]
         self.failed = {

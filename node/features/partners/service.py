@@ -15,7 +15,7 @@ from node.features.sharing.blocking import Blocking
 from node.place import NodeContext
 from node.schemas.service import Partner, PartnerList
 from node.scripts import python, wasm
-from node.services.direct_sellers import is_committee_away
+from node.services.direct_sellers import is_committee_unavailable
 
 SHOWN_MAX = 32
 _WORDS = {
@@ -41,7 +41,7 @@ class Partners:
         node = self._node
         models = defaultdict[bytes, list[str]](list)
         shelf = node.services[Shelf]
-        if is_committee_away(node.main):
+        if is_committee_unavailable(node.main):
             offered = node.services[Listings].list_offers()
             offered[node.key.public] = node.services[Offers].list_offered()
         else:  # unlike a listing, the ledger shows a seller's pause

@@ -61,15 +61,15 @@ class Dialler:
             if len(self._dialling) >= wanted or not self._rate.take(now):
                 return
             self._dialling.add(peer)
-            nursery.start_soon(self._try, peer, addresses[attempts.count % len(addresses)])
+            nursery.start_soon(self._dial_once, peer, addresses[attempts.count % len(addresses)])
             pause_s = min(max(2 * attempts.pause_s, PAUSE_SECONDS_MIN), PAUSE_SECONDS_MAX)
             put_newest(self._attempts, peer, _Attempts(attempts.count + 1, now, pause_s), PEERS_MAX)
 
-    def forget(self, peer: bytes) -> None:
+    def reset_backoff(self, peer: bytes) -> None:
         """Reset a peer's backoff, so that it can be dialled at once."""
         self._attempts.pop(peer, None)
 
-    async def _try(self, peer: bytes, address: str) -> None:
+    async def _dial_once(self, peer: bytes, address: str) -> None:
         try:
             with suppress(DialError):  # the peer is tried again after its pause
                 await self._connect(peer, address)

@@ -21,7 +21,7 @@ from protocols.addresses import FEATURE, RECORD_BYTES_MAX
 
 SENT_MAX = 64
 """The most records that one call of `send` sends to one peer."""
-TAKEN_PER_SECOND_MAX = 256
+VERIFIED_PER_SECOND_MAX = 256
 """The most received records that are verified per second, from all peers together that are not
 committee members. Records from members are not limited.
 """
@@ -48,8 +48,10 @@ class Exchange:
         self._transport = transport
         self._book = book
         self._progress: WeakKeyDictionary[Any, _Progress] = WeakKeyDictionary()
-        self._pace = Pace(TAKEN_PER_SECOND_MAX)
-        self.streams = transport.open_side(FEATURE, RECORD_BYTES_MAX, self._take, self._on_away)
+        self._pace = Pace(VERIFIED_PER_SECOND_MAX)
+        self.streams = transport.open_side(
+            FEATURE, RECORD_BYTES_MAX, self._on_record, self._on_stream_ended
+        )
 
     def send(self) -> None:
         """Send each connected peer the next records that it has not been sent."""
@@ -64,7 +66,7 @@ class Exchange:
                     break
                 progress.version = version
 
-    async def _take(self, peer: bytes, frame: bytes) -> int:
+    async def _on_record(self, peer: bytes, frame: bytes) -> int:
         if self._transport.is_member(peer):
             await trio.lowlevel.checkpoint()
         else:
@@ -72,7 +74,7 @@ class Exchange:
         self._book.take(frame)
         return 0  # the stream's usual window is enough
 
-    def _on_away(self, peer: bytes) -> None:
+    def _on_stream_ended(self, peer: bytes) -> None:
         """After a stream has ended, send all records again: any of them may have been lost."""
         connection = self._transport.list_connected().get(peer)
         if connection is not None and (progress := self._progress.get(connection)) is not None:

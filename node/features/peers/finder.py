@@ -18,7 +18,7 @@ from node.light.following import Following
 from node.machine.beat import await_beat
 from node.place import NodeContext
 
-LOOK_SECONDS = 1.0
+POLL_SECONDS = 1.0
 REACHABLE_WANTED = 3
 """How many direct connections to reachable nodes a node keeps. Connections to committee members
 count too.
@@ -27,8 +27,8 @@ REACHABLE_MAX = 8
 """How many direct connections to reachable nodes a node seeks while it is not connected to a quorum
 of the committee.
 """
-GUIDES_MAX = 4
-MEET_SECONDS = 5.0
+CATCH_UP_PEERS_MAX = 4
+CONFIRM_SECONDS = 5.0
 
 
 class Finder:
@@ -48,7 +48,7 @@ class Finder:
         async with trio.open_nursery() as nursery:
             await nursery.start(self._exchange.streams.run)
             if node.main.light is not None:
-                nursery.start_soon(self._meet_reachable, node.main.light)
+                nursery.start_soon(self._confirm_reachable_peers, node.main.light)
             while True:
                 node.addresses.confirm_accounts()
                 if version != node.addresses.version:
@@ -57,10 +57,10 @@ class Finder:
                 if contacts is not node.contacts:
                     contacts = node.contacts
                     for peer in contacts:
-                        self._dialler.forget(peer)
+                        self._dialler.reset_backoff(peer)
                 self._exchange.send()
                 self._look(nursery)
-                await await_beat(LOOK_SECONDS)
+                await await_beat(POLL_SECONDS)
 
     def _look(self, nursery: trio.Nursery) -> None:
         node = self._node
@@ -68,7 +68,9 @@ class Finder:
         connected = node.transport.list_connected()
         present = sum(key in connected or key == node.key.public for key in committee.members)
         has_quorum = present >= committee.q
-        node.main.seat.catch_up.guides = frozenset() if has_quorum else self._list_guides(connected)
+        node.main.seat.catch_up.guides = (
+            frozenset() if has_quorum else self._choose_catch_up_peers(connected)
+        )
         if has_quorum:
             lacking = REACHABLE_WANTED - self._count_reachable()
             candidates = self._list_candidates(with_records=True) if lacking > 0 else {}
@@ -123,7 +125,7 @@ class Finder:
         )
         return {peer: node.list_direct_addresses(peer) for peer in islice(peers, REACHABLE_MAX)}
 
-    def _list_guides(self, connected: Collection[bytes]) -> frozenset[bytes]:
+    def _choose_catch_up_peers(self, connected: Collection[bytes]) -> frozenset[bytes]:
         """Choose the connected non-members from which to fetch the ledger: those whose address
         record names a later epoch (a newer set of members). Contacts from invitations come first.
 
@@ -141,14 +143,14 @@ class Finder:
 
         ahead = [peer for peer in connected if not committee.is_member(peer) and is_ahead(peer)]
         ahead.sort(key=lambda peer: peer not in node.contacts)
-        return frozenset(ahead[:GUIDES_MAX])
+        return frozenset(ahead[:CATCH_UP_PEERS_MAX])
 
-    async def _meet_reachable(self, light: Following) -> None:
+    async def _confirm_reachable_peers(self, light: Following) -> None:
         """While a light node has too few connections, ask members whether a reachable node has an
         account, so that it may be dialled. A light node holds no list of accounts itself.
         """
         while True:
-            await await_beat(MEET_SECONDS)
+            await await_beat(CONFIRM_SECONDS)
             unknown = list(filter(self._is_reachable, self._node.addresses.list_unconfirmed()))
             if unknown and light.is_current() and self._count_reachable() < REACHABLE_WANTED:
-                await light.meet(random.choice(unknown))
+                await light.look_up_peer(random.choice(unknown))

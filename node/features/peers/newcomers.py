@@ -5,7 +5,7 @@ from node.machine.beat import await_beat
 from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 
-LOOK_SECONDS = 1.0
+POLL_SECONDS = 1.0
 START_MS = 7 * 86_400_000
 """For this long after a reply, the newcomer may start its own node."""
 
@@ -18,10 +18,10 @@ class Newcomers:
 
     async def run(self) -> None:
         while True:
-            self._node.dial("replies", filter(self._is_expected, self._node.replies))
-            await await_beat(LOOK_SECONDS)
+            self._node.dial("replies", filter(self._needs_dialling, self._node.replies))
+            await await_beat(POLL_SECONDS)
 
-    def _is_expected(self, key: bytes) -> bool:
+    def _needs_dialling(self, key: bytes) -> bool:
         node = self._node
         reply = node.replies[key][0]
         if entry := node.addresses.get(reply.peer):

@@ -13,24 +13,24 @@ from node.machine.beat import await_beat
 from node.place import NodeContext
 from protocols.addresses import PRESENCE_BYTES_MAX, PRESENCE_FEATURE, PRESENT_MAX, read_present
 
-LOOK_SECONDS = 2.0
-_PEERS_PER_LOOK = 8
-_REPEATS = 3
+POLL_SECONDS = 2.0
+_PEERS_PER_INTERVAL = 8
+_RESENDS_MAX = 3
 
 
 class Presence:
     def __init__(self, node: NodeContext) -> None:
         self._transport = node.transport
-        self._heard: WeakKeyDictionary[Any, bytes] = WeakKeyDictionary()
+        self._received: WeakKeyDictionary[Any, bytes] = WeakKeyDictionary()
         self._sent: WeakKeyDictionary[Any, bytes] = WeakKeyDictionary()
         self._failures: WeakKeyDictionary[Any, int] = WeakKeyDictionary()
         self._streams = node.transport.open_side(
-            PRESENCE_FEATURE, PRESENCE_BYTES_MAX, self._take, self._on_away
+            PRESENCE_FEATURE, PRESENCE_BYTES_MAX, self._on_report, self._on_stream_ended
         )
 
     def list_online(self) -> set[bytes]:
         connected = self._transport.list_connected()
-        reports = (self._heard.get(connection, b"") for connection in connected.values())
+        reports = (self._received.get(connection, b"") for connection in connected.values())
         return set(connected).union(*map(read_present, reports))
 
     async def run(self) -> None:
@@ -39,7 +39,7 @@ class Presence:
             while True:
                 connected = self._transport.list_connected()
                 self._report(connected)
-                await await_beat(LOOK_SECONDS * (1 + len(connected) // _PEERS_PER_LOOK))
+                await await_beat(POLL_SECONDS * (1 + len(connected) // _PEERS_PER_INTERVAL))
 
     def _report(self, connected: dict[bytes, Any]) -> None:
         peers = sorted(connected)[:PRESENT_MAX]
@@ -49,16 +49,16 @@ class Presence:
             if has_changed and self._streams.send(peer, frame):
                 self._sent[connected[peer]] = frame
 
-    async def _take(self, peer: bytes, frame: bytes) -> int:
+    async def _on_report(self, peer: bytes, frame: bytes) -> int:
         read_present(frame)
         for connection in self._transport.list_connections(peer):
-            self._heard[connection] = frame
+            self._received[connection] = frame
         await trio.lowlevel.checkpoint()
         return 0  # the stream's usual window is enough
 
-    def _on_away(self, peer: bytes) -> None:
+    def _on_stream_ended(self, peer: bytes) -> None:
         """Repeat a lost report, but only a few times: earlier releases decline them all."""
         connection = self._transport.list_connected().get(peer)
-        if connection is not None and self._failures.setdefault(connection, 0) < _REPEATS:
+        if connection is not None and self._failures.setdefault(connection, 0) < _RESENDS_MAX:
             self._failures[connection] += 1
             self._sent[connection] = b""

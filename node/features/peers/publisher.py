@@ -8,7 +8,7 @@ from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from protocols.addresses import ADDRESS_CHARS_MAX, ADDRESSES_MAX, AddressRecord, sign_record
 
-LOOK_SECONDS = 1.0
+POLL_SECONDS = 1.0
 RENEW_MS = 86_400_000
 """An unchanged record is signed again after this time, so that peers do not take it for stale."""
 
@@ -22,7 +22,7 @@ class Publisher:
     async def run(self) -> None:
         while True:
             self._renew()
-            await await_beat(LOOK_SECONDS)
+            await await_beat(POLL_SECONDS)
 
     def _renew(self) -> None:
         """Sign a new address record if its content has changed or the record is old.

@@ -7,8 +7,8 @@ from node.links.circuit import read_circuit
 from node.machine.beat import await_beat
 from node.place import NodeContext
 
-LOOK_SECONDS = 2.0
-_ADOPTED = 2
+POLL_SECONDS = 2.0
+_ADOPTED_RELAYS_MAX = 2
 
 
 class RelayChoice:
@@ -19,8 +19,8 @@ class RelayChoice:
 
     async def run(self) -> None:
         while not self._node.config.network.relays:
-            self._relays.set_wanted(dict(sorted(self._list_used())[:_ADOPTED]))
-            await await_beat(LOOK_SECONDS)
+            self._relays.set_wanted(dict(sorted(self._list_member_relays())[:_ADOPTED_RELAYS_MAX]))
+            await await_beat(POLL_SECONDS)
 
     def list_warnings(self) -> Iterator[str]:
         for relay, error in self._relays.errors.items():
@@ -30,7 +30,7 @@ class RelayChoice:
                     f" `econode relay {self._node.network.hex()}`"
                 )
 
-    def _list_used(self) -> set[tuple[bytes, str]]:
+    def _list_member_relays(self) -> set[tuple[bytes, str]]:
         """The relays in the addresses of senior members. Members that copied from each other would
         keep a relay in use for ever."""
         node = self._node

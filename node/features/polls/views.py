@@ -52,7 +52,7 @@ def _describe_open(books: Books, poll: Poll, account: bytes) -> schemas.Poll:
     choice = NO_BALLOT if number is None else poll.choices[number]
     return replace(
         _describe(count(poll, books.delegates)),
-        state="open" if poll.is_whole else "naming",
+        state="open" if poll.has_all_voters else "naming",
         winner=None,
         opened_ms=poll.opened_ms,
         ends_ms=poll.ends_ms,

@@ -18,13 +18,13 @@ from node.machine.beat import read_trio_ms
 from node.place import NodeContext
 from protocols.calls.messages import Ask
 from protocols.calls.rates import MICRO
-from protocols.calls.routing import Record
+from protocols.calls.routing import SellerRecord
 from protocols.programs.messages import WARE
 
 _POLL_SECONDS = 0.005
-_CONNECTED_SECONDS = 2.0
+_REPLY_SECONDS = 2.0
 _RECONNECT_SECONDS = 20.0
-_AGAIN_SECONDS = 0.2
+_RETRY_SECONDS = 0.2
 
 
 class Bids:
@@ -32,7 +32,7 @@ class Bids:
         self._node = node
         self._buyer = node.services[Buyer]
         self._wire = node.services[Wire]
-        self._named: bytes | None = None
+        self._only_seller: bytes | None = None
 
     def get_market(self) -> Market:
         market = self._buyer.get_market(WARE, "commands", self._list_sellers)
@@ -54,7 +54,7 @@ class Bids:
         return sorted(
             prices,
             key=lambda seller: (
-                seller != self._named,
+                seller != self._only_seller,
                 not self._wire.can_reach(seller),
                 prices[seller],
             ),
@@ -64,7 +64,7 @@ class Bids:
         """Get the bids of all sellers, or only of the one given. Raises Problem."""
         require_tabs(self._node.main, "commands can be paid")
         await self._buyer.look_at_market(is_known=WARE in self._buyer.markets)
-        self._named = only_seller
+        self._only_seller = only_seller
         connected = set(filter(self._wire.can_reach, self._list_sellers()))
         deadline = trio.current_time() + _RECONNECT_SECONDS
         while True:
@@ -77,7 +77,7 @@ class Bids:
             has_bid = any(not bid.obstacle for bid in result.bids)
             if has_bid or not is_lost or trio.current_time() >= deadline:
                 return result
-            await trio.sleep(_AGAIN_SECONDS)
+            await trio.sleep(_RETRY_SECONDS)
 
     async def _ask_once(self, only_seller: bytes | None) -> CommandBids:
         market = self.get_market()
@@ -85,7 +85,7 @@ class Bids:
             for seller in filter(self._wire.can_reach, market.invited):
                 market.waiting.add(seller)
                 self._wire.send(seller, Ask(WARE))
-        self._buyer.start_asking(market)
+        self._buyer.request_quotes(market)
         began = trio.current_time()
         while market.is_asking and self._is_waiting(
             market, only_seller, trio.current_time() - began
@@ -98,12 +98,10 @@ class Bids:
     def _is_waiting(self, market: Market, only_seller: bytes | None, waited_s: float) -> bool:
         if only_seller is not None:
             return only_seller in market.waiting
-        expects_reply = waited_s < _CONNECTED_SECONDS and any(
-            map(self._wire.can_reach, market.waiting)
-        )
+        expects_reply = waited_s < _REPLY_SECONDS and any(map(self._wire.can_reach, market.waiting))
         return bool(market.waiting) and (market.is_deciding or expects_reply)
 
-    def find_obstacle(self, record: Record) -> str:
+    def find_obstacle(self, record: SellerRecord) -> str:
         quote = record.quote
         rates = record.rates
         if quote is None or not self._wire.can_reach(record.seller):
@@ -120,7 +118,7 @@ class Bids:
             return f"it asks more than {RATE_FACTOR} times the usual price of a second"
         return ""
 
-    def _describe(self, record: Record, names: dict[str, str]) -> CommandBid:
+    def _describe(self, record: SellerRecord, names: dict[str, str]) -> CommandBid:
         peer = compute_peer_id(record.seller)
         obstacle = self.find_obstacle(record)
         if obstacle or not (record.rates and record.quote and record.quote.capacity):

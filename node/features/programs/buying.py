@@ -33,7 +33,7 @@ from node.text.terminal import TerminalFilter
 from protocols.programs import messages
 from protocols.programs.messages import WARE, Order, Outcome, Poll, Progress
 
-_DIALLED_SECONDS = 300.0
+_STAY_CONNECTED_SECONDS = 300.0
 _LOG_SECONDS = 3.0
 
 
@@ -59,13 +59,13 @@ class CommandPurchases:
                     run = exchange.run
                     is_detached = run and run.capability == WARE and run.is_kept
                     if run and is_detached and not (exchange.wants_output or run.is_cancelled):
-                        nursery.start_soon(self._follow, run)
-                oldest = trio.current_time() - _DIALLED_SECONDS
+                        nursery.start_soon(self._await_detached, run)
+                oldest = trio.current_time() - _STAY_CONNECTED_SECONDS
                 self._asked_at = {key: at for key, at in self._asked_at.items() if at > oldest}
                 self._node.dial("commands", self._asked_at)
                 await await_beat(1.0)
 
-    async def _follow(self, run: BoughtRun) -> None:
+    async def _await_detached(self, run: BoughtRun) -> None:
         if self._buyer.runs.find(run.id) is not run or self._buyer.runs.is_attended(run):
             return
         try:
@@ -74,13 +74,13 @@ class CommandPurchases:
         except Problem as problem:
             outcome = Outcome(failure=problem.detail)
         if (job := self._jobs.find(run.job)) is not None:
-            self._note_end(job, run.seller, outcome)
+            self._record_outcome(job, run.seller, outcome)
         self._buyer.runs.finish(run, 0)
 
     async def buy(self, purchase: Purchase) -> list[bytes]:
         job = self._jobs.get_run(purchase.run)
         if not purchase.id:
-            return [await self._ask(purchase.seller, job, purchase.data)]
+            return [await self._forward_request(purchase.seller, job, purchase.data)]
         purchase.market = self._node.services[Bids].get_market()
         try:
             if self._buyer.runs.find(purchase.id) is None:
@@ -88,13 +88,13 @@ class CommandPurchases:
             pieces = await self._purchases.buy(purchase)
         except Problem as problem:
             if problem.type != "cancelled":
-                self._note_end(job, purchase.seller, Outcome(failure=problem.detail))
+                self._record_outcome(job, purchase.seller, Outcome(failure=problem.detail))
             raise
         except trio.Cancelled:
             if not (purchase.is_kept or self._buyer.runs.is_stopping):
-                self._note_end(job, purchase.seller, Outcome(failure="it was interrupted"))
+                self._record_outcome(job, purchase.seller, Outcome(failure="it was interrupted"))
             raise
-        self._note_end(job, purchase.seller, _read_outcome(pieces))
+        self._record_outcome(job, purchase.seller, _read_outcome(pieces))
         return pieces
 
     def finish(self, purchase: Purchase, output_bytes: int | None) -> None:
@@ -121,7 +121,7 @@ class CommandPurchases:
             job.record.command = JobCommand(peer, purchase.id.hex(), folder)
             self._jobs.save(job)
 
-    def _note_end(self, job: Job, seller: bytes, outcome: Outcome) -> None:
+    def _record_outcome(self, job: Job, seller: bytes, outcome: Outcome) -> None:
         record = job.record
         if outcome.exit_code is not None:
             self._jobs.note_direct(job, compute_peer_id(seller), 1)
@@ -140,7 +140,7 @@ class CommandPurchases:
         job.runs = 0
         self._jobs.save(job)
 
-    async def _ask(self, seller: bytes, job: Job, request: bytes) -> bytes:
+    async def _forward_request(self, seller: bytes, job: Job, request: bytes) -> bytes:
         self._asked_at[seller] = trio.current_time()
         self._node.dial("commands", self._asked_at)
         return await self._node.services[Channel].ask(seller, job.record.id, request)
@@ -153,7 +153,7 @@ class CommandPurchases:
         request = messages.encode(Poll(bytes.fromhex(command.run), None))
         try:
             with trio.fail_after(_LOG_SECONDS):
-                response = await self._ask(parse_peer_id(command.seller), job, request)
+                response = await self._forward_request(parse_peer_id(command.seller), job, request)
             progress: Progress = messages.decode(response, Progress)
         except (trio.TooSlowError, InvalidBytes):
             raise Problem("seller-failed", "it has sent no log", status=502) from None

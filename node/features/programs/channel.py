@@ -18,7 +18,7 @@ from protocols.programs.messages import FEATURE, MESSAGE_BYTES_MAX, read_size
 
 REQUESTS_MAX, HELD_BYTES_MAX = 1_024, 32 << 20
 """One buyer's requests that a seller works on at once, and their size."""
-_HEAD = struct.Struct(">?Q32s")
+_HEADER = struct.Struct(">?Q32s")
 """Whether the frame is a response, the request's number, and the id of its job."""
 _ANSWER_SECONDS = 300.0
 _IN_FLIGHT_BYTES = 8 << 20
@@ -31,13 +31,13 @@ class Channel:
     serve: Callable[[bytes, bytes, bytes], Awaitable[bytes]]
 
     def __init__(self, node: NodeContext) -> None:
-        frame_bytes_max = _HEAD.size + MESSAGE_BYTES_MAX
+        frame_bytes_max = _HEADER.size + MESSAGE_BYTES_MAX
         self._streams = node.transport.open_side(
-            FEATURE, frame_bytes_max, self._on_frame, self._on_away
+            FEATURE, frame_bytes_max, self._on_frame, self._on_stream_ended
         )
         self._waiting: dict[tuple[bytes, int], trio.MemorySendChannel[bytes]] = {}
         self._requests = Counter[bytes]()
-        self._held_bytes = Counter[bytes]()
+        self._request_bytes = Counter[bytes]()
         self._nursery: trio.Nursery | None = None
 
     async def run(self) -> None:
@@ -57,7 +57,7 @@ class Channel:
         number = secrets.randbits(64)
         self._waiting[seller, number], responses = trio.open_memory_channel[bytes](1)
         try:
-            if self._streams.send(seller, _HEAD.pack(False, number, job) + request):
+            if self._streams.send(seller, _HEADER.pack(False, number, job) + request):
                 with trio.move_on_after(_ANSWER_SECONDS):
                     async for response in responses:
                         return response
@@ -65,7 +65,7 @@ class Channel:
             self._waiting.pop((seller, number), None)
         raise Problem("seller-away", "the seller cannot be reached", status=502)
 
-    def note_wanted(self, peer: bytes, size: int) -> None:
+    def exempt_from_rate_limit(self, peer: bytes, size: int) -> None:
         """Exempt useful data from the rate limit for peers outside the committee."""
         self._streams.note_wanted(peer, size, 1)
 
@@ -75,20 +75,22 @@ class Channel:
             await trio.sleep(_PAUSE_SECONDS)
 
     async def _on_frame(self, peer: bytes, frame: bytes) -> int:
-        if len(frame) < _HEAD.size:
-            raise InvalidSchema(f"expected a head of {_HEAD.size} bytes, got {len(frame)}")
-        is_response, number, job = _HEAD.unpack_from(frame)
-        body = frame[_HEAD.size :]
+        if len(frame) < _HEADER.size:
+            raise InvalidSchema(f"expected a head of {_HEADER.size} bytes, got {len(frame)}")
+        is_response, number, job = _HEADER.unpack_from(frame)
+        body = frame[_HEADER.size :]
         if not is_response:
             size = len(body) + read_size(body)
-            while self._requests[peer] >= REQUESTS_MAX or self._held_bytes[peer] > HELD_BYTES_MAX:
+            while (
+                self._requests[peer] >= REQUESTS_MAX or self._request_bytes[peer] > HELD_BYTES_MAX
+            ):
                 await trio.sleep(_PAUSE_SECONDS)
             if self._nursery is not None:
                 self._requests[peer] += 1
-                self._held_bytes[peer] += size
+                self._request_bytes[peer] += size
                 self._nursery.start_soon(self._respond, peer, number, job, body, size)
         elif (waiting := self._waiting.pop((peer, number), None)) is not None:
-            self.note_wanted(peer, len(body))
+            self.exempt_from_rate_limit(peer, len(body))
             waiting.send_nowait(body)
         return _IN_FLIGHT_BYTES
 
@@ -97,11 +99,11 @@ class Channel:
     ) -> None:
         try:
             response = await self.serve(buyer, job, request)
-            self._streams.send(buyer, _HEAD.pack(True, number, job) + response)
+            self._streams.send(buyer, _HEADER.pack(True, number, job) + response)
         finally:
             self._requests -= Counter({buyer: 1})
-            self._held_bytes -= Counter({buyer: size})
+            self._request_bytes -= Counter({buyer: size})
 
-    def _on_away(self, peer: bytes) -> None:
+    def _on_stream_ended(self, peer: bytes) -> None:
         for key in [key for key in self._waiting if key[0] == peer]:
             self._waiting.pop(key).close()

@@ -22,15 +22,15 @@ from node.containers.spec import HOME, Grants, Mount, Spec, check_path, is_withi
 from node.environments import pythons
 from node.native.access_watch import ContainerWatch
 from node.native.interpreters import OWN, Interpreter
-from node.native.sandbox import LOOK_S, Bounds, Sandbox, make_variables
+from node.native.sandbox import CHECK_INTERVAL_S, Bounds, Sandbox, make_variables
 from node.native.tether import Tether
 from node.work.limits import NO_CPU_LIMIT, Limits
 
-_TOP = "/run/function"
-_NEUTRAL_PATH = f"{_TOP}/work"
+_MOUNT_ROOT = "/run/function"
+_NEUTRAL_PATH = f"{_MOUNT_ROOT}/work"
 """The working folder, if the buyer's path would cover or lie in something else."""
 _EXIT_SECONDS = 5.0
-_SIGNAL_CODES = 128
+_SIGNAL_EXIT_BASE = 128
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,13 +57,13 @@ class ContainedSandbox(Sandbox):
         terms: FunctionContainers,
         nursery: trio.Nursery,
     ) -> None:
-        super().__init__(folder, bounds, f"{_TOP}/shared")
+        super().__init__(folder, bounds, f"{_MOUNT_ROOT}/shared")
         self._path = path
         self._terms = terms
         self._nursery = nursery
         self._container: Container | None = None
         self._ended = trio.Event()
-        self._code = 0
+        self._exit_code = 0
 
     async def start(self, packages: Path, bytecode: Path, executable: str) -> None:
         spec = await trio.to_thread.run_sync(self._make_spec, packages, bytecode, executable)
@@ -90,31 +90,39 @@ class ContainedSandbox(Sandbox):
         python, mounts, aliases = self._prepare_python(executable)
         for folder in (code, self.files.shared):
             folder.chmod(0o755)
-            mounts.append(Mount(folder, f"{_TOP}/{folder.name}"))
+            mounts.append(Mount(folder, f"{_MOUNT_ROOT}/{folder.name}"))
         for package in (econode, node):
-            mounts.append(Mount(Path(package.__path__[0]), f"{_TOP}/source/{package.__name__}"))
-        mounts += [Mount(packages, f"{_TOP}/packages"), *grants.folders]
+            mounts.append(
+                Mount(Path(package.__path__[0]), f"{_MOUNT_ROOT}/source/{package.__name__}")
+            )
+        mounts += [Mount(packages, f"{_MOUNT_ROOT}/packages"), *grants.folders]
         path = self._path
-        if not _is_free(path, [_TOP, *(mount.target for mount in mounts)]):
+        if not _can_mount_at(path, [_MOUNT_ROOT, *(mount.target for mount in mounts)]):
             path = _NEUTRAL_PATH
         for alias in aliases:
-            if _is_free(alias, [path, *(mount.target for mount in mounts)]):
+            if _can_mount_at(alias, [path, *(mount.target for mount in mounts)]):
                 mounts.append(Mount(code, alias))
         config = {
             "is_container": True,
-            "function": f"{_TOP}/code/function",
-            "packages": f"{_TOP}/packages",
-            "bytecode": f"{_TOP}/bytecode",
+            "function": f"{_MOUNT_ROOT}/code/function",
+            "packages": f"{_MOUNT_ROOT}/packages",
+            "bytecode": f"{_MOUNT_ROOT}/bytecode",
             "proxy_port": PROXY_PORT if grants.has_network else None,
         }
         return Spec(
-            argv=[python, "-S", "-P", f"{_TOP}/source/node/native/child.py", json.dumps(config)],
+            argv=[
+                python,
+                "-S",
+                "-P",
+                f"{_MOUNT_ROOT}/source/node/native/child.py",
+                json.dumps(config),
+            ],
             variables=make_variables(bounds, Path(HOME)),
             folder=self.files.work,
             path=path,
             scratch=self._folder / "scratch",
             mounts=mounts,
-            caches=[Mount(bytecode, f"{_TOP}/bytecode")],
+            caches=[Mount(bytecode, f"{_MOUNT_ROOT}/bytecode")],
             cores=bounds.cores,
             memory_bytes=bounds.memory_bytes,
             disk_bytes=bounds.file_bytes_max,
@@ -128,7 +136,7 @@ class ContainedSandbox(Sandbox):
             priority=bounds.priority,
             has_network=grants.has_network,
             gpus=sorted(grants.gpus),
-            is_given=self.files.is_given,
+            is_given=self.files.is_laid_out,
             is_pinned=False,
             subject="the function",
             disk_setting="file_bytes_max",
@@ -154,7 +162,7 @@ class ContainedSandbox(Sandbox):
                 self.pid = container.pid
                 task_status.started()
                 try:
-                    self._code = await container.wait(trio.current_time)
+                    self._exit_code = await container.wait(trio.current_time)
                 except RunFailed as failed:
                     self._failure = self._failure or failed
         finally:
@@ -168,7 +176,7 @@ class ContainedSandbox(Sandbox):
         self._container.set_frozen(is_frozen)
 
     def _start_watching(self, nursery: trio.Nursery) -> None:
-        nursery.start_soon(self._watch, self._look, LOOK_S)
+        nursery.start_soon(self._watch, self._look, CHECK_INTERVAL_S)
 
     async def _look(self) -> None:
         current_grants = self._terms.read_grants()
@@ -186,10 +194,10 @@ class ContainedSandbox(Sandbox):
         self._freeze(True)
         self._check_usage(has_replied=True)
 
-    async def _explain_end(self) -> RunFailed:
+    async def _explain_exit(self) -> RunFailed:
         with trio.move_on_after(_EXIT_SECONDS):  # killing it now would replace its exit code
             await self._ended.wait()
-        return await super()._explain_end()
+        return await super()._explain_exit()
 
     def _kill(self) -> None:
         if self._container is not None:
@@ -200,10 +208,10 @@ class ContainedSandbox(Sandbox):
             self._container.kill()
             with trio.CancelScope(shield=True):
                 await self._ended.wait()
-        is_signal = self._code - _SIGNAL_CODES in signal.valid_signals()
-        return _SIGNAL_CODES - self._code if is_signal else self._code
+        is_signal = self._exit_code - _SIGNAL_EXIT_BASE in signal.valid_signals()
+        return _SIGNAL_EXIT_BASE - self._exit_code if is_signal else self._exit_code
 
 
-def _is_free(path: str, taken: list[str]) -> bool:
+def _can_mount_at(path: str, taken: list[str]) -> bool:
     overlaps = is_within(path, *taken) or any(is_within(other, path) for other in taken)
     return not (check_path(path) or overlaps)

@@ -67,9 +67,9 @@ class HostedCommand:
 
     def set_phase(self, phase: str) -> None:
         self._phase = phase
-        self.announce()
+        self.notify_change()
 
-    def announce(self) -> None:
+    def notify_change(self) -> None:
         self.news.set()
         self.news = trio.Event()
 
@@ -84,7 +84,7 @@ class HostedCommand:
         if self.log_bytes >= self._next_tail_offset + _TAIL_BYTES:
             self.record.tail_offset = self._next_tail_offset
             self._next_tail_offset = self.log_bytes
-        self.announce()
+        self.notify_change()
 
     def read_log(self, offset: int) -> tuple[bytes, bool]:
         """Whole records from `offset` on, and whether they are the last so far."""
@@ -99,14 +99,14 @@ class HostedCommand:
     def wants_input(self, message: Input) -> bool:
         return message.is_spooled or message.offset - self._consumed_bytes < INPUT_AHEAD_BYTES_MAX
 
-    def take_input(self, message: Input) -> None:
+    def append_input(self, message: Input) -> None:
         if message.offset != self.input_bytes or self._has_all_input or self.record.outcome:
             return  # it is a repeat, or too late
         with (self.folder / "input").open("ab") as spool:
             spool.write(message.data)
         self.input_bytes += len(message.data)
         self._has_all_input = message.is_last
-        self.announce()
+        self.notify_change()
 
     async def read_input(self) -> bytes:
         """The next part of standard input; empty at its end."""
@@ -117,5 +117,5 @@ class HostedCommand:
         with (self.folder / "input").open("rb") as spool:
             data = os.pread(spool.fileno(), BATCH_BYTES, self._consumed_bytes)
         self._consumed_bytes += len(data)
-        self.announce()
+        self.notify_change()
         return data

@@ -56,37 +56,39 @@ class CommandServer:
         try:
             request: Request = messages.decode(data, Request)
             if isinstance(request, Probe | Offer | Chunks):
-                response = await self._take(buyer, request)
+                response = await self._handle_upload(buyer, request)
             elif isinstance(request, Get):
-                return await self._give(buyer, request)
+                return await self._handle_download(buyer, request)
             else:
-                response = await self._answer(buyer, job, request)
+                response = await self._handle_command_request(buyer, job, request)
         except InvalidBytes as error:
             response = Refusal(str(error)[:500])
         except OSError as error:
             response = Refusal(str(error.strerror))
         if not isinstance(response, Refusal):
-            self._channel.note_wanted(buyer, len(data))
+            self._channel.exempt_from_rate_limit(buyer, len(data))
         return messages.encode(response)
 
     # --- folders ----------------------------------------------------------------------------------
 
-    async def _take(self, buyer: bytes, request: Probe | Offer | Chunks) -> Response:
+    async def _handle_upload(self, buyer: bytes, request: Probe | Offer | Chunks) -> Response:
         if isinstance(refusal := self._node.services[Wares].find(messages.WARE, buyer), str):
             return Refusal(refusal)
         if isinstance(request, Probe):
             obstacle = await self._probe(request)
             return Refusal(obstacle[:2_000]) if obstacle else Done()
         space = self._storage.open_space(buyer)
-        async with space.turn:
+        async with space.lock:
             if isinstance(request, Chunks):
-                await self._storage.make_room(space, sum(map(len, request.chunks)))
+                await self._storage.ensure_free_bytes(space, sum(map(len, request.chunks)))
                 await _to_thread(_store, space, request.chunks)
                 return Done()
             manifest.check_size(request.manifest)
             space.offered = (*space.offered[-_OFFERS_KEPT:], request.manifest)
             lacking, size = await _to_thread(_list_lacking, space, request.manifest)
-            await self._storage.make_room(space, 2 * size)  # stored, and then copied for the run
+            await self._storage.ensure_free_bytes(
+                space, 2 * size
+            )  # stored, and then copied for the run
             return lacking
 
     async def _probe(self, probe: Probe) -> str:
@@ -99,29 +101,31 @@ class CommandServer:
             probe.environment, program
         )
 
-    async def _give(self, buyer: bytes, request: Get) -> bytes:
+    async def _handle_download(self, buyer: bytes, request: Get) -> bytes:
         space = self._storage.spaces.get(buyer)
         if space is None or count_bytes(request.recipe) > BATCH_BYTES + CHUNK_BYTES_MAX:
             raise InvalidSchema("it has no such files")
-        async with space.turn:
+        async with space.lock:
             await self._channel.wait_room(buyer)
             chunks = await _to_thread(space.store.get, split_keys(request.recipe))
             response = await _to_thread(messages.encode, Chunks(chunks))
-        self._channel.note_wanted(buyer, len(response))
+        self._channel.exempt_from_rate_limit(buyer, len(response))
         return response
 
     # --- commands ---------------------------------------------------------------------------------
 
-    def _find(self, buyer: bytes, job: bytes, run: bytes) -> HostedCommand | None:
+    def _find_command(self, buyer: bytes, job: bytes, run: bytes) -> HostedCommand | None:
         space = self._storage.spaces.get(buyer)
         command = space.commands.get(run) if space else None
         return command if command and command.record.job == job else None
 
-    async def _answer(
+    async def _handle_command_request(
         self, buyer: bytes, job: bytes, request: Poll | Input | Interrupt | Collect | Fetched
     ) -> Response:
         with trio.move_on_after(_ARRIVAL_SECONDS):
-            while not ((command := self._find(buyer, job, request.run)) and command.is_paid()):
+            while not (
+                (command := self._find_command(buyer, job, request.run)) and command.is_paid()
+            ):
                 await trio.sleep(_POLL_SECONDS)
         if command is None:
             if isinstance(request, Collect):
@@ -134,7 +138,7 @@ class CommandServer:
             case Poll():
                 return await self._poll(buyer, command, request)
             case Input():
-                return await self._take_input(space, command, request)
+                return await self._handle_input(space, command, request)
             case Collect():
                 if not command.is_paid():
                     return Refusal(_UNPAID)
@@ -169,14 +173,14 @@ class CommandServer:
         outcome = command.record.outcome if is_last and command.is_over else None
         return Progress(True, command.phase, log, outcome)
 
-    async def _take_input(self, space: Space, command: HostedCommand, request: Input) -> Done:
+    async def _handle_input(self, space: Space, command: HostedCommand, request: Input) -> Done:
         with trio.move_on_after(6 * _WAIT_SECONDS) as waiting:
             while not (command.is_over or command.wants_input(request)):
                 await command.news.wait()
         if waiting.cancelled_caught:
             return Done(is_taken=False)
-        await self._storage.make_room(space, len(request.data))
-        command.take_input(request)
+        await self._storage.ensure_free_bytes(space, len(request.data))
+        command.append_input(request)
         return Done()
 
 

@@ -17,7 +17,7 @@ import trio
 from msgspec.structs import replace
 
 from node.containers.spec import find_owner
-from node.features.calls.kept_results import KEPT_MS
+from node.features.calls.kept_results import RETENTION_MS
 from node.features.programs.hosted import HostedCommand, Record
 from node.folders.checkout import Checkout, Entries, check_tree, read_chunks, write_file
 from node.folders.chunk_store import ChunkStore
@@ -39,7 +39,7 @@ _to_thread = trio.to_thread.run_sync
 
 
 class Space:
-    """One buyer's files. `turn` makes its requests that use much disk or memory take turns."""
+    """One buyer's files. `lock` makes its requests that use much disk or memory take turns."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -47,14 +47,14 @@ class Space:
             (folder / name).mkdir(parents=True, exist_ok=True)
         self.store = ChunkStore(folder / "chunks.sqlite3")
         self.commands: dict[bytes, HostedCommand] = {}
-        self.idle: list[tuple[bytes, Checkout]] = []
+        self.idle_checkouts: list[tuple[bytes, Checkout]] = []
         """Unused checkouts with the buyer's paths of them, the oldest first."""
-        self.turn = trio.Lock()
+        self.lock = trio.Lock()
         self.offered: tuple[bytes, ...] = ()
         """The latest manifests that the buyer has begun to send."""
         self.used_s = time.time()
         self.shared_bytes = 0
-        self._largest: tuple[bytes, list[Entry]] = b"", []
+        self._cached_manifest: tuple[bytes, list[Entry]] = b"", []
 
     def load(self) -> None:
         """Read the commands of earlier starts, and delete the files that none needs. Blocks."""
@@ -82,7 +82,7 @@ class Space:
         folders.empty(self.folder / "shared")
 
     def count_bytes(self) -> int:
-        checkouts = [checkout for _, checkout in self.idle]
+        checkouts = [checkout for _, checkout in self.idle_checkouts]
         checkouts += [command.checkout for command in self.commands.values() if command.checkout]
         streams = sum(command.log_bytes + command.input_bytes for command in self.commands.values())
         copies = sum(checkout.size for checkout in checkouts) + self.shared_bytes
@@ -90,11 +90,11 @@ class Space:
 
     def read_manifest(self, recipe: bytes) -> list[Entry]:
         """Blocks. Raises OSError or InvalidBytes."""
-        cached_recipe, entries = self._largest
+        cached_recipe, entries = self._cached_manifest
         if recipe != cached_recipe:
             entries = self.store.read_manifest(recipe)
             if 2 * count_bytes(recipe) >= count_bytes(cached_recipe):
-                self._largest = recipe, entries
+                self._cached_manifest = recipe, entries
         return entries
 
     def read_entries(self, manifests: Sequence[bytes]) -> Entries:
@@ -115,10 +115,10 @@ class Space:
             command.checkout = None
 
     def take_checkout(self, path: bytes) -> Checkout:
-        for index in reversed(range(len(self.idle))):
-            idle_path, checkout = self.idle[index]
+        for index in reversed(range(len(self.idle_checkouts))):
+            idle_path, checkout = self.idle_checkouts[index]
             if idle_path == path:
-                del self.idle[index]
+                del self.idle_checkouts[index]
                 return checkout
         return self._open_checkout(secrets.token_hex(8))
 
@@ -140,7 +140,7 @@ class Space:
         self.shared_bytes += count_bytes(entry.content)
 
     async def drop_commands(self, *, fetched_too: bool) -> None:
-        oldest_ms = read_clock_ms() - KEPT_MS
+        oldest_ms = read_clock_ms() - RETENTION_MS
         for id_, command in list(self.commands.items()):
             record = command.record
             is_obsolete = record.ended_ms < oldest_ms or (fetched_too and record.is_fetched)
@@ -150,8 +150,8 @@ class Space:
                     await _to_thread(folders.remove, command.checkout.folder)
 
     async def trim_checkouts(self, count_max: int) -> None:
-        while len(self.idle) > count_max:
-            _, oldest = self.idle.pop(0)
+        while len(self.idle_checkouts) > count_max:
+            _, oldest = self.idle_checkouts.pop(0)
             await _to_thread(folders.remove, oldest.folder)
 
     async def evict(self, unused_s: float) -> None:
@@ -167,7 +167,7 @@ class Space:
                 needed.add(record.outcome.changes)
             if not record.is_fetched:
                 needed.update(record.manifests)
-        self._largest = b"", []
+        self._cached_manifest = b"", []
         await _to_thread(self.store.evict, time.time() - unused_s, needed)
 
 
@@ -178,7 +178,7 @@ class CommandStorage:
         self._node = node
         self._folder = node.home.path / FOLDER
         self.spaces: dict[bytes, Space] = {}
-        self._trouble = ""
+        self._warning = ""
         self._cleared_s = 0.0
 
     async def load(self) -> None:
@@ -186,7 +186,7 @@ class CommandStorage:
             try:
                 await _to_thread(self.open_space(bytes.fromhex(folder.name)).load)
             except OSError as error:
-                self._trouble = f"{folder} cannot be read: {error.strerror}; fix or delete it"
+                self._warning = f"{folder} cannot be read: {error.strerror}; fix or delete it"
 
     async def run(self) -> None:
         try:
@@ -195,7 +195,7 @@ class CommandStorage:
                 for space in list(self.spaces.values()):
                     await space.drop_commands(fetched_too=False)
                     if time.time() > space.used_s + _SWEEP_SECONDS / 2:
-                        await self._evict(space, KEPT_MS / 1_000)
+                        await self._evict(space, RETENTION_MS / 1_000)
         finally:
             for space in self.spaces.values():
                 space.store.close()
@@ -204,10 +204,10 @@ class CommandStorage:
         try:
             await space.evict(unused_s)
         except OSError as error:
-            self._trouble = f"{space.folder} cannot be tidied: {error.strerror}; fix or delete it"
+            self._warning = f"{space.folder} cannot be tidied: {error.strerror}; fix or delete it"
 
     def list_warnings(self) -> list[str]:
-        return [self._trouble] if self._trouble else []
+        return [self._warning] if self._warning else []
 
     def open_space(self, buyer: bytes) -> Space:
         if buyer not in self.spaces:
@@ -238,7 +238,7 @@ class CommandStorage:
             await other.drop_commands(fetched_too=True)
             await self._evict(other, _RECENT_SECONDS)
 
-    async def make_room(self, space: Space, size: int) -> None:
+    async def ensure_free_bytes(self, space: Space, size: int) -> None:
         """Delete cached files, this buyer's first, until `size` more bytes fit."""
         if size <= self.count_room(space):
             return
@@ -286,7 +286,7 @@ class CommandStorage:
         record.outcome = replace(record.outcome, changes=changes)
         record.checkout = ""
         await _to_thread(command.save)
-        space.idle.append((record.path, command.checkout))
+        space.idle_checkouts.append((record.path, command.checkout))
         command.checkout = None
         running = sum(other.record.outcome is None for other in space.commands.values())
         await space.trim_checkouts(max(_IDLE_CHECKOUTS_MIN, running))

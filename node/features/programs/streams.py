@@ -50,17 +50,17 @@ class Streams:
             self.inner.append(inner)
 
     def start(self, nursery: trio.Nursery) -> None:
-        nursery.start_soon(self._feed)
+        nursery.start_soon(self._forward_input)
         for stream in self._outputs:
-            nursery.start_soon(self._follow, stream)
+            nursery.start_soon(self._forward_output, stream)
 
     def drain(self) -> None:
         """Log what is left, once all processes have ended."""
         for stream in self._outputs:
-            while self._copy(stream):
+            while self._copy_to_log(stream):
                 pass
 
-    async def _feed(self) -> None:
+    async def _forward_input(self) -> None:
         try:
             while self._has_input and (data := await self._command.read_input()):
                 await self._input.send_all(data)
@@ -68,13 +68,13 @@ class Streams:
             self._fail(f"the seller cannot read the command's input: {error.strerror}")
         self._input.close()
 
-    async def _follow(self, stream: int) -> None:
+    async def _forward_output(self, stream: int) -> None:
         while True:
             await trio.lowlevel.wait_readable(self._outputs[stream])
-            if self._copy(stream) < _READ_BYTES // 32:
+            if self._copy_to_log(stream) < _READ_BYTES // 32:
                 await trio.sleep(_GATHER_SECONDS)
 
-    def _copy(self, stream: int) -> int:
+    def _copy_to_log(self, stream: int) -> int:
         if self.failure:
             return 0
         try:

@@ -46,7 +46,7 @@ from protocols.programs.messages import WARE, Order, Outcome
 SHARED_BYTES_MIN, SHARED_FILES_MAX = 64 << 20, 100
 """Commands that are one of many get their largest common files read-only, without a copy each."""
 _NOT_AGREED = "its owner has not agreed to run commands, and can by `econode share --commands`"
-_TRIAL_SECONDS = 60.0
+_RETEST_SECONDS = 60.0
 _to_thread = trio.to_thread.run_sync
 
 
@@ -63,12 +63,12 @@ class _Sale:
     command: HostedCommand
 
 
-def _list_large(space: Space, order: Order) -> list[Entry]:
+def _list_large_files(space: Space, order: Order) -> list[Entry]:
     common = space.read_manifest(order.manifests[0])
     return [entry for entry in common if count_bytes(entry.recipe) >= SHARED_BYTES_MIN]
 
 
-class _Commands:
+class _CommandWare:
     name = "commands"
 
     def __init__(self, functions: Ware, cores: int, run: Callable[[Work], Awaitable[None]]) -> None:
@@ -94,46 +94,46 @@ class CommandSales:
         self.builder = Builder(node.executor, node.home.path, node.config)
         self._obstacle: str | None = None
         """Why containers do not work here; empty if they do, and None before the first test."""
-        self._tried_at = -inf
+        self._tested_at = -inf
         self._gpus: list[str] | None = None
         self._sales: set[_Sale] = set()
         node.services[Wares].derived[WARE] = self._make_ware
         find_native(node.executor.list_runners()).find_containers = self._find_containers
 
     @property
-    def _is_on(self) -> bool:
+    def _is_enabled(self) -> bool:
         return self._offers.sharing.commands == "on" and self._offers.has_functions()
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.builder.run)
             while True:
-                await self._try_containers()
+                await self._test_containers()
                 for sale in self._sales:
-                    if not (self._is_on and self._read_grants(sale.buyer).covers(sale.grants)):
+                    if not (self._is_enabled and self._read_grants(sale.buyer).covers(sale.grants)):
                         sale.visit.ended_by = "its owner has withdrawn a right that the command had"
                         sale.visit.scope.cancel()
                 await await_beat(1.0)
 
-    async def _try_containers(self) -> None:
-        is_due = self._obstacle != "" and trio.current_time() > self._tried_at + _TRIAL_SECONDS
-        if self._is_on and is_due:
+    async def _test_containers(self) -> None:
+        is_due = self._obstacle != "" and trio.current_time() > self._tested_at + _RETEST_SECONDS
+        if self._is_enabled and is_due:
             self._obstacle = await fitness.find_obstacle(self._scratch)
-            self._tried_at = trio.current_time()
+            self._tested_at = trio.current_time()
         if self._obstacle == "" and self._gpus is None and self._offers.sharing.gpu:
             self._gpus = await fitness.list_working_gpus(self._scratch)
 
     def list_warnings(self) -> list[str]:
-        if self._is_on and self._obstacle:
+        if self._is_enabled and self._obstacle:
             return [f"this machine runs no commands for others: {self._obstacle}"]
         if self._offers.sharing.gpu and self._gpus == []:
             return ["no GPU has passed the self-test, so none is granted; see `econode doctor`"]
         return []
 
     def _make_ware(self, functions: Ware) -> Ware | str:
-        if not self._is_on:
+        if not self._is_enabled:
             return _NOT_AGREED
-        return self._obstacle or _Commands(functions, self._offers.resources.cores, self._sell)
+        return self._obstacle or _CommandWare(functions, self._offers.resources.cores, self._sell)
 
     def _find_containers(self, buyer: bytes) -> FunctionContainers | None:
         read_grants = partial(self._find_function_grants, buyer)
@@ -226,7 +226,7 @@ class CommandSales:
             command.record.outcome = command.record.outcome or outcome
             command.record.ended_ms = read_clock_ms()
             command.is_over = True
-            command.announce()
+            command.notify_change()
             with suppress(OSError):  # after a restart it then counts as lost, with its files
                 (command.folder / "input").unlink(missing_ok=True)
                 command.input_bytes = 0
@@ -257,13 +257,15 @@ class CommandSales:
         """Fill the command's checkout. Returns the mounts of the files that it shares."""
         space = sale.space
         order = sale.order
-        async with space.turn:
+        async with space.lock:
             entries = dict(await _to_thread(space.read_entries, order.manifests))
-            large = await _to_thread(_list_large, space, order) if order.is_one_of_many else []
+            large = (
+                await _to_thread(_list_large_files, space, order) if order.is_one_of_many else []
+            )
             mounts = []
             for entry in large[:SHARED_FILES_MAX]:
                 if not space.locate_shared(entry).exists():
-                    await self._storage.make_room(space, count_bytes(entry.content))
+                    await self._storage.ensure_free_bytes(space, count_bytes(entry.content))
                     await _to_thread(space.share, entry)
                 target = os.fsdecode(order.path + b"/" + entry.path)
                 mounts.append(Mount(space.locate_shared(entry), target))
@@ -271,7 +273,7 @@ class CommandSales:
             if mounts:
                 await _to_thread(check_tree, entries)
             checkout = sale.command.checkout = space.take_checkout(order.path)
-            await self._storage.make_room(
+            await self._storage.ensure_free_bytes(
                 space, await _to_thread(checkout.count_missing_bytes, entries)
             )
             await _to_thread(checkout.prepare, entries)

@@ -36,7 +36,7 @@ from protocols.agents.wishes import find_objection
 
 logger = logging.getLogger("econode.agent")
 
-_LOOK_SECONDS = 1.0
+_POLL_SECONDS = 1.0
 _RETRY_SECONDS = 60.0
 """After a failed attempt to get a version, wishes for it are ignored for this long."""
 
@@ -56,7 +56,7 @@ def _list_entries(config: Config) -> list[Capability]:
     ]
 
 
-def repeat_entry(item: Capability, interpreter: Interpreter) -> OtherPython:
+def copy_entry_for(item: Capability, interpreter: Interpreter) -> OtherPython:
     """Copy the configured offer `item` for another Python interpreter. The copy keeps its buyers,
     prices and permissions.
     """
@@ -65,7 +65,7 @@ def repeat_entry(item: Capability, interpreter: Interpreter) -> OtherPython:
     return OtherPython(**fields, interpreter=interpreter)
 
 
-def _tell_unusable(python: str, reason: str) -> None:
+def _warn_unusable(python: str, reason: str) -> None:
     message = "capability native is not offered for Python %s: %s"
     logger.warning(message, python, hide_secrets(reason), extra=about("python_unusable"))
 
@@ -82,17 +82,17 @@ class OtherPythons:
         """The versions of Python that are not offered yet, each with the time until which wishes
         for it are ignored after a failed attempt.
         """
-        self._offers.is_growing = self._is_begun = bool(self._missing)
+        self._offers.is_discovering = self._has_offered_native = bool(self._missing)
 
     def configure(self, config: Config) -> None:
         """Take over a changed configuration. If the owner has only now begun to offer `native`, the
         other versions are not searched for at once, but only when a buyer wishes for one.
         """
-        had_entries = self._is_begun
+        had_entries = self._has_offered_native
         self._entries = _list_entries(config)
         if self._entries and not had_entries:
             self._missing = {python: -inf for python in PYTHONS if python != PYTHON}
-            self._is_begun = True
+            self._has_offered_native = True
 
     async def load(self) -> None:
         """Before the node starts, set up the versions of Python for which the ledger still has an
@@ -114,15 +114,15 @@ class OtherPythons:
 
     def _list_ids(self, python: str) -> Iterator[bytes]:
         placeholder = Interpreter(python, 0, "")
-        return (make_spec(repeat_entry(entry, placeholder)).id for entry in self._entries)
+        return (make_spec(copy_entry_for(entry, placeholder)).id for entry in self._entries)
 
     async def run(self) -> None:
         await self._offer([*self._missing])
-        if self._offers.is_growing:
-            self._offers.is_growing = False
+        if self._offers.is_discovering:
+            self._offers.is_discovering = False
             self._offers.note_change()
-        while self._missing or not self._is_begun:
-            await await_beat(_LOOK_SECONDS)
+        while self._missing or not self._has_offered_native:
+            await await_beat(_POLL_SECONDS)
             for python, buyer in self._find_wishes().items():
                 await self._offer([python])  # the owner may have installed it meanwhile
                 if python in self._missing:
@@ -133,7 +133,7 @@ class OtherPythons:
     def _find_wishes(self) -> dict[str, bytes]:
         """For each missing version, a buyer that wishes for it, is served by this node, and can
         pay."""
-        if not (self._entries and self._offers.has_functions()) or self._offers.absence:
+        if not (self._entries and self._offers.has_functions()) or self._offers.suspension_reason:
             return {}
         due = (python for python, due_s in self._missing.items() if due_s <= trio.current_time())
         names = {f"{native.NAME}@{native.write_promise(python)[0]}": python for python in due}
@@ -161,7 +161,7 @@ class OtherPythons:
         try:
             await python_downloads.download(self._folder, python, quota)
         except (RunFailed, Error, OSError, Unmeasurable) as error:
-            _tell_unusable(python, f"it cannot be downloaded: {error}")
+            _warn_unusable(python, f"it cannot be downloaded: {error}")
         else:
             await self._offer([python])
 
@@ -171,14 +171,14 @@ class OtherPythons:
         fee.
         """
         interpreters = [
-            await trio.to_thread.run_sync(self._find_sound, python, abandon_on_cancel=True)
+            await trio.to_thread.run_sync(self._find_working, python, abandon_on_cancel=True)
             for python in pythons
         ]
         for interpreter in filter(None, interpreters):
             del self._missing[interpreter.python]
             self._add(interpreter)
 
-    def _find_sound(self, python: str) -> Interpreter | None:
+    def _find_working(self, python: str) -> Interpreter | None:
         """The latest interpreter of a minor version whose sandbox passes its test. Blocks."""
         candidates = [
             *find_installed(python),
@@ -188,18 +188,18 @@ class OtherPythons:
         for interpreter in sorted(candidates, reverse=True):
             if not (fault := try_sandbox(self._node.home.path, programs, interpreter.executable)):
                 return interpreter
-            _tell_unusable(
+            _warn_unusable(
                 python, f"the test of the sandbox failed with {interpreter.executable}: {fault}"
             )
         return None
 
     def _add(self, interpreter: Interpreter) -> None:
-        for item in (repeat_entry(entry, interpreter) for entry in self._entries):
-            if not self._offers.has_room(item):
+        for item in (copy_entry_for(entry, interpreter) for entry in self._entries):
+            if not self._offers.has_capacity(item):
                 reason = (
                     f"no room for {item.name}: config.toml names too many capabilities or buyers"
                 )
-                _tell_unusable(interpreter.python, reason)
+                _warn_unusable(interpreter.python, reason)
                 return
             self._offers.add(item)
         message = "offering native for Python %s.%d, too: %s"

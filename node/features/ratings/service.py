@@ -28,7 +28,7 @@ class Ratings:
         self._scores = node.services[DirectScores]
         self._changed = trio.Event()
         self._urgent = trio.Event()
-        self._trouble = ""
+        self._warning = ""
         scout = node.services[Buyer].scout
         scout.on_outcome = self._note_outcome
         scout.read_score = self._scores.read_score
@@ -62,18 +62,18 @@ class Ratings:
                 await self._publish()
 
     def list_warnings(self) -> list[str]:
-        return [self._trouble] if self._trouble else []
+        return [self._warning] if self._warning else []
 
     async def _publish(self) -> None:
         logs = self._node.logs
         value = schema.encode(WorkSummary(tuple(self._scores.own.values())))
-        self._trouble = ""
+        self._warning = ""
         if not logs.directory.has_room(self._node.key.public, SUMMARY, len(value)):
-            self._trouble = f"{_UNPUBLISHED}: its data is full; see `econode data --help`"
+            self._warning = f"{_UNPUBLISHED}: its data is full; see `econode data --help`"
         else:
             try:
                 await logs.write(Data(*SUMMARY, value))
             except (LogClosed, OutboxFull, ReplicaFull) as error:
-                self._trouble = f"{_UNPUBLISHED}: {error}"
-        if self._trouble:
+                self._warning = f"{_UNPUBLISHED}: {error}"
+        if self._warning:
             self._changed.set()

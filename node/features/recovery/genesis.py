@@ -51,7 +51,7 @@ async def fetch_genesis(key: PrivateKey, peer: bytes | None, address: str) -> tu
         nursery.start_soon(host.run)
         try:
             await host.has_started.wait()
-            result = await _ask(host, key, peer, address)
+            result = await _request_genesis(host, key, peer, address)
         finally:
             await host.close()
     if isinstance(result, Problem):
@@ -59,7 +59,7 @@ async def fetch_genesis(key: PrivateKey, peer: bytes | None, address: str) -> tu
     return result
 
 
-async def _ask(
+async def _request_genesis(
     host: Host, key: PrivateKey, peer: bytes | None, address: str
 ) -> tuple[bytes, Genesis] | Problem:
     fallback = "or copy genesis.json from any partner's home, and give it with --genesis FILE"

@@ -23,7 +23,7 @@ class LightCheck:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._waiting: dict[bytes, tuple[int, bytes]] = {}
-        self._news = trio.Event()
+        self._has_waiting = trio.Event()
 
     def handle(self, peer: bytes, message: WantBriefs) -> None:
         place = self._node.main
@@ -33,16 +33,16 @@ class LightCheck:
         reports_head = message.committee == place.id and bool(message.head)
         if is_only_member and reports_head and position and len(self._waiting) < WAITING_MAX:
             self._waiting.setdefault(peer, (position, message.head))
-            self._news.set()
+            self._has_waiting.set()
 
     async def run(self) -> None:
         node = self._node
         place = self._node.main
         while True:
-            await self._news.wait()
+            await self._has_waiting.wait()
             waiting = self._waiting
             self._waiting = {}
-            self._news = trio.Event()
+            self._has_waiting = trio.Event()
             own_position = place.chain.get_position()
             await place.flush()
             for peer, (position, head) in waiting.items():

@@ -70,12 +70,12 @@ class SideFiles:
         self._alarms: dict[str, str] = {}
         node.services.share(_A2aTasks())
         node.services.late_loads.append(self._finish_rejoin)
-        node.obstacles.append(self._explain)
+        node.obstacles.append(self._find_obstacle)
 
     async def run(self) -> None:
         while self._get_cuts():
             await trio.sleep(_POLL_SECONDS)
-            for place in filter(self._is_due, list(self._node.places.values())):
+            for place in filter(self._is_ready_to_rewind, list(self._node.places.values())):
                 await self.rewind(Cut(place, place.chain.get_position() + 1))
         await trio.sleep_forever()
 
@@ -113,16 +113,16 @@ class SideFiles:
             splits.record = replace(splits.record, cuts=cuts)
             write_record(self._node.home.path, splits.record)
 
-    def _is_due(self, place: Place) -> bool:
+    def _is_ready_to_rewind(self, place: Place) -> bool:
         """Whether the node has fetched the history for which its files were waiting."""
         position = self._get_cuts().get(place.id.hex())
         if position is None or lacks_own_operations(place):
             return False
         return Cut(place, position).is_exact
 
-    def _explain(self, place: Place) -> Problem | None:
+    def _find_obstacle(self, place: Place) -> Problem | None:
         """Hold back new operations, which would take the ids of lost tasks and tabs."""
-        if not self._is_due(place):
+        if not self._is_ready_to_rewind(place):
             return None
         detail = "this node has rejoined, and is rewinding its other files"
         return Problem(CATCHING_UP, detail, remedy="try again", status=503)

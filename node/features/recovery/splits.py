@@ -46,7 +46,7 @@ logger = logging.getLogger("econode.recovery")
 
 STUCK_SECONDS = 1.5
 """Two histories are compared once the shorter one has not grown for this long."""
-AGAIN_SECONDS, AGREED_SECONDS = 3.0, 30.0
+RECHECK_SECONDS, AGREED_SECONDS = 3.0, 30.0
 """The pause before a peer's history is compared again. `AGREED_SECONDS` applies if the peer sends
 no head hash, is not ahead, and showed no split.
 """
@@ -63,7 +63,7 @@ PEERS_MAX = 4_096
 
 
 @dataclass(slots=True)
-class _Peer:
+class _PeerLog:
     """How a peer's log of one committee compares with ours. Times are `trio.current_time()`."""
 
     shared: int = -1
@@ -89,9 +89,11 @@ class Splits:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self.record = Record()
-        self._trouble = ""
-        self._peers: dict[tuple[bytes, bytes], _Peer] = {}
-        self._asked: dict[tuple[bytes, bytes], tuple[int, trio.MemorySendChannel[Batches]]] = {}
+        self._file_error = ""
+        self._peers: dict[tuple[bytes, bytes], _PeerLog] = {}
+        self._pending_fetches: dict[
+            tuple[bytes, bytes], tuple[int, trio.MemorySendChannel[Batches]]
+        ] = {}
         self._nursery: trio.Nursery | None = None
         self._comparing = 0
 
@@ -100,10 +102,10 @@ class Splits:
         try:
             self.record = read_record(self._node.home.path)
         except Problem as problem:
-            self._trouble = f"{problem.detail}; {problem.remedy}"
+            self._file_error = f"{problem.detail}; {problem.remedy}"
         self._node.driver.add_tap(Status, self._on_status)
         self._node.driver.add_tap(Batches, self._on_batches)
-        self._node.obstacles.append(self._explain)
+        self._node.obstacles.append(self._find_obstacle)
         await self._apply()
 
     async def run(self) -> None:
@@ -114,9 +116,9 @@ class Splits:
         return [split for split in self.record.splits if split.committee == place.id.hex()]
 
     def list_alarms(self) -> list[str]:
-        alarms = [self._trouble] if self._trouble else []
+        alarms = [self._file_error] if self._file_error else []
         for place in self._node.places.values():
-            if (problem := self._explain(place)) is not None:
+            if (problem := self._find_obstacle(place)) is not None:
                 alarms.append(f"{problem.detail}; {problem.remedy}")
             alarms += [
                 f"{split.describe()}. This node's history goes on; the other node's owner must"
@@ -142,7 +144,7 @@ class Splits:
         self.record = record
         await self._apply()
 
-    def _explain(self, place: Place) -> Problem | None:
+    def _find_obstacle(self, place: Place) -> Problem | None:
         split = next((split for split in self.list_splits(place) if split.stops), None)
         if split is None:
             return None
@@ -159,7 +161,7 @@ class Splits:
         peer_log = self._peers.get((place.id, parse_peer_id(split.peer)))
         return peer_log is not None and trio.current_time() < peer_log.seen_s + SEEN_SECONDS
 
-    def _find(self, place: Place, peer: bytes) -> Split | None:
+    def _find_split(self, place: Place, peer: bytes) -> Split | None:
         splits = self.list_splits(place)
         name = compute_peer_id(peer) if splits else ""
         return next((split for split in splits if split.peer == name), None)
@@ -173,7 +175,7 @@ class Splits:
             return False
         if (source := self._find_source(place)) is not None:
             return compute_peer_id(peer) != source
-        peer_log = self._peers.get((place.id, peer)) or _Peer()
+        peer_log = self._peers.get((place.id, peer)) or _PeerLog()
         put_newest(self._peers, (place.id, peer), peer_log, PEERS_MAX)
         peer_log.seen_s = now_s = trio.current_time()
         if (shared := min(status.executed, place.chain.get_position())) != peer_log.shared:
@@ -183,14 +185,14 @@ class Splits:
         if (
             now_s >= peer_log.due_s
             and has_slot
-            and self._is_doubtful(place, peer, status, peer_log)
+            and self._should_compare(place, peer, status, peer_log)
         ):
             peer_log.due_s = inf
             self._comparing += 1
             self._nursery.start_soon(self._compare, place, peer, status, peer_log, shared)
         return self._must_compare_first(place, status, peer_log)
 
-    def _must_compare_first(self, place: Place, status: Status, peer_log: _Peer) -> bool:
+    def _must_compare_first(self, place: Place, status: Status, peer_log: _PeerLog) -> bool:
         """Whether to ignore a peer's `Status` until the histories have been compared.
 
         A peer on an earlier release sends no hash of its newest entry, so the batches that it
@@ -215,12 +217,14 @@ class Splits:
             return source.peer
         return None
 
-    def _is_doubtful(self, place: Place, peer: bytes, status: Status, peer_log: _Peer) -> bool:
+    def _should_compare(
+        self, place: Place, peer: bytes, status: Status, peer_log: _PeerLog
+    ) -> bool:
         """Whether the peer's `Status` is a reason to compare histories.
 
         Logs of different lengths are no reason, as long as the shorter one keeps growing.
         """
-        if self._find(place, peer) is not None:
+        if self._find_split(place, peer) is not None:
             return True  # the split may have ended
         if not peer_log.shared:
             return False
@@ -237,28 +241,28 @@ class Splits:
         return is_stuck or lead > place.seat.catch_up.transfer_batches_min
 
     def _on_batches(self, peer: bytes, message: CommitteeMessage) -> bool:
-        pending = self._asked.get((message.committee, peer))
+        pending = self._pending_fetches.get((message.committee, peer))
         answer = cast(Batches, message)
         if pending is None:
             return False
         start, reply_channel = pending
         if answer.batches and answer.batches[0].seq != start:
             return False
-        del self._asked[message.committee, peer]
+        del self._pending_fetches[message.committee, peer]
         reply_channel.send_nowait(answer)
         return bool(answer.batches)  # an empty response may also be for the replica's own request
 
     # --- comparing ----------------------------------------------------------------------------
 
     async def _compare(
-        self, place: Place, peer: bytes, status: Status, peer_log: _Peer, shared: int
+        self, place: Place, peer: bytes, status: Status, peer_log: _PeerLog, shared: int
     ) -> None:
-        pause_s = AGAIN_SECONDS
+        pause_s = RECHECK_SECONDS
         try:
             await place.flush()
-            split = self._find(place, peer)
+            split = self._find_split(place, peer)
             last = shared
-            if split is not None and await self._may_hide(place, split, status):
+            if split is not None and await self._must_check_split_position(place, split, status):
                 last = min(shared, split.position)
             search = Search(0 if await self._has_head(place, status, last) else last)
             while (position := search.position) is not None:
@@ -266,9 +270,9 @@ class Splits:
                 search.take(answer, await self._read_own(place, position, len(answer.batches)))
             peer_log.equal = last if search.is_equal() else -1
             if search.is_equal() and split is not None:
-                await self._end(place, split)
+                await self._clear_split(place, split)
             elif search.found is not None and split is None:
-                await self._begin(place, peer, search.found, search.is_first())
+                await self._record_split(place, peer, search.found, search.is_first())
             elif split is None and not status.head and status.executed <= shared:
                 pause_s = AGREED_SECONDS
         except trio.TooSlowError:
@@ -277,10 +281,10 @@ class Splits:
             self._node.transport.faults.note(peer, f"another history: {error}")
         finally:
             self._comparing -= 1
-            self._asked.pop((place.id, peer), None)
+            self._pending_fetches.pop((place.id, peer), None)
             peer_log.due_s = trio.current_time() + pause_s
 
-    async def _may_hide(self, place: Place, split: Split, status: Status) -> bool:
+    async def _must_check_split_position(self, place: Place, split: Split, status: Status) -> bool:
         """Whether a known split must be checked at its own position, because equal later entries
         would not show that it has ended.
 
@@ -302,7 +306,7 @@ class Splits:
     async def _fetch(self, place: Place, peer: bytes, position: int) -> Batches:
         """Fetch the peer's batches from `position` on. Raises TooSlowError."""
         send, receive = trio.open_memory_channel[Batches](1)
-        self._asked[place.id, peer] = position, send
+        self._pending_fetches[place.id, peer] = position, send
         self._node.send_to(peer, FetchBatches(committee=place.id, start=position))
         with trio.fail_after(ANSWER_SECONDS_MAX):
             return await receive.receive()
@@ -311,7 +315,7 @@ class Splits:
         rows = await read_digests(self._node.ledger, place.id, start, count)
         return {position: OwnBatch(digest, previous) for position, digest, previous in rows}
 
-    async def _begin(
+    async def _record_split(
         self, place: Place, peer: bytes, batch: CommittedBatch, is_first: bool
     ) -> None:
         """Record a split, if the peer's differing batch has a valid proof. Raises InvalidBytes."""
@@ -326,7 +330,8 @@ class Splits:
             position=batch.seq,
             signed_ms=signed_ms,
             is_first=is_first,
-            stops=not self._is_settled(place, signed_ms) and self._binds(place, peer, signers),
+            stops=not self._is_settled(place, signed_ms)
+            and self._is_credible(place, peer, signers),
         )
         logger.error(
             "ALARM: %s; see `econode status`",
@@ -334,7 +339,7 @@ class Splits:
             extra=about("ledger_split", committee=place.name, position=split.position),
         )
         splits = sorted((*self.record.splits, split), key=lambda split: split.stops)[-SPLITS_MAX:]
-        await self._keep(tuple(splits))
+        await self._store(tuple(splits))
 
     def _check_proof(self, place: Place, batch: CommittedBatch) -> Committee | None:
         """Verify the batch's COMMITs, and return the committee that signed them.
@@ -354,7 +359,7 @@ class Splits:
         check_commit_proof(signers, batch.seq, digest, batch.proof, check)
         return signers
 
-    def _binds(self, place: Place, peer: bytes, signers: Committee) -> bool:
+    def _is_credible(self, place: Place, peer: bytes, signers: Committee) -> bool:
         """Whether the conflicting history is credible enough to stop this node: the current members
         signed it, or more than f of them (the tolerated number of faults) hold it.
 
@@ -372,25 +377,25 @@ class Splits:
         settled_ms = self.record.settled_ms.get(place.id.hex(), -1)
         return place.seat.core.is_member and signed_ms <= settled_ms
 
-    async def _end(self, place: Place, split: Split) -> None:
+    async def _clear_split(self, place: Place, split: Split) -> None:
         logger.warning(
             "the split of the ledger has ended: %s has this node's history again",
             split.peer,
             extra=about("split_ended", committee=place.name, position=split.position),
         )
         ended = (split.committee, split.peer)
-        await self._keep(
+        await self._store(
             tuple(other for other in self.record.splits if (other.committee, other.peer) != ended)
         )
 
-    async def _keep(self, splits: tuple[Split, ...]) -> None:
+    async def _store(self, splits: tuple[Split, ...]) -> None:
         """Store the splits and apply them. They take effect even if the file cannot be written."""
         self.record = replace(self.record, splits=splits)
         try:
             write_record(self._node.home.path, self.record)
-            self._trouble = ""
+            self._file_error = ""
         except Problem as problem:
-            self._trouble = f"{problem.detail}; {problem.remedy}"
+            self._file_error = f"{problem.detail}; {problem.remedy}"
         await self._apply()
 
     async def _apply(self) -> None:
@@ -399,13 +404,13 @@ class Splits:
         for place in list(self._node.places.values()):
             if place.seat.is_paused:
                 await place.flush()
-            problem = self._explain(place)
+            problem = self._find_obstacle(place)
             if problem is not None and not place.seat.is_paused:
                 place.seat.pause()
             elif problem is None and place.seat.is_paused:
-                self._node.driver.insist(partial(self._proceed, place))
+                self._node.driver.force_post(partial(self._resume_seat, place))
 
-    def _proceed(self, place: Place, now_ms: int) -> Step:
-        if self._explain(place) is not None:  # another split was found meanwhile
+    def _resume_seat(self, place: Place, now_ms: int) -> Step:
+        if self._find_obstacle(place) is not None:  # another split was found meanwhile
             return Step()
         return place.seat.proceed(place.chain.get_position(), now_ms)

@@ -48,9 +48,9 @@ UNPROVEN_MS = 30_000
 batch has been fetched for this long.
 """
 CLAIMS_MAX = 4_096
-LOOK_SECONDS = 0.25
+POLL_SECONDS = 0.25
 IDLE_SECONDS = 10.0
-_NAMED_MAX = 4
+_PARTNERS_SHOWN_MAX = 4
 _BUCKETS: tuple[Bucket, ...] = ("free", "bonded", "locked", "escrow")
 
 
@@ -69,13 +69,13 @@ class RestoreWait:
         """
         self._progress = (0, node.started_ms)
         """The founding committee's last position, and when this node reached it."""
-        self._told: list[str] | None = None
+        self._warned_absent: list[str] | None = None
         """The absent partners that were last named in a logged warning."""
 
     async def load(self) -> None:
         node = self._node
         node.driver.add_tap(Status, self._on_status)
-        node.obstacles.append(self._explain)
+        node.obstacles.append(self._find_obstacle)
         node.logs.is_held_back = self._holds_log_back
 
     async def run(self) -> None:
@@ -84,19 +84,19 @@ class RestoreWait:
             places = [place for place in node.places.values() if place.seat.core.memory.is_restored]
             node.transport.admit_strangers(self._may_have_lost_accounts())
             for place in places:
-                if not place.seat.is_halted and self._is_level(place):
+                if not place.seat.is_halted and self._can_end_wait(place):
                     await self._end_wait(place)
-            self._dial_and_tell()
-            await trio.sleep(LOOK_SECONDS if places else IDLE_SECONDS)
+            self._dial_and_warn()
+            await trio.sleep(POLL_SECONDS if places else IDLE_SECONDS)
 
     def handle(self, peer: bytes, message: WantBriefs) -> None:
         """Note a light node's position: it holds no batches, but knows how far the log went."""
         self._node.services[LightCheck].handle(peer, message)
         if message.position is not None:
-            self._note(peer, message.committee, message.position, is_light=True)
+            self._record_claim(peer, message.committee, message.position, is_light=True)
 
     def list_alarms(self) -> list[str]:
-        problems = map(self._explain, self._node.places.values())
+        problems = map(self._find_obstacle, self._node.places.values())
         return [
             f"{problem.detail}; {problem.remedy}" for problem in problems if problem is not None
         ]
@@ -153,10 +153,12 @@ class RestoreWait:
 
     def _on_status(self, peer: bytes, message: CommitteeMessage) -> bool:
         assert isinstance(message, Status)
-        self._note(peer, message.committee, message.executed, is_light=False)
+        self._record_claim(peer, message.committee, message.executed, is_light=False)
         return False
 
-    def _note(self, peer: bytes, committee: bytes, position: int, *, is_light: bool) -> None:
+    def _record_claim(
+        self, peer: bytes, committee: bytes, position: int, *, is_light: bool
+    ) -> None:
         place = self._node.places.get(committee)
         if place is not None and place.seat.core.memory.is_waiting_alone():
             put_newest(self._claims, (committee, peer), (position, is_light), CLAIMS_MAX)
@@ -221,7 +223,7 @@ class RestoreWait:
         """Whether this node has got back all entries of its personal log that `peer` holds."""
         return not self._holds_log_back() or self._node.logs.is_level_with(peer)
 
-    def _is_level(self, place: Place) -> bool:
+    def _can_end_wait(self, place: Place) -> bool:
         """Whether the wait after a restore can end, because no peer can still hold anything that
         this node signed and then lost.
         """
@@ -257,7 +259,7 @@ class RestoreWait:
         was_alone = place.seat.core.memory.is_waiting_alone()
         if was_alone:
             await self._node.services[SideFiles].rewind(Cut(place, place.chain.get_position() + 1))
-        self._node.driver.insist(place.seat.end_wait)
+        self._node.driver.force_post(place.seat.end_wait)
         await self._wait_for_driver()
         if was_alone and not place.seat.core.memory.is_restored:
             logger.warning(
@@ -274,10 +276,10 @@ class RestoreWait:
             is_done.set()
             return Step()
 
-        self._node.driver.insist(mark_done)
+        self._node.driver.force_post(mark_done)
         await is_done.wait()
 
-    def _dial_and_tell(self) -> None:
+    def _dial_and_warn(self) -> None:
         """Dial the awaited partners, and log a warning when the set of absent ones changes.
 
         Partners only know this node's old address, so a node that has moved must dial them.
@@ -287,17 +289,17 @@ class RestoreWait:
         self._node.dial("recovery", self._list_partners(place) if is_waiting else ())
         awaited = self._list_awaited(place) if is_waiting else []
         absent = [partner.peer_id for partner in awaited if partner.state in ("away", "unseen")]
-        if (problem := self._explain(place)) is not None and absent != self._told:
-            self._told = absent
+        if (problem := self._find_obstacle(place)) is not None and absent != self._warned_absent:
+            self._warned_absent = absent
             logger.warning("%s; %s", problem.detail, problem.remedy, extra=about("restore_waits"))
 
-    def _explain(self, place: Place) -> Problem | None:
+    def _find_obstacle(self, place: Place) -> Problem | None:
         if not place.seat.core.memory.is_waiting_alone():
             return None
         awaited = self._list_awaited(place)
-        partners = ", ".join(map(describe_awaited, awaited[:_NAMED_MAX]))
-        if len(awaited) > _NAMED_MAX:
-            partners += f" and {len(awaited) - _NAMED_MAX} more"
+        partners = ", ".join(map(describe_awaited, awaited[:_PARTNERS_SHOWN_MAX]))
+        if len(awaited) > _PARTNERS_SHOWN_MAX:
+            partners += f" and {len(awaited) - _PARTNERS_SHOWN_MAX} more"
         if not awaited:
             partners = "any partner that joined after the backup"
             if self._claims:

@@ -24,7 +24,7 @@ FILE = "returns.json"
 FILE_BYTES_MAX = 1 << 20
 _POLL_SECONDS = 60.0
 _FACTS_AT_ONCE = 200
-_LOSS = "earnings are counted again from the ledger, and the default share applies"
+_EFFECT_OF_DELETING = "earnings are counted again from the ledger, and the default share applies"
 _Sums = Annotated[tuple[tuple[Key, int], ...], msgspec.Meta(max_length=returns.PARTNERS_MAX)]
 
 
@@ -49,30 +49,30 @@ class ReturnFlow:
         self._node = node
         self._me = node.key.public
         self._path = node.home.path / FILE
-        self._turn = trio.Lock()
-        self._news = trio.Event()
-        self._trouble = ""
+        self._lock = trio.Lock()
+        self._share_changed = trio.Event()
+        self._last_error = ""
 
     async def run(self) -> None:
         while True:
             with trio.move_on_after(_POLL_SECONDS):
-                await self._news.wait()
-            self._news = trio.Event()
+                await self._share_changed.wait()
+            self._share_changed = trio.Event()
             try:
                 await self._pay_due()
-                self._trouble = ""
+                self._last_error = ""
             except Problem as problem:
-                self._trouble = f"{problem.detail}; {problem.remedy}"
+                self._last_error = f"{problem.detail}; {problem.remedy}"
             except EconodeError as error:
-                self._trouble = str(error)
+                self._last_error = str(error)
 
     def list_warnings(self) -> list[str]:
-        if self._trouble:
-            return [f"no credits were returned to buyers: {self._trouble}"]
+        if self._last_error:
+            return [f"no credits were returned to buyers: {self._last_error}"]
         return []
 
     async def describe(self) -> Returns:
-        async with self._turn:
+        async with self._lock:
             record = await self._count(self._read())
         books = self._node.main.chain.state.books
         surpluses = returns.compute_surpluses(books, self._me, dict(record.earned))
@@ -87,17 +87,17 @@ class ReturnFlow:
     async def set_share(self, daily_ppm: int) -> None:
         """Store the owner's choice. Today's returns follow at once, unless they were made."""
         require_rules(self._node.main, SINCE.cells, "credits can be returned")
-        async with self._turn:
+        async with self._lock:
             record = self._read()
             yesterday = self._read_day() - 1
             await self._write(
                 replace(record, daily_ppm=daily_ppm, day=max(record.day or 0, yesterday))
             )
-        self._news.set()
+        self._share_changed.set()
 
     async def _pay_due(self) -> None:
         place = self._node.main
-        async with self._turn:
+        async with self._lock:
             stored = self._read()
             share = self._get_share(stored)
             if not share or place.seat.catch_up.is_behind():
@@ -168,7 +168,7 @@ class ReturnFlow:
         return self._node.main.estimate_agreed_ms() // returns.DAY_MS
 
     def _read(self) -> _File:
-        return read_json(self._path, _File, FILE_BYTES_MAX, _LOSS) or _File()
+        return read_json(self._path, _File, FILE_BYTES_MAX, _EFFECT_OF_DELETING) or _File()
 
     async def _write(self, record: _File) -> None:
         await trio.to_thread.run_sync(write_json, self._path, record)

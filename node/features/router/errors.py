@@ -1,7 +1,9 @@
 """The reasons why a router opens no port, each with its remedy."""
 
-BY_HAND = "forward a TCP port to this machine by hand, and run `econode up --address HOST:PORT`"
-ELSEWHERE = (
+FORWARD_BY_HAND = (
+    "forward a TCP port to this machine by hand, and run `econode up --address HOST:PORT`"
+)
+USE_RELAY_OR_VPN = (
     "let a partner with a public address found the network or relay for you, or use a VPN:"
     " `econode up --address HOST:PORT`"
 )
@@ -21,7 +23,8 @@ class NoAnswer(RouterError):
 
     def __init__(self, gateway: str) -> None:
         remedy = (
-            f"turn on UPnP in its settings, and let its replies pass your firewall; or {BY_HAND}"
+            "turn on UPnP in its settings, and let its replies pass your firewall;"
+            f" or {FORWARD_BY_HAND}"
         )
         super().__init__(f"the router {gateway} does not answer UPnP requests", remedy)
 
@@ -30,13 +33,15 @@ class BadAnswer(RouterError):
     """The router's answer is unreadable, too large, or points to another host."""
 
     def __init__(self, gateway: str, reason: str) -> None:
-        super().__init__(f"the router {gateway} gave an unusable answer: {reason}", BY_HAND)
+        super().__init__(f"the router {gateway} gave an unusable answer: {reason}", FORWARD_BY_HAND)
 
 
 class Refused(RouterError):
     """The router answered with one of UPnP's error codes."""
 
     def __init__(self, gateway: str, code: int | None) -> None:
-        remedy = f"allow this machine to open ports in the router's UPnP settings; or {BY_HAND}"
+        remedy = (
+            f"allow this machine to open ports in the router's UPnP settings; or {FORWARD_BY_HAND}"
+        )
         super().__init__(f"the router {gateway} refuses to open a port (UPnP error {code})", remedy)
         self.code = code

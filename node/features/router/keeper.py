@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 import trio
 
 from identity.keys import compute_peer_id
-from node.features.router.errors import BY_HAND, NoAnswer, RouterError
+from node.features.router.errors import FORWARD_BY_HAND, NoAnswer, RouterError
 from node.features.router.mapping import PortMapping
-from node.features.router.way import Way, find_way
+from node.features.router.way import GatewayRoute, find_gateway_route
 from node.logger.lines import about
 from node.place import NodeContext
 from node.schemas.service import RouterPort
@@ -26,7 +26,7 @@ _RENEW_SECONDS = 60.0
 """The longest pause between two renewals of the port mapping. It is short because a renewal also
 detects that the router has rebooted or has a new outside address.
 """
-_NO_WAY = (
+_NO_ROUTE = (
     "no router is asked: this node does not listen on a private IPv4 address behind a default"
     " gateway"
 )
@@ -44,8 +44,8 @@ class PortKeeper:
         self._router: Router | None = None
         self._lease_end = 0.0
         self._renewing = trio.CancelScope()
-        self._busy = trio.Lock()
-        self._has_left = False
+        self._lock = trio.Lock()
+        self._has_stopped = False
         self.state: RouterPort | None = None
         """The state of the port mapping; None unless the owner has agreed to one."""
         if self._network.open_port and self._network.announce:
@@ -55,11 +55,11 @@ class PortKeeper:
             self.state = RouterPort("asking", "asking the router to open a port")
 
     async def run(self) -> None:
-        if not self._network.open_port or self._network.announce or self._has_left:
+        if not self._network.open_port or self._network.announce or self._has_stopped:
             return
         with trio.CancelScope() as self._renewing:
             while True:
-                async with self._busy:
+                async with self._lock:
                     self._report(await self._renew())
                 await trio.sleep(min(_RENEW_SECONDS, self._network.port_lease_s / 3))
 
@@ -67,13 +67,13 @@ class PortKeeper:
         """Remove the port mapping at shutdown. The announced address is not withdrawn, because the
         node asks for the same port at its next start.
         """
-        self._has_left = True
+        self._has_stopped = True
         self._renewing.cancel()
         if self._router is None or (port := self._mapping.port) is None:
             return
         try:
             with trio.fail_after(LEAVE_SECONDS_MAX):
-                async with self._busy:
+                async with self._lock:
                     await self._mapping.remove(self._router)
         except (RouterError, trio.TooSlowError):
             expires = f"it expires within {self._network.port_lease_s} s"
@@ -89,11 +89,11 @@ class PortKeeper:
             yield f"{self.state.detail}; {self.state.remedy}"
 
     async def _renew(self) -> RouterPort:
-        route = find_way(self._node.transport.listen_addresses())
+        route = find_gateway_route(self._node.transport.listen_addresses())
         if route is None:
-            return RouterPort("unused", _NO_WAY, f"see [network] listen; or {BY_HAND}")
+            return RouterPort("unused", _NO_ROUTE, f"see [network] listen; or {FORWARD_BY_HAND}")
         try:
-            address = await self._ask(route)
+            address = await self._request_mapping(route)
         except RouterError as error:
             may_hold = isinstance(error, NoAnswer) and trio.current_time() < self._lease_end
             last_address = self._node.outside_address if may_hold else None
@@ -108,7 +108,7 @@ class PortKeeper:
         remedy = "if this node is killed and not started again, remove it in the router's settings"
         return RouterPort("open", f"{detail}; it allows only a permanent mapping", remedy, address)
 
-    async def _ask(self, route: Way) -> str:
+    async def _request_mapping(self, route: GatewayRoute) -> str:
         """Find the router and renew the mapping. Returns the outside multiaddr; raises
         RouterError."""
         try:
@@ -119,7 +119,7 @@ class PortKeeper:
             remedy = "install Econode again, with its dependencies"
             raise RouterError(f"the library for UPnP does not load: {error}", remedy) from None
         with trio.move_on_after(ROUND_SECONDS_MAX):
-            if self._router is not None and self._router.way == route:
+            if self._router is not None and self._router.route == route:
                 try:
                     return await self._mapping.renew(self._router)
                 except RouterError as error:  # after a reboot, it may answer at another URL

@@ -6,7 +6,13 @@ from contextlib import suppress
 from ipaddress import IPv4Address, IPv4Network
 from typing import TYPE_CHECKING
 
-from node.features.router.errors import BY_HAND, ELSEWHERE, BadAnswer, Refused, RouterError
+from node.features.router.errors import (
+    FORWARD_BY_HAND,
+    USE_RELAY_OR_VPN,
+    BadAnswer,
+    Refused,
+    RouterError,
+)
 from node.logger.lines import about
 
 if TYPE_CHECKING:
@@ -19,7 +25,7 @@ _SPARE_PORTS = range(20_000, 32_000)
 _NOT_ALLOWED = 606
 _NO_ENTRY = 714
 _ONLY_PERMANENT = 725
-_TAKEN = (718, 729)
+_PORT_TAKEN = (718, 729)
 """UPnP's error codes for a port that another mapping, or the router itself, uses."""
 _CARRIER_GRADE = IPv4Network("100.64.0.0/10")
 
@@ -43,13 +49,13 @@ class PortMapping:
 
     async def renew(self, router: "Router") -> str:
         """Make or renew the mapping. Returns the multiaddr at which it is reached."""
-        host = _check_outside(router.way.gateway, await router.read_outside())
+        host = _check_outside(router.route.gateway, await router.read_outside_address())
         if self.port is None:
-            ports = await self._list_free(router)
-        elif await self._is_kept(router, self.port):
+            ports = await self._list_free_ports(router)
+        elif await self._is_still_mapped(router, self.port):
             ports = [self.port]
         else:
-            ports = await self._list_free(router, self.port)
+            ports = await self._list_free_ports(router, self.port)
         for self.port in ports:  # noted first: a stop may come before the router's answer
             try:
                 await self._add(router, self.port)
@@ -58,18 +64,21 @@ class PortMapping:
                 is_last = self.port == ports[-1]
                 self.port = None
                 may_try_next = refusal.code == _NOT_ALLOWED and not is_last
-                if refusal.code not in _TAKEN and not may_try_next:
+                if refusal.code not in _PORT_TAKEN and not may_try_next:
                     raise
         raise RouterError(
-            f"the router {router.way.gateway} says that each outside port tried is taken",
-            f"remove old port forwardings in its settings, and allow UPnP there; or {BY_HAND}",
+            f"the router {router.route.gateway} says that each outside port tried is taken",
+            (
+                "remove old port forwardings in its settings, and allow UPnP there;"
+                f" or {FORWARD_BY_HAND}"
+            ),
         )
 
     async def remove(self, router: "Router") -> None:
         """Delete the mapping, unless the port now belongs to somebody else."""
         if self.port is not None:
             entry = await _look_up(router, self.port)
-            if entry is None or _leads_here(router, entry):
+            if entry is None or _forwards_to_us(router, entry):
                 try:
                     await router.delete(self.port)
                 except Refused as refusal:
@@ -77,9 +86,9 @@ class PortMapping:
                         raise
             self.port = None
 
-    async def _is_kept(self, router: "Router", port: int) -> bool:
+    async def _is_still_mapped(self, router: "Router", port: int) -> bool:
         try:
-            if _leads_here(router, await router.look_up(port)):
+            if _forwards_to_us(router, await router.look_up(port)):
                 return True
         except Refused as refusal:
             if refusal.code != _NO_ENTRY:  # some routers let nobody read their mappings
@@ -91,7 +100,7 @@ class PortMapping:
         )
         return False
 
-    async def _list_free(self, router: "Router", *preferred: int) -> list[int]:
+    async def _list_free_ports(self, router: "Router", *preferred: int) -> list[int]:
         """List the outside ports that this node may ask the router for, in order of preference. A
         port that the router already forwards to this node comes first.
         """
@@ -99,11 +108,11 @@ class PortMapping:
         numbers = (int.from_bytes(digest[at : at + 2]) for at in range(0, len(digest), 2))
         spare = (_SPARE_PORTS[number % len(_SPARE_PORTS)] for number in numbers)
         free: list[int] = []
-        for port in dict.fromkeys([*preferred, router.way.port, *spare]):
+        for port in dict.fromkeys([*preferred, router.route.port, *spare]):
             entry = await _look_up(router, port)
             if entry is None:
                 free.append(port)
-            elif _leads_here(router, entry):
+            elif _forwards_to_us(router, entry):
                 free.insert(0, port)
             elif entry.label == self._label:  # left by this node at an earlier local address
                 with suppress(Refused):
@@ -120,8 +129,8 @@ class PortMapping:
                 return await self._add(router, port)
             # Some routers refuse a renewal as a conflict with the existing mapping. That is no
             # error if the existing mapping leads to this node.
-            entry = await _look_up(router, port) if refusal.code in _TAKEN else None
-            if entry is None or not _leads_here(router, entry):
+            entry = await _look_up(router, port) if refusal.code in _PORT_TAKEN else None
+            if entry is None or not _forwards_to_us(router, entry):
                 raise
 
 
@@ -133,8 +142,8 @@ async def _look_up(router: "Router", port: int) -> "Entry | None":
         return None
 
 
-def _leads_here(router: "Router", entry: "Entry") -> bool:
-    return (entry.host, entry.port) == (router.way.host, router.way.port)
+def _forwards_to_us(router: "Router", entry: "Entry") -> bool:
+    return (entry.host, entry.port) == (router.route.host, router.route.port)
 
 
 def _check_outside(gateway: str, text: str) -> IPv4Address:
@@ -143,7 +152,7 @@ def _check_outside(gateway: str, text: str) -> IPv4Address:
         raise RouterError(
             f"the router {gateway} reports no public address: it is offline, or itself behind"
             " another router or the provider's carrier-grade NAT",
-            f"check its connection; if it is online, {ELSEWHERE}",
+            f"check its connection; if it is online, {USE_RELAY_OR_VPN}",
         )
     try:
         outside = IPv4Address(text)
@@ -153,11 +162,11 @@ def _check_outside(gateway: str, text: str) -> IPv4Address:
         raise RouterError(
             f"the router's outside address {outside} is shared with the provider's other customers"
             " (carrier-grade NAT), so no port can be opened",
-            f"ask the provider for a public IPv4 address, or {ELSEWHERE}",
+            f"ask the provider for a public IPv4 address, or {USE_RELAY_OR_VPN}",
         )
     if not outside.is_global or outside.is_multicast:
         raise RouterError(
             f"the router's outside address {outside} is not public: another router is in front",
-            f"put one of the two into bridge mode; or, on both, {BY_HAND}",
+            f"put one of the two into bridge mode; or, on both, {FORWARD_BY_HAND}",
         )
     return outside

@@ -5,13 +5,13 @@ from collections.abc import Iterator
 import trio
 
 from node.home.addresses import find_dialable, find_outward_port, write_tcp
-from node.links.observed import Outside
+from node.links.observed import ExternalAddress
 from node.machine.beat import await_beat
 from node.place import NodeContext
 from node.problem import Problem
 from node.schemas.service import OutsideAddress
 
-LOOK_SECONDS = 2.0
+POLL_SECONDS = 2.0
 STUN_SECONDS = 300.0
 STUN_RETRY_SECONDS = 30.0
 
@@ -20,9 +20,9 @@ class OutsideWatch:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._network = node.config.network
-        self._outside: Outside | None = None
+        self._outside: ExternalAddress | None = None
         self._stun_due_s = 0.0
-        self._asked_from = ""
+        self._last_local_address = ""
         self._failure: Problem | None = None
 
     async def load(self) -> None:
@@ -32,7 +32,7 @@ class OutsideWatch:
         last_observed = None
         while True:
             self._publish()
-            await await_beat(LOOK_SECONDS)
+            await await_beat(POLL_SECONDS)
             observed = await self._node.transport.observers.ask()
             if observed is None and last_observed:
                 await self.refresh()
@@ -66,11 +66,11 @@ class OutsideWatch:
         if not self._network.stun:
             return
         local = find_dialable("/ip4/0.0.0.0/")
-        if local == self._asked_from and trio.current_time() < self._stun_due_s:
+        if local == self._last_local_address and trio.current_time() < self._stun_due_s:
             return
         from node.features.router.stun import ask_servers  # loads a library
 
-        self._asked_from = local
+        self._last_local_address = local
         try:
             self._outside = await ask_servers(self._network.stun_servers)
             self._failure = None

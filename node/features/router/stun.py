@@ -7,7 +7,7 @@ import trio
 from aioice import stun
 
 from node.home.addresses import read_address
-from node.links.observed import Outside, compare_places
+from node.links.observed import ExternalAddress, classify_nat
 from node.problem import Problem
 from node.text.causes import name_cause
 
@@ -16,9 +16,9 @@ _REPEAT_SECONDS = 0.5
 _PACKET_BYTES = 1_500
 
 
-async def ask_servers(servers: Sequence[str]) -> Outside:
+async def ask_servers(servers: Sequence[str]) -> ExternalAddress:
     """Return the first answer. Raises Problem."""
-    answers: list[Outside] = []
+    answers: list[ExternalAddress] = []
     causes = dict.fromkeys(servers, "no answer")
 
     async def ask(server: str) -> None:
@@ -44,7 +44,7 @@ async def ask_servers(servers: Sequence[str]) -> Outside:
     )
 
 
-async def _ask_server(server: str) -> Outside:
+async def _ask_server(server: str) -> ExternalAddress:
     _, _, host, _, port, *_ = read_address(server).split("/")
     request = stun.Message(stun.Method.BINDING, stun.Class.REQUEST)
     with trio.socket.socket(trio.socket.AF_INET, trio.socket.SOCK_DGRAM) as socket:
@@ -54,7 +54,7 @@ async def _ask_server(server: str) -> Outside:
             await socket.send(bytes(request))
             with trio.move_on_after(_REPEAT_SECONDS):
                 mapped = read_response(await socket.recv(_PACKET_BYTES), request.transaction_id)
-        outside = compare_places(socket.getsockname(), mapped)
+        outside = classify_nat(socket.getsockname(), mapped)
     if outside is None:
         raise ValueError(f"it sees {mapped[0]}, which is no IPv4 address on the internet")
     return outside

@@ -19,7 +19,7 @@ from async_upnp_client.exceptions import UpnpActionError
 from async_upnp_client.ssdp import build_ssdp_search_packet, decode_ssdp_packet
 
 from node.features.router.errors import BadAnswer, NoAnswer, Refused, RouterError
-from node.features.router.way import Way
+from node.features.router.way import GatewayRoute
 
 SEARCH_SECONDS_MAX = 4.0
 DATAGRAM_BYTES_MAX = 2_048
@@ -41,7 +41,7 @@ class Entry(NamedTuple):
     label: str
 
 
-async def search(route: Way) -> str:
+async def search(route: GatewayRoute) -> str:
     """Discover the gateway by SSDP, and return the URL of its UPnP description. Replies from other
     devices are ignored. Raises NoAnswer.
     """
@@ -81,12 +81,12 @@ class _Requester(UpnpRequester):
     uses no proxy and no compression.
     """
 
-    def __init__(self, route: Way) -> None:
-        self._way = route
+    def __init__(self, route: GatewayRoute) -> None:
+        self._route = route
         self._descriptions = 0
 
     async def async_http_request(self, http_request: HttpRequest) -> HttpResponse:
-        gateway = self._way.gateway
+        gateway = self._route.gateway
         method = http_request.method
         url = httpx.URL(http_request.url)
         if (url.scheme, url.host) != ("http", gateway):
@@ -104,7 +104,7 @@ class _Requester(UpnpRequester):
 
     async def _exchange(self, request: httpx.Request) -> HttpResponse:
         # There is no TLS here, so no certificates need to be loaded.
-        async with httpx.AsyncHTTPTransport(verify=False, local_address=self._way.host) as http:
+        async with httpx.AsyncHTTPTransport(verify=False, local_address=self._route.host) as http:
             response = await http.handle_async_request(request)
             body = bytearray()
             with trio.CancelScope() as reading:
@@ -113,14 +113,14 @@ class _Requester(UpnpRequester):
                     if len(body) > ANSWER_BYTES_MAX:
                         reading.cancel()  # unlike a break, this closes httpx's nested generators
         if len(body) > ANSWER_BYTES_MAX:
-            raise BadAnswer(self._way.gateway, f"it is longer than {ANSWER_BYTES_MAX} bytes")
+            raise BadAnswer(self._route.gateway, f"it is longer than {ANSWER_BYTES_MAX} bytes")
         return HttpResponse(
             response.status_code, dict(response.headers), body.decode(errors="replace")
         )
 
 
 @contextmanager
-def _explained(gateway: str) -> Iterator[None]:
+def _translate_errors(gateway: str) -> Iterator[None]:
     """Turns the errors of the library into RouterError."""
     try:
         yield
@@ -135,11 +135,11 @@ def _explained(gateway: str) -> Iterator[None]:
 class Router:
     """The UPnP service of a router's internet connection. All methods raise RouterError."""
 
-    def __init__(self, route: Way, service: UpnpService) -> None:
-        self.way = route
+    def __init__(self, route: GatewayRoute, service: UpnpService) -> None:
+        self.route = route
         self._service = service
 
-    async def read_outside(self) -> str:
+    async def read_outside_address(self) -> str:
         """The text that the router gives as its outside address; empty if it has none."""
         try:
             return str((await self._call("GetExternalIPAddress")).get("NewExternalIPAddress") or "")
@@ -149,7 +149,7 @@ class Router:
     async def look_up(self, port: int) -> Entry:
         """The mapping of an outside port. Raises Refused, with the code 714 if there is none."""
         fields = await self._call("GetSpecificPortMappingEntry", **_name(port))
-        with _explained(self.way.gateway):
+        with _translate_errors(self.route.gateway):
             label = str(fields.get("NewPortMappingDescription"))
             return Entry(str(fields["NewInternalClient"]), int(fields["NewInternalPort"]), label)
 
@@ -160,8 +160,8 @@ class Router:
         await self._call(
             "AddPortMapping",
             **_name(port),
-            NewInternalPort=self.way.port,
-            NewInternalClient=self.way.host,
+            NewInternalPort=self.route.port,
+            NewInternalClient=self.route.host,
             NewEnabled=True,
             NewPortMappingDescription=label,
             NewLeaseDuration=seconds,
@@ -171,7 +171,7 @@ class Router:
         await self._call("DeletePortMapping", **_name(port))
 
     async def _call(self, action: str, **arguments: Any) -> Mapping[str, Any]:
-        with _explained(self.way.gateway):
+        with _translate_errors(self.route.gateway):
             return await self._service.action(action).async_call(**arguments)
 
 
@@ -179,10 +179,10 @@ def _name(port: int) -> dict[str, Any]:
     return {"NewRemoteHost": "", "NewExternalPort": port, "NewProtocol": "TCP"}
 
 
-async def connect(route: Way, url: str) -> Router:
+async def connect(route: GatewayRoute, url: str) -> Router:
     """Connect to the router that the URL describes. Of several internet connections, the first that
     is online is chosen. Raises RouterError."""
-    with _explained(route.gateway):
+    with _translate_errors(route.gateway):
         device = await UpnpFactory(_Requester(route), non_strict=True).async_create_device(url)
     routers = [
         Router(route, service)
@@ -192,6 +192,6 @@ async def connect(route: Way, url: str) -> Router:
     if not routers:
         raise BadAnswer(route.gateway, "it describes no service that opens ports")
     for router in routers[:-1]:
-        if await router.read_outside() not in ("", "0.0.0.0"):
+        if await router.read_outside_address() not in ("", "0.0.0.0"):
             return router
     return routers[-1]

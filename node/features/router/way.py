@@ -15,7 +15,7 @@ _UP_THROUGH_GATEWAY = 0x3
 _HOME_NETWORKS = tuple(map(IPv4Network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")))
 
 
-class Way(NamedTuple):
+class GatewayRoute(NamedTuple):
     """A router's address, and the address and TCP port of this node behind it."""
 
     gateway: str
@@ -23,7 +23,7 @@ class Way(NamedTuple):
     port: int
 
 
-def find_way(listen: Iterable[str]) -> Way | None:
+def find_gateway_route(listen: Iterable[str]) -> GatewayRoute | None:
     """Find the default gateway, and the first address in `listen` to which it could forward a port.
 
     Returns None if this machine has no private IPv4 address in the gateway's network, or if the
@@ -40,14 +40,14 @@ def find_way(listen: Iterable[str]) -> Way | None:
     for address in listen:
         match address.split("/"):
             case ["", "ip4", bound, "tcp", port] if bound in ("0.0.0.0", host):
-                return Way(gateway, host, int(port))
+                return GatewayRoute(gateway, host, int(port))
     return None
 
 
 def _read_gateway() -> str | None:
     """The gateway of the default route with the lowest metric."""
     if sys.platform == "darwin":
-        return _ask_route()
+        return _read_macos_gateway()
     try:
         rows = [line.split() for line in _ROUTES.read_text().splitlines()[1:]]
     except OSError:
@@ -63,7 +63,7 @@ def _read_gateway() -> str | None:
     return str(IPv4Address(best_gateway))
 
 
-def _ask_route() -> str | None:
+def _read_macos_gateway() -> str | None:
     try:
         output = subprocess.run(_ROUTE_COMMAND, capture_output=True, text=True, timeout=5).stdout
     except (OSError, subprocess.TimeoutExpired):

@@ -35,11 +35,11 @@ from protocols.seats import FEATURE, AskSeat, Decision, TellSeat
 logger = logging.getLogger("econode.seats")
 
 ANSWER_SECONDS_MAX = 10.0
-AGAIN_SECONDS = 2.0
+RETRY_SECONDS = 2.0
 """The time between two attempts while the request waits for a decision."""
 _RESEND_SECONDS = 0.5
-_LOOK_SECONDS = 0.1
-_LASTING = ("banned", "committee-full", "too-many-applicants")
+_POLL_SECONDS = 0.1
+_PERMANENT_REFUSALS = ("banned", "committee-full", "too-many-applicants")
 """Refusals after which a volunteer gives up: each further attempt would cost a fee."""
 
 
@@ -51,13 +51,13 @@ class Application:
         self._book = node.services[SeatBook]
         self._decision: Decision | None = None
         self._answered = trio.Event()
-        self._turn = trio.Lock()
+        self._lock = trio.Lock()
         self._failure = ""
 
     async def run(self) -> None:
         while True:
-            await trio.sleep(AGAIN_SECONDS)
-            if self._book.seats.withdraws_offer or self._is_second_of_owner():
+            await trio.sleep(RETRY_SECONDS)
+            if self._book.seats.withdraws_offer or self._has_own_machine_ahead():
                 await self._withdraw_offer()
             request = self._book.seats.request
             if request is not None and not self._node.main.seat.catch_up.is_behind():
@@ -90,21 +90,21 @@ class Application:
         """
         self._failure = ""
         if place.chain.state.books.has_seats_by_consent:
-            applied = await _order_seat(place, bond)
+            applied = await _submit_join(place, bond)
             self._book.change(request=None)
             await _await_members(place)
             return applied
         gatekeeper = self._book.find_gatekeeper() if place is self._node.main else None
         if gatekeeper is None or place.committee.is_member(self._node.key.public):
-            return await _order_seat(place, bond)
+            return await _submit_join(place, bond)
         _check_bond(place, bond)
-        decision = await self._ask(gatekeeper)
+        decision = await self._ask_gatekeeper(gatekeeper)
         if decision != "waiting":
             self._book.change(request=None)
         elif ASKER.get() is None:  # a stored request would evade an API token's limit
             self._book.change(request=Request(bond))
         if decision == "admitted":
-            return await _order_seat(place, bond)
+            return await _submit_join(place, bond)
         raise _explain_refusal(gatekeeper) if decision == "refused" else self._explain_wait()
 
     def withdraw(self, place: Place) -> bool:
@@ -120,7 +120,7 @@ class Application:
             place.committee.is_member(me) or me in place.chain.state.books.seating.applicants
         )
 
-    def _is_second_of_owner(self) -> bool:
+    def _has_own_machine_ahead(self) -> bool:
         """Whether another of the owner's machines has a seat, or has applied before this one. They
         fail and are stolen together, so only one of them volunteers."""
         books = self._node.main.chain.state.books
@@ -151,7 +151,11 @@ class Application:
         place = self._node.main
         me = self._node.key.public
         books = place.chain.state.books
-        if not books.has_seats_by_consent or not books.stake.has(me) or self._is_second_of_owner():
+        if (
+            not books.has_seats_by_consent
+            or not books.stake.has(me)
+            or self._has_own_machine_ahead()
+        ):
             return
         try:
             if not (books.committee.is_member(me) or me in books.seating.applicants):
@@ -160,7 +164,7 @@ class Application:
                 logger.info("this node has applied for a seat", extra=about("seat_applied"))
         except EconodeError as error:
             self._failure = f"this node cannot help to keep the ledger yet: {error}"
-            if isinstance(error, Problem) and error.type in _LASTING:
+            if isinstance(error, Problem) and error.type in _PERMANENT_REFUSALS:
                 self._book.change(request=None)
             return
         self._failure = ""
@@ -172,13 +176,13 @@ class Application:
         if place.committee.is_member(self._node.key.public):
             self._book.change(request=None)
             return
-        decision = "admitted" if gatekeeper is None else await self._ask(gatekeeper)
+        decision = "admitted" if gatekeeper is None else await self._ask_gatekeeper(gatekeeper)
         if decision == "waiting" or self._book.seats.request is not request:
             return
         try:
             if gatekeeper is not None and decision == "refused":
                 raise _explain_refusal(gatekeeper)
-            await _order_seat(place, request.bond)
+            await _submit_join(place, request.bond)
             if not place.chain.state.books.has_seats_by_consent:
                 logger.warning("this node is a member now", extra=about("seat_taken"))
         except EconodeError as error:
@@ -188,10 +192,10 @@ class Application:
             logger.warning("%s", self._failure, extra=about("seat_not_taken"))
         self._book.change(request=None)
 
-    async def _ask(self, gatekeeper: bytes) -> Decision:
+    async def _ask_gatekeeper(self, gatekeeper: bytes) -> Decision:
         """Ask the gatekeeper for its decision. No answer counts as `waiting`."""
         node = self._node
-        async with self._turn:
+        async with self._lock:
             self._decision = None
             self._answered = trio.Event()
             with trio.move_on_after(ANSWER_SECONDS_MAX):
@@ -222,7 +226,7 @@ class Application:
         )
 
 
-async def _order_seat(place: Place, bond: int | None) -> Executed:
+async def _submit_join(place: Place, bond: int | None) -> Executed:
     me = place.node.key.public
     has_bonded = me in place.chain.state.books.seating.applicants  # by an earlier request
     body = JoinCommittee(_choose_bond(place, None if has_bonded else bond), SUPPORTED)
@@ -244,7 +248,7 @@ async def _await_members(place: Place) -> None:
             size = books.committee.n + len(list_candidates(books))
             if books.seating.applicants[me].is_admitted and size < BYZANTINE_MEMBERS_MIN:
                 return
-            await trio.sleep(_LOOK_SECONDS)
+            await trio.sleep(_POLL_SECONDS)
     applicant = place.chain.state.books.seating.applicants.get(me)
     if applicant is not None and not applicant.is_admitted:
         raise Problem(

@@ -17,16 +17,16 @@ class SeatBook:
         self._node = node
         self._founders = tuple(parse_peer_id(member.peer) for member in node.genesis.members)
         self.seats = Seats()
-        self._trouble = ""
+        self._file_error = ""
 
     async def load(self) -> None:
         try:
             self.seats = read_seats(self._node.home)
         except Problem as problem:
-            self._trouble = f"{problem.detail}; {problem.remedy}"
+            self._file_error = f"{problem.detail}; {problem.remedy}"
 
     def list_alarms(self) -> list[str]:
-        return [self._trouble] if self._trouble else []
+        return [self._file_error] if self._file_error else []
 
     def find_gatekeeper(self) -> bytes | None:
         """The founder who decides alone who may join a small committee; None if nobody does. See
@@ -64,4 +64,4 @@ class SeatBook:
         if changed != self.seats:
             write_seats(self._node.home, changed)
             self.seats = changed
-            self._trouble = ""
+            self._file_error = ""

@@ -28,7 +28,7 @@ class Paths:
             return next(iter(self.dialable))
         return None
 
-    def list_only_relays(self, members: Set[bytes], quorum: int) -> list[bytes]:
+    def list_critical_relays(self, members: Set[bytes], quorum: int) -> list[bytes]:
         """The relays that are single points of failure: without any one of them, no quorum of the
         running `members` could connect to each other.
         """
@@ -38,10 +38,10 @@ class Paths:
         return sorted(
             relay
             for relay in used
-            if self._count_without(relay, members) < min(quorum, len(members - {relay}))
+            if self._count_connected_without(relay, members) < min(quorum, len(members - {relay}))
         )
 
-    def _count_without(self, relay: bytes, members: Set[bytes]) -> int:
+    def _count_connected_without(self, relay: bytes, members: Set[bytes]) -> int:
         """The most members that could all connect to each other without `relay`. Two nodes can
         connect if either is reachable, so one unreachable member may be among them."""
         others = members - {relay}

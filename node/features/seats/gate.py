@@ -32,7 +32,7 @@ DECIDED_MAX = 1_024
 """The most stored decisions on accounts that are not members, and also the most stored invitations
 that carry a seat and have not been claimed.
 """
-LOOK_SECONDS = 2.0
+POLL_SECONDS = 2.0
 _FACTS_READ_MAX = 64
 
 
@@ -44,38 +44,38 @@ class Gate:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._book = node.services[SeatBook]
-        self._asked: dict[bytes, bool] = {}
+        self._pending_requests: dict[bytes, bool] = {}
         """Applicants that are still to be answered, and whether each has withdrawn."""
-        self._unanswered: set[bytes] = set()
+        self._unannounced: set[bytes] = set()
         """Applicants that have sent their join operation without asking first, as earlier releases
         do. They are shown to the owner, but get no answer.
         """
-        self._news = trio.Event()
+        self._has_requests = trio.Event()
 
     async def load(self) -> None:
-        self._node.main.seat.core.screen = self._screen
+        self._node.main.seat.core.screen = self._accepts_operation
         self._node.transport.features.announce(FEATURE)
 
     async def run(self) -> None:
         while True:
-            with trio.move_on_after(LOOK_SECONDS):
-                await self._news.wait()
-            requests = self._asked
-            self._asked = {}
-            self._news = trio.Event()
-            unanswered = self._unanswered
-            self._unanswered = set()
+            with trio.move_on_after(POLL_SECONDS):
+                await self._has_requests.wait()
+            requests = self._pending_requests
+            self._pending_requests = {}
+            self._has_requests = trio.Event()
+            unanswered = self._unannounced
+            self._unannounced = set()
             await self._admit_invited()
             self._forget_seated()
             for applicant in unanswered:
-                self._note(applicant)
+                self._add_waiting(applicant)
             for applicant, has_withdrawn in requests.items():
                 self._answer(applicant, has_withdrawn)
 
     def handle(self, peer: bytes, message: AskSeat) -> None:
-        if message.committee == self._node.main_id and len(self._asked) < WAITING_MAX:
-            self._asked[peer] = message.withdrawn
-            self._news.set()
+        if message.committee == self._node.main_id and len(self._pending_requests) < WAITING_MAX:
+            self._pending_requests[peer] = message.withdrawn
+            self._has_requests.set()
 
     def list_warnings(self) -> list[str]:
         return [
@@ -107,7 +107,7 @@ class Gate:
                 status=409,
             )
         self.check_may_admit()
-        self._make_room()
+        self._evict_if_full()
         self._book.record(applicant, "admitted" if is_admitted else "refused")
 
     def check_may_admit(self) -> None:
@@ -138,7 +138,7 @@ class Gate:
     def _needs_consent(self) -> bool:
         return self._node.main.chain.state.books.has_seats_by_consent
 
-    def _make_room(self) -> None:
+    def _evict_if_full(self) -> None:
         """If the list of decisions is full, drop its oldest admission. The list can fill up because
         each invitation adds an admission that may never be used. Raises Problem if all decisions
         are refusals.
@@ -159,7 +159,7 @@ class Gate:
     def _is_gatekeeper(self) -> bool:
         return self._book.find_gatekeeper() == self._node.key.public
 
-    def _screen(self, request: Request, peer: bytes) -> bool:
+    def _accepts_operation(self, request: Request, peer: bytes) -> bool:
         """Whether to accept an operation from `peer` for ordering; only join operations are
         filtered. See `protocols.pbft.core.Screen`."""
         if type(request.operation.body) is not JoinCommittee or self._needs_consent():
@@ -182,8 +182,8 @@ class Gate:
         if gatekeeper != node.key.public:
             return False
         if self._book.seats.applicants.get(applicant.hex()) != "admitted":
-            if len(self._unanswered) < WAITING_MAX:
-                self._unanswered.add(applicant)
+            if len(self._unannounced) < WAITING_MAX:
+                self._unannounced.add(applicant)
             return False
         # The other members take the operation only from the gatekeeper.
         node.driver.send(Send(None, Submit(committee=committee.id, operations=(request.data,))))
@@ -203,11 +203,11 @@ class Gate:
         elif decision == "refused":
             self._book.record(applicant, None)  # forget the refusal, so that it may ask again
         else:
-            self._note(applicant)
+            self._add_waiting(applicant)
         answer = TellSeat(decision or "waiting", committee=self._node.main_id)
         self._node.send_to(applicant, answer)
 
-    def _note(self, applicant: bytes) -> None:
+    def _add_waiting(self, applicant: bytes) -> None:
         """Show the owner a new request."""
         applicants = self._book.seats.applicants
         if applicant.hex() in applicants or not self._is_gatekeeper():
@@ -258,7 +258,7 @@ class Gate:
             if newcomer != self._node.key.public and self._book.list_decisions().get(
                 newcomer, True
             ):
-                self._make_room()
+                self._evict_if_full()
                 self._book.record(newcomer, "admitted")
             remaining = tuple(
                 other for other in self._book.seats.invitations if other != invitation

@@ -28,13 +28,13 @@ class Wakefulness:
     """
 
     def __init__(self) -> None:
-        self._looked_s = time.time()
+        self._checked_s = time.time()
 
     def has_slept(self) -> bool:
         """Whether more than `GAP_MS` of wall-clock time has passed since the last call."""
-        previous_s = self._looked_s
-        self._looked_s = time.time()
-        return (self._looked_s - previous_s) * 1000 > GAP_MS
+        previous_s = self._checked_s
+        self._checked_s = time.time()
+        return (self._checked_s - previous_s) * 1000 > GAP_MS
 
 
 class Readiness:

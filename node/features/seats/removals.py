@@ -7,7 +7,7 @@ from node.machine.beat import await_beat
 from node.place import Place
 from protocols.step import Certified, Executed, Transferred
 
-LOOK_SECONDS = 1.0
+POLL_SECONDS = 1.0
 
 
 class Removals:
@@ -23,7 +23,7 @@ class Removals:
     async def run(self) -> None:
         book = self._place.services[SeatBook]
         while True:
-            await await_beat(LOOK_SECONDS)
+            await await_beat(POLL_SECONDS)
             for member, is_removed in tuple(self._voted.items()):
                 book.record(member, "refused" if is_removed else None)
                 del self._voted[member]

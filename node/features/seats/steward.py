@@ -31,7 +31,7 @@ from protocols.seats import READINESS_FEATURE, ShowReadiness
 
 logger = logging.getLogger("econode.seats")
 
-LOOK_SECONDS = 1.0
+POLL_SECONDS = 1.0
 REPORT_AGE_SECONDS_MAX = 5 * REPORT_SECONDS
 
 
@@ -44,7 +44,7 @@ class Steward:
         self._attendance = Attendance({})
         self._reports: dict[bytes, tuple[float, ShowReadiness]] = {}
         """The last report of each applicant, with the time of its arrival."""
-        self._ordered: Ordered | None = None
+        self._last_vote: Ordered | None = None
         self._pacer = VotePacer()
         self._holds = 0
 
@@ -56,7 +56,7 @@ class Steward:
     async def run(self) -> None:
         wakefulness = Wakefulness()
         while True:
-            await await_beat(LOOK_SECONDS)
+            await await_beat(POLL_SECONDS)
             if wakefulness.has_slept():
                 self._attendance.interrupt()
             if self._book.may_consent():
@@ -155,7 +155,11 @@ class Steward:
             self._attendance.note_outage(observer.now_ms)
             return
         self._attendance.note(observer.now_ms, members, books.seating.applicants, observer.linked)
-        if self._is_busy() or place.seat.catch_up.is_behind() or find_refusal(place) is not None:
+        if (
+            self._has_pending_vote()
+            or place.seat.catch_up.is_behind()
+            or find_refusal(place) is not None
+        ):
             return
         step = choose_step(books, observer)
         if isinstance(step, VoteSeats) and (
@@ -163,12 +167,12 @@ class Steward:
         ):
             return
         if step is not None:
-            self._ordered = place.account.try_submit(step)
+            self._last_vote = place.account.try_submit(step)
             logger.info("%s", _describe(step), extra=about("seat_vote"))
 
-    def _is_busy(self) -> bool:
+    def _has_pending_vote(self) -> bool:
         pending = self._node.main.account.get_pending()
-        return self._ordered is not None and self._ordered.request.operation in pending
+        return self._last_vote is not None and self._last_vote.request.operation in pending
 
 
 def _describe(step: ConsentSeat | VoteSeats) -> str:

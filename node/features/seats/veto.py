@@ -18,7 +18,7 @@ from protocols.step import Certified, Executed, Transferred
 
 logger = logging.getLogger("econode.seats")
 
-LOOK_SECONDS = 1.0
+POLL_SECONDS = 1.0
 
 
 class Veto:
@@ -27,7 +27,7 @@ class Veto:
     def __init__(self, place: Place) -> None:
         self._place = place
         self._me = place.node.key.public
-        self._ordered: Ordered | None = None
+        self._submitted_veto: Ordered | None = None
         self._notice = ""
         """A message about the latest cancelled key replacement that concerns this node; empty if
         there has been none since the node started.
@@ -36,13 +36,16 @@ class Veto:
     async def run(self) -> None:
         place = self._place
         while True:
-            await await_beat(LOOK_SECONDS)
+            await await_beat(POLL_SECONDS)
             is_threatened = self._me in place.chain.state.books.seating.successions
             if not is_threatened or place.seat.catch_up.is_behind() or find_refusal(place):
                 continue
             pending = place.account.get_pending()
-            if self._ordered is None or self._ordered.request.operation not in pending:
-                self._ordered = place.account.try_submit(VetoSuccession())
+            if (
+                self._submitted_veto is None
+                or self._submitted_veto.request.operation not in pending
+            ):
+                self._submitted_veto = place.account.try_submit(VetoSuccession())
 
     def list_alarms(self) -> list[str]:
         succession = self._place.chain.state.books.seating.successions.get(self._me)

@@ -18,7 +18,7 @@ from protocols.agents.attendance import STEADY_MS
 from protocols.agents.seating import GROWN_SIZES, Observer, list_ready
 from protocols.committee import BYZANTINE_MEMBERS_MIN
 from protocols.economy.books import Books
-from protocols.economy.members.seats import is_fit, list_candidates
+from protocols.economy.members.seats import is_eligible, list_candidates
 from protocols.economy.seat_model import Applicant
 from protocols.seats import Decision
 
@@ -37,7 +37,7 @@ def list_applicants(place: Place) -> tuple[service.Applicant, ...]:
     return tuple(
         service.Applicant(
             peer_id=compute_peer_id(applicant.account),
-            state=_tell_state(applicant, observer),
+            state=_find_decision(applicant, observer),
             consents=tuple(map(compute_peer_id, applicant.consents)),
             waits_for=_explain_wait(books, applicant, observer, place.estimate_agreed_ms()),
         )
@@ -45,7 +45,7 @@ def list_applicants(place: Place) -> tuple[service.Applicant, ...]:
     )
 
 
-def _tell_state(applicant: Applicant, observer: Observer | None) -> Decision:
+def _find_decision(applicant: Applicant, observer: Observer | None) -> Decision:
     if applicant.is_admitted:
         return "admitted"
     is_refused = observer is not None and observer.decisions.get(applicant.account) is False
@@ -58,7 +58,7 @@ def _explain_wait(
     """Say what an applicant waits for. Only a member, which has an `observer`, knows whether the
     applicant is ready."""
     committee = books.committee
-    if not is_fit(books, applicant):
+    if not is_eligible(books, applicant):
         return f"a bond of {books.parameters.member_bond_min}: its owner runs `econode member join`"
     if not applicant.is_admitted:
         return f"the consent of {committee.q} of the members; it has {len(applicant.consents)}"
@@ -109,7 +109,7 @@ def _describe_bottlenecks(place: Place, present: list[bytes]) -> service.Relianc
     if (only := paths.find_only_dialable()) is not None:
         needed = [only]
         reason = "the only node that can be dialled"
-    elif needed := paths.list_only_relays(set(present), place.committee.q):
+    elif needed := paths.list_critical_relays(set(present), place.committee.q):
         reason = "the only relay between some members"
         remedy = f"a node that can be dialled sets `[relay] enabled = true`, or {remedy}"
     else:
@@ -127,10 +127,10 @@ def _describe_quorum(place: Place, present: list[bytes]) -> service.Reliance:
         reason = f"{committee.q} of {committee.n} members are needed, and {len(present)} connected"
     else:
         return service.Reliance()
-    return service.Reliance(tuple(map(compute_peer_id, needed)), reason, _advise(place))
+    return service.Reliance(tuple(map(compute_peer_id, needed)), reason, _suggest_remedy(place))
 
 
-def _advise(place: Place) -> str:
+def _suggest_remedy(place: Place) -> str:
     books = place.chain.state.books
     lacking = BYZANTINE_MEMBERS_MIN - books.committee.n
     if lacking <= 0:

@@ -127,7 +127,7 @@ class Blocking:
                 )
                 for paid, payer in pairwise((account, *found.accounts)):
                     payers.setdefault(paid, payer)
-                if not found.is_cut:
+                if not found.is_truncated:
                     payers.setdefault((account, *found.accounts)[-1], None)
             try:
                 await trio.to_thread.run_sync(write_json, self._path, _File([*payers.items()]))

@@ -148,7 +148,7 @@ def _check_cores(cores: int | None) -> None:
 def _read_memory(text: str) -> int:
     from econode.machine.machine_size import read_memory_bytes
     from node.home.config import MEMORY_BYTES_MIN
-    from node.schemas.needs import tell_size
+    from node.schemas.needs import format_memory_size
     from node.text.quantities import Unclear, read_size
 
     try:
@@ -156,7 +156,7 @@ def _read_memory(text: str) -> int:
     except Unclear as error:
         raise typer.BadParameter(str(error), param_hint="--memory") from None
     if size and not MEMORY_BYTES_MIN <= size <= (whole := read_memory_bytes()):
-        most = tell_size(read_memory_bytes() if size < MEMORY_BYTES_MIN else whole)
+        most = format_memory_size(read_memory_bytes() if size < MEMORY_BYTES_MIN else whole)
         detail = f"expected 16 MiB to {most}, with a unit, got {text!r}"
         raise typer.BadParameter(detail, param_hint="--memory")
     return size
@@ -204,7 +204,7 @@ def _change(
 ) -> None:
     from node.client.client import connect
     from node.commands.running import find_node
-    from node.commands.sharing_words import describe_state, tell_limits
+    from node.commands.sharing_words import describe_limits, describe_state
     from node.features.invitations.commands.roles import keep_bond
     from node.features.invitations.commands.sharing import serves_only_own
     from node.features.sharing import routes
@@ -221,7 +221,7 @@ def _change(
         # then fails with an error that tells the user that the node lacks this route.
         known = None if changes else client.status().sharing
         state = client.call(routes.RELOAD) if known is None else known
-        show(state, as_json, lambda: render_pairs([describe_state(state), *tell_limits(state)]))
+        show(state, as_json, lambda: render_pairs([describe_state(state), *describe_limits(state)]))
         if action is Action.PAUSE and state.functions:
             hint(_FROZEN, as_json)
         if action is Action.ON and not serves_only_own(home):

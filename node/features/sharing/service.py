@@ -90,7 +90,7 @@ class Sharing:
         whole = resources.memory_total_bytes
         return SharingState(
             functions=self._offers.has_functions(),
-            absence=self._offers.absence,
+            absence=self._offers.suspension_reason,
             priority=settings.sharing.priority,
             cores=min(count_workers(settings), resources.cores),
             memory_bytes=settings.agent.memory_bytes or (whole // 2 if is_idle else whole),
@@ -165,10 +165,10 @@ class Sharing:
         if not self._settings.sharing.on_battery:
             self._is_on_battery = bool(await trio.to_thread.run_sync(read_on_battery))
         absence = find_absence(self._settings.sharing, datetime.now(), self._is_on_battery)
-        if absence == self._offers.absence:
+        if absence == self._offers.suspension_reason:
             return
         logger.info("sharing is %s", absence or "on again", extra=about("sharing_changed"))
-        self._offers.absence = absence
+        self._offers.suspension_reason = absence
         self._offers.note_change()
         if absence:
             # Buyers learn only that sharing is paused. The reason is private to the owner.

@@ -61,7 +61,7 @@ def _found(
             switch.finish(node_home)
         elif not _has_founded(node_home):
             _, address = find_own_address(node_home, address)
-            _move(node_home, offers.make_offer(node_home, address), yes)
+            _confirm_and_switch(node_home, offers.make_offer(node_home, address), yes)
     _show_successor(node_home, json)
     hint("send the file to the other owners, who run: econode successor follow FILE", json)
 
@@ -97,7 +97,7 @@ def _follow(
             switch.finish(node_home)
         if (offer := offers.read_offer(node_home, file)) is not None:
             _review(node_home, offer, accept_differences)
-            _move(node_home, offer, yes)
+            _confirm_and_switch(node_home, offer, yes)
     _show_successor(node_home, json)
 
 
@@ -128,7 +128,7 @@ def _review(home: "Home", offer: "Offer", accepts_differences: bool) -> None:
         raise Problem("successor-differs", _OBJECTIONS[offer.standing], remedy=remedy, status=409)
 
 
-def _move(home: "Home", offer: "Offer", is_confirmed: bool) -> None:
+def _confirm_and_switch(home: "Home", offer: "Offer", is_confirmed: bool) -> None:
     from identity.keys import compute_peer_id
     from node.features.successor import switch
     from protocols.successor.founding import count_holdings, list_banned

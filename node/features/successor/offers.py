@@ -19,7 +19,7 @@ from protocols.messages import CommittedBatch
 from protocols.successor import proof as proofs
 from protocols.successor.founding import InvalidSuccessor, compare_holdings, make_successor
 
-_ANOTHER = "have another owner found the successor, and follow it"
+_FOLLOW_INSTEAD = "have another owner found the successor, and follow it"
 
 
 class Offer(NamedTuple):
@@ -36,9 +36,9 @@ class Offer(NamedTuple):
 def make_offer(home: Home, address: str) -> Offer:
     """The offer of a successor that this node founds. Raises Problem."""
     former = home.load_genesis()
-    if (own := _read_own(home, former)) is None:
+    if (own := _read_own_history(home, former)) is None:
         detail = "this node holds no log: it is a light node, or has never run in this network"
-        raise Problem("no-log", detail, remedy=_ANOTHER, status=409)
+        raise Problem("no-log", detail, remedy=_FOLLOW_INSTEAD, status=409)
     proof, history = own
     books = history.chain.state.books
     head = history.chain.get_head()
@@ -49,7 +49,7 @@ def make_offer(home: Home, address: str) -> Offer:
         data = proofs.encode_offer(genesis, proof)
         proofs.decode_offer(data)  # nobody could follow a file beyond the bounds
     except (InvalidSuccessor, InvalidBytes) as error:
-        raise Problem("invalid-successor", str(error), remedy=_ANOTHER, status=409) from None
+        raise Problem("invalid-successor", str(error), remedy=_FOLLOW_INSTEAD, status=409) from None
     return Offer(data, genesis, books, "agrees", {})
 
 
@@ -67,14 +67,16 @@ def read_offer(home: Home, path: Path) -> Offer | None:
         raise Problem("invalid-successor", str(error), where=str(path), remedy=remedy) from None
     check_member_addresses(genesis, path)
     books = history.chain.state.books
-    if (own := _read_own(home, former)) is None:
+    if (own := _read_own_history(home, former)) is None:
         return Offer(data, genesis, books, None, {})
     _, own_history = own
     changes = compare_holdings(own_history.chain.state.books, books)
     return Offer(data, genesis, books, proofs.judge_history(own_history, history), changes)
 
 
-def _read_own(home: Home, genesis: Genesis) -> tuple[proofs.FinalProof, proofs.History] | None:
+def _read_own_history(
+    home: Home, genesis: Genesis
+) -> tuple[proofs.FinalProof, proofs.History] | None:
     """The last state in this node's ledger, with its proof; None if it holds no log."""
     committee = genesis.make_committee()
     collected = []
@@ -82,7 +84,7 @@ def _read_own(home: Home, genesis: Genesis) -> tuple[proofs.FinalProof, proofs.H
     async def read() -> None:
         async with Ledger.open(home.ledger_path, committee.network) as ledger:
             if not ledger.is_light:
-                collected.append(await _collect(ledger, committee.network, committee.id))
+                collected.append(await _collect_proof(ledger, committee.network, committee.id))
 
     try:
         if home.ledger_path.exists():
@@ -95,12 +97,12 @@ def _read_own(home: Home, genesis: Genesis) -> tuple[proofs.FinalProof, proofs.H
             "not-proven",
             f"this node's ledger does not prove its last state: {error}",
             where=str(home.ledger_path),
-            remedy=f"move the file away, {_ANOTHER}",
+            remedy=f"move the file away, {_FOLLOW_INSTEAD}",
             status=409,
         ) from None
 
 
-async def _collect(ledger: Ledger, network: bytes, committee: bytes) -> proofs.FinalProof:
+async def _collect_proof(ledger: Ledger, network: bytes, committee: bytes) -> proofs.FinalProof:
     snapshot = None
     start = 1
     if states := await ledger.read_snapshots(committee):

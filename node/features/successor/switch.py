@@ -78,7 +78,7 @@ def finish(home: Home) -> None:
     staged = Home(home.switch_path)
     if staged.genesis_path.exists():  # it is the last file to leave the folder
         genesis = read_genesis(staged.genesis_path)
-        _put_aside(home, find_archive(home, genesis))
+        _archive_former_files(home, find_archive(home, genesis))
         for name, statement in _RESETS.items():
             if (home.path / name).exists():
                 with closing(sqlite3.connect(home.path / name, isolation_level=None)) as database:
@@ -93,7 +93,7 @@ def finish(home: Home) -> None:
     sync_path(home.path)
 
 
-def _put_aside(home: Home, archive: Path) -> None:
+def _archive_former_files(home: Home, archive: Path) -> None:
     declared = (
         name for feature in load_features() for name in (*feature.files, *feature.databases)
     )

@@ -81,7 +81,7 @@ def choose_capability(
     claims = [
         claim
         for claim in _list_claims(state, offers, buyer, named)
-        if _is_meant(claim.item, named) and verification in (None, claim.item.verification)
+        if _matches(claim.item, named) and verification in (None, claim.item.verification)
     ]
     if not claims:
         raise _explain_absence(state, offers, named, verification)
@@ -108,11 +108,11 @@ def list_names(state: EconomyState) -> dict[bytes, str]:
     return {id_: name for _, id_, name in ascending}
 
 
-def _is_meant(item: OfferedCapability, query: str) -> bool:
+def _matches(item: OfferedCapability, query: str) -> bool:
     return query in (item.name, f"{item.name}@{item.version}", item.id.hex())
 
 
-def _rank(state: EconomyState, agents: list[bytes]) -> tuple[int, int]:
+def _measure_support(state: EconomyState, agents: list[bytes]) -> tuple[int, int]:
     """The number of these sellers whose bond is large enough for work, and the sum of their
     bonds."""
     bonds = [state.get_standing_bond(agent) for agent in agents]
@@ -129,7 +129,7 @@ def _list_claims(
     agents: dict[OfferedCapability, list[bytes]] = {}
     for agent, items in offers.items():
         for item in _drop_other_pythons(items, query):
-            if _is_rightly_verified(item):
+            if _has_required_verification(item):
                 agents.setdefault(item, []).append(agent)
     by_id: dict[bytes, list[_Claim]] = {}
     for item, keys in agents.items():
@@ -161,7 +161,7 @@ def _choose_claim(state: EconomyState, claims: list[_Claim], buyer: bytes) -> _C
         claims = checked
 
     def sort_key(claim: _Claim) -> tuple[int, int, bool, bytes, str]:
-        count, stake = _rank(state, claim.agents)
+        count, stake = _measure_support(state, claim.agents)
         return -count, -stake, claim not in checked, claim.item.id, claim.item.name
 
     return min(claims, key=sort_key)
@@ -172,7 +172,7 @@ def _is_verifiable(state: EconomyState, claim: _Claim, buyer: bytes) -> bool:
     return WAYS[claim.item.verification].reruns and len(members) >= state.books.agreeing_min
 
 
-def _is_rightly_verified(item: OfferedCapability) -> bool:
+def _has_required_verification(item: OfferedCapability) -> bool:
     if item.name in BUILT_IN or item.id in _BUILT_IN_IDS:
         return item.way == "exact"
     has_native_name = item.name == NATIVE.name and _NATIVE_VERSION.fullmatch(item.version)

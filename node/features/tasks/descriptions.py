@@ -55,7 +55,7 @@ def describe_task(row: TaskRow, waits: Waits) -> Task:
         checked=is_checked,
         items=row.items if row.items > 1 else None,
         checks=_name_checks(row),
-        needs=waits.tell_needs(row),
+        needs=waits.describe_needs(row),
     )
 
 

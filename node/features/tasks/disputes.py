@@ -28,7 +28,7 @@ FETCH_SECONDS_MAX = 5.0
 """The longest wait for a checker's result, which is fetched to show how it differs."""
 
 
-class Doubt:
+class DisputedResult:
     """The result of a task that failed as not reproducible. `row` shows the task as if that result
     had been accepted, and `items` are the numbers of the inputs that have no majority."""
 
@@ -69,7 +69,7 @@ class Doubt:
         return ""
 
 
-async def read_doubt(place: Place, row: TaskRow) -> Doubt | None:
+async def read_disputed_result(place: Place, row: TaskRow) -> DisputedResult | None:
     """The disputed result of a task; None unless the task failed as not reproducible."""
     if row.state != "failed" or find_code(row) != failure_codes.NOT_REPRODUCIBLE:
         return None
@@ -77,7 +77,7 @@ async def read_doubt(place: Place, row: TaskRow) -> Doubt | None:
     if not facts:
         return None
     _, fact = facts[0]
-    return Doubt(row, fact)
+    return DisputedResult(row, fact)
 
 
 async def add_tolerance(place: Place, row: TaskRow, task: Task) -> Task:

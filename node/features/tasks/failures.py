@@ -36,7 +36,7 @@ ASK_AGAIN_SECONDS = 10.0
 
 F = TypeVar("F", bound=Fact)
 
-_OF_A_RUN = frozenset(
+_RUN_FAILURE_CODES = frozenset(
     {
         failure_codes.RUN_FAILED,
         failure_codes.RUN_CRASHED,
@@ -49,7 +49,7 @@ _OF_A_RUN = frozenset(
 """The failure codes whose text in the task's record may end with the one-word reason that a seller
 gave for its failed run.
 """
-_AFTER_A_RUN = _OF_A_RUN | {
+_POSSIBLE_RUN_FAILURE_CODES = _RUN_FAILURE_CODES | {
     failure_codes.NO_BID,
     failure_codes.NO_SELLER_FREE,
     failure_codes.TOO_FEW_SCORES,
@@ -59,7 +59,7 @@ _AFTER_A_RUN = _OF_A_RUN | {
 real cause.
 """
 _LIMITS = frozenset(each.name for each in fields(Limits))
-_CORRECT = "correct the input"
+_CORRECT_INPUT = "correct the input"
 _SEE_LOGS = "`econode task logs TASK` shows its standard error"
 _REMEDIES = {
     "crashed": "submit it again, or tell the agent's owner",
@@ -103,13 +103,13 @@ class Failures(Woken):
         self._place = place
         self._reports = reports
         self._todo: dict[bytes, None] = {}
-        self._texts: dict[bytes, tuple[tuple[str, int], str]] = {}
+        self._explanations: dict[bytes, tuple[tuple[str, int], str]] = {}
         """By task: its recorded reason and its attempt (`round`), and the explanation that was made
         for them. The explanation is outdated once either changes.
         """
-        self._heard: dict[tuple[bytes, bytes, int], RunReport] = {}
+        self._received_reports: dict[tuple[bytes, bytes, int], RunReport] = {}
         """The reports received, by task, reporting node and round."""
-        self._away: dict[bytes, tuple[float, str]] = {}
+        self._unreachable: dict[bytes, tuple[float, str]] = {}
         """By unreachable node: the time until which it is not asked, and why."""
 
     def on_executed(self, executed: Executed) -> None:
@@ -141,7 +141,7 @@ class Failures(Woken):
 
     def recall(self, row: TaskRow) -> str | None:
         """The cached explanation of the task's failure, if any. No other node is asked."""
-        cached_for, text = self._texts.get(row.task, (None, None))
+        cached_for, text = self._explanations.get(row.task, (None, None))
         return text if cached_for == (row.reason, row.round) else None
 
     async def explain(self, row: TaskRow) -> str | None:
@@ -156,65 +156,65 @@ class Failures(Woken):
             remedy = "submit it again, with a longer deadline or lease if its run needs that"
             text = f"{cause.headline} ({agent}); {remedy}"
         else:
-            report, obstacle = await self._hear(row, cause)
+            report, obstacle = await self._fetch_report(row, cause)
             caveat = f"; details are unavailable: {obstacle}" if obstacle else ""
-            text = f"{_join(cause, report)} ({agent}{caveat}); {_advise(row, cause, report)}"
-        put_newest(self._texts, row.task, ((row.reason, row.round), text), KEPT_MAX)
+            text = f"{_join(cause, report)} ({agent}{caveat}); {_choose_remedy(row, cause, report)}"
+        put_newest(self._explanations, row.task, ((row.reason, row.round), text), KEPT_MAX)
         return text
 
     async def find_executor(self, row: TaskRow) -> bytes | None:
         """The seller that runs the task, or ran it last."""
         if row.winner:
             return row.winner
-        awards = await self._read(row, Awarded)
+        awards = await self._read_facts(row, Awarded)
         return awards[0].winner if awards else None
 
     async def _find_cause(self, row: TaskRow) -> _Cause | None:
         code = find_code(row)
         if code == failure_codes.INPUT_REJECTED:
-            for fact in await self._read(row, InputRejected):
+            for fact in await self._read_facts(row, InputRejected):
                 agent = row.winner if row.winner in fact.parties else fact.parties[0]
                 return _Cause(agent or b"", fact.round, escape(row.reason), escape(fact.code))
-        winners = {fact.round: fact.winner for fact in await self._read(row, Awarded)}
+        winners = {fact.round: fact.winner for fact in await self._read_facts(row, Awarded)}
         if code == failure_codes.SELLER_SILENT and winners:
             return _Cause(winners[max(winners)], max(winners), row.reason, "")
-        failures = await self._read(row, WorkFailed)
-        if not failures or code not in _AFTER_A_RUN:
+        failures = await self._read_facts(row, WorkFailed)
+        if not failures or code not in _POSSIBLE_RUN_FAILURE_CODES:
             return None
         last = next(
             (fact for fact in failures if winners.get(fact.round) == fact.party), failures[0]
         )
         reason = escape(last.reason)
-        if code in _OF_A_RUN and row.reason.endswith(last.reason):
+        if code in _RUN_FAILURE_CODES and row.reason.endswith(last.reason):
             headline = escape(row.reason)
         else:
             role = "an executor" if winners.get(last.round) == last.party else "a verifier"
             headline = f"{escape(row.reason)}, after {role} failed: {reason}"
         return _Cause(last.party, last.round, headline, reason)
 
-    async def _read(self, row: TaskRow, kind: type[F]) -> list[F]:
+    async def _read_facts(self, row: TaskRow, kind: type[F]) -> list[F]:
         """The task's newest log events of one kind, newest first."""
         facts = await read_task_facts(self._place.node.ledger, self._place.id, row.task, kind)
         return [fact for _, fact in facts]
 
-    async def _hear(self, row: TaskRow, cause: _Cause) -> tuple[RunReport, str]:
+    async def _fetch_report(self, row: TaskRow, cause: _Cause) -> tuple[RunReport, str]:
         """Get the failed node's report. Without one, returns an empty report and the reason."""
         if row.requester != self._place.node.key.public:
             return RunReport(), "only the requester can read them"
         key = (row.task, cause.agent, cause.round)
-        until, obstacle = self._away.get(cause.agent, (0.0, ""))
-        if key in self._heard:
-            return self._heard[key], ""
+        until, obstacle = self._unreachable.get(cause.agent, (0.0, ""))
+        if key in self._received_reports:
+            return self._received_reports[key], ""
         if obstacle and trio.current_time() < until:
             return RunReport(), obstacle
         try:
             report = await self._reports.ask(self._place.id, row.task, cause.agent, U63_MAX)
         except ReportUnavailable as error:
             backoff = (trio.current_time() + ASK_AGAIN_SECONDS, str(error))
-            put_newest(self._away, cause.agent, backoff, KEPT_MAX)
+            put_newest(self._unreachable, cause.agent, backoff, KEPT_MAX)
             return RunReport(), str(error)
         report = RunReport(end=report.end, failure=report.failure, limit=report.limit)
-        put_newest(self._heard, key, report, KEPT_MAX)
+        put_newest(self._received_reports, key, report, KEPT_MAX)
         return report, ""
 
 
@@ -228,9 +228,9 @@ def _join(cause: _Cause, report: RunReport) -> str:
     return f"{cause.headline}: {detail}" if detail else cause.headline
 
 
-def _advise(row: TaskRow, cause: _Cause, report: RunReport) -> str:
+def _choose_remedy(row: TaskRow, cause: _Cause, report: RunReport) -> str:
     if find_code(row) == failure_codes.INPUT_REJECTED:
-        return _CORRECT
+        return _CORRECT_INPUT
     if report.limit in _LIMITS:
         return (
             f"split the work, or ask the agent's owner to raise {report.limit} ([limits] in "
@@ -240,8 +240,8 @@ def _advise(row: TaskRow, cause: _Cause, report: RunReport) -> str:
     return f"{remedy}; {_SEE_LOGS}" if report.end else remedy
 
 
-def tell_rejection(code: str, detail: str, agent: bytes) -> str:
+def describe_rejection(code: str, detail: str, agent: bytes) -> str:
     """Explain why one input of a multi-input task was rejected, worded as for a single task."""
     cause = _Cause(agent, 0, escape(REJECTED + code), escape(code))
     summary = _join(cause, RunReport(failure=detail))
-    return f"{summary} (agent {compute_peer_id(agent)}); {_CORRECT}"
+    return f"{summary} (agent {compute_peer_id(agent)}); {_CORRECT_INPUT}"

@@ -5,7 +5,7 @@ from typing import Annotated
 from fastapi import Query, Request, Response
 from msgspec.structs import replace
 
-from econode.jobs.scheduler import LIKE_MAX
+from econode.jobs.scheduler import TIMING_SAMPLES_MAX
 from identity.schema import U63_MAX
 from node.api.bodies import answer, give_bytes, parse
 from node.api.checks import Amount, CommitteeName, HexCursor, PeerId, Prefix, Proof, TaskName
@@ -189,7 +189,7 @@ class TaskHandlers(Handlers):
         like: Annotated[
             str,
             Query(
-                pattern=f"^[0-9a-f]{{64}}(,[0-9a-f]{{64}}){{0,{LIKE_MAX - 1}}}$",
+                pattern=f"^[0-9a-f]{{64}}(,[0-9a-f]{{64}}){{0,{TIMING_SAMPLES_MAX - 1}}}$",
                 description="The ids of the job's latest tasks, separated by commas.",
             ),
         ],

@@ -40,7 +40,7 @@ from protocols.step import Executed
 logger = logging.getLogger("econode.agent")
 
 KEPT_MAX = 65_536
-_LOOK_SECONDS = 0.05
+_POLL_SECONDS = 0.05
 
 
 class Hurrier(Woken):
@@ -55,12 +55,12 @@ class Hurrier(Woken):
         self._place = place
         self._allowance = copies.Allowance()
         self._watched: dict[bytes, Asker | None] = {}
-        self._running: dict[bytes, int] = {}
+        self._awarded_ms: dict[bytes, int] = {}
         """By running task: when this node learnt that a seller won it, in milliseconds."""
         self._settled: dict[bytes, None] = {}
         self._raced: dict[bytes, None] = {}
         """The ids of the copies and of their originals. None of these tasks gets another copy."""
-        self._races = 0
+        self._active_races = 0
         self.won: dict[bytes, bytes] = {}
 
     async def check_asker(self, ids: Iterable[bytes]) -> None:
@@ -92,19 +92,19 @@ class Hurrier(Woken):
         return Hurried(len(tasks), tuple(sorted(filter(None, notes))))
 
     def on_executed(self, executed: Executed) -> None:
-        if not (self._watched or self._races):
+        if not (self._watched or self._active_races):
             return
         for fact in executed.find(Awarded, TaskEnded):
             if isinstance(fact, TaskEnded):
                 self._watched.pop(fact.task, None)
-                if self._races and fact.outcome == "settled":
+                if self._active_races and fact.outcome == "settled":
                     put_newest(self._settled, fact.task, None, KEPT_MAX)
             elif isinstance(fact, Awarded) and fact.task in self._watched:
                 self._note_awarded(fact.task)
 
     def _note_awarded(self, task: bytes) -> None:
         self._allowance.note_awarded()
-        self._running[task] = self._place.estimate_agreed_ms()
+        self._awarded_ms[task] = self._place.estimate_agreed_ms()
         self._news.set()
 
     async def run(self) -> None:
@@ -112,9 +112,9 @@ class Hurrier(Woken):
             while True:
                 await self._news.wait()
                 self._news = trio.Event()
-                while self._running:
-                    await trio.sleep(_LOOK_SECONDS)
-                    for id_ in list(self._running):
+                while self._awarded_ms:
+                    await trio.sleep(_POLL_SECONDS)
+                    for id_ in list(self._awarded_ms):
                         self._look(id_, nursery)
 
     def _forecast_ms(self, task: Task) -> float | None:
@@ -128,9 +128,9 @@ class Hurrier(Woken):
         now_ms = self._place.estimate_agreed_ms()
         task = books.tasks.get(id_)
         if task is None or task.stage != "lease" or id_ not in self._watched:
-            del self._running[id_]
+            del self._awarded_ms[id_]
             return
-        run_ms = now_ms - self._running[id_]
+        run_ms = now_ms - self._awarded_ms[id_]
         usual_ms = self._forecast_ms(task)
         spec = copies.plan_copy(task, run_ms, usual_ms, now_ms)
         if spec and not copies.find_obstacle(books, task) and self._allowance.take():
@@ -146,7 +146,7 @@ class Hurrier(Woken):
 
     async def _race(self, original: bytes, spec: TaskSpec, asker: Asker | None) -> None:
         place = self._place
-        self._races += 1
+        self._active_races += 1
         others = [key for key in place.committee.members if key != place.node.key.public]
         try:
             with explained():
@@ -167,7 +167,7 @@ class Hurrier(Woken):
             extra = about("task_not_copied", task=original)
             logger.warning("task %s has no second copy: %s", original.hex()[:8], error, extra=extra)
         finally:
-            self._races -= 1
+            self._active_races -= 1
 
     async def _open_copy(self, original: bytes, body: OpenTasks) -> Ordered:
         place = self._place
@@ -202,10 +202,10 @@ class Hurrier(Woken):
                     return
             elif copy_task is None:
                 return
-            loser = copies.choose_needless(original_task, copy_task, has_copy_won=has_won)
+            loser = copies.choose_task_to_cancel(original_task, copy_task, has_copy_won=has_won)
             if loser and (loser.id, loser.round) not in tried:
                 tried.add((loser.id, loser.round))
                 self._place.services[Jobs].note_fee(self._place, loser.id)
                 with suppress(EconodeError):  # the loser has just finished: both are paid
                     await order(self._place, CancelTask(loser.id))
-            await trio.sleep(_LOOK_SECONDS)
+            await trio.sleep(_POLL_SECONDS)

@@ -26,7 +26,7 @@ from econode.formats.pack_format import (
     share_price,
 )
 from node.audit.proven import ProvenItem
-from node.features.tasks.failures import tell_rejection
+from node.features.tasks.failures import describe_rejection
 from node.features.tasks.logs import read_task_log
 from node.place import Place
 from node.problem import Problem
@@ -98,7 +98,7 @@ class Items:
             )
         item = replace(item, state="failed", grade=None, output=None, output_bytes=None)
         if status == REJECTED:
-            reason = await self._explain(row, pack, number)
+            reason = await self._explain_rejection(row, pack, number)
             return replace(item, reason=reason, reason_code=failure_codes.INPUT_REJECTED)
         reason = "the agent gave no result for this input of the pack; submit the input alone"
         return replace(
@@ -117,7 +117,7 @@ class Items:
         """The reason for each rejected item of a pack that has a result, by item number."""
         pack = await self._load(row)
         numbers = (n for n, (status, _) in enumerate(pack.results) if status == REJECTED)
-        return {number: await self._explain(row, pack, number) for number in numbers}
+        return {number: await self._explain_rejection(row, pack, number) for number in numbers}
 
     async def prove(self, row: TaskRow, number: int) -> ProvenItem:
         """The Merkle proof of an item in a pack with a result: its leaf, and the path to the
@@ -185,13 +185,13 @@ class Items:
             status=503,
         )
 
-    async def _explain(self, row: TaskRow, pack: _Pack, number: int) -> str:
+    async def _explain_rejection(self, row: TaskRow, pack: _Pack, number: int) -> str:
         if pack.details is None:
             lines = _FAILED_LINE.findall(await self._read_log(row))
             pack.details = {int(index): detail for index, detail in lines}
         _, payload = pack.results[number]
         code = payload[:64].decode(errors="replace")
-        return tell_rejection(code, pack.details.get(number, ""), row.winner or b"")
+        return describe_rejection(code, pack.details.get(number, ""), row.winner or b"")
 
     async def _read_log(self, row: TaskRow) -> str:
         """The seller's standard error; empty if it is unavailable."""

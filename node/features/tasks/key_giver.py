@@ -24,7 +24,7 @@ from protocols.step import Executed
 
 logger = logging.getLogger("econode.key_giver")
 
-LOOK_SECONDS = 5.0
+POLL_SECONDS = 5.0
 """The longest time between two checks for keys to send. An award triggers a check at once; the
 periodic check retries keys that could not be sent before.
 """
@@ -49,7 +49,7 @@ class KeyGiver(Woken):
         """Give keys until cancelled."""
         place = self._place
         while True:
-            with trio.move_on_after(LOOK_SECONDS):
+            with trio.move_on_after(POLL_SECONDS):
                 await self._news.wait()
             self._news = trio.Event()
             if place.seat.catch_up.is_behind():
@@ -57,13 +57,13 @@ class KeyGiver(Woken):
             me = place.node.key.public
             pending = place.account.get_pending()
             requests = list_wanted_keys(place.chain.state, me, pending)
-            encrypted = [await self._box(request) for request in requests[:ITEMS_MAX]]
+            encrypted = [await self._encrypt_key(request) for request in requests[:ITEMS_MAX]]
             keys = tuple(key for key in encrypted if key is not None)
             is_sent = keys and place.account.try_submit(GiveKeys(keys))
             if is_sent and len(requests) > ITEMS_MAX:
                 self._news.set()
 
-    async def _box(self, request: WantedKey) -> TaskKey | None:
+    async def _encrypt_key(self, request: WantedKey) -> TaskKey | None:
         node = self._place.node
         members = [key for key in self._place.committee.members if key != node.key.public]
         try:

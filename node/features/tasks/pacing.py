@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from econode.errors import MORE_CREDITS
 from identity.schema import U63_MAX
-from node.grants.costs import compute_task_most
+from node.grants.costs import compute_task_cost_max
 from node.grants.purse import ASKER, Asker
 from node.place import Place
 from node.problem import Problem
@@ -25,18 +25,20 @@ from protocols.economy.operations.operation import TaskSpec
 
 
 class Promise(NamedTuple):
-    """The credits claimed by a request that is still being submitted: `most` is the most that its
-    tasks may reserve, and `asker` is its API token.
+    """The credits claimed by a request that is still being submitted: `cost_max` is the most that
+    its tasks may reserve, and `asker` is its API token.
     """
 
     asker: Asker | None
-    most: int
+    cost_max: int
 
 
 @contextmanager
-def promising(place: Place, specs: Sequence[TaskSpec], promises: list[Promise]) -> Iterator[None]:
+def promise_credits(
+    place: Place, specs: Sequence[TaskSpec], promises: list[Promise]
+) -> Iterator[None]:
     """Record the credits for the current request's tasks in `promises`, during the block."""
-    cost_max = sum(compute_task_most(place, spec) for spec in specs)
+    cost_max = sum(compute_task_cost_max(place, spec) for spec in specs)
     promise = Promise(ASKER.get(), cost_max + place.chain.state.parameters.operation_fee)
     promises.append(promise)
     try:
@@ -56,12 +58,12 @@ def take_affordable(
     state = place.chain.state
     me = place.node.key.public
     fee = state.parameters.operation_fee
-    promised = sum(promise.most for promise in promises)
+    promised = sum(promise.cost_max for promise in promises)
     own_tasks = [task for task in state.books.tasks.values() if task.requester == me]
     promised += sum_key_fees(state, me)
     free = state.stake.get(me, "free") - promised
     tied_up = promised + sum(task.escrow + task.key_fees for task in own_tasks)
-    first_cost = compute_task_most(place, specs[0]) + fee
+    first_cost = compute_task_cost_max(place, specs[0]) + fee
     if first_cost > free + tied_up:
         raise Problem(
             "insufficient-credits",
@@ -71,17 +73,19 @@ def take_affordable(
             status=409,
         )
     if first_cost > free:
-        raise _wait(
+        raise _explain_wait(
             f"the next task needs {first_cost} free credits, and running tasks hold {tied_up}"
         )
-    specs = _take_allowed(place, specs, promises, is_busy=tied_up > 0)
+    specs = _fit_token_limit(place, specs, promises, is_busy=tied_up > 0)
     free_slots = state.parameters.tasks_open_max - len(state.books.tasks)
     if free_slots < 1:
-        raise _wait(f"the committee has {len(state.books.tasks)} open tasks, which is its limit")
+        raise _explain_wait(
+            f"the committee has {len(state.books.tasks)} open tasks, which is its limit"
+        )
     affordable = []
     free = free - fee
     for spec in specs[:free_slots]:
-        free -= compute_task_most(place, spec)
+        free -= compute_task_cost_max(place, spec)
         if free < 0:
             break
         affordable.append(spec)
@@ -98,7 +102,7 @@ def take_reservable(
     """
     fixed_cost = place.chain.state.parameters.operation_fee + batch.options.pool
     running_totals = list(
-        accumulate((compute_task_most(place, spec) for spec in specs), initial=fixed_cost)
+        accumulate((compute_task_cost_max(place, spec) for spec in specs), initial=fixed_cost)
     )[1:]
     needed = running_totals[0] if batch.paced and not batch.options.pool else running_totals[-1]
     if needed > unspent:
@@ -107,7 +111,7 @@ def take_reservable(
         )
         raise Problem("limit-reached", detail, remedy="raise the budget", status=409)
     if needed > unspent - reserved:
-        raise _wait("running tasks have reserved the rest of the job's budget")
+        raise _explain_wait("running tasks have reserved the rest of the job's budget")
     return [
         spec
         for spec, total in zip(specs, running_totals, strict=True)
@@ -132,7 +136,7 @@ def add_reserves(
     me = place.node.key.public
     if not any(spec.terms.meter for spec in specs):
         return list(specs)
-    spare = meters.count_spare(state, me) - sum(promise.most for promise in promises)
+    spare = meters.count_spare(state, me) - sum(promise.cost_max for promise in promises)
     left = min([count_token_spare(promises), *limits])
     return meters.add_reserves(state, me, specs, spare - pool, left - pool)
 
@@ -144,7 +148,7 @@ def count_token_spare(promises: Sequence[Promise] = ()) -> int:
     asker = ASKER.get()
     if asker is None or (grant := asker.grant).limit is None:
         return U63_MAX
-    promised = sum(promise.most for promise in promises if promise.asker == asker)
+    promised = sum(promise.cost_max for promise in promises if promise.asker == asker)
     return (grant.limit - grant.spent) // 2 - grant.reserved - promised
 
 
@@ -163,9 +167,9 @@ def check_key_fees(
     owed = sum_key_fees(state, me)
     if not owed and not any(spec.terms.sealed for spec in specs):
         return
-    needed = sum(compute_task_most(place, spec) for spec in specs)
+    needed = sum(compute_task_cost_max(place, spec) for spec in specs)
     needed += pool + owed + state.parameters.operation_fee
-    free = max(0, state.stake.get(me, "free") - sum(promise.most for promise in promises))
+    free = max(0, state.stake.get(me, "free") - sum(promise.cost_max for promise in promises))
     if needed > free:
         raise Problem(
             "insufficient-credits",
@@ -176,7 +180,7 @@ def check_key_fees(
         )
 
 
-def _take_allowed(
+def _fit_token_limit(
     place: Place, specs: Sequence[TaskSpec], promises: Sequence[Promise], *, is_busy: bool
 ) -> Sequence[TaskSpec]:
     """The longest prefix of `specs` that fits into the API token's spending limit.
@@ -191,21 +195,23 @@ def _take_allowed(
     book, grant = asker
     left = asker.grant.limit - grant.spent - place.chain.state.parameters.operation_fee
     available = (
-        left - grant.reserved - sum(promise.most for promise in promises if promise.asker == asker)
+        left
+        - grant.reserved
+        - sum(promise.cost_max for promise in promises if promise.asker == asker)
     )
-    running_totals = list(accumulate(compute_task_most(place, spec) for spec in specs))
+    running_totals = list(accumulate(compute_task_cost_max(place, spec) for spec in specs))
     # A token's reservation is released only a moment after its task ends, and the task may be in
     # another committee. So look at the token's reservations as well as at `is_busy`.
     reservations = ((hold.grant, hold.kind) for holds in book.holds.values() for hold in holds)
     if available < running_totals[0] <= left and (is_busy or (grant.id, "task") in reservations):
-        raise _wait(
+        raise _explain_wait(
             "running tasks have reserved the rest of the spending limit of API token"
             f" {grant.name!r}"
         )
     return specs[: max(1, sum(total <= available for total in running_totals))]
 
 
-def _wait(detail: str) -> Problem:
+def _explain_wait(detail: str) -> Problem:
     """Make the Problem `must-wait`. It has the status 403, because such a response is not cached
     under the request's idempotency key, so a retry is handled anew.
     """

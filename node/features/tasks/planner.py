@@ -13,7 +13,7 @@ from node.features.tasks import schemas
 from node.features.tasks.run_reports import RunReports
 from node.features.tasks.specs import choose_for, read_terms
 from node.place import Place
-from protocols.agents.quotes import Wanted
+from protocols.agents.quotes import RequestedTerms
 from protocols.agents.task_plan import make_demand, plan_tasks
 
 
@@ -36,7 +36,7 @@ class TaskPlanner:
         terms = place.services[Forecasts].add_run_time(
             terms, supply, capability.id, request.input_bytes or None
         )
-        task = Wanted(
+        task = RequestedTerms(
             request.input_bytes,
             terms,
             request.budget,

@@ -21,7 +21,7 @@ class RunReports:
         """Get the report of the node `agent` on a task that this node opened. Raises
         ReportUnavailable."""
         if agent == self._node.key.public:
-            return self._make(task, offset)
+            return self._make_report(task, offset)
         return await self.links.ask(committee, task, agent, offset)
 
     def _list_members(self, committee: bytes) -> tuple[bytes, ...]:
@@ -43,9 +43,9 @@ class RunReports:
         )
         if requester != request.requester:
             return None
-        return self._make(request.task, request.offset)
+        return self._make_report(request.task, request.offset)
 
-    def _make(self, task: bytes, offset: int) -> RunReport:
+    def _make_report(self, task: bytes, offset: int) -> RunReport:
         executor = self._node.executor
         log = executor.logs.get(task)
         if log is None:

@@ -9,9 +9,9 @@ from node.features.tasks.schemas import PackSize
 from node.grants.purse import ASKER
 from node.place import Place
 from protocols.agents import pack_sizes
-from protocols.agents.pack_sizes import Measured
+from protocols.agents.pack_sizes import MeasuredTask
 from protocols.bounded import put_newest
-from protocols.forecast.history import believe_run_us
+from protocols.forecast.history import cap_reported_run_us
 from protocols.step import Executed
 
 KEPT_MAX = 4_096
@@ -25,13 +25,13 @@ class RunTimes(Woken):
         super().__init__()
         self._place = place
         self._me = place.node.key.public
-        self._tasks: dict[bytes, Measured] = {}
+        self._tasks: dict[bytes, MeasuredTask] = {}
 
     def on_executed(self, executed: Executed) -> None:
         for fact in executed.find(TaskOpened, Awarded, WorkCommitted, Accepted):
             match fact:
                 case TaskOpened() if fact.requester == self._me:
-                    measured = Measured(fact, fact.deadline_ms - executed.time_ms)
+                    measured = MeasuredTask(fact, fact.deadline_ms - executed.time_ms)
                     put_newest(self._tasks, fact.task, measured, KEPT_MAX)
                 case Awarded() if fact.task in self._tasks:
                     measured = self._tasks[fact.task]
@@ -40,17 +40,17 @@ class RunTimes(Woken):
                 case WorkCommitted() if fact.task in self._tasks:
                     measured = self._tasks[fact.task]
                     if measured.executor == fact.party:
-                        measured.run_us = believe_run_us(
+                        measured.run_us = cap_reported_run_us(
                             fact, executed.time_ms - measured.awarded_ms
                         )
                 case Accepted() if fact.task in self._tasks:
                     self._tasks[fact.task].output_bytes = fact.output_bytes
 
-    def recall(self, task_ids: Iterable[bytes]) -> list[Measured]:
+    def recall(self, task_ids: Iterable[bytes]) -> list[MeasuredTask]:
         """The measurements of those tasks in `task_ids` that were opened in this committee."""
         return [self._tasks[task] for task in task_ids if task in self._tasks]
 
-    def fit(self, earlier: Sequence[Measured], left: int | None) -> PackSize:
+    def choose_size_from(self, earlier: Sequence[MeasuredTask], left: int | None) -> PackSize:
         """Choose how many inputs to put into a job's next pack. `earlier` holds the measurements of
         its earlier tasks, and `left` counts its remaining inputs, if that is known.
         """
@@ -73,4 +73,4 @@ class RunTimes(Woken):
     def choose_size(self, task_ids: Sequence[bytes], left: int | None) -> PackSize:
         """The size of a job's next pack. `task_ids` holds the ids of the job's earlier tasks, and
         `left` counts its remaining inputs."""
-        return self.fit(self.recall(task_ids), left)
+        return self.choose_size_from(self.recall(task_ids), left)

@@ -19,11 +19,11 @@ from crdt.tasks import TaskRow
 from identity.keys import compute_peer_id
 from node.audit.proven import ProvenItem
 from node.features.files.service import spread_files
-from node.features.jobs.meanings import Named
+from node.features.jobs.meanings import CapabilityName
 from node.features.jobs.service import Jobs
 from node.features.jobs.store import Job
 from node.features.tasks.descriptions import describe_task, explain_no_result
-from node.features.tasks.disputes import Doubt, add_tolerance, read_doubt
+from node.features.tasks.disputes import DisputedResult, add_tolerance, read_disputed_result
 from node.features.tasks.failures import Failures
 from node.features.tasks.hurrier import Hurrier
 from node.features.tasks.items import Items, check_number, split_id
@@ -32,13 +32,13 @@ from node.features.tasks.pacing import (
     Promise,
     add_reserves,
     check_key_fees,
-    promising,
+    promise_credits,
     take_affordable,
     take_reservable,
 )
 from node.features.tasks.run_times import RunTimes
 from node.features.tasks.schemas import Dispute, PackSize, Rejections, TaskLog
-from node.features.tasks.specs import choose_for, list_cuts, list_notes, make_specs
+from node.features.tasks.specs import choose_for, list_budget_notes, list_notes, make_specs
 from node.features.tasks.versions import keep_versions, list_named
 from node.features.tasks.waits import Waits
 from node.grants.makers import check_tasks
@@ -91,7 +91,7 @@ class TaskService:
         return choose_for(self._place, capability, None).takes_files
 
     async def submit_tasks(
-        self, wanted: service.TaskBatch, names: Sequence[Named] = ()
+        self, wanted: service.TaskBatch, names: Sequence[CapabilityName] = ()
     ) -> service.TasksSubmitted:
         """Open tasks. `names` are the request's original capability names, if the caller has
         replaced them by ids.
@@ -104,7 +104,7 @@ class TaskService:
             return await self._submit(wanted, job, names or list_named(self._place.id, wanted))
 
     async def _submit(
-        self, batch: service.TaskBatch, job: Job | None, names: Sequence[Named]
+        self, batch: service.TaskBatch, job: Job | None, names: Sequence[CapabilityName]
     ) -> service.TasksSubmitted:
         if job is not None:
             batch = keep_versions(self._place, job, batch, names)
@@ -126,8 +126,8 @@ class TaskService:
             if job and job.left is not None:
                 limits.append(job.left // 2 - job.held)
             specs = add_reserves(self._place, specs, self._promises, limits, batch.options.pool)
-        with promising(self._place, specs, self._promises):
-            notes += list_cuts(batch, specs)
+        with promise_credits(self._place, specs, self._promises):
+            notes += list_budget_notes(batch, specs)
             return await self._open_tasks(specs, batch, notes, job, names)
 
     async def _open_tasks(
@@ -136,7 +136,7 @@ class TaskService:
         batch: service.TaskBatch,
         notes: tuple[str, ...],
         job: Job | None,
-        names: Sequence[Named] = (),
+        names: Sequence[CapabilityName] = (),
     ) -> service.TasksSubmitted:
         node = self._node
         place = self._place
@@ -189,7 +189,7 @@ class TaskService:
         rows = await self._node.ledger.read_tasks(
             self._committee, count_max=limit, after=after, state=state
         )
-        await self._waits.recall_names(self._place, rows)
+        await self._waits.load_former_names(self._place, rows)
         next_cursor = rows[-1].task.hex() if len(rows) == limit else None
         return service.TaskPage(
             tasks=tuple(describe_task(row, self._waits) for row in rows), next=next_cursor
@@ -199,7 +199,7 @@ class TaskService:
         """Describe the task whose id begins with `prefix` (PREFIX_MIN or more hex digits), or the
         one input of it that a suffix `.NUMBER` names. Problems: not-found, ambiguous."""
         row, number = await self._find_item(prefix)
-        await self._waits.recall_names(self._place, [row])
+        await self._waits.load_former_names(self._place, [row])
         await self._failures.explain(row)
         task = await add_tolerance(self._place, row, describe_task(row, self._waits))
         if number is None:
@@ -220,11 +220,11 @@ class TaskService:
         those of fetching a result."""
         row = await self._find_task(prefix)
         check_number(row, 0)
-        await self._waits.recall_names(self._place, [row])
+        await self._waits.load_former_names(self._place, [row])
         await self._failures.explain(row)
         whole = describe_task(row, self._waits)
         items = []
-        disputed = await read_doubt(self._place, row)
+        disputed = await read_disputed_result(self._place, row)
         confirmed = describe_task(disputed.row, self._waits) if disputed else whole
         for number in range(row.items):
             if disputed and disputed.is_confirmed(number):
@@ -248,7 +248,7 @@ class TaskService:
     async def show_dispute(self, prefix: str) -> Dispute:
         """Explain why a task failed as not reproducible. Problems: not-found, ambiguous,
         no-dispute."""
-        disputed = await self._find_doubt(prefix)
+        disputed = await self._find_disputed(prefix)
         claimed = None
         fact = disputed.fact
         row = disputed.row
@@ -266,16 +266,16 @@ class TaskService:
     async def fetch_disputed(self, prefix: str) -> bytes:
         """The seller's output for a task that is not reproducible, or for one of its items.
         Problems: no-dispute, and those of `result`."""
-        disputed = await self._find_doubt(prefix)
+        disputed = await self._find_disputed(prefix)
         _, number = split_id(prefix)
         output = await self._get_output(disputed.row, number)
         if output is None:
             raise explain_no_result(await self.task(prefix))
         return output
 
-    async def _find_doubt(self, prefix: str) -> Doubt:
+    async def _find_disputed(self, prefix: str) -> DisputedResult:
         row = await self._find_task(prefix)
-        if disputed := await read_doubt(self._place, row):
+        if disputed := await read_disputed_result(self._place, row):
             return disputed
         name = row.task.hex()[:16]
         detail = f"expected a task that failed as not reproducible, but {name} is {row.state}"
@@ -285,7 +285,7 @@ class TaskService:
         """The task's row as it applies to the item that `prefix` names, and that item's number."""
         row = await self._find_task(prefix)
         number = split_id(prefix)[1]
-        if number is not None and (disputed := await read_doubt(self._place, row)):
+        if number is not None and (disputed := await read_disputed_result(self._place, row)):
             return disputed.view(number), number
         return row, number
 

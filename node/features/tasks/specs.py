@@ -30,7 +30,7 @@ from node.schemas.service import TaskBatch, TaskRequest
 from node.schemas.task_options import TaskOptions
 from node.services.orders import require_rules
 from protocols.agents import meters
-from protocols.agents.quotes import Supply, Wanted, quote_pack
+from protocols.agents.quotes import RequestedTerms, Supply, quote_pack
 from protocols.agents.task_plan import list_fitting
 from protocols.economy.checking import WAYS, read_checking
 from protocols.economy.operations.operation import TaskSpec
@@ -49,7 +49,7 @@ async def make_specs(place: Place, wanted: TaskBatch | FundingRequest) -> list[T
     for name in dict.fromkeys(task.capability for task in wanted.tasks):
         chosen = choose_for(place, name, wanted.options.get_verification())
         terms = _add_tolerance(wanted.options, chosen).make_terms(chosen.verification)
-        terms = place.services[Outvoted].narrow(place, chosen.id, terms)
+        terms = place.services[Outvoted].exclude_from_terms(place, chosen.id, terms)
         supply = await gather_supply(
             place, chosen.id, chosen.verification, terms, only_to_quote=True
         )
@@ -83,13 +83,13 @@ async def _make_spec(
     if await is_sealed_here(place, digest):
         require_rules(place, SINCE.sealed_inputs, "inputs can be encrypted")
         terms = msgspec.structs.replace(terms, sealed=True)
-        _check_way(terms)
+        _check_verification_terms(terms)
     item_bytes = compute_item_bytes(size, task.items or 1)
     terms = place.services[Forecasts].add_run_time(
         terms, supply, chosen.id, item_bytes, task.run_us or 0
     )
     terms = meters.add_stated_time(place.chain.state, supply, terms)
-    quote_request = Wanted(
+    quote_request = RequestedTerms(
         item_bytes, terms, request.budget, request.duration_ms, request.options.mechanism
     )
     quote = quote_task(place, supply, quote_request, is_own=isinstance(request, TaskBatch))
@@ -131,12 +131,12 @@ def read_terms(place: Place, chosen: Chosen, options: TaskOptions) -> TaskTerms:
             raise explain_reason("terms_not_for_tolerance")
     elif options.checks == "spot":
         require_rules(place, SINCE.spot_checks, "a task may ask for spot checks")
-    _check_way(options.make_terms(chosen.verification))
+    _check_verification_terms(options.make_terms(chosen.verification))
     terms = options.make_terms(chosen.verification, make_votes(place, chosen, options))
-    return place.services[Outvoted].narrow(place, chosen.id, terms)
+    return place.services[Outvoted].exclude_from_terms(place, chosen.id, terms)
 
 
-def _check_way(terms: TaskTerms) -> None:
+def _check_verification_terms(terms: TaskTerms) -> None:
     try:
         read_checking(terms).check_terms(terms)
     except Refused as refused:
@@ -200,7 +200,7 @@ def _read_invited(options: TaskOptions, able: list[bytes]) -> tuple[bytes, ...]:
     return invited
 
 
-def list_cuts(batch: TaskBatch, specs: Sequence[TaskSpec]) -> tuple[str, ...]:
+def list_budget_notes(batch: TaskBatch, specs: Sequence[TaskSpec]) -> tuple[str, ...]:
     """A note for the buyer if the node lowered the requested budget."""
     budget = max(spec.budget // (spec.terms.items or 1) for spec in specs)
     if batch.budget is None or budget >= batch.budget:

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from node.features.jobs.meanings import CapabilityLookup, Named
+from node.features.jobs.meanings import CapabilityLookup, CapabilityName
 from node.features.jobs.store import Job
 from node.features.tasks.specs import choose_for
 from node.place import NodeContext, Place
@@ -17,25 +17,27 @@ from node.problem import Problem
 from node.schemas.service import TaskBatch
 
 
-def list_named(committee: bytes, batch: TaskBatch) -> list[Named]:
+def list_named(committee: bytes, batch: TaskBatch) -> list[CapabilityName]:
     """For each task of a request, the capability's name as it was requested, together with the
     verification method and the committee in which to resolve it.
     """
     verification = batch.options.get_verification()
-    return [Named(task.capability, verification, committee) for task in batch.tasks]
+    return [CapabilityName(task.capability, verification, committee) for task in batch.tasks]
 
 
-def keep_versions(place: Place, job: Job, batch: TaskBatch, names: Sequence[Named]) -> TaskBatch:
+def keep_versions(
+    place: Place, job: Job, batch: TaskBatch, names: Sequence[CapabilityName]
+) -> TaskBatch:
     """Replace a capability name in the request by the id that the job used before, if the name now
     resolves to another capability and the earlier one is still offered."""
-    pinned: dict[Named, str] = {}
+    pinned: dict[CapabilityName, str] = {}
     requested = {named: task.capability for named, task in zip(names, batch.tasks, strict=True)}
     for named, capability in requested.items():
         earlier = job.record.meanings.get(named.key)
         has_changed = (
-            earlier is not None and _find(place, replace(named, name=capability)) != earlier.id
+            earlier is not None and _resolve(place, replace(named, name=capability)) != earlier.id
         )
-        if earlier and has_changed and _find(place, replace(named, name=earlier.id.hex())):
+        if earlier and has_changed and _resolve(place, replace(named, name=earlier.id.hex())):
             pinned[named] = earlier.id.hex()
     pairs = zip(names, batch.tasks, strict=True)
     tasks = (replace(task, capability=pinned.get(named, task.capability)) for named, task in pairs)
@@ -43,16 +45,16 @@ def keep_versions(place: Place, job: Job, batch: TaskBatch, names: Sequence[Name
 
 
 def make_lookup(node: NodeContext) -> CapabilityLookup:
-    async def find(named: Named) -> bytes | None:
+    async def find(named: CapabilityName) -> bytes | None:
         if (place := node.places.get(named.committee)) is None:
             return None
         await place.look_at_market()
-        return _find(place, named)
+        return _resolve(place, named)
 
     return CapabilityLookup(find)
 
 
-def _find(place: Place, named: Named) -> bytes | None:
+def _resolve(place: Place, named: CapabilityName) -> bytes | None:
     try:
         return choose_for(place, named.name, named.verification).id
     except Problem:  # nobody offers it

@@ -22,7 +22,7 @@ from protocols.step import Executed
 
 logger = logging.getLogger("econode.teller")
 
-LOOK_SECONDS = 5.0
+POLL_SECONDS = 5.0
 """The longest time between two checks of the open votes. A new answer triggers a check at once; the
 periodic check retries steps that failed before.
 """
@@ -56,10 +56,10 @@ class Teller(Woken):
         place = self._place
         key = self._place.node.key
         while True:
-            with trio.move_on_after(LOOK_SECONDS):
+            with trio.move_on_after(POLL_SECONDS):
                 await self._news.wait()
             self._news = trio.Event()
-            await self._keep_results()
+            await self._store_results()
             if place.seat.catch_up.is_behind():
                 continue
             if place.light and any(
@@ -74,7 +74,7 @@ class Teller(Woken):
             if operation is not None:
                 place.account.try_submit(operation)
 
-    async def _keep_results(self) -> None:
+    async def _store_results(self) -> None:
         results = self._results
         self._results = []
         for fact in results:

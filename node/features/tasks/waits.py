@@ -23,9 +23,9 @@ from node.features.tasks.capability_names import list_names
 from node.ledger.history import read_offers
 from node.place import Place
 from node.problem import Problem
-from node.schemas.needs import tell_amounts
+from node.schemas.needs import format_resources
 from node.schemas.service import HaltedMarket
-from node.text.amounts import tell_range
+from node.text.amounts import format_range
 from protocols.bounded import put_newest
 from protocols.economy.books import Books
 from protocols.economy.chain import Chain
@@ -36,7 +36,7 @@ from protocols.economy.tasks.room import can_be_checked
 FORMER_NAMES_MAX = 1_024
 OFFERS_READ_MAX = 64
 """The number of a capability's newest offers that are read to find its former name."""
-OFFERS_SECONDS, LOOK_SECONDS_MAX = 5.0, 2.0
+OFFERS_SECONDS, FETCH_SECONDS_MAX = 5.0, 2.0
 """A light node fetches the offers again once its copy is older than the first value, and waits at
 most the second for the new copy.
 """
@@ -60,31 +60,33 @@ class Waits:
         self.recall = recall
         self._chain = chain
         self._directory = directory or Directory()
-        self._seen: tuple[int, Books | None] = (-2, None)
+        self._cached_for: tuple[int, Books | None] = (-2, None)
         self._names: dict[bytes, str] = {}
-        self._former: dict[bytes, str] = {}
-        self._agents: Counter[bytes] = Counter()
+        self._former_names: dict[bytes, str] = {}
+        self._seller_counts: Counter[bytes] = Counter()
 
     def get_name(self, capability: bytes) -> str:
-        """The capability's name in current offers, else the former name that `recall_names` found,
-        else its id."""
-        self._read()
-        return self._names.get(capability) or self._former.get(capability) or capability.hex()
+        """The capability's name in current offers, else the former name that `load_former_names`
+        found, else its id."""
+        self._refresh()
+        return self._names.get(capability) or self._former_names.get(capability) or capability.hex()
 
     def get_deadline_ms(self, row: TaskRow) -> int:
         """The row has the deadline as of the task's opening, which an outage may have postponed."""
         return self._chain.state.books.tasks.get(row.task, row).deadline_ms
 
-    async def recall_names(self, place: Place, rows: Iterable[TaskRow]) -> None:
+    async def load_former_names(self, place: Place, rows: Iterable[TaskRow]) -> None:
         """Find names for the capabilities of these tasks that nobody offers any more, by reading
         old offers in the ledger. A light node first refreshes its copy of the current offers,
         unless it is still catching up with the committee.
         """
         if not place.seat.catch_up.is_behind():
-            with trio.move_on_after(LOOK_SECONDS_MAX), suppress(Problem):
+            with trio.move_on_after(FETCH_SECONDS_MAX), suppress(Problem):
                 await place.look_at_market(OFFERS_SECONDS)
-        self._read()
-        for id_ in {row.capability for row in rows} - self._names.keys() - self._former.keys():
+        self._refresh()
+        for id_ in (
+            {row.capability for row in rows} - self._names.keys() - self._former_names.keys()
+        ):
             offers = await trio.to_thread.run_sync(
                 read_offers, place.node.home.ledger_path, place.id, id_, OFFERS_READ_MAX
             )
@@ -97,7 +99,7 @@ class Waits:
             }
             names = Counter(sorted(name for _, name in seller_names))
             name = max(names, key=names.__getitem__, default="")
-            put_newest(self._former, id_, name, FORMER_NAMES_MAX)
+            put_newest(self._former_names, id_, name, FORMER_NAMES_MAX)
 
     def list_halts(self) -> tuple[HaltedMarket, ...]:
         """The markets that are halted now."""
@@ -115,11 +117,11 @@ class Waits:
             return self._explain_checks(row), None
         if row.state not in ("opened", "bidding"):
             return "", None
-        self._read()
+        self._refresh()
         market = self._chain.state.get_market(row.capability)
         if market is not None and market.halted_until_ms is not None and row.state == "opened":
             return "its market is halted", market.halted_until_ms
-        if not self._agents[row.capability]:
+        if not self._seller_counts[row.capability]:
             return "no agent offers its capability now", None
         books = self._chain.state.books
         task = books.tasks.get(row.task)
@@ -132,7 +134,7 @@ class Waits:
             return f"its budget of {row.budget} is below the lowest ask, {asks[0]}", None
         busy = "every agent that offers it is busy"
         if task and task.terms.needs:
-            busy = f"every agent that has {tell_amounts(task.terms.needs)} is busy"
+            busy = f"every agent that has {format_resources(task.terms.needs)} is busy"
         if row.spot_checks == "spot":
             busy += ", or has too small a bond for the fine of a spot check"
         return (busy if row.state == "opened" else ""), None
@@ -143,12 +145,12 @@ class Waits:
             return task.checking.explain_wait(task)
         return f"its result waits for {'spot checks' if row.spot_checks else 'its checks'}"
 
-    def tell_needs(self, row: TaskRow) -> str:
+    def describe_needs(self, row: TaskRow) -> str:
         """Describe what an open task requires of a seller's machine, such as memory and cores; ""
         if it requires nothing, or has ended.
         """
         task = self._chain.state.books.tasks.get(row.task)
-        return tell_amounts(task.terms.needs or None) if task else ""
+        return format_resources(task.terms.needs or None) if task else ""
 
     def list_asks(self, row: TaskRow) -> list[int]:
         """The prices that sellers ask now for the task's input, ascending."""
@@ -159,16 +161,16 @@ class Waits:
             state, self._directory, row.requester, row.capability, verification, terms
         )
         if terms and terms.run_us:
-            return supply.fix(row.item_bytes, terms).list_asks(0)
+            return supply.with_flat_prices(row.item_bytes, terms).list_asks(0)
         return [ask * row.items for ask in supply.list_asks(row.item_bytes)]
 
-    def _read(self) -> None:
+    def _refresh(self) -> None:
         state = self._chain.state
-        if (state.position, state.books) == self._seen:  # light nodes rebuild their state
+        if (state.position, state.books) == self._cached_for:  # light nodes rebuild their state
             return
         self._names = list_names(state)
-        self._agents = Counter(item.id for _, items in state.offers() for item in items)
-        self._seen = (state.position, state.books)
+        self._seller_counts = Counter(item.id for _, items in state.offers() for item in items)
+        self._cached_for = (state.position, state.books)
 
 
 def _explain_shortage(books: Books, task: Task) -> str:
@@ -190,7 +192,7 @@ def explain_unsold(row: TaskRow, asks: Sequence[int] = ()) -> str:
             f"{NO_BID}: the budget is {row.budget}, and no node publishes a price for this kind of"
             " task now; see who offers it with `econode market prices`, or give a larger budget"
         )
-    prices = f"agents ask {tell_range(asks)} credits for this input of {row.input_bytes} bytes"
+    prices = f"agents ask {format_range(asks)} credits for this input of {row.input_bytes} bytes"
     if row.budget < asks[0]:
         suggested = asks[1] if len(asks) > 1 else asks[0]
         return (

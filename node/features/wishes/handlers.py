@@ -9,7 +9,7 @@ from node.features.tasks.planner import TaskPlanner
 from node.features.wishes import routes
 from node.features.wishes.board import Board
 from node.features.wishes.schemas import WishOrder, WishState
-from node.features.wishes.wisher import Wisher, find_lack
+from node.features.wishes.wisher import Wisher, explain_shortage
 from protocols.agents.wishes import Wish
 from protocols.genesis import MAIN_COMMITTEE
 
@@ -32,7 +32,7 @@ class WishHandlers(Handlers):
         """
         order = parse(await request.body(), WishOrder)
         node = self._node.at(committee)
-        if lack := await find_lack(node.services[TaskPlanner], order):
+        if lack := await explain_shortage(node.services[TaskPlanner], order):
             wish = Wish(node.get_id(), order.capability, order.specification, order.budget)
             await self._node.services[Wisher].renew(wish, lack)
         return answer(WishState(lack))

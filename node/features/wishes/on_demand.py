@@ -22,13 +22,14 @@ from protocols.step import Certified, Executed, Transferred
 
 logger = logging.getLogger("econode.wishes")
 
-_LOOK_SECONDS = 1.0
-_WORK = frozenset({"work", "judge", "answer", "sample"})
-_Heard = list[tuple[Place, bytes, Wish]]
+_POLL_SECONDS = 1.0
+_WORK_DUTIES = frozenset({"work", "judge", "answer", "sample"})
+_Wishes = list[tuple[Place, bytes, Wish]]
 
 
 class OnDemand:
-    """Keeps `Offers.unwished` up to date: the on-demand capabilities that are not offered now.
+    """Keeps `Offers.without_demand` up to date: the on-demand capabilities that are not offered
+    now.
 
     A wish can only switch on a capability that the owner has configured.
     """
@@ -36,8 +37,8 @@ class OnDemand:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._offers = node.services[Offers]
-        self._lingers: dict[bytes, Linger] = {}
-        self._add_lingers()
+        self._idle_timers: dict[bytes, Linger] = {}
+        self._add_idle_timers()
         self._ignored: dict[bytes, tuple[bytes, str] | None] = {}
         """For each capability, the buyer whose wish was last ignored and the reason, so that the
         same case is not logged again.
@@ -46,21 +47,21 @@ class OnDemand:
         self._began_ms = read_clock_ms()
         self._resumed: set[bytes] = set()
 
-    def _add_lingers(self) -> None:
+    def _add_idle_timers(self) -> None:
         """Give each on-demand capability a timer that measures how long it has been idle.
 
         This is called repeatedly, because capabilities for other Python versions are added after
         startup.
         """
         for id_, item in self._offers.on_demand.items():
-            if id_ not in self._lingers:
-                self._lingers[id_] = Linger(read_duration(item.linger or LINGER))
+            if id_ not in self._idle_timers:
+                self._idle_timers[id_] = Linger(read_duration(item.linger or LINGER))
 
     def on_executed(self, executed: Executed) -> None:
         """Note which on-demand capabilities have tasks on this node. This is done after each batch,
         because a short task may begin and end between two polls.
         """
-        if self._lingers and (place := self._node.places.get(executed.committee)):
+        if self._idle_timers and (place := self._node.places.get(executed.committee)):
             self._note_work(place)
 
     def on_transferred(self, transferred: Transferred) -> None:
@@ -70,10 +71,10 @@ class OnDemand:
         """Nothing to do: only executed batches change this node's work."""
 
     async def run(self) -> None:
-        while self._lingers:
-            await await_beat(_LOOK_SECONDS)
-            self._add_lingers()
-            wishes: dict[str, _Heard] = defaultdict(list)
+        while self._idle_timers:
+            await await_beat(_POLL_SECONDS)
+            self._add_idle_timers()
+            wishes: dict[str, _Wishes] = defaultdict(list)
             for place in self._node.places.values():
                 self._note_work(place)
                 for buyer, wish in read_wishes(place):
@@ -83,16 +84,16 @@ class OnDemand:
                 names = (item.name, f"{item.name}@{item.version}", id_.hex())
                 matching = [entry for name in names for entry in wishes[name]]
                 wisher = self._find_buyer(id_, matching)
-                self._decide(id_, wisher or self._find_stranded(id_))
+                self._update_offer(id_, wisher or self._find_waiting_buyer(id_))
 
-    def _find_stranded(self, id_: bytes) -> bytes | None:
+    def _find_waiting_buyer(self, id_: bytes) -> bytes | None:
         """Return the buyer of a task for this capability that has waited for a seller since before
         this node started; None if there is none.
 
         Such a task counts as a wish. Its buyer stopped wishing when it opened the task, perhaps
         relying on an offer of this node that the restart then withdrew.
         """
-        if id_ not in self._offers.unwished or id_ in self._resumed:
+        if id_ not in self._offers.without_demand or id_ in self._resumed:
             return None
         for place in self._node.places.values():
             for task in place.chain.state.books.tasks.values():
@@ -105,10 +106,10 @@ class OnDemand:
 
     def _note_work(self, place: Place) -> None:
         for duty in place.chain.state.duties(self._me):
-            if duty.kind in _WORK and duty.capability in self._lingers:
-                self._lingers[duty.capability].note_work(read_trio_ms())
+            if duty.kind in _WORK_DUTIES and duty.capability in self._idle_timers:
+                self._idle_timers[duty.capability].note_work(read_trio_ms())
 
-    def _find_buyer(self, id_: bytes, wishes: _Heard) -> bytes | None:
+    def _find_buyer(self, id_: bytes, wishes: _Wishes) -> bytes | None:
         price = compute_ask(self._offers.costs[id_], 0)
         ignored = None
         for place, buyer, wish in wishes:
@@ -129,14 +130,14 @@ class OnDemand:
         self._ignored[id_] = ignored
         return None
 
-    def _decide(self, id_: bytes, buyer: bytes | None) -> None:
-        linger = self._lingers[id_]
+    def _update_offer(self, id_: bytes, buyer: bytes | None) -> None:
+        linger = self._idle_timers[id_]
         offers = self._offers
         stay_ms = linger.stay_ms
         if not linger.advance(read_trio_ms(), is_wished=buyer is not None):
             return
         if buyer is None:
-            offers.unwished.add(id_)
+            offers.without_demand.add(id_)
             logger.info(
                 "capability %s is offered no longer: it had no wish and no task for %s",
                 offers.get_name(id_),
@@ -144,7 +145,7 @@ class OnDemand:
                 extra=about("demand_ended", capability=id_),
             )
         else:
-            offers.unwished.discard(id_)
+            offers.without_demand.discard(id_)
             logger.info(
                 "offering capability %s: %s wishes for it, and can pay its price",
                 offers.get_name(id_),

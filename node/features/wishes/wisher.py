@@ -22,18 +22,18 @@ from protocols.agents.wishes import WISHES, WISHES_MAX, Wish, encode_wishes
 logger = logging.getLogger("econode.wishes")
 
 _LEASE_SECONDS = 10.0
-_LOOK_SECONDS = 2.0
-_LIFE_MS = 600_000
+_POLL_SECONDS = 2.0
+_VALIDITY_MS = 600_000
 """How long a published list of wishes stays valid, so that it expires if this node stops. A running
 node publishes it again after half that time.
 """
-_LACKS = frozenset(
+_SHORTAGE_PROBLEMS = frozenset(
     {"unknown-capability", "not-served", "needs-not-met", "too-few-fit", "invited-cannot-vote"}
 )
 """The types of Problem that mean that a task lacks sellers, so that waiting for one may help."""
 
 
-async def find_lack(planner: TaskPlanner, order: WishOrder) -> str:
+async def explain_shortage(planner: TaskPlanner, order: WishOrder) -> str:
     """Say why the wished task has too few sellers now; "" if it has enough.
 
     Raises Problem for an error that waiting for a seller would not fix.
@@ -42,7 +42,7 @@ async def find_lack(planner: TaskPlanner, order: WishOrder) -> str:
     try:
         plan = await planner.plan_tasks(plan_order)
     except Problem as problem:
-        if problem.type not in _LACKS:
+        if problem.type not in _SHORTAGE_PROBLEMS:
             raise
         return problem.detail
     if not plan.bidders:
@@ -88,7 +88,7 @@ class Wisher:
         published before a restart.
         """
         while True:
-            await await_beat(_LOOK_SECONDS)
+            await await_beat(_POLL_SECONDS)
             for wish in [
                 wish for wish, until in self._leases.items() if until <= trio.current_time()
             ]:
@@ -113,8 +113,8 @@ class Wisher:
         async with self._writing:
             if self._leases:
                 now_ms = node.main.estimate_agreed_ms()
-                if self._expires_ms < now_ms + _LIFE_MS // 2:
-                    self._expires_ms = now_ms + _LIFE_MS
+                if self._expires_ms < now_ms + _VALIDITY_MS // 2:
+                    self._expires_ms = now_ms + _VALIDITY_MS
                 value = encode_wishes(self._leases, self._expires_ms)
             published = node.logs.directory.get_data(node.key.public, *WISHES)
             if value != (None if published is None else published.value):

@@ -16,7 +16,7 @@ from econode.selling import worker
 from node.home.capability import CapabilitySpec
 from node.work.context import RunContext
 from node.work.guests import Guests, Visit
-from node.work.items import Ran
+from node.work.items import RunResult
 from node.work.limits import Limits
 from node.work.run_logs import RunLog
 from node.work.worker_process import WorkerProcess
@@ -28,7 +28,7 @@ _ITEM_BYTES = 32
 
 
 @dataclass(slots=True)
-class Shop:
+class RunnerContext:
     """The settings and resources that one executor's runners share.
 
     `kept` is the number of idle worker processes to keep alive.
@@ -48,7 +48,7 @@ class Shop:
     runners: list["Runner"] = field(default_factory=list)
 
     def find(self, spec: CapabilitySpec, but: "Runner | None" = None) -> "Runner":
-        return next(runner for runner in self.runners if runner is not but and runner.takes(spec))
+        return next(runner for runner in self.runners if runner is not but and runner.handles(spec))
 
     async def start_process(
         self, argv: Sequence[str] | None = None, bounds_addresses: bool = False
@@ -91,39 +91,39 @@ class Run:
     def fit(self, items: Sequence[bytes]) -> Sequence[bytes]:
         """The longest prefix of `items` that fits into one request to the program."""
         sizes = list(accumulate(len(item) + _ITEM_BYTES for item in items))
-        bytes_max = min(worker.SEVERAL_BYTES, self.limits.input_bytes_max) - _ITEM_BYTES
+        bytes_max = min(worker.BATCH_BYTES, self.limits.input_bytes_max) - _ITEM_BYTES
         return items[: bisect_right(sizes, bytes_max)]
 
 
 class Runner(ABC):
     """Runs one kind of program. The executor queues, times and cancels its calls."""
 
-    def __init__(self, shared: Shop) -> None:
-        self.shop = shared
+    def __init__(self, shared: RunnerContext) -> None:
+        self.shared = shared
 
     @abstractmethod
-    def takes(self, spec: CapabilitySpec) -> bool:
+    def handles(self, spec: CapabilitySpec) -> bool:
         """Whether the capability is of this kind."""
 
     @abstractmethod
-    async def call(self, run: Run, data: bytes) -> Ran:
+    async def call(self, run: Run, data: bytes) -> RunResult:
         """The outcome for one input. May also raise RunFailed, or OSError if nothing starts."""
 
-    async def call_several(self, run: Run, items: Sequence[bytes]) -> list[Ran] | None:
+    async def call_several(self, run: Run, items: Sequence[bytes]) -> list[RunResult] | None:
         """The outcomes for a prefix of the items, from one call of the program.
 
         Empty if the call failed as a whole; None if the program takes one input at a time.
         """
         return None
 
-    def refuse(self, run: Run, data: bytes) -> Ran | None:
+    def refuse(self, run: Run, data: bytes) -> RunResult | None:
         """A failure if the input must not be run at all; None if it may run."""
         return None
 
     def get_wall_s(self, run: Run) -> float:
         return run.limits.wall_s
 
-    def shows_health(self, result: Ran) -> bool:
+    def shows_health(self, result: RunResult) -> bool:
         """Whether the outcome counts when deciding if the capability is broken.
 
         False for a failure that a buyer can cause at will. Rejected inputs and exceeded limits need

@@ -4,42 +4,44 @@ import shutil
 from collections.abc import Sequence
 from functools import partial
 
-from econode.selling.calling import RunFailed, fail_in_output
+from econode.selling.calling import RunFailed, make_output_failure
 from econode.selling.worker_failures import explain_end
 from node.home.capability import CapabilitySpec
 from node.machine.programs import resolve_program
-from node.work.items import Ran
+from node.work.items import RunResult
 from node.work.runners.base import Run, Runner
 from node.work.runners.files import run_call
 from node.work.worker_process import OutputFlood
 
 
 class Commands(Runner):
-    def takes(self, spec: CapabilitySpec) -> bool:
+    def handles(self, spec: CapabilitySpec) -> bool:
         return spec.kind == "command"
 
-    async def call(self, run: Run, data: bytes) -> Ran:
+    async def call(self, run: Run, data: bytes) -> RunResult:
         if run.spec.command is None:
-            return await self.run_words(run, data, run.spec.target)
-        start = partial(self.run_words, run, b"")
-        return await run_call(run.spec.command, self.shop.folder, start, data)
+            return await self.run_argv(run, data, run.spec.target)
+        start = partial(self.run_argv, run, b"")
+        return await run_call(run.spec.command, self.shared.folder, start, data)
 
-    async def run_words(self, run: Run, data: bytes, argv: Sequence[str]) -> bytes:
+    async def run_argv(self, run: Run, data: bytes, argv: Sequence[str]) -> bytes:
         """The output of a command, which runs within the limits. Raises RunFailed."""
         program, *arguments = argv
-        program = resolve_program(program, self.shop.folder)
+        program = resolve_program(program, self.shared.folder)
         if shutil.which(program) is None:
             raise RunFailed("unreachable", f"no program {program}", True)
-        arguments = [argument.replace("{folder}", str(self.shop.folder)) for argument in arguments]
-        process = await self.shop.start_process([program, *arguments])
+        arguments = [
+            argument.replace("{folder}", str(self.shared.folder)) for argument in arguments
+        ]
+        process = await self.shared.start_process([program, *arguments])
         run.folder = process.folder
         try:
-            with self.shop.guests.watch(run.visit, process.pid):
+            with self.shared.guests.watch(run.visit, process.pid):
                 output, stderr_tail, ended = await process.command(
                     data, run.limits.output_bytes_max, run.log.errors.write
                 )
         except OutputFlood:
-            raise fail_in_output(None, run.limits.output_bytes_max) from None
+            raise make_output_failure(None, run.limits.output_bytes_max) from None
         finally:
             await process.close()
         if ended.code != 0:

@@ -15,13 +15,13 @@ import trio
 
 from econode.formats.file_calls import find_extension, find_files
 from econode.formats.file_list import decode_with_files, encode_with_files
-from econode.selling.calling import RunFailed, fail_in_output
+from econode.selling.calling import RunFailed, make_output_failure
 from econode.selling.runs import get_control
 from node.home.capability import CapabilitySpec
 from node.home.file_command import FileCommand, InvalidParameter
 from node.native.folders import Reserve
 from node.work.context import NO_FILE
-from node.work.items import Ran
+from node.work.items import RunResult
 from node.work.runners.base import Run, Runner
 from node.work.worker_process import remove_tree
 
@@ -47,14 +47,14 @@ class _Call(msgspec.Struct, frozen=True):
 class Staged(Runner):
     """Fetches and stores the files around the call of another runner."""
 
-    def takes(self, spec: CapabilitySpec) -> bool:
+    def handles(self, spec: CapabilitySpec) -> bool:
         return spec.stages_files
 
-    async def call(self, run: Run, data: bytes) -> Ran:
-        return await _run_staged(self.shop.find(run.spec, but=self), run, data)
+    async def call(self, run: Run, data: bytes) -> RunResult:
+        return await _run_staged(self.shared.find(run.spec, but=self), run, data)
 
 
-async def _run_staged(runner: Runner, run: Run, data: bytes) -> Ran:
+async def _run_staged(runner: Runner, run: Run, data: bytes) -> RunResult:
     """Run one input in a fresh folder. Raises RunFailed or OSError.
 
     If the input names a file, the result names the output file. Otherwise the input is the file's
@@ -63,7 +63,7 @@ async def _run_staged(runner: Runner, run: Run, data: bytes) -> Ran:
     context = run.context.pausing(run.timer)
     output_bytes_max = run.limits.output_bytes_max
     input_files = find_files(data)
-    folder = runner.shop.scratch / token_hex(8)
+    folder = runner.shared.scratch / token_hex(8)
     try:
         body = decode_with_files(data)[1] if input_files else b""
         params = msgspec.json.decode(body or b"{}", type=dict[str, str])
@@ -93,7 +93,7 @@ async def _run_staged(runner: Runner, run: Run, data: bytes) -> Ran:
         if input_files:
             return encode_with_files([await context.keep(output)], b"")
         if (size := output.stat().st_size) > output_bytes_max:
-            raise fail_in_output(size, output_bytes_max)
+            raise make_output_failure(size, output_bytes_max)
         return await trio.to_thread.run_sync(output.read_bytes)
     finally:
         with trio.CancelScope(shield=True):

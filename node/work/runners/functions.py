@@ -13,30 +13,31 @@ from econode.selling import worker
 from econode.selling.worker_failures import explain_end, read_reply
 from node.home.capability import CapabilitySpec
 from node.machine.beat import await_beat
-from node.machine.gpus import GIVEN_GPUS
-from node.work.items import Ran
-from node.work.runners.base import Run, Runner, Shop
+from node.machine.gpus import ASSIGNED_GPUS
+from node.work.items import RunResult
+from node.work.runners.base import Run, Runner, RunnerContext
 from node.work.worker_process import WorkerEnded, WorkerProcess
 
 IDLE_SECONDS_MAX = 60.0
-"""A worker that is idle for longer is ended, except for the `Shop.kept` most recently used."""
+"""A worker that is idle for longer is ended, except for the `RunnerContext.kept` most recently
+used."""
 
 
 class Functions(Runner):
     bounds_addresses = False
 
-    def __init__(self, shared: Shop) -> None:
+    def __init__(self, shared: RunnerContext) -> None:
         super().__init__(shared)
         self._idle: list[tuple[float, WorkerProcess]] = []
         self._generations = WeakKeyDictionary[WorkerProcess, int]()
 
-    def takes(self, spec: CapabilitySpec) -> bool:
+    def handles(self, spec: CapabilitySpec) -> bool:
         return spec.kind == "python"
 
     async def start(self, specs: Sequence[CapabilitySpec], nursery: trio.Nursery) -> None:
         if specs:
-            await self._release(await self._take(), worker.STATUS_OUTPUT)
-            nursery.start_soon(self._end_old)
+            await self._release(await self._acquire(), worker.STATUS_OUTPUT)
+            nursery.start_soon(self._expire_idle)
 
     async def end_idle(self) -> None:
         async with trio.open_nursery() as nursery:
@@ -44,12 +45,12 @@ class Functions(Runner):
                 _, process = self._idle.pop()
                 nursery.start_soon(process.close)
 
-    async def call(self, run: Run, data: bytes) -> Ran:
-        process = await self._take()
+    async def call(self, run: Run, data: bytes) -> RunResult:
+        process = await self._acquire()
         status = b""
         run.folder = process.folder
         try:
-            with self.shop.guests.watch(run.visit, process.pid):
+            with self.shared.guests.watch(run.visit, process.pid):
                 status, payload = await process.call(
                     str(run.spec.target), data, run.limits.output_bytes_max, run.log.errors.write
                 )
@@ -59,13 +60,13 @@ class Functions(Runner):
             await self._release(process, status)
         return read_reply(status, payload, run.limits)
 
-    async def call_several(self, run: Run, items: Sequence[bytes]) -> list[Ran] | None:
+    async def call_several(self, run: Run, items: Sequence[bytes]) -> list[RunResult] | None:
         if not (items := run.fit(items)):
             return []
-        process = await self._take()
+        process = await self._acquire()
         replies = []
         try:
-            with self.shop.guests.watch(run.visit, process.pid):
+            with self.shared.guests.watch(run.visit, process.pid):
                 replies = await process.call_several(
                     str(run.spec.target), items, run.limits.output_bytes_max, run.log.errors.write
                 )
@@ -75,32 +76,34 @@ class Functions(Runner):
             await self._release(process, replies[-1][0] if replies else b"")
         return [read_reply(*reply, run.limits) for reply in replies]
 
-    async def _take(self) -> WorkerProcess:
+    async def _acquire(self) -> WorkerProcess:
         """Take the most recently used idle worker, so that the others expire, or start one.
 
         A run with GPUs gets a new worker: a process chooses its devices once, and keeps their
         memory.
         """
-        if self._idle and not GIVEN_GPUS.get():
+        if self._idle and not ASSIGNED_GPUS.get():
             _, process = self._idle.pop()
             return process
-        generation = self.shop.generation
-        process = await self.shop.start_process(None, self.bounds_addresses)
+        generation = self.shared.generation
+        process = await self.shared.start_process(None, self.bounds_addresses)
         self._generations[process] = generation
         return process
 
     async def _release(self, process: WorkerProcess, status: bytes) -> None:
-        is_reusable = self._generations[process] == self.shop.generation and not GIVEN_GPUS.get()
-        if status in worker.SOUND and is_reusable and await process.empty_folder():
+        is_reusable = (
+            self._generations[process] == self.shared.generation and not ASSIGNED_GPUS.get()
+        )
+        if status in worker.REUSABLE_STATUSES and is_reusable and await process.empty_folder():
             self._idle.append((trio.current_time(), process))
         else:
             await process.close()
 
-    async def _end_old(self) -> None:
+    async def _expire_idle(self) -> None:
         while True:
             await await_beat(IDLE_SECONDS_MAX / 4)
             oldest_s = trio.current_time() - IDLE_SECONDS_MAX
-            while len(self._idle) > self.shop.kept:
+            while len(self._idle) > self.shared.kept:
                 idle_since_s, process = self._idle[0]
                 if idle_since_s >= oldest_s:
                     break

@@ -27,24 +27,24 @@ from econode.formats.file_list import (
 from econode.formats.folder_listing import (
     NAME_PREFIX,
 )
-from econode.machine.folder_layout import Wanted
+from econode.machine.folder_layout import DesiredFiles
 from econode.runtime.function_call import NO_GPUS, locate
 from econode.runtime.sandbox import TRAILER_BYTES_MAX, read_folder
-from econode.selling.calling import RunFailed, fail_in_output
+from econode.selling.calling import RunFailed, make_output_failure
 from node.home.capability import CapabilitySpec
 from node.home.folder import NATIVE_NAME
 from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.machine.priority import Priority
 from node.native import folders
-from node.native.environments import Environments, Held
+from node.native.environments import Environments, HeldEnvironment
 from node.native.interpreters import Interpreter
 from node.native.process import LandlockSandbox
 from node.native.promise import TARGET
 from node.native.sandbox import Bounds, Reply, Sandbox
 from node.work.context import RunContext
-from node.work.items import Ran
-from node.work.runners.base import Run, Runner, Shop
+from node.work.items import RunResult
+from node.work.runners.base import Run, Runner, RunnerContext
 from node.work.runners.native_inputs import fetch_lock, find_layout, gather, reject
 
 logger = logging.getLogger("econode.executor")
@@ -69,7 +69,7 @@ class Containers(Protocol):
     ) -> Sandbox: ...
 
 
-class _Key(NamedTuple):
+class _ReuseKey(NamedTuple):
     """All that must be equal for two calls to share a process."""
 
     buyer: bytes
@@ -81,10 +81,10 @@ class _Key(NamedTuple):
 
 
 @dataclass(slots=True, eq=False)
-class _Warm:
-    key: _Key
+class _WarmSandbox:
+    key: _ReuseKey
     sandbox: Sandbox
-    held: Held
+    held: HeldEnvironment
     may_suspend: bool
     suspensions: int = 0
     used_s: float = 0.0
@@ -112,24 +112,24 @@ def _choose_bounds(run: Run, priority: Priority) -> Bounds:
 class Native(Runner):
     """The runner of buyers' functions. It caches package environments and idle sandboxes."""
 
-    def __init__(self, shared: Shop) -> None:
+    def __init__(self, shared: RunnerContext) -> None:
         super().__init__(shared)
         folder = shared.folder / NATIVE_NAME
         self._runs = folder / "runs"
         self._idle_max = shared.workers + SPARE_IDLE_MAX
         self.environments = Environments(folder, shared.environment_bytes_max, self.end_idle)
-        self._idle: list[_Warm] = []
+        self._idle: list[_WarmSandbox] = []
         """The idle sandboxes, the oldest first."""
         self.find_containers: Callable[[bytes], Containers | None] = lambda _buyer: None
         """Gives a buyer's containers; None while this node runs none."""
 
-    def takes(self, spec: CapabilitySpec) -> bool:
+    def handles(self, spec: CapabilitySpec) -> bool:
         return spec.target == TARGET
 
     def get_wall_s(self, run: Run) -> float:
         return float("inf")  # the sandbox times each call, without the build of its environment
 
-    def shows_health(self, result: Ran) -> bool:
+    def shows_health(self, result: RunResult) -> bool:
         return False
 
     async def start(self, specs: Sequence[CapabilitySpec], nursery: trio.Nursery) -> None:
@@ -137,25 +137,25 @@ class Native(Runner):
         if specs:
             await trio.to_thread.run_sync(folders.remove, self._runs)
             nursery.start_soon(self.environments.run)
-            nursery.start_soon(self._end_old)
+            nursery.start_soon(self._expire_idle)
 
-    async def _end_old(self) -> None:
+    async def _expire_idle(self) -> None:
         while True:
             await await_beat(IDLE_SECONDS_MAX / 4)
             now_s = trio.current_time()
             while old := next((idle for idle in self._idle if idle.kept_until_s < now_s), None):
                 self._idle.remove(old)
-                await self._end(old)
+                await self._close_sandbox(old)
 
     async def end_idle(self) -> None:
         """End all idle sandboxes."""
         while self._idle:
-            await self._end(self._idle.pop(0))
+            await self._close_sandbox(self._idle.pop(0))
 
-    async def call(self, run: Run, data: bytes) -> Ran:
+    async def call(self, run: Run, data: bytes) -> RunResult:
         return (await self.call_several(run, [data]))[0]
 
-    async def call_several(self, run: Run, items: Sequence[bytes]) -> list[Ran]:
+    async def call_several(self, run: Run, items: Sequence[bytes]) -> list[RunResult]:
         limits = run.limits
         context = run.context
         items = list(takewhile(lambda data: len(data) <= limits.input_bytes_max, items))
@@ -163,27 +163,29 @@ class Native(Runner):
             return []
         if context.terms.needs and context.terms.needs.gpus:
             return [reject("NoGpus", f"{NO_GPUS}; submit the task without that need")]
-        bounds = _choose_bounds(run, self.shop.guests.priority)
+        bounds = _choose_bounds(run, self.shared.guests.priority)
         warm = None
         is_reusable = False
         try:
             (lock, function), calls, sources = await gather(items, context)
             wanted = await find_layout(sources)
             containers = self.find_containers(context.buyer) if bounds.programs else None
-            key = _Key(context.buyer, lock, function, bounds, run.spec.interpreter, containers)
-            warm = await self._take(key, calls[0], wanted) or await self._start(key, context)
+            key = _ReuseKey(context.buyer, lock, function, bounds, run.spec.interpreter, containers)
+            warm = await self._take_idle(key, calls[0], wanted) or await self._start_sandbox(
+                key, context
+            )
             await _provide_files(warm, sources, wanted, is_direct=context.turn is not None)
             sandbox = warm.sandbox
             with (
                 context.turn.measure() if context.turn else nullcontext(),
-                self.shop.guests.watch(run.visit, sandbox.pid, lambda: sandbox.memory_bytes),
+                self.shared.guests.watch(run.visit, sandbox.pid, lambda: sandbox.memory_bytes),
             ):
                 replies = await sandbox.call(calls, run.log.errors.write, context.turn)
-            results = [await _wrap(reply, warm, context) for reply in replies]
+            results = [await _encode_result(reply, warm, context) for reply in replies]
             if context.turn is not None and sandbox.suspended_call is not None:
                 context.turn.awaits_files = True
-                is_reusable = sandbox.is_sound
-            elif sandbox.is_sound:
+                is_reusable = sandbox.is_reusable
+            elif sandbox.is_reusable:
                 is_reusable = await sandbox.files.tidy()
             return results
         except RunFailed as failed:
@@ -193,11 +195,13 @@ class Native(Runner):
             return [RunFailed("unreachable", detail, is_passing=True)]
         finally:
             if warm is not None and is_reusable:
-                await self._put(warm, limits.memory_bytes // 2)
+                await self._keep_for_reuse(warm, limits.memory_bytes // 2)
             elif warm is not None:
-                await self._end(warm)
+                await self._close_sandbox(warm)
 
-    async def _take(self, key: _Key, call: bytes, wanted: Wanted | None) -> _Warm | None:
+    async def _take_idle(
+        self, key: _ReuseKey, call: bytes, wanted: DesiredFiles | None
+    ) -> _WarmSandbox | None:
         """The sandbox in which this call is suspended, or else one without a call."""
         for suspended in (call, None):
             fitting = (
@@ -209,10 +213,10 @@ class Native(Runner):
                 self._idle.remove(warm)
                 if suspended is None or warm.sandbox.files.can_resume(wanted):
                     return warm
-                await self._end(warm)
+                await self._close_sandbox(warm)
         return None
 
-    async def _start(self, key: _Key, context: RunContext) -> _Warm:
+    async def _start_sandbox(self, key: _ReuseKey, context: RunContext) -> _WarmSandbox:
         lock = await fetch_lock(key.lock, key.interpreter.python, context)
         function = await context.fetch(key.function)
         path = _read_buyers_folder(function)
@@ -220,7 +224,7 @@ class Native(Runner):
         self.environments.priority = key.bounds.priority
         environment = await self.environments.hold(lock, executable, key.buyer)
 
-        async def start(make: Callable[[Path, Bounds], Sandbox]) -> _Warm:
+        async def start(make: Callable[[Path, Bounds], Sandbox]) -> _WarmSandbox:
             sandbox = make(self._runs / token_hex(8), key.bounds)
             try:
                 await sandbox.start(environment.packages, environment.bytecode, executable)
@@ -228,7 +232,7 @@ class Native(Runner):
             except BaseException:  # a cancelled start must leave no process either
                 await sandbox.close()
                 raise
-            return _Warm(key, sandbox, environment, may_suspend=bool(path))
+            return _WarmSandbox(key, sandbox, environment, may_suspend=bool(path))
 
         try:
             if context.turn is not None:  # stopped at its very start, it could outlive the node
@@ -247,11 +251,11 @@ class Native(Runner):
             await self.environments.release(environment)
             raise
 
-    async def _put(self, warm: _Warm, bytes_max: int) -> None:
+    async def _keep_for_reuse(self, warm: _WarmSandbox, bytes_max: int) -> None:
         """Keep a sandbox for reuse; end older ones while idle sandboxes use over `bytes_max`."""
         keep_s = IDLE_SECONDS_MAX
         if warm.sandbox.suspended_call is not None:
-            keep_s = max(SUSPENDED_SECONDS_MAX, warm.sandbox.taken_s)
+            keep_s = max(SUSPENDED_SECONDS_MAX, warm.sandbox.elapsed_s)
         warm.used_s = trio.current_time()
         warm.kept_until_s = warm.used_s + keep_s
         self._idle.append(warm)
@@ -261,9 +265,9 @@ class Native(Runner):
         ):
             old = min(self._idle[:-1], key=_rank_for_keeping)
             self._idle.remove(old)
-            await self._end(old)
+            await self._close_sandbox(old)
 
-    async def _end(self, warm: _Warm) -> None:
+    async def _close_sandbox(self, warm: _WarmSandbox) -> None:
         await warm.sandbox.close()
         await self.environments.release(warm.held)
 
@@ -272,10 +276,10 @@ def find_native(runners: Iterable[Runner]) -> Native:
     return next(runner for runner in runners if isinstance(runner, Native))
 
 
-def _rank_for_keeping(warm: _Warm) -> float:
+def _rank_for_keeping(warm: _WarmSandbox) -> float:
     """The time of a sandbox's last use, plus the run time that ending it would throw away."""
     is_suspended = warm.sandbox.suspended_call is not None
-    return warm.used_s + (IDLE_SECONDS_MAX + warm.sandbox.taken_s if is_suspended else 0)
+    return warm.used_s + (IDLE_SECONDS_MAX + warm.sandbox.elapsed_s if is_suspended else 0)
 
 
 def _read_buyers_folder(function: Path) -> str:
@@ -285,7 +289,11 @@ def _read_buyers_folder(function: Path) -> str:
 
 
 async def _provide_files(
-    warm: _Warm, sources: dict[NamedFile, Path], wanted: Wanted | None, *, is_direct: bool
+    warm: _WarmSandbox,
+    sources: dict[NamedFile, Path],
+    wanted: DesiredFiles | None,
+    *,
+    is_direct: bool,
 ) -> None:
     sandbox = warm.sandbox
     if wanted is not None and sandbox.suspended_call is not None:
@@ -298,11 +306,13 @@ async def _provide_files(
         )
         await sandbox.files.share({locate(file): sources[file] for file in shared})
         await sandbox.files.lay_out(wanted)
-    has_waits_left = warm.suspensions < SUSPENSIONS_FREE + sandbox.taken_s / SUSPENSION_SECONDS
+    has_waits_left = warm.suspensions < SUSPENSIONS_FREE + sandbox.elapsed_s / SUSPENSION_SECONDS
     sandbox.files.gate.release(may_hold=is_direct and warm.may_suspend and has_waits_left)
 
 
-async def _wrap(reply: Reply | RunFailed, warm: _Warm, context: RunContext) -> Ran:
+async def _encode_result(
+    reply: Reply | RunFailed, warm: _WarmSandbox, context: RunContext
+) -> RunResult:
     """Store the files that a call returned, and encode its result with references to them."""
     if isinstance(reply, RunFailed):
         return reply
@@ -317,4 +327,4 @@ async def _wrap(reply: Reply | RunFailed, warm: _Warm, context: RunContext) -> R
     bytes_max = warm.key.bounds.output_bytes_max
     if len(result) <= bytes_max:
         return result
-    return fail_in_output(len(result), bytes_max)
+    return make_output_failure(len(result), bytes_max)

@@ -29,7 +29,7 @@ from econode.formats.folder_listing import (
     name_content,
 )
 from econode.machine.environments import LOCK_BYTES_MAX, Lock, decode_lock
-from econode.machine.folder_layout import Content, Wanted
+from econode.machine.folder_layout import Content, DesiredFiles
 from econode.machine.package_index import MACHINE
 from econode.selling.calling import RunFailed
 from node.native import child
@@ -38,8 +38,8 @@ from node.work.context import RunContext
 _SHARED_MAX = 256
 """A turn takes no further inputs once they name more than this many files."""
 _FETCHES_MAX = 16
-_LOCAL_SECONDS = 0.005
-_READING = threading.Lock()
+_PREFETCH_DELAY_SECONDS = 0.005
+_LISTING_LOCK = threading.Lock()
 _AHEAD_ITEMS, _AHEAD_FILE_BYTES = 16, 64 << 10
 """Files up to this size of so many later inputs are fetched along, which saves round trips."""
 _NO_EXECUTABLES: frozenset[str] = frozenset()
@@ -99,7 +99,9 @@ async def gather(
             files, arguments = _decode(item)
             item_code = files[:2]  # the lock and the function
             data_files = files[2:]
-            if calls and (item_code != code or _find(LISTING_NAME, [*data_files, *sources])):
+            if calls and (
+                item_code != code or _find_by_name(LISTING_NAME, [*data_files, *sources])
+            ):
                 break
             if new := [file for file in data_files if file not in sources]:
                 later = items[number + 1 : number + _AHEAD_ITEMS]
@@ -140,7 +142,7 @@ async def _fetch_together(
         for file in wanted:
             nursery.start_soon(fetch, file)
         with prefetch_scope:
-            await trio.sleep(_LOCAL_SECONDS)
+            await trio.sleep(_PREFETCH_DELAY_SECONDS)
             for file in _list_small_files(later) - wanted:
                 nursery.start_soon(fetch, file)
     if failures:
@@ -157,7 +159,7 @@ def _list_small_files(items: Sequence[bytes]) -> set[NamedFile]:
     return small_files
 
 
-def _find(name: str, files: Iterable[NamedFile]) -> NamedFile | None:
+def _find_by_name(name: str, files: Iterable[NamedFile]) -> NamedFile | None:
     return next((file for file in files if file.name == name), None)
 
 
@@ -181,8 +183,8 @@ def _read_executables(file: NamedFile, path: Path) -> frozenset[str]:
     return frozenset(filter(is_listable, names))
 
 
-def _read_wanted(listing_file: NamedFile, sources: Mapping[NamedFile, Path]) -> Wanted:
-    with _READING:  # else each worker would decode a new listing for itself
+def _read_wanted(listing_file: NamedFile, sources: Mapping[NamedFile, Path]) -> DesiredFiles:
+    with _LISTING_LOCK:  # else each worker would decode a new listing for itself
         listing, paths = _read_listing(listing_file, sources[listing_file])
     contents: dict[str, Content] = {}
     executables = _NO_EXECUTABLES
@@ -197,12 +199,12 @@ def _read_wanted(listing_file: NamedFile, sources: Mapping[NamedFile, Path]) -> 
             for name, span in index.items():
                 if listing.get(name, FOLDER) != FOLDER:
                     contents[name] = Content(path, *span)
-    return Wanted(listing, contents, executables)
+    return DesiredFiles(listing, contents, executables)
 
 
-async def find_layout(sources: Mapping[NamedFile, Path]) -> Wanted | None:
+async def find_layout(sources: Mapping[NamedFile, Path]) -> DesiredFiles | None:
     """The buyer's files that a call is to find in its folder, if any. Raises RunFailed."""
-    if (listing_file := _find(LISTING_NAME, sources)) is None:
+    if (listing_file := _find_by_name(LISTING_NAME, sources)) is None:
         return None
     try:
         return await trio.to_thread.run_sync(_read_wanted, listing_file, sources)

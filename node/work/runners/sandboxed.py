@@ -8,7 +8,7 @@ from econode.selling.calling import RunFailed
 from node.home.capability import CapabilitySpec
 from node.scripts.forms import FUELLED, compute_sold_s, refuse_unpaid
 from node.scripts.python import ENDED_BY_SANDBOX
-from node.work.items import Ran
+from node.work.items import RunResult
 from node.work.runners.base import Run, Runner
 from node.work.runners.functions import Functions
 
@@ -17,19 +17,19 @@ class Sandboxed(Functions):
     bounds_addresses = True
     call_several = Runner.call_several
 
-    def takes(self, spec: CapabilitySpec) -> bool:
+    def handles(self, spec: CapabilitySpec) -> bool:
         return spec.target in FUELLED
 
-    async def call(self, run: Run, data: bytes) -> Ran:
+    async def call(self, run: Run, data: bytes) -> RunResult:
         if isinstance(result := await super().call(run, data), RunFailed):
             result.rejection = None  # a script's errors are part of its result
         return result
 
-    def refuse(self, run: Run, data: bytes) -> Ran | None:
+    def refuse(self, run: Run, data: bytes) -> RunResult | None:
         return refuse_unpaid(str(run.spec.target), data, run.lease_ms)
 
     def get_wall_s(self, run: Run) -> float:
         return run.limits.wall_s + compute_sold_s(run.spec.target, run.lease_ms)
 
-    def shows_health(self, result: Ran) -> bool:
+    def shows_health(self, result: RunResult) -> bool:
         return isinstance(result, bytes) or ENDED_BY_SANDBOX not in result.detail

@@ -10,19 +10,19 @@ from econode.client.authorities import make_context
 from econode.errors import Error
 from node.home.capability import CapabilitySpec
 from node.work.call_lines import CallLines
-from node.work.items import Ran
-from node.work.runners.base import Run, Runner, Shop
+from node.work.items import RunResult
+from node.work.runners.base import Run, Runner, RunnerContext
 from node.work.services import call_hosted, call_hosted_several, call_service
 
 HTTP_CONNECT_S_MAX = 10.0
 
 
 class Services(Runner):
-    def __init__(self, shared: Shop) -> None:
+    def __init__(self, shared: RunnerContext) -> None:
         super().__init__(shared)
         self._lines: dict[bytes, CallLines] = {}
 
-    def takes(self, spec: CapabilitySpec) -> bool:
+    def handles(self, spec: CapabilitySpec) -> bool:
         return spec.kind == "http"
 
     async def start(self, specs: Sequence[CapabilitySpec], nursery: trio.Nursery) -> None:
@@ -32,7 +32,7 @@ class Services(Runner):
             follow_redirects=False,
             timeout=httpx.Timeout(None, connect=HTTP_CONNECT_S_MAX),  # wall_s bounds the rest
             limits=httpx.Limits(max_keepalive_connections=0),
-            verify=not is_all_plain_http and _choose_trust(),  # certificates take 30 ms to read
+            verify=not is_all_plain_http and _make_tls_context(),  # certificates take 30 ms to read
         )
 
     def forget(self, capability_id: bytes) -> None:
@@ -44,7 +44,7 @@ class Services(Runner):
             self._lines.popitem()[1].close()
         await self._client.aclose()
 
-    async def call(self, run: Run, data: bytes) -> Ran:
+    async def call(self, run: Run, data: bytes) -> RunResult:
         url = str(run.spec.target)
         bytes_max = run.limits.output_bytes_max
         emit = run.context.emit
@@ -56,7 +56,7 @@ class Services(Runner):
                 return output
         return await call_service(self._client, url, data, run.name, bytes_max, emit=emit)
 
-    async def call_several(self, run: Run, items: Sequence[bytes]) -> list[Ran] | None:
+    async def call_several(self, run: Run, items: Sequence[bytes]) -> list[RunResult] | None:
         if not run.takes_several:
             return None
         if batch := run.fit(items):
@@ -64,7 +64,7 @@ class Services(Runner):
         return []
 
 
-def _choose_trust() -> ssl.SSLContext:
+def _make_tls_context() -> ssl.SSLContext:
     """The TLS context for services.
 
     If the owner's certificate authorities cannot be read it trusts nobody: each call then fails

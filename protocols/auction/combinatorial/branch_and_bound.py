@@ -111,33 +111,33 @@ class Search:
         everything = (1 << len(self.values)) - 1
         from_start = greedy.fill(self.problem, (*start, *self.order), allowed)
         from_scratch = greedy.fill(self.problem, self.order, allowed)
-        best = _Best(self.values, grain)
+        best = _Incumbent(self.values, grain)
         best.offer(from_start)
         best.offer(from_scratch)
         if self.root is None:
             try:
                 self.open_root()
             except WorkExhausted:
-                return best.finish(sum(self.values[j] for j in _bits(allowed, self.values)))
+                return best.finish(sum(self.values[j] for j in _list_entries(allowed, self.values)))
             assert self.root is not None
         excluded = everything & ~allowed
         stack = [Node(self.root, (), 0, excluded, self.root.get_bound())]
         try:
-            self._start_everywhere(allowed, best)
+            self._seed_greedily(allowed, best)
             for cap in ROOT_ENUMERATED_MAX:
                 stack = [Node(self.root.copy(), (), 0, excluded, self.root.get_bound())]
-                if self._narrow(stack[0], best, cap):
+                if self._tighten_node(stack[0], best, cap):
                     return best.finish(best.value)
                 if not self.is_cut:
-                    self._cut(self.root, ROOT_CUT_ROUNDS)
+                    self._add_cuts(self.root, ROOT_CUT_ROUNDS)
                     self.is_cut = True
             while stack:
-                self._step(stack, best)
+                self._prune_or_branch(stack, best)
         except WorkExhausted:
             return best.finish(max(node.bound for node in stack) if stack else best.value)
         return best.finish(best.value)
 
-    def _start_everywhere(self, allowed: int, best: "_Best") -> None:
+    def _seed_greedily(self, allowed: int, best: "_Incumbent") -> None:
         """Seed `best` with greedy allocations. Each entry in turn is taken first, and the rest is
         filled by value density, and again by share in the relaxation. Raises WorkExhausted.
         """
@@ -157,13 +157,13 @@ class Search:
         if self.root is None:
             self.open_root()
         assert self.root is not None
-        self._cut(self.root, rounds)
+        self._add_cuts(self.root, rounds)
         self.is_cut = True
 
-    def _step(self, stack: list[Node], best: "_Best") -> None:
+    def _prune_or_branch(self, stack: list[Node], best: "_Incumbent") -> None:
         """Prune the last node, or replace it by its two children."""
         node = stack[-1]
-        if node.bound < best.wanted or self._narrow(node, best, ENUMERATED_MAX):
+        if node.bound < best.wanted or self._tighten_node(node, best, ENUMERATED_MAX):
             stack.pop()
             return
         tableau = node.tableau
@@ -189,7 +189,7 @@ class Search:
             )
         )
 
-    def _narrow(self, node: Node, best: "_Best", enumerated_max: int) -> bool:
+    def _tighten_node(self, node: Node, best: "_Incumbent", enumerated_max: int) -> bool:
         """Tighten a node's bound, and drop the entries that cannot improve on `best`. Returns True
         if the node is finished and needs no branching.
         """
@@ -207,13 +207,13 @@ class Search:
             if is_integral and not self._list_clashing(solution):
                 best.offer([*node.taken, *(j for j, _ in solution)])
                 return True
-            self._round(node, solution, best)
+            self._round_solution(node, solution, best)
             if node.bound < best.wanted:
                 return True
             tableau.drop(tableau.list_costly(best.wanted - node.base))
             if self._enumerate(node, best, enumerated_max):
                 return True
-            if not self.is_cut or not rounds or not self._cut(tableau, 1):
+            if not self.is_cut or not rounds or not self._add_cuts(tableau, 1):
                 return False
             rounds -= 1
 
@@ -224,7 +224,9 @@ class Search:
         support = sum(1 << j for j, _ in solution)
         return [(j, share) for j, share in solution if self.problem.conflicts[j] & support]
 
-    def _round(self, node: Node, solution: Sequence[tuple[int, int]], best: "_Best") -> None:
+    def _round_solution(
+        self, node: Node, solution: Sequence[tuple[int, int]], best: "_Incumbent"
+    ) -> None:
         """Round the relaxation to an allocation, largest shares first, and offer that to `best`."""
         allowed = 0
         for column in node.tableau.columns:
@@ -234,7 +236,7 @@ class Search:
         order = (*(j for j, _ in shares), *self.order)
         best.offer([*node.taken, *greedy.fill(self.problem, order, allowed)])
 
-    def _enumerate(self, node: Node, best: "_Best", branches_max: int) -> bool:
+    def _enumerate(self, node: Node, best: "_Incumbent", branches_max: int) -> bool:
         """Try all allocations of a node that could beat `best`. Returns False if it gave up after
         `branches_max` branches.
         """
@@ -255,7 +257,7 @@ class Search:
             self.work.spend(listing.cells)
         return True
 
-    def _cut(self, tableau: Tableau, rounds: int) -> bool:
+    def _add_cuts(self, tableau: Tableau, rounds: int) -> bool:
         """Add rows for the cliques (sets of mutually exclusive entries) whose shares sum to more
         than 1. Returns False if there were none.
         """
@@ -272,7 +274,7 @@ class Search:
         return added
 
 
-class _Best:
+class _Incumbent:
     """The best allocation so far, and the least value that would be better."""
 
     __slots__ = ("grain", "value", "values", "wanted", "winners")
@@ -295,5 +297,5 @@ class _Best:
         return Found(self.winners, self.value, max(bound, self.value))
 
 
-def _bits(mask: int, values: Sequence[int]) -> list[int]:
+def _list_entries(mask: int, values: Sequence[int]) -> list[int]:
     return [j for j in range(len(values)) if mask >> j & 1]

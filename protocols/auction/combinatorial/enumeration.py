@@ -44,8 +44,8 @@ class Listing:
         self.total = total
         self.scale = scale
         ranked = sorted((margin, j) for j, margin in margins.items())
-        self._steps = [margin for margin, _ in ranked]
-        self._up_to = list(accumulate((1 << j for _, j in ranked), or_, initial=0))
+        self._sorted_margins = [margin for margin, _ in ranked]
+        self._prefix_masks = list(accumulate((1 << j for _, j in ranked), or_, initial=0))
         self.left = 0
         """The number of branches that may still be visited."""
         self.cells = 0
@@ -79,7 +79,7 @@ class Listing:
                 self.cells += 10
                 return
             self.cells += 4 * len(rows) + 20
-            allowed &= self._up_to[bisect_right(self._steps, slack)]
+            allowed &= self._prefix_masks[bisect_right(self._sorted_margins, slack)]
             open_rows = []
             fewest_branches = 1 << 30
             chosen = 0

@@ -86,8 +86,8 @@ class Tableau:
                 factor = row[k]
                 if factor or pivot != scale:
                     touched += 1
-                    self.rows[i] = _combine(row, pivot_row, pivot, factor, scale)
-        self.costs = _combine(self.costs, pivot_row, pivot, self.costs[k], scale)
+                    self.rows[i] = _eliminate(row, pivot_row, pivot, factor, scale)
+        self.costs = _eliminate(self.costs, pivot_row, pivot, self.costs[k], scale)
         self.scale = pivot
         self.basis[r] = self.columns[k]
         self.work.spend((touched + 2) * len(pivot_row))
@@ -209,7 +209,7 @@ class Tableau:
         self.columns = [-1 - i for i in range(m)]
         self.basis = list(self.columns)
         self.costs = [0] * (m + 2)
-        self.rows = [[0] * m + [_nudge(i), 1] for i in range(m)]
+        self.rows = [[0] * m + [_perturb_bound(i), 1] for i in range(m)]
         for i, row in enumerate(self.rows):
             row[i] = 1
         self.cliques = list(cliques)
@@ -249,7 +249,7 @@ class Tableau:
         """Add a row for one more clique. Call `solve_dual` afterwards."""
         scale = self.scale
         row = [(clique >> c & 1) * scale if c >= 0 else 0 for c in self.columns]
-        row += [_nudge(len(self.cliques)) * scale, scale]
+        row += [_perturb_bound(len(self.cliques)) * scale, scale]
         for basic, other in zip(self.basis, self.rows, strict=True):
             if basic >= 0 and clique >> basic & 1:
                 row = [x - y for x, y in zip(row, other, strict=True)]
@@ -298,12 +298,12 @@ class Tableau:
         return {c: cost for c, cost in zip(self.columns, self.costs, strict=False) if c >= 0}
 
 
-def _nudge(row: int) -> int:
+def _perturb_bound(row: int) -> int:
     """A row's perturbed right-hand side: 2^NUDGE_BITS plus a small offset of its own."""
     return (1 << NUDGE_BITS) + 1 + (row + 1) * _SCATTER % (1 << NUDGE_BITS // 2)
 
 
-def _combine(
+def _eliminate(
     row: list[int], pivot_row: list[int], pivot: int, factor: int, scale: int
 ) -> list[int]:
     if scale == 1:

@@ -64,13 +64,13 @@ class Clearing:
         self.ties = canonical.compute_ties(problem, seed, auction)
         self.shift = canonical.compute_shift(problem)
         self.search = Search(problem, canonical.perturb(problem, self.ties), work)
-        self._everything = (1 << len(problem.entries)) - 1
+        self._all_entries = (1 << len(problem.entries)) - 1
 
     def solve(self, start: Sequence[int] = ()) -> Solution:
         """Find the best allocation; among equals, the one with the largest sum of tie values.
         `start` is a known allocation to improve on.
         """
-        best = self.search.solve(self._everything, start, 0)
+        best = self.search.solve(self._all_entries, start, 0)
         proof = certificate.make_certificate(self.problem, self.search.root, self.shift)
         value = self.problem.sum_gains(best.winners)
         bound = min(best.bound >> self.shift, self.bound_by(proof))
@@ -104,7 +104,7 @@ class Clearing:
     def _price_one(self, winners: Sequence[int], j: int) -> Payment:
         entry = self.problem.entries[j]
         others = [k for k in winners if k != j]
-        allowed = self._everything & ~self.problem.groups[entry.offer]
+        allowed = self._all_entries & ~self.problem.groups[entry.offer]
         best = self.search.solve(allowed, others, self.shift)
         gain_without = self.problem.sum_gains(best.winners)
         proven = best.bound >> self.shift <= gain_without

@@ -21,7 +21,7 @@ SEALED_KINDS = ("first_price", "vickrey", "multi_unit", "combinatorial", "call")
 LOTS_KINDS = ("combinatorial", "call")
 """The auction kinds that may have several lots; all others have one."""
 
-_OPTIONAL = {
+_KIND_SPECIFIC_TERMS = {
     "units": (1, ("multi_unit",)),
     "pricing": ("vcg", ("combinatorial",)),
     "increment": (0, ("english",)),
@@ -44,7 +44,7 @@ def check_terms(
         raise Refused("unknown_kind")
     _check_lots(rules, terms)
     _check_bidders(rules, opener, terms, semantics)
-    for name, (default, kinds) in _OPTIONAL.items():
+    for name, (default, kinds) in _KIND_SPECIFIC_TERMS.items():
         if terms.kind not in kinds and getattr(terms, name) != default:
             raise Refused("term_of_another_kind")
     if terms.units > min(UNITS_MAX, rules.auction_bidders_max):

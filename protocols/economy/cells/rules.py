@@ -82,7 +82,7 @@ def _write(books: Books, ordered: OrderedOperation, body: WriteCell) -> None:
         ends_ms=books.time_ms + body.lasts_ms if body.lasts_ms else 0,
         deposit=compute_deposit(body.value),
     )
-    moves = _lock(books, cell, former)
+    moves = _compute_deposit_moves(books, cell, former)
     cells.put(cell)
     cells.revision = max(cells.revision, cell.revision)
     books.emit(
@@ -163,7 +163,7 @@ def end_cell(books: Books, cell: Cell, account: bytes | None) -> None:
     )
 
 
-def _lock(books: Books, cell: Cell, former: Cell | None) -> tuple[Move, ...]:
+def _compute_deposit_moves(books: Books, cell: Cell, former: Cell | None) -> tuple[Move, ...]:
     """Lock the deposit for a cell, and free the one for its former value. Raises Refused."""
     holder = cell.holder
     amount = cell.deposit

@@ -39,7 +39,7 @@ class Cells:
         """Pairs of an owner and another account that may write the owner's cells."""
         self.deposits = 0
         self._by_name: dict[tuple[bytes, str], Cell] = {}
-        self._ending: list[tuple[int, bytes, str]] = []
+        self._by_expiry: list[tuple[int, bytes, str]] = []
         for cell in cells:
             self.put(cell)
 
@@ -57,7 +57,7 @@ class Cells:
         self._by_name[cell.owner, cell.name] = cell
         self.deposits += cell.deposit
         if cell.ends_ms:
-            insort(self._ending, (cell.ends_ms, cell.owner, cell.name))
+            insort(self._by_expiry, (cell.ends_ms, cell.owner, cell.name))
 
     def remove(self, owner: bytes, name: str) -> None:
         """Remove a cell if it exists."""
@@ -66,16 +66,16 @@ class Cells:
             return
         self.deposits -= cell.deposit
         if cell.ends_ms:
-            del self._ending[bisect_left(self._ending, (cell.ends_ms, owner, name))]
+            del self._by_expiry[bisect_left(self._by_expiry, (cell.ends_ms, owner, name))]
 
     def list_over(self, time_ms: int, count_max: int) -> list[Cell]:
         """Up to `count_max` cells that have expired by `time_ms`, the earliest first."""
-        end = bisect_right(self._ending, time_ms, key=lambda entry: entry[0])
-        return [self._by_name[owner, name] for _, owner, name in self._ending[:end][:count_max]]
+        end = bisect_right(self._by_expiry, time_ms, key=lambda entry: entry[0])
+        return [self._by_name[owner, name] for _, owner, name in self._by_expiry[:end][:count_max]]
 
     def next_end_ms(self) -> int | None:
         """The time of the earliest expiry; None if no cell expires."""
-        if not self._ending:
+        if not self._by_expiry:
             return None
-        ends_ms, _, _ = self._ending[0]
+        ends_ms, _, _ = self._by_expiry[0]
         return ends_ms

@@ -38,7 +38,7 @@ def check_consent(books: Books, signer: bytes, body: ConsentAmendment) -> None:
     if body.consents and len(own) >= CONSENTS_MAX:
         raise Refused("too_many_consents")
     if body.consents:
-        _check(books, body.amendment)
+        _check_amendment(books, body.amendment)
 
 
 def consent(books: Books, signer: bytes, body: ConsentAmendment) -> None:
@@ -71,7 +71,7 @@ def list_amendable(books: Books) -> list[str]:
     return sorted(BOUNDS | SEAT_BOUNDS if is_main and books.rules.seats_by_consent else BOUNDS)
 
 
-def _check(books: Books, amendment: Amendment) -> None:
+def _check_amendment(books: Books, amendment: Amendment) -> None:
     names = [change.name for change in amendment.values]
     accounts = [terms.to for terms in amendment.allowances]
     if names != sorted(set(names)) or accounts != sorted(set(accounts)):
@@ -109,7 +109,7 @@ def enact(books: Books) -> bool:
             continue
         books.amending = [pending for pending in books.amending if pending.id != id_]
         try:
-            _check(books, amendment)
+            _check_amendment(books, amendment)
         except Refused:  # an earlier amendment in this batch did the same, or used up a limit
             continue
         _set_values(books, amendment.values)

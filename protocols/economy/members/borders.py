@@ -84,7 +84,7 @@ def export(books: Books, ordered: OrderedOperation, body: Export) -> None:
     crossing = Crossing(border.exported + 1, ordered.digest, signer, body.to, body.amount)
     previous = border.exported_link
     link = compute_link(committee.network, committee.id, border.committee, previous, crossing)
-    _set(books, border, exported=crossing.number, exported_link=link)
+    _update_border(books, border, exported=crossing.number, exported_link=link)
     transit_account = compute_transit_account(border.committee)
     books.emit(
         Exported(
@@ -103,7 +103,7 @@ def export(books: Books, ordered: OrderedOperation, body: Export) -> None:
 def import_transfers(books: Books, ordered: OrderedOperation, body: Import) -> None:
     """Credit transfers from another committee, or renew what is known of its members. Raises
     Refused."""
-    bundle = _decode(body.proof)
+    bundle = _decode_proof(body.proof)
     border = find_border(books, bundle.committee)
     for number, crossing in enumerate(body.crossings, border.imported + 1):
         if crossing.number != number:
@@ -121,7 +121,9 @@ def import_transfers(books: Books, ordered: OrderedOperation, body: Import) -> N
     except _Contradiction as contradiction:
         _freeze(books, ordered, border, contradiction.reason)
         return
-    _set_proven(books, border, proven, imported=body.crossings[-1].number, imported_link=link)
+    _update_from_proof(
+        books, border, proven, imported=body.crossings[-1].number, imported_link=link
+    )
     for crossing in body.crossings:
         _credit(books, border.committee, crossing)
 
@@ -159,7 +161,7 @@ def is_stale(books: Books, border: Border) -> bool:
     return books.time_ms - border.time_ms > books.parameters.unbonding_ms
 
 
-def _decode(proof: bytes) -> light.Bundle:
+def _decode_proof(proof: bytes) -> light.Bundle:
     try:
         bundle = light.decode_bundle(proof)
     except InvalidBytes:
@@ -257,28 +259,30 @@ def _renew(books: Books, border: Border, proven: light.Proven) -> None:
         raise Refused("invalid_proof")
     if not proven.followed and proven.anchor.time_ms <= border.time_ms:
         raise Refused("nothing_new")
-    _set_proven(books, border, proven)
+    _update_from_proof(books, border, proven)
     anchor = proven.anchor
     books.emit(
         BorderRenewed(committee=border.committee, epoch=anchor.epoch, time_ms=anchor.time_ms)
     )
 
 
-def _set_proven(books: Books, border: Border, proven: light.Proven, **changes: object) -> None:
+def _update_from_proof(
+    books: Books, border: Border, proven: light.Proven, **changes: object
+) -> None:
     followed = tuple(
         BorderEpoch(epoch.epoch, epoch.start, epoch.members, time_ms)
         for epoch, time_ms in proven.followed
     )
     epochs = (*border.epochs, *followed)[-EPOCHS_MAX:]
-    _set(books, border, epochs=epochs, time_ms=proven.anchor.time_ms, **changes)
+    _update_border(books, border, epochs=epochs, time_ms=proven.anchor.time_ms, **changes)
 
 
-def _set(books: Books, border: Border, **changes: object) -> None:
+def _update_border(books: Books, border: Border, **changes: object) -> None:
     books.borders[border.committee] = msgspec.structs.replace(border, **changes)
 
 
 def _freeze(books: Books, ordered: OrderedOperation, border: Border, reason: FreezeReason) -> None:
-    _set(books, border, frozen=True)
+    _update_border(books, border, frozen=True)
     books.emit(BorderFrozen(committee=border.committee, reason=reason, operation=ordered.digest))
 
 

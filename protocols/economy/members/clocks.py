@@ -53,12 +53,12 @@ def enact(books: Books) -> bool:
     books.emit(TimeCorrected(lead_ms=lead_ms))
     books.time_ms -= lead_ms
     move_long_deadlines(books, -lead_ms)
-    _move_calendar(books, -lead_ms)
+    _shift_calendar_times(books, -lead_ms)
     _cap_past_times(books)
     return True
 
 
-def _move_calendar(books: Books, by_ms: int) -> None:
+def _shift_calendar_times(books: Books, by_ms: int) -> None:
     for cell in list(books.cells):
         if cell.ends_ms:
             books.cells.put(replace(cell, ends_ms=shift(cell.ends_ms, by_ms)))

@@ -65,7 +65,7 @@ class FormedGenesis(Founding, frozen=True, forbid_unknown_fields=True, kw_only=T
 
 def propose(books: Books, ordered: OrderedOperation, body: FormCommittee) -> None:
     """Record a proposal to form a committee. Raises Refused."""
-    _check_room(books, ordered.signer)
+    _check_limits(books, ordered.signer)
     _check_terms(books, body)
     committee = books.committee
     id_ = compute_formed_id(committee.network, committee.id, ordered.digest)
@@ -210,7 +210,7 @@ def _form(books: Books, proposal: Proposal) -> None:
     books.emit(make_formed_fact(formed, books.semantics))
 
 
-def _check_room(books: Books, proposer: bytes) -> None:
+def _check_limits(books: Books, proposer: bytes) -> None:
     own_proposals = sum(proposal.proposer == proposer for proposal in books.proposals.values())
     if len(books.proposals) >= PROPOSALS_MAX or own_proposals >= PROPOSALS_PER_ACCOUNT_MAX:
         raise Refused("too_many_proposals")

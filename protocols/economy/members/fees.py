@@ -109,7 +109,7 @@ def begin_operation(books: Books, ordered: OrderedOperation) -> None:
 def refuse_operation(books: Books, ordered: OrderedOperation) -> None:
     """Charge an answer of which any part is refused. The fee burns, so that nobody earns by making
     others late."""
-    if _is_answer(books, ordered) and not lateness.take_excuse(books, ordered.signer):
+    if _is_answer(books, ordered) and not lateness.use_excuse(books, ordered.signer):
         books.owe(_make_fee(books, ordered, "burned"))
 
 

@@ -37,7 +37,7 @@ def join(books: Books, ordered: OrderedOperation, body: JoinCommittee | Voluntee
     if books.has_seats_by_consent or isinstance(body, Volunteer):
         seats.apply(books, signer, body)
         return
-    _require_room(books)
+    _check_change_limit(books)
     books.require_free(signer, body.bond)
     books.joining.add(signer)
     upgrades.note_joiner(books, signer, body.semantics)
@@ -61,7 +61,7 @@ def leave(books: Books, ordered: OrderedOperation) -> None:
         member_count == BYZANTINE_MEMBERS_MIN and not books.rules.seats_by_consent
     ):
         raise Refused("members_needed")
-    _require_room(books)
+    _check_change_limit(books)
     books.leaving.add(signer)
     books.emit(MemberLeft(account=signer))
 
@@ -118,7 +118,7 @@ def find_committee(books: Books, epoch: int) -> Committee | None:
     return next((known for known in books.epochs if known.epoch == epoch), None)
 
 
-def _require_room(books: Books) -> None:
+def _check_change_limit(books: Books) -> None:
     if len(books.joining) + len(books.leaving) >= books.parameters.epoch_changes_max:
         raise Refused("epoch_full")
 

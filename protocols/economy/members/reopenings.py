@@ -31,7 +31,7 @@ def reopen(books: Books, ordered: OrderedOperation, body: ReopenBorder) -> None:
     if not is_stale(books, border) or body.epoch < border.epochs[-1].epoch:
         raise Refused("nothing_new")
     digest = hashlib.sha256(schema.encode(body)).digest()
-    _forget_passed(books)
+    _drop_stale_statements(books)
     former = books.vouched.get((body.committee, signer))
     if former is not None and former.digest == digest:
         raise Refused("already_consented")
@@ -55,7 +55,7 @@ def _check_members(books: Books, body: ReopenBorder) -> None:
         raise Refused("invalid_proof") from None
 
 
-def _forget_passed(books: Books) -> None:
+def _drop_stale_statements(books: Books) -> None:
     """Forget statements of former members, and those older than `unbonding_ms`."""
     oldest_ms = books.time_ms - books.parameters.unbonding_ms
     books.vouched = {

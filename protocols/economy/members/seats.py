@@ -105,11 +105,11 @@ def list_candidates(books: Books) -> list[Applicant]:
     return [
         applicant
         for applicant in books.seating.applicants.values()
-        if applicant.is_admitted and is_fit(books, applicant)
+        if applicant.is_admitted and is_eligible(books, applicant)
     ]
 
 
-def is_fit(books: Books, applicant: Applicant) -> bool:
+def is_eligible(books: Books, applicant: Applicant) -> bool:
     """Whether the applicant still has the bond and the program that a member needs."""
     account = applicant.account
     return (

@@ -41,7 +41,7 @@ def vote(books: Books, ordered: OrderedOperation, body: VoteMember) -> None:
         raise Refused("own_membership")
     succession = books.seating.successions.get(member)
     if succession is not None and successor == member and signer in succession.voters:
-        _withdraw(books, succession, signer)
+        _withdraw_vote(books, succession, signer)
         return
     if not books.committee.is_member(member) or member in books.closed:
         raise Refused("no_such_member")
@@ -88,7 +88,7 @@ def veto(books: Books, signer: bytes) -> None:
     """Cancel the replacement of the signer's key, and the votes for it. Raises Refused."""
     if signer not in books.seating.successions:
         raise Refused("no_succession")
-    _cancel(books, books.seating.successions[signer], is_vetoed=True)
+    _cancel_succession(books, books.seating.successions[signer], is_vetoed=True)
 
 
 def next_due_ms(books: Books) -> int | None:
@@ -110,7 +110,7 @@ def end_due(books: Books) -> None:
         is_eligible = successor not in members and succession.semantics >= books.semantics
         is_barred = any(books.is_banned(key) or key in books.closed for key in (account, successor))
         if is_barred or (staying == {account} and not is_eligible):
-            _cancel(books, succession, is_vetoed=False)
+            _cancel_succession(books, succession, is_vetoed=False)
             continue
         del books.seating.successions[account]
         if account in staying and is_eligible:
@@ -124,7 +124,7 @@ def end_due(books: Books) -> None:
         _close(books, account, successor)
 
 
-def _withdraw(books: Books, succession: Succession, voter: bytes) -> None:
+def _withdraw_vote(books: Books, succession: Succession, voter: bytes) -> None:
     """Withdraw a vote for a replacement that has begun, even if the old key is no longer a member.
     The replacement is cancelled if fewer than a quorum of votes remain."""
     member = succession.account
@@ -133,10 +133,10 @@ def _withdraw(books: Books, succession: Succession, voter: bytes) -> None:
     voters = tuple(other for other in succession.voters if other != voter)
     books.seating.successions[member] = replace(succession, voters=voters)
     if len(voters) < succession.quorum:
-        _cancel(books, succession, is_vetoed=False)
+        _cancel_succession(books, succession, is_vetoed=False)
 
 
-def _cancel(books: Books, succession: Succession, *, is_vetoed: bool) -> None:
+def _cancel_succession(books: Books, succession: Succession, *, is_vetoed: bool) -> None:
     account = succession.account
     successor = succession.successor
     del books.seating.successions[account]
@@ -157,7 +157,7 @@ def _give_seat(books: Books, member: bytes, successor: bytes, semantics: int) ->
 def _close(books: Books, account: bytes, successor: bytes) -> None:
     books.closed[account] = successor
     books.unbondings.hand_over(account, successor)
-    _hand_over(books, account, successor)
+    _transfer_balances(books, account, successor)
 
 
 def has_quorum(books: Books, member: bytes, successor: bytes | None) -> bool:
@@ -204,10 +204,10 @@ def pass_on(books: Books) -> None:
             polls.forget_closed(books, account)
             allowances.forget_closed(books, account)
         if books.stake.get(account, "free"):
-            _hand_over(books, account, successor)
+            _transfer_balances(books, account, successor)
 
 
-def _hand_over(books: Books, account: bytes, successor: bytes) -> None:
+def _transfer_balances(books: Books, account: bytes, successor: bytes) -> None:
     free = books.stake.get(account, "free")
     bonded = books.stake.get(account, "bonded")
     moves = compute_moves(

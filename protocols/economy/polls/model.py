@@ -36,7 +36,7 @@ class Poll(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=T
     choices: bytes = b""
 
     @property
-    def is_whole(self) -> bool:
+    def has_all_voters(self) -> bool:
         """Whether all its voters have been named."""
         return len(self.choices) >= self.terms.voters
 
@@ -64,7 +64,7 @@ def compute_poll_id(committee: Committee, opener: bytes, nonce: int) -> bytes:
 
 
 def sign_ballot(key: PrivateKey, committee: Committee, poll: bytes, choice: int) -> Ballot:
-    signed = envelope.sign(key, _locate(committee), poll + bytes([choice]))
+    signed = envelope.sign(key, _make_signing_context(committee), poll + bytes([choice]))
     return Ballot(key.public, choice, signed.signature)
 
 
@@ -72,13 +72,13 @@ def is_valid(ballot: Ballot, committee: Committee, poll: Poll) -> bool:
     """Whether the voter has signed one of this poll's options."""
     parts = ballot.voter, poll.id + bytes([ballot.choice]), ballot.signature
     try:
-        envelope.rebuild(_locate(committee), *parts).check(committee.network)
+        envelope.rebuild(_make_signing_context(committee), *parts).check(committee.network)
     except (InvalidBytes, InvalidKey):
         return False
     return ballot.choice < len(poll.terms.options)
 
 
-def _locate(committee: Committee) -> envelope.Context:
+def _make_signing_context(committee: Committee) -> envelope.Context:
     return envelope.Context(committee.network, committee.id, STATEMENT_EPOCH, BALLOT_KIND)
 
 

@@ -57,15 +57,15 @@ def execute(books: Books, ordered: OrderedOperation) -> list[tuple[int, str]]:
         case OpenPoll() as body:
             _open(books, ordered, body)
         case NameVoters() as body:
-            poll = _find(books, body.poll)
+            poll = _get_open_poll(books, body.poll)
             if ordered.signer != poll.opener:
                 raise Refused("not_pollster")
-            _check_named(books, poll, body.voters)
+            _check_voters(books, poll, body.voters)
             _enrol(books, poll, dict.fromkeys(body.voters, 1))
         case CarryBallots() as body:
-            return _carry(books, _find(books, body.poll), body)
+            return _count_ballots(books, _get_open_poll(books, body.poll), body)
         case WithdrawPoll() as body:
-            _withdraw(books, ordered.signer, _find(books, body.poll))
+            _withdraw(books, ordered.signer, _get_open_poll(books, body.poll))
         case NameDelegate() as body:
             _name_delegate(books, ordered.signer, body.delegate)
     return []
@@ -99,8 +99,10 @@ def _open(books: Books, ordered: OrderedOperation, body: OpenPoll) -> None:
         raise Refused("options_repeat")
     id_ = compute_poll_id(books.committee, opener, ordered.operation.nonce)
     poll = Poll(id_, opener, terms, now_ms, now_ms + body.duration_ms, 0)
-    _check_named(books, poll, body.voters)
-    weights = dict.fromkeys(body.voters, 1) if terms.voters else _weigh(books, opener)
+    _check_voters(books, poll, body.voters)
+    weights = (
+        dict.fromkeys(body.voters, 1) if terms.voters else _compute_bond_weights(books, opener)
+    )
     deposit, fees = compute_cost(books, terms.voters or len(weights))
     if deposit + sum(other.deposit for other in books.polls.values()) > POLL_DEPOSITS_MAX:
         raise Refused("too_many_polls")
@@ -112,7 +114,7 @@ def _open(books: Books, ordered: OrderedOperation, body: OpenPoll) -> None:
     _enrol(books, replace(poll, deposit=deposit), weights)
 
 
-def _weigh(books: Books, opener: bytes) -> dict[bytes, int]:
+def _compute_bond_weights(books: Books, opener: bytes) -> dict[bytes, int]:
     """The voters' weights in a poll by bond. It scans all accounts, so a batch allows it once."""
     books.require_free(opener, POLL_DEPOSIT)
     if books.has_weighed:
@@ -124,7 +126,7 @@ def _weigh(books: Books, opener: bytes) -> dict[bytes, int]:
     return weights
 
 
-def _check_named(books: Books, poll: Poll, voters: Sequence[bytes]) -> None:
+def _check_voters(books: Books, poll: Poll, voters: Sequence[bytes]) -> None:
     enrolled = len(poll.choices)
     last_key = poll.get_key(max(0, enrolled - 1))
     in_order = all(earlier < later for earlier, later in pairwise([last_key, *voters]))
@@ -148,11 +150,11 @@ def _enrol(books: Books, poll: Poll, weights: dict[bytes, int]) -> None:
         books.emit(VotersEnrolled(poll=poll.id, voters=keys[part], weights=values[part]))
 
 
-def _carry(books: Books, poll: Poll, body: CarryBallots) -> list[tuple[int, str]]:
+def _count_ballots(books: Books, poll: Poll, body: CarryBallots) -> list[tuple[int, str]]:
     """Count ballots. Voters that have voted are skipped, since two accounts may carry one ballot.
     The first bad ballot ends the operation; earlier ones count, so none is verified twice.
     """
-    if not poll.is_whole:
+    if not poll.has_all_voters:
         raise Refused("voters_missing")
     choices = bytearray(poll.choices)
     counted = dict[bytes, int]()
@@ -219,7 +221,7 @@ def forget_closed(books: Books, account: bytes) -> None:
         _name_delegate(books, account, None)
 
 
-def _find(books: Books, id_: bytes) -> Poll:
+def _get_open_poll(books: Books, id_: bytes) -> Poll:
     poll = books.polls.get(id_)
     if poll is None or _get_end_ms(poll) <= books.time_ms:
         raise Refused("unknown_poll")
@@ -227,7 +229,7 @@ def _find(books: Books, id_: bytes) -> Poll:
 
 
 def _get_end_ms(poll: Poll) -> int:
-    if poll.is_whole:
+    if poll.has_all_voters:
         return poll.ends_ms
     return min(poll.ends_ms, poll.opened_ms + NAMING_MS)
 

@@ -34,7 +34,7 @@ ENDED_MAX = 256
 """The most tabs that lapse or close by time in one batch."""
 COVER_MAX = 1 << 42
 """The largest cover, in credits. In millionths of a credit it still fits a signed total."""
-_NUMBERED_FROM = 1 << 48
+_FIRST_TAB_NUMBER = 1 << 48
 """Tab numbers start here, so that they never collide with the series numbers of prepayments
 (`Prepay`), which tabs replace."""
 
@@ -109,7 +109,7 @@ def _open(books: Books, buyer: bytes, seller: bytes) -> HeldTab:
     prepaid = read_cover(books, buyer, seller)
     if cell := books.cells.get(buyer, cells.name_prepaid(seller, PURPOSE)):
         cells.end_cell(books, cell, buyer)
-    number = prepaid.tab or _NUMBERED_FROM + books.position
+    number = prepaid.tab or _FIRST_TAB_NUMBER + books.position
     return HeldTab(buyer, seller, number, prepaid.credits, prepaid.credits, 0, 0, 0)
 
 

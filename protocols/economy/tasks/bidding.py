@@ -149,7 +149,7 @@ def _check_spec(books: Books, requester: bytes, spec: TaskSpec) -> Verification:
             bond_min = compute_bond_min(rules, terms, spec.budget)
             if not room.count_eligible(*query, 1, bond_min):
                 raise Refused("bonds_too_small_to_sample")
-        elif terms.or_judged and not room.is_for_members(*query):
+        elif terms.or_judged and not room.requires_member_checks(*query):
             verification = "judged"
         else:
             raise Refused("too_few_verifiers")
@@ -237,7 +237,7 @@ def open_bidding(books: Books) -> None:
             if len(books.facts) >= facts_max and books.rules.bounded_batches:
                 return
             task = next(iter(tasks.values()))
-            match_key = _liken(books, task)
+            match_key = _make_match_key(books, task)
             outcome = "blocked" if match_key in blocked_keys else _open_round(books, task)
             if outcome == "full":
                 break
@@ -250,7 +250,7 @@ def open_bidding(books: Books) -> None:
                 tasks.move_to_end(task.number)
 
 
-def _liken(books: Books, task: Task) -> object:
+def _make_match_key(books: Books, task: Task) -> object:
     """A key that is equal for queued tasks that the same sellers can take. If one such task finds
     no bidder, the tasks with an equal key are skipped without a draw."""
     if task.excluded or task.declined or not task.rules.drawn_bidders:

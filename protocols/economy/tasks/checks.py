@@ -24,7 +24,7 @@ REFUSAL_MS = 600_000
 WAIT_MS_MAX = 24 * 3_600_000
 """The longest wait for a check, unless the seller's run, or the time limit that the buyer set for
 it, calls for more."""
-PATIENCE_RUNS = 4
+TIMEOUT_RUNS = 4
 """A dispensable checker gets this many times the longer of the seller's run time and
 `work_phase_ms`."""
 UNSURE_FACTOR = 15
@@ -49,12 +49,12 @@ def begin_checks(
         return
     if not task.checking.is_voted or task.has_open_lease:
         full_wait_ms = 0 if has_substitutes else min(task.deadline_ms - task.opened_ms, WAIT_MS_MAX)
-        time_ms = max(time_ms, full_wait_ms, _compute_patience_ms(books, task))
+        time_ms = max(time_ms, full_wait_ms, _compute_timeout_ms(books, task))
     task.checks_ms = books.time_ms + time_ms
     task.beats = dict.fromkeys(
         drawn, books.time_ms + compute_key_ms(books.get_parameters(task), task.terms)
     )
-    _await(books, task, stage, drawn)
+    _wait_for(books, task, stage, drawn)
 
 
 def ask_drawn(
@@ -81,12 +81,12 @@ def ask_drawn(
     )
 
 
-def hurry(books: Books, task: Task, *, is_sure: bool = False) -> None:
+def shorten_wait(books: Books, task: Task, *, is_sure: bool = False) -> None:
     """Shorten the wait for the remaining checkers, once enough results are committed to decide.
     `is_sure` says that the results suffice even if every member that may be faulty has lied; liars
     tend to answer first, since they need no run."""
     if task.rules.heartbeats and task.waiting:
-        remaining_ms = _compute_patience_ms(books, task) * (1 if is_sure else UNSURE_FACTOR)
+        remaining_ms = _compute_timeout_ms(books, task) * (1 if is_sure else UNSURE_FACTOR)
         task.checks_ms = min(task.checks_ms, books.time_ms + remaining_ms)
         reschedule(books, task)
 
@@ -100,7 +100,7 @@ def is_alive(books: Books, task: Task, party: bytes) -> bool:
     return next_beat_ms > task.stage_deadline_ms
 
 
-def hear_beat(books: Books, task: Task, signer: bytes) -> None:
+def record_heartbeat(books: Books, task: Task, signer: bytes) -> None:
     """Record a drawn checker's heartbeat. Raises Refused."""
     interval_ms = compute_beat_ms(books.get_parameters(task), task)
     if task.stage not in ("work_commit", "extra_commit") or signer not in task.waiting:
@@ -135,7 +135,7 @@ def reschedule(books: Books, task: Task) -> None:
     """
     assert task.stage != "queued"
     if _compute_due_ms(books, task, task.waiting) != task.stage_deadline_ms:
-        _await(books, task, task.stage, tuple(task.waiting))
+        _wait_for(books, task, task.stage, tuple(task.waiting))
 
 
 def drop_silent(books: Books, task: Task) -> bool:
@@ -152,7 +152,7 @@ def drop_silent(books: Books, task: Task) -> bool:
         if key not in alive and not (task.terms.votes and task.terms.votes.invited):
             pause(books, key)
             note_refusal(books, task, key)
-    _await(books, task, task.stage, alive)
+    _wait_for(books, task, task.stage, alive)
     return True
 
 
@@ -167,17 +167,17 @@ def has_refused(books: Books, key: bytes) -> bool:
     return refused_ms is not None and books.time_ms < refused_ms + REFUSAL_MS
 
 
-def _compute_patience_ms(books: Books, task: Task) -> int:
+def _compute_timeout_ms(books: Books, task: Task) -> int:
     """The time limit for a dispensable checker. A voted task has no single run, so the time since
     its opening is used as the run time.
     """
     rules = books.get_parameters(task)
     ended_ms = task.committed_ms
     run_ms = books.time_ms - task.opened_ms if ended_ms is None else ended_ms - task.awarded_ms
-    return PATIENCE_RUNS * max(run_ms, rules.work_phase_ms) + compute_key_ms(rules, task.terms)
+    return TIMEOUT_RUNS * max(run_ms, rules.work_phase_ms) + compute_key_ms(rules, task.terms)
 
 
-def _await(books: Books, task: Task, stage: Phase, parties: tuple[bytes, ...]) -> None:
+def _wait_for(books: Books, task: Task, stage: Phase, parties: tuple[bytes, ...]) -> None:
     books.enter_stage(task, stage, parties, _compute_due_ms(books, task, parties) - books.time_ms)
 
 

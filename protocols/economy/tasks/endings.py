@@ -55,10 +55,10 @@ def end_task(
     if winner is not None:
         pool.winners = (*pool.winners, winner)
     if not pool.open:
-        _split(books, pool)
+        _split_pool(books, pool)
 
 
-def _split(books: Books, pool: Pool) -> None:
+def _split_pool(books: Books, pool: Pool) -> None:
     del books.pools[pool.id]
     share = pool.amount // len(pool.winners) if pool.winners else 0
     refund = pool.amount - share * len(pool.winners)

@@ -18,7 +18,7 @@ HOLDERS_MAX = 16
 HOLDER_SEATS = 2
 
 
-def _name_file(task: Task) -> bytes | None:
+def _make_file_key(task: Task) -> bytes | None:
     """The key in `Books.holders`: buyer plus root of the task's largest file, if that is large."""
     if not task.terms.files:
         return None
@@ -27,13 +27,13 @@ def _name_file(task: Task) -> bytes | None:
 
 
 def list_holders(books: Books, task: Task) -> tuple[bytes, ...]:
-    file_key = _name_file(task)
+    file_key = _make_file_key(task)
     return () if file_key is None else books.holders.get(file_key, ())
 
 
 def note_holder(books: Books, task: Task, key: bytes) -> None:
     """Record an awarded seller as a holder. Beyond the limits, the oldest records are dropped."""
-    if (file_key := _name_file(task)) is None:
+    if (file_key := _make_file_key(task)) is None:
         return
     others = (holder for holder in books.holders.pop(file_key, ()) if holder != key)
     books.holders[file_key] = (*others, key)[-HOLDERS_MAX:]
@@ -43,7 +43,7 @@ def note_holder(books: Books, task: Task, key: bytes) -> None:
 
 def forget_holder(books: Books, task: Task, key: bytes) -> None:
     """Remove a seller that failed the task from the holders: it may not have the file."""
-    file_key = _name_file(task)
+    file_key = _make_file_key(task)
     if file_key is not None and file_key in books.holders:
         books.holders[file_key] = tuple(
             holder for holder in books.holders[file_key] if holder != key

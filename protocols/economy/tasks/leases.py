@@ -20,7 +20,7 @@ def hear_beat(books: Books, signer: bytes, item: Beat) -> None:
     """Record a heartbeat; the next is due one interval from now. Raises Refused."""
     task = find_round(books, item.task, item.round)
     if task.rules.heartbeats and signer in task.verifiers:
-        checks.hear_beat(books, task, signer)
+        checks.record_heartbeat(books, task, signer)
         return
     interval_ms = compute_beat_ms(books.get_parameters(task), task)
     end_ms = task.lease_ms + task.terms.grace_ms

@@ -25,7 +25,7 @@ from protocols.economy.task_terms import (
     compute_time_price,
     get_price_max,
 )
-from protocols.economy.tasks.packs import count_done
+from protocols.economy.tasks.packs import prorate
 from protocols.economy.tasks.room import is_handpicked, measure_item
 from protocols.genesis import PPM
 
@@ -53,7 +53,7 @@ def note_run(books: Books, task: Task, party: bytes, run_us: int) -> None:
         fee = compute_check_fee(books.get_parameters(task), task.terms, task.budget)
         task.readings[party] = _read_offer(books, task, party, fee)
     reading = task.readings[party]
-    elapsed_us = _count_passed_us(books, task, party)
+    elapsed_us = _compute_elapsed_us(books, task, party)
     reading.run_us = min(reading.run_us + run_us, elapsed_us)
     if party != task.executor or not reading.rate:
         return
@@ -78,7 +78,7 @@ def needs_witnesses(books: Books, task: Task) -> bool:
     for party, reading in task.readings.items():
         times = _list_other_times(books, task, party)
         if reading.rate and times and not _are_enough(books, task, times):
-            allowed_us = min(reading.run_us, _allow_us(max(times)))
+            allowed_us = min(reading.run_us, _compute_allowed_us(max(times)))
             if reading.rate * (reading.run_us - allowed_us) > PPM * PPM:
                 return True
     return False
@@ -92,7 +92,7 @@ def bill_executor(books: Books, task: Task) -> int:
     reading = task.readings[task.executor]
     if reading.billed is not None:
         return reading.billed
-    run_us = _bound_us(books, task, task.executor)
+    run_us = _compute_billable_us(books, task, task.executor)
     return _bill(books, task, task.executor, run_us, get_price_max(task.terms, task.budget))
 
 
@@ -114,11 +114,11 @@ def bill_checker(
     assert task.executor is not None
     if task.readings[party].billed is not None:  # its first bill covered all of its checks
         return 0
-    executed_us = _bound_us(books, task, task.executor)
-    stated_us = min(_get_stated_us(task), _count_passed_us(books, task, task.executor))
-    run_us = _bound_us(books, task, party) or executed_us or stated_us
+    executed_us = _compute_billable_us(books, task, task.executor)
+    stated_us = min(_get_stated_us(task), _compute_elapsed_us(books, task, task.executor))
+    run_us = _compute_billable_us(books, task, party) or executed_us or stated_us
     if not _has_run_all(task, party):  # its sample cannot take longer than the whole task
-        run_us = min(run_us, _allow_us(max(executed_us, _get_stated_us(task))))
+        run_us = min(run_us, _compute_allowed_us(max(executed_us, _get_stated_us(task))))
     pay_max = min(pay_max, compute_fee_max(books.get_parameters(task), task.terms, task.budget))
     return _bill(books, task, party, run_us, pay_max)
 
@@ -131,13 +131,15 @@ def bill_sample(
         reading = task.readings[party]
         if not (runs and reading.run_us) and reading.billed is None:
             reading.fixed = reading.fixed if runs else 0
-            stated_us = min(runs * (task.terms.run_us or 0), _count_passed_us(books, task, party))
+            stated_us = min(
+                runs * (task.terms.run_us or 0), _compute_elapsed_us(books, task, party)
+            )
             return _bill(books, task, party, stated_us, min(flat_fee, pay_max))
         if not _has_run_all(task, party):
             assert task.executor is not None
             whole_us = max(task.readings[task.executor].run_us, _get_stated_us(task))
             share_us = whole_us * runs // task.items
-            reading.run_us = min(reading.run_us, _allow_us(UNEVEN_MAX * share_us))
+            reading.run_us = min(reading.run_us, _compute_allowed_us(UNEVEN_MAX * share_us))
     return bill_checker(books, task, party, flat_fee, pay_max)
 
 
@@ -160,7 +162,7 @@ def drop_left_out(task: Task, pack: PackRoot | None) -> None:
     times need no correction: they include only items that ran."""
     for party, reading in task.readings.items():
         full_price = _compute_millionths(reading, 0)
-        reading.fixed = count_done(task, pack, reading.fixed)
+        reading.fixed = prorate(task, pack, reading.fixed)
         # Billed before the result was revealed.
         if party == task.executor and reading.billed is not None:
             discount = (full_price - _compute_millionths(reading, 0)) // PPM
@@ -223,7 +225,7 @@ def _read_offer(books: Books, task: Task, party: bytes, agreed: int) -> Reading:
     )
 
 
-def _count_passed_us(books: Books, task: Task, party: bytes) -> int:
+def _compute_elapsed_us(books: Books, task: Task, party: bytes) -> int:
     """The longest that the party can have run. In a later round it may reuse an earlier run."""
     began_ms = task.awarded_ms if party == task.executor else task.committed_ms
     if task.failures or began_ms is None:
@@ -231,11 +233,11 @@ def _count_passed_us(books: Books, task: Task, party: bytes) -> int:
     return min(1_000 * (books.time_ms - began_ms + CLOCK_SLACK_MS), U63_MAX)
 
 
-def _bound_us(books: Books, task: Task, party: bytes) -> int:
+def _compute_billable_us(books: Books, task: Task, party: bytes) -> int:
     run_us = task.readings[party].run_us
     times = _list_other_times(books, task, party)
     if _are_enough(books, task, times):
-        return min(run_us, _allow_us(max(times)))
+        return min(run_us, _compute_allowed_us(max(times)))
     return run_us
 
 
@@ -265,7 +267,7 @@ def _are_enough(books: Books, task: Task, times: list[int]) -> bool:
     return len(times) > max(first_draw, books.committee.f)
 
 
-def _allow_us(other_us: int) -> int:
+def _compute_allowed_us(other_us: int) -> int:
     return SLOWER_MAX * other_us + START_US
 
 

@@ -40,7 +40,7 @@ def check_opening(task: Task, pack: PackRoot | UnsetType, *, is_rejection: bool)
         raise Refused("commitment_mismatch")
 
 
-def sum_up(leaves: Sequence[bytes]) -> PackRoot:
+def summarize_leaves(leaves: Sequence[bytes]) -> PackRoot:
     """The Merkle root over a pack's item results, with the number left out and a digest of gaps."""
     gaps = [index.to_bytes(4) + leaf for index, leaf in enumerate(leaves) if leaf[0] != OUTPUT]
     left_out = sum(leaf[0] == LEFT_OUT for leaf in leaves)
@@ -57,7 +57,7 @@ def is_lie(work: Work, right: Work) -> bool:
     return work.pack.gaps == right.pack.gaps or work.output == right.output
 
 
-def count_done(task: Task, pack: PackRoot | None, amount: int) -> int:
+def prorate(task: Task, pack: PackRoot | None, amount: int) -> int:
     """Scale `amount`, a price or fee, by the share of the pack's items that were run."""
     if pack:
         return amount * (task.items - pack.left_out) // task.items

@@ -67,7 +67,7 @@ def pass_time(books: Books) -> None:
     if not books.markets:
         return
     interval = books.time_ms // books.parameters.price_interval_ms
-    demand: _Standing | None = None
+    demand: _Demand | None = None
     for capability in sorted(books.markets):
         market = books.markets[capability]
         until_ms = market.halted_until_ms
@@ -75,7 +75,7 @@ def pass_time(books: Books) -> None:
             market = _reopen(books, market)
         if interval > market.interval:
             if demand is None:
-                demand = _Standing(books)
+                demand = _Demand(books)
             _begin_interval(books, market, interval, demand)
 
 
@@ -95,7 +95,7 @@ def note_award(books: Books, capability: bytes, price: int) -> None:
 # --- posted prices -----------------------------------------------------------------------------
 
 
-class _Standing:
+class _Demand:
     """The awarded tasks and the largest budget of each capability, at the end of an interval."""
 
     def __init__(self, books: Books) -> None:
@@ -108,7 +108,7 @@ class _Standing:
             self.budgets[task.capability] = max(budget, task.budget // task.items)
 
 
-def _begin_interval(books: Books, market: Market, interval: int, demand: _Standing) -> None:
+def _begin_interval(books: Books, market: Market, interval: int, demand: _Demand) -> None:
     capability = market.capability
     in_force = demand.in_force[market.capability]
     is_offered = bool(books.get_sellers().count(capability, ELIGIBLE))
@@ -120,11 +120,11 @@ def _begin_interval(books: Books, market: Market, interval: int, demand: _Standi
         if books.rules.bounded_prices:  # without a bound it may be anything
             market = replace(market, price=min(market.price, U63_MAX))
         budget_max = demand.budgets.get(capability, market.price)
-        market = _move_price(books, market, interval - market.interval, in_force, budget_max)
+        market = _update_price(books, market, interval - market.interval, in_force, budget_max)
     books.markets[capability] = replace(market, interval=interval, in_force=in_force, awarded=0)
 
 
-def _move_price(
+def _update_price(
     books: Books, market: Market, intervals: int, in_force: int, budget_max: int
 ) -> Market:
     """Update the price for the `intervals` that have ended. The first uses the market's recorded

@@ -32,7 +32,7 @@ from protocols.auction.commit_reveal import compute_draw
 from protocols.economy.books import Books
 from protocols.economy.model import Task
 from protocols.economy.sellers import ELIGIBLE, PRESENT, Seller, Status
-from protocols.economy.task_terms import compute_time_price, widen
+from protocols.economy.task_terms import compute_time_price, drop_seller_filters
 from protocols.economy.tasks.holders import list_holders, seat_holders
 from protocols.economy.tasks.in_use import has_free
 from protocols.economy.tasks.spot_bonds import can_cover
@@ -77,7 +77,7 @@ class _Unable:
 
 
 @dataclass(frozen=True, slots=True)
-class _Absent:
+class _UninvitableSellers:
     """The set of sellers on the roll that cannot be invited now: they are `unable`, have no
     capacity, or their present offer does not fit.
     """
@@ -180,12 +180,14 @@ def has_panel(books: Books, capability: bytes, requester: bytes, terms: TaskTerm
     return len(books.select_able(members, capability, terms)) >= members_min
 
 
-def is_for_members(books: Books, capability: bytes, requester: bytes, terms: TaskTerms) -> bool:
+def requires_member_checks(
+    books: Books, capability: bytes, requester: bytes, terms: TaskTerms
+) -> bool:
     """True if the task has needs or an `avoid` list, and members could check it without them. Such
     a task is not given to non-member checkers: the buyer could otherwise use those terms to get
     checkers that it controls."""
     return bool(terms.needs or terms.avoid) and books.has_verifiers(
-        capability, requester, widen(terms)
+        capability, requester, drop_seller_filters(terms)
     )
 
 
@@ -199,7 +201,7 @@ def is_handpicked(books: Books, task: Task) -> bool:
     requester = task.requester
     terms = task.terms
     members = books.list_eligible_members(capability, requester, terms.verification)
-    unfiltered = len(books.select_able(members, capability, widen(terms)))
+    unfiltered = len(books.select_able(members, capability, drop_seller_filters(terms)))
     remaining = len(books.select_able(members, capability, terms))
     return remaining < min(unfiltered, books.count_checkers_min(capability, requester, terms))
 
@@ -223,14 +225,14 @@ def _draw_bidders(
     drawn: list[Seller] = []
     query = (task.requester, task.terms.needs)
     if sellers.count(capability, ("free",)) > count:
-        absent = _Absent(_Unable(books, task, barred))
+        absent = _UninvitableSellers(_Unable(books, task, barred))
         from_roll = books.roll.sellers.draw(capability, ("free",), fit, absent, seed, count, *query)
         drawn += filter(None, (books.find_free(seller.key, capability) for seller in from_roll))
     if len(drawn) < count:
         unable = _Unable(books, task, barred.union(seller.key for seller in drawn))
         drawn += sellers.draw(capability, ("free",), fit, unable, seed, count - len(drawn), *query)
     if task.terms.files and (holders := list_holders(books, task)):
-        absent = _Absent(_Unable(books, task, barred))
+        absent = _UninvitableSellers(_Unable(books, task, barred))
         return seat_holders(holders, drawn, absent.find_invitable, seed)
     return drawn
 
@@ -303,7 +305,7 @@ def count_eligible(
 ) -> int:
     """How many of `Books.list_eligible` have at least `bond_min` and can run a task with such
     terms; counted up to `count_max`."""
-    fit = partial(_offers, terms.way, bond_min, bool(terms.items))
+    fit = partial(_offer_matches, terms.way, bond_min, bool(terms.items))
     barred = (requester, *(terms.avoid or ()))
     sellers = books.get_sellers().find(capability, ELIGIBLE, fit, barred, requester, terms.needs)
     return len(list(islice(sellers, count_max)))
@@ -317,7 +319,7 @@ def draw_shortlist(
     """
     sellers = books.get_sellers()
     capability = task.capability
-    fit = partial(_offers, task.terms.way, 0, task.items > 1)
+    fit = partial(_offer_matches, task.terms.way, 0, task.items > 1)
     barred = _list_ruled_out(task).union(barred)
     query = (task.requester, task.terms.needs)
     if not task.rules.drawn_bidders or sellers.count(capability, ELIGIBLE) <= SHORTLIST_MAX:
@@ -329,7 +331,7 @@ def draw_shortlist(
     return [seller.key for seller in drawn]
 
 
-def _offers(
+def _offer_matches(
     verification: Way | None, bond_min: int, packs: bool, seller: Seller, bond: int
 ) -> bool:
     is_able = bool(seller.offered.packs or not packs)
@@ -386,7 +388,7 @@ def compute_busy_pause_ms(task: Task) -> int:
     return BUSY_PAUSE_MS * task.round**2 if is_busy else 0
 
 
-def is_anybody_there(books: Books, task: Task) -> bool:
+def has_seller_and_checkers(books: Books, task: Task) -> bool:
     """Whether a seller could run the task, and enough others could check it."""
     unable = _Unable(books, task, _list_barred(books, task), is_idle=True)
     return _has(books, task, PRESENT, unable) and can_be_checked(books, task)

@@ -285,7 +285,7 @@ def _accept(
 def _drop_left_out(task: Task, pack: PackRoot | None) -> None:
     """Reduce the price by the share of a pack's items that the seller did not run."""
     if not metering.is_timed(task, task.executor):
-        task.price = packs.count_done(task, pack, task.price)
+        task.price = packs.prorate(task, pack, task.price)
     metering.drop_left_out(task, pack)
 
 
@@ -346,7 +346,7 @@ def _end_settled(
     """Pay the checkers that were right and give the rest of the escrow back. Without an output the
     task has failed.
     """
-    fee = packs.count_done(
+    fee = packs.prorate(
         task, pack, compute_check_fee(books.get_parameters(task), task.terms, task.budget)
     )
     moves = compute_moves(*metering.pay_checkers(books, task, right, fee))

@@ -64,8 +64,8 @@ def open_sample(books: Books, signer: bytes, item: SampleOpening) -> None:
     task.works[signer].output = item.root
     if compared is not UNSET:
         assert task.executor is not None
-        _note_leaf(task, signer, compared.item, compared.found)
-        _note_leaf(task, task.executor, compared.item, compared.claimed)
+        _record_leaf(task, signer, compared.item, compared.found)
+        _record_leaf(task, task.executor, compared.item, compared.claimed)
     # A checker that has no result for the challenged item has not shown that it ran anything.
     if compared is UNSET or compared.found[0] != LEFT_OUT or compared.claimed[0] == LEFT_OUT:
         task.spot.sampled += ((signer, len(sample)),)
@@ -93,7 +93,7 @@ def open_recheck(books: Books, signer: bytes, item: RecheckOpening) -> None:
         raise Refused("commitment_mismatch")
     task.works[signer].output = root
     for number, leaf in zip(task.spot.disputed, item.leaves, strict=True):
-        _note_leaf(task, signer, number, leaf)
+        _record_leaf(task, signer, number, leaf)
     if runs := sum(leaf[0] != LEFT_OUT for leaf in item.leaves):
         task.spot.rechecked += ((signer, runs),)
     books.emit(RecheckOpened(task=task.id, round=task.round, party=signer, leaves=item.leaves))
@@ -158,7 +158,7 @@ def _get_delivery(task: Task) -> Work:
     return task.works[task.executor]
 
 
-def _note_leaf(task: Task, party: bytes, number: int, leaf: bytes) -> None:
+def _record_leaf(task: Task, party: bytes, number: int, leaf: bytes) -> None:
     """Record a party's result for an item, unless the party has already given one."""
     if all(entry[:2] != (party, number) for entry in task.spot.leaves):
         task.spot.leaves += ((party, number, leaf),)
@@ -229,7 +229,7 @@ def evaluate(books: Books, task: Task) -> None:
     if not task.spot.disputed:
         if not is_checked and verification.draw_rest(books, task):
             return
-        if undecided and _dispute(books, task, votes, undecided):
+        if undecided and _request_rechecks(books, task, votes, undecided):
             return
     task.spot = sampling.Spot()
     settlement.end_undecided(books, task, is_disputed=bool(undecided))
@@ -241,7 +241,7 @@ def evaluate_workers(books: Books, task: Task) -> None:
     verification.drop_unopened(books, task)
     votes = list_disputes(task)
     if votes:
-        if not task.spot.disputed and _dispute(books, task, votes, tuple(votes)):
+        if not task.spot.disputed and _request_rechecks(books, task, votes, tuple(votes)):
             return
         time_ms = compute_accept_ms(books.get_parameters(task), task.terms)
         books.enter_stage(task, "acceptance", (task.requester,), time_ms)
@@ -326,7 +326,7 @@ def _counts(books: Books, key: bytes) -> bool:
     return books.committee.is_member(key) and not books.is_banned(key)
 
 
-def _dispute(books: Books, task: Task, votes: _Votes, items: tuple[int, ...]) -> bool:
+def _request_rechecks(books: Books, task: Task, votes: _Votes, items: tuple[int, ...]) -> bool:
     """Ask the checkers that have not run all disputed `items` to run them. False if there are
     none."""
     new_checkers = verification.list_pool(books, task)[

@@ -17,9 +17,9 @@ def can_cover(books: Books, task: Task, seller: bytes, *, is_idle: bool = False)
     if not task.is_sampled or task.checking.draws_workers:
         return True
     if _get_sampled(task) == "tasks":  # `task.bond_min` covers `awards_active_max` of these
-        awarded = sum(_get_sampled(other) == "tasks" for other in _list_held(books, seller))
+        awarded = sum(_get_sampled(other) == "tasks" for other in _list_awarded(books, seller))
         free_slots = books.parameters.awards_active_max - awarded
-        return is_idle or _count_claimed(books, task, seller) < free_slots
+        return is_idle or _count_expected_wins(books, task, seller) < free_slots
     bid = task.bids.get(seller)
     free = books.stake.get(seller, "free")
     if is_idle:
@@ -28,7 +28,7 @@ def can_cover(books: Books, task: Task, seller: bytes, *, is_idle: bool = False)
         free += task.deposit
     at_risk = compute_bond_at_risk(books.get_parameters(task), task.budget, task.items, free)
     if not is_idle:
-        at_risk += sum_at_risk(books, seller) + at_risk * _count_claimed(books, task, seller)
+        at_risk += sum_at_risk(books, seller) + at_risk * _count_expected_wins(books, task, seller)
     return at_risk <= books.get_standing_bond(seller)
 
 
@@ -36,18 +36,18 @@ def sum_at_risk(books: Books, seller: bytes) -> int:
     """The most that the fines of the seller's item-sampled tasks could take from its bond."""
     return sum(
         max(0, compute_spot_fine(task.price, task.items) - task.deposit)
-        for task in _list_held(books, seller)
+        for task in _list_awarded(books, seller)
         if _get_sampled(task) == "items"
     )
 
 
 def note_award(books: Books, task: Task, winner: bytes) -> None:
     if task.is_sampled:
-        awarded = {other.id for other in _list_held(books, winner)}
+        awarded = {other.id for other in _list_awarded(books, winner)}
         books.agents[winner].spot_tasks = (*sorted(awarded - {task.id}), task.id)
 
 
-def _count_claimed(books: Books, task: Task, seller: bytes) -> int:
+def _count_expected_wins(books: Books, task: Task, seller: bytes) -> int:
     """For a queued task, how many similar tasks the seller is expected to win in open auctions.
     Inviting it to more than its bond covers would waste those tasks' rounds.
     """
@@ -66,7 +66,7 @@ def _get_sampled(task: Task) -> str | None:
     return task.checking.get_sampled(task.terms)
 
 
-def _list_held(books: Books, seller: bytes) -> list[Task]:
+def _list_awarded(books: Books, seller: bytes) -> list[Task]:
     tasks = map(books.tasks.get, books.agents[seller].spot_tasks)
     return [
         task

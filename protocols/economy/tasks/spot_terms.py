@@ -10,7 +10,7 @@ from protocols.economy.books import Books
 from protocols.economy.checking import WAYS, read_checking
 from protocols.economy.model import Refused
 from protocols.economy.operations.operation import TaskSpec
-from protocols.economy.tasks.room import count_eligible, is_for_members
+from protocols.economy.tasks.room import count_eligible, requires_member_checks
 
 
 def choose_checks(
@@ -21,7 +21,7 @@ def choose_checks(
     checking."""
     if books.has_verifiers(capability, requester, terms):
         return "spot"
-    if is_for_members(books, capability, requester, terms):
+    if requires_member_checks(books, capability, requester, terms):
         return None
     if has_comparers(books, capability, requester, terms):
         return "spot_by_workers"

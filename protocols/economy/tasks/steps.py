@@ -10,12 +10,12 @@ from protocols.economy.books import Books
 from protocols.economy.model import REVEAL_STAGES, Stage, Task
 from protocols.economy.tasks import bidding, outputs, panel, spot, tolerance, verification, votes
 
-_Close = Callable[[Books, Task], None]
+_CloseStage = Callable[[Books, Task], None]
 
 
-def _list_steps(
-    commits: _Close, reveals: _Close, delivery: _Close, acceptance: _Close
-) -> dict[Stage, _Close]:
+def _make_steps(
+    commits: _CloseStage, reveals: _CloseStage, delivery: _CloseStage, acceptance: _CloseStage
+) -> dict[Stage, _CloseStage]:
     return {
         "bid_commit": bidding.close_bids,
         "bid_reveal": bidding.award,
@@ -35,14 +35,20 @@ def _close_votes(books: Books, task: Task) -> None:
         books.schedule(task, books.time_ms + 1)
 
 
-_whole = partial(_list_steps, verification.close_work, delivery=outputs.close_delivery)
-_sampled = partial(_list_steps, spot.close_seals, delivery=spot.close_delivery)
-STEPS: dict[str, dict[Stage, _Close]] = {
-    "exact": _whole(verification.evaluate, acceptance=outputs.close_acceptance),
-    "judged": _whole(panel.evaluate, acceptance=outputs.close_acceptance),
+_make_full_check_steps = partial(
+    _make_steps, verification.close_work, delivery=outputs.close_delivery
+)
+_make_spot_check_steps = partial(_make_steps, spot.close_seals, delivery=spot.close_delivery)
+STEPS: dict[str, dict[Stage, _CloseStage]] = {
+    "exact": _make_full_check_steps(verification.evaluate, acceptance=outputs.close_acceptance),
+    "judged": _make_full_check_steps(panel.evaluate, acceptance=outputs.close_acceptance),
     "votes": dict.fromkeys(get_args(Phase), _close_votes),
-    "spot": _sampled(spot.evaluate, acceptance=spot.close_acceptance),
-    "spot_by_workers": _sampled(spot.evaluate_workers, acceptance=spot.close_acceptance),
-    "all_within_tolerance": _sampled(tolerance.evaluate, acceptance=tolerance.close_acceptance),
+    "spot": _make_spot_check_steps(spot.evaluate, acceptance=spot.close_acceptance),
+    "spot_by_workers": _make_spot_check_steps(
+        spot.evaluate_workers, acceptance=spot.close_acceptance
+    ),
+    "all_within_tolerance": _make_spot_check_steps(
+        tolerance.evaluate, acceptance=tolerance.close_acceptance
+    ),
 }
 STEPS |= {"accepted": STEPS["exact"], "spot_within_tolerance": STEPS["all_within_tolerance"]}

@@ -44,7 +44,7 @@ from protocols.economy.tasks.bidding import find_round
 from protocols.economy.tasks.room import is_handpicked
 from protocols.genesis import PPM
 
-_ANSWERED: dict[CheckState, tuple[CheckState, CheckState, CheckState]] = {
+_NEXT_STATES: dict[CheckState, tuple[CheckState, CheckState, CheckState]] = {
     "close": ("agrees", "refused", "unheard"),
     "refused": ("void", "false", "void"),
     "unheard": ("agrees", "false", "agrees"),
@@ -68,10 +68,10 @@ class _Tally:
 # --- answers -----------------------------------------------------------------------------------
 
 
-def list_asked(task: Task) -> list[Check]:
+def list_pending_checks(task: Task) -> list[Check]:
     """The checks that the buyer must compare now or, if there are none, those that the seller
     must."""
-    waiting = [check for check in task.spot.checks if check.state in _ANSWERED]
+    waiting = [check for check in task.spot.checks if check.state in _NEXT_STATES]
     return [check for check in waiting if check.state == "close"] or waiting
 
 
@@ -87,20 +87,20 @@ def accept_work(books: Books, signer: bytes, item: AcceptWork) -> None:
     if not is_awaited or item.paid_ppm != PPM:
         raise Refused("not_asked")
     task.answer_ppm = PPM
-    _note_answer(books, task, item.refused or ())
+    _record_answer(books, task, item.refused or ())
     books.hear(task, signer)
 
 
-def _note_answer(books: Books, task: Task, refused: Collection[bytes] | None) -> None:
+def _record_answer(books: Books, task: Task, refused: Collection[bytes] | None) -> None:
     """Update the awaited checks with the comparing party's answer. `refused` lists the checkers
     whose results it found not to be close; None means that it did not answer."""
-    pending = list_asked(task)
+    pending = list_pending_checks(task)
     party = _choose_comparer(task)
 
     def answer(check: Check) -> Check:
         if check not in pending:
             return check
-        if_confirmed, if_rejected, if_silent = _ANSWERED[check.state]
+        if_confirmed, if_rejected, if_silent = _NEXT_STATES[check.state]
         if refused is None:
             return replace(check, state=if_silent)
         return replace(check, state=if_rejected if check.party in refused else if_confirmed)
@@ -116,7 +116,7 @@ def _note_answer(books: Books, task: Task, refused: Collection[bytes] | None) ->
 
 def _choose_comparer(task: Task) -> bytes:
     assert task.executor is not None
-    if list_asked(task)[0].state == "close":
+    if list_pending_checks(task)[0].state == "close":
         return task.requester
     return task.executor
 
@@ -127,7 +127,7 @@ def _choose_comparer(task: Task) -> bytes:
 def close_acceptance(books: Books, task: Task) -> None:
     """Close the comparison stage, after the buyer or seller has answered or timed out."""
     if task.answer_ppm is None:
-        _note_answer(books, task, None)
+        _record_answer(books, task, None)
     _decide(books, task)
 
 
@@ -139,7 +139,7 @@ def evaluate(books: Books, task: Task) -> None:
 
 def _decide(books: Books, task: Task) -> None:
     """After the reveals or answers: ask for a comparison or for more checks, or settle."""
-    if pending := list_asked(task):
+    if pending := list_pending_checks(task):
         task.answer_ppm = None
         time_ms = task.checking.opening_phases * books.get_parameters(task).delivery_phase_ms
         books.enter_stage(task, "acceptance", (_choose_comparer(task),), time_ms)
@@ -261,7 +261,7 @@ def _settle(books: Books, task: Task, tally: _Tally) -> None:
     _pay_verifiers(books, task, tally)
     fee = compute_check_fee(books.get_parameters(task), task.terms, task.budget)
     round_fees = sampling.WORKERS_MAX * task.checking.compute_runs_fee(task.terms, fee, task.items)
-    is_retried = bool(tally.wrong) and _count_spare(books, task) >= round_fees
+    is_retried = bool(tally.wrong) and _compute_spare_escrow(books, task) >= round_fees
     if tally.doubted and not is_retried:
         _announce_doubt(books, task, tally)
     task.spot = sampling.Spot()
@@ -273,7 +273,7 @@ def _settle(books: Books, task: Task, tally: _Tally) -> None:
         settlement.settle_undisputed(books, task, settlement.compute_verdict(books, task))
 
 
-def _count_spare(books: Books, task: Task) -> int:
+def _compute_spare_escrow(books: Books, task: Task) -> int:
     """The credits in escrow beyond the budget and its bonus."""
     return task.escrow - compute_executor_escrow(
         books.get_parameters(task), task.terms, task.budget
@@ -296,7 +296,7 @@ def _pay_verifiers(books: Books, task: Task, tally: _Tally) -> None:
         earned = task.checking.compute_runs_fee(task.terms, fee, check.runs)
         runs = sum(other.runs for other in checks if other.party == check.party)
         due = metering.bill_sample(
-            books, task, check.party, runs, earned, _count_spare(books, task)
+            books, task, check.party, runs, earned, _compute_spare_escrow(books, task)
         )
         task.escrow -= due
         if check.state == "false":

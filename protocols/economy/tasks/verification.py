@@ -32,7 +32,13 @@ from protocols.economy.sampling import WORKERS_MAX
 from protocols.economy.task_terms import compute_check_ms
 from protocols.economy.tasks import metering
 from protocols.economy.tasks.bidding import count_holders, find_round, retry_task
-from protocols.economy.tasks.checks import ask_drawn, has_refused, hurry, is_alive, note_refusal
+from protocols.economy.tasks.checks import (
+    ask_drawn,
+    has_refused,
+    is_alive,
+    note_refusal,
+    shorten_wait,
+)
 from protocols.economy.tasks.outputs import begin_delivery
 from protocols.economy.tasks.packs import check_opening
 from protocols.economy.tasks.retries import note_failure
@@ -107,7 +113,7 @@ def commit_work(books: Books, signer: bytes, item: WorkCommitment) -> None:
         is_sure = (
             task.checking.reruns and committed_members >= books.agreeing_min + books.committee.f
         )
-        hurry(books, task, is_sure=is_sure)
+        shorten_wait(books, task, is_sure=is_sure)
 
 
 def reveal_works(

@@ -15,7 +15,7 @@ from protocols.calls import routing
 from protocols.calls.buying import Tab
 from protocols.calls.metering import BRACKETS_MAX, FRAME_TOKENS, TokenMeter, join_request
 from protocols.calls.rates import MICRO, Rates
-from protocols.calls.routing import Record, choose
+from protocols.calls.routing import SellerRecord, choose
 from protocols.calls.selling import PAUSE_MS, Debtors, Till
 from protocols.calls.tabs import UNSPENT_MAX, Cover, Terms
 
@@ -116,7 +116,7 @@ def test_cover_suffices_for_each_call_and_stays_within_what_a_seller_honours(cal
 
 
 def test_routing_weighs_price_time_load_failures_and_conversations():
-    cheap, dear, now_ms = Record(b"cheap", RATES, 4), Record(b"dear", RATES, 4), 10**6
+    cheap, dear, now_ms = SellerRecord(b"cheap", RATES, 4), SellerRecord(b"dear", RATES, 4), 10**6
 
     def pick(first=cheap, at_ms=now_ms, familiar=None, price=150):
         found = choose([(first, 100), (dear, price)], at_ms, familiar)

@@ -10,7 +10,7 @@ from node.home.config import Calls, Config
 from node.problem import Problem
 from node.schemas.service import Trading
 from protocols.calls.rates import round_up
-from protocols.calls.reserves import RENEWALS_MAX, WEALTH_PARTS, Funds, Held, plan_reserves
+from protocols.calls.reserves import RENEWALS_MAX, WEALTH_PARTS, Funds, TabBalance, plan_reserves
 from protocols.calls.tabs import UNSPENT_MAX
 from protocols.economy.operations.tabs import FundTab
 from protocols.economy.tabs.rules import GRACE_MS, TAB_DEPOSIT, TERM_MS
@@ -65,14 +65,14 @@ async def call_once(call):
 @given(
     tabs=st.dictionaries(
         st.sampled_from(SELLERS),
-        st.builds(Held, st.integers(0, UNSPENT_MAX), st.integers(-GRACE_MS, TERM_MS)),
+        st.builds(TabBalance, st.integers(0, UNSPENT_MAX), st.integers(-GRACE_MS, TERM_MS)),
     ),
     recent=st.lists(st.sampled_from(SELLERS), unique=True),
     funds=st.builds(Funds, st.integers(0, 200_000), st.integers(0, 20_000), st.integers(0, 9)),
 )
 def test_a_plan_keeps_within_every_limit_and_comes_to_rest(tabs, recent, funds):
     plan = plan_reserves(recent, tabs, funds)
-    after = tabs | {x: Held(tabs.get(x, (0,))[0] + more, TERM_MS) for x, more in plan.items()}
+    after = tabs | {x: TabBalance(tabs.get(x, (0,))[0] + more, TERM_MS) for x, more in plan.items()}
     cost = sum(plan.values()) + TAB_DEPOSIT * (len(after) - len(tabs))
     unspent = sum(tab.unspent for tab in after.values())
     bound = unspent + TAB_DEPOSIT * len(after)
@@ -88,7 +88,7 @@ def test_a_plan_keeps_within_every_limit_and_comes_to_rest(tabs, recent, funds):
 def test_sellers_get_equal_shares_and_a_tab_above_its_share_lapses():
     funds = Funds(100_000, 5_000, 1)
     assert plan_reserves(SELLERS[:8], {}, funds) == dict.fromkeys(SELLERS[:8], 500 - RENEWALS_MAX)
-    assert SELLERS[0] not in plan_reserves(SELLERS[:8], {SELLERS[0]: Held(FULL, 0)}, funds)
+    assert SELLERS[0] not in plan_reserves(SELLERS[:8], {SELLERS[0]: TabBalance(FULL, 0)}, funds)
     assert plan_reserves(SELLERS[:8], {}, Funds(2_000, 5_000, 1)) == {SELLERS[0]: 128}
 
 

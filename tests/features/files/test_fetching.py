@@ -84,7 +84,7 @@ def test_a_slow_link_is_not_filled():
 
 
 def test_one_lost_packet_does_not_close_the_window():
-    line = fetching._Line()
+    line = fetching._FlowControl()
     for _ in range(fetching.WINDOW_CHUNKS_MAX):
         line.note_delay(0, 120)
     for _ in range(fetching.WINDOW_CHUNKS_MAX):

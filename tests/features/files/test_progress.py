@@ -28,7 +28,7 @@ def test_a_meter_gives_the_rate_of_each_step():
 
 def test_a_transfer_is_shown_beside_the_tasks(monkeypatch, capsys):
     monkeypatch.setattr(wait, "LINE_S", 0)
-    monkeypatch.setattr(progress, "_STEP_S", 0)
+    monkeypatch.setattr(progress, "_SAMPLE_INTERVAL_S", 0)
     with wait.Progress("running", 1), progress.show_transfer() as tell:
         tell("saving", 0, 50 * MB)
         tell("saving", 20 * MB, 50 * MB)
@@ -36,8 +36,8 @@ def test_a_transfer_is_shown_beside_the_tasks(monkeypatch, capsys):
 
 
 def test_bytes_that_were_sent_before_the_job_are_not_shown(monkeypatch):
-    monkeypatch.setattr(files, "_LOOK_S", 0.01)
-    monkeypatch.setattr(progress, "_STEP_S", 0)
+    monkeypatch.setattr(files, "_POLL_S", 0.01)
+    monkeypatch.setattr(progress, "_SAMPLE_INTERVAL_S", 0)
     shown, sent = [], count(900 * MB, 30 * MB)
     with files.show_sending(Fake(call=lambda *_, limit: Fake(sent_bytes=next(sent))), shown.append):
         wait_until(lambda: shown, "a line", 30)
@@ -49,7 +49,7 @@ def test_a_new_batch_reads_no_file_before_its_turn(tmp_path):
         (tmp_path / name).touch()
     batch = Batch([tmp_path / "first", tmp_path / "unreadable"], make_note())
     assert batch.recall(None, {}) == set()
-    assert batch.mark(0)
+    assert batch.compute_mark(0)
 
 
 def test_reads_are_large_only_during_uploads():

@@ -48,10 +48,10 @@ def test_a_node_avoids_its_own_outvoted_sellers_after_a_restart_while_others_are
     def note(payer, *sellers):
         moves = (Move(payer, "escrow", sellers[0], "free", 1),)
         fact = SpotChecked(bytes(32), 1, SAMPLED.checks, (), 1, (0,), sellers, moves=moves)
-        Outvoted(node).note(fact, crowd.state.time_ms)
+        Outvoted(node).record_spot_check(fact, crowd.state.time_ms)
 
     def list_avoided(terms=SAMPLED):
-        return Outvoted(node).narrow(place, CAPABILITY.id, terms).avoid or ()
+        return Outvoted(node).exclude_from_terms(place, CAPABILITY.id, terms).avoid or ()
 
     crowd = Crowd()
     node = SimpleNamespace(

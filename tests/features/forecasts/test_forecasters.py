@@ -48,11 +48,11 @@ def test_a_stranger_writes_only_its_share_and_nothing_that_is_paid_by():
     history = History(ME)
     for _ in range(500):
         run(history, STRANGER, 9_000)
-    known = history.known[WORK]
+    known = history.stats[WORK]
     assert (len(known.choose_track().failed), known.own.find_run_us(10)) == (SHARE, 0)
     for _ in range(20):
         run(history, ME, 50, claimed_us=10**9)
-    assert (known.choose_track().most.forecast(10), known.own.find_run_us(10)) == (2_050, 2_050_000)
+    assert (known.choose_track().p90.forecast(10), known.own.find_run_us(10)) == (2_050, 2_050_000)
     assert [known.own.find_run_us(x) > 0 for x in (None, 20, 10_000)] == [True, True, False]
 
 
@@ -60,14 +60,14 @@ def test_quick_failures_are_a_risk_and_shorten_no_time():
     history = History(ME)
     for ms, outcome in [(50, "settled")] * 20 + [(1, "failed")] * 60:
         run(history, ME, ms, outcome=outcome)
-    track = history.known[WORK].own
-    assert (sum(track.failed), track.half.forecast(10)) == (60, 50)
+    track = history.stats[WORK].own
+    assert (sum(track.failed), track.median.forecast(10)) == (60, 50)
 
 
 def test_demand_follows_the_tasks_and_falls_without_them():
     history = History(ME)
     for number in range(30):
         run(history, STRANGER, 5, at_ms=1 + number // 3 * INTERVAL_MS)
-    assert round(history.known[WORK].demand.forecast) == 3
+    assert round(history.stats[WORK].demand.forecast) == 3
     history.pass_time(30 * INTERVAL_MS)
-    assert history.known[WORK].demand.forecast < 0.1
+    assert history.stats[WORK].demand.forecast < 0.1

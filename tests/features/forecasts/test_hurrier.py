@@ -69,7 +69,7 @@ class Market(Crowd):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.hurrier.run)
             self.hurrier.watch([self.first.id])
-            while self.hurrier._running:
+            while self.hurrier._awarded_ms:
                 await trio.sleep(1)
             yield
             nursery.cancel_scope.cancel()

@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from crdt import facts
-from econode.pool.scheduling.check_rate import ONE_IN_MAX, find_one_in
+from econode.pool.scheduling.check_rate import CHECK_INTERVAL_MAX, compute_check_interval
 from identity.keys import PrivateKey, compute_peer_id
 from identity.schema import U63_MAX
 from node.features.forecasts import inviters, outvoted, seller_records
@@ -64,12 +64,20 @@ async def open_family(path):
 
 
 def test_checks_thin_out_for_a_modest_price_and_more_slowly_for_a_suspect():
-    plain, suspect = ([find_one_in(n, x) for n in range(300)] for x in (False, True))
+    plain, suspect = ([compute_check_interval(n, x) for n in range(300)] for x in (False, True))
     assert (plain, suspect) == (sorted(plain), sorted(suspect))
-    assert (plain[0], suspect[0], plain[-1], suspect[-1]) == (1, 1, ONE_IN_MAX, ONE_IN_MAX)
-    assert 30 < sum(1 - each / ONE_IN_MAX for each in plain) < 60
-    assert suspect[plain.index(ONE_IN_MAX) - 1] == 1
-    assert (find_one_in(-1, False), find_one_in(U63_MAX, True)) == (1, ONE_IN_MAX)
+    assert (plain[0], suspect[0], plain[-1], suspect[-1]) == (
+        1,
+        1,
+        CHECK_INTERVAL_MAX,
+        CHECK_INTERVAL_MAX,
+    )
+    assert 30 < sum(1 - each / CHECK_INTERVAL_MAX for each in plain) < 60
+    assert suspect[plain.index(CHECK_INTERVAL_MAX) - 1] == 1
+    assert (compute_check_interval(-1, False), compute_check_interval(U63_MAX, True)) == (
+        1,
+        CHECK_INTERVAL_MAX,
+    )
 
 
 async def test_counts_are_written_at_a_stop_and_a_doubt_only_resets_one(tmp_path):

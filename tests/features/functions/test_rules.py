@@ -10,7 +10,7 @@ from trio.testing import wait_all_tasks_blocked
 from econode.formats.direct_packs import FRAME, Frames, Head, encode_input
 from identity.errors import InvalidBytes
 from node.features.functions.turns import Turns
-from node.features.jobs.machines import SPANS_MAX, Use
+from node.features.jobs.machines import SPANS_MAX, MachineUsage
 from node.machine.turn import Turn
 from protocols.calls.buying import check_bill
 from protocols.calls.messages import Bill
@@ -75,7 +75,7 @@ def test_frames_come_whole_however_their_stream_is_cut(bodies, size):
 
 @given(st.lists(st.tuples(st.integers(0, 5_000), st.integers(0, 5_000)), max_size=80))
 def test_a_machines_spans_stay_few_and_cover_all_its_work(pauses_and_runs):
-    use, now_ms, busy = Use(), 0, []
+    use, now_ms, busy = MachineUsage(), 0, []
     for pause_ms, run_ms in pauses_and_runs:
         now_ms += pause_ms
         busy.append((now_ms - run_ms, now_ms))

@@ -230,7 +230,7 @@ def test_small_false_claims_add_up(tmp_path):
         run.billed = run.compute_price()
         for _ in range(2):
             claim = messages.WantedRun(run.id, run.paid + 15 * SECOND)
-            story.seller._keep_wanted(run.customer, (claim,), 0)
+            story.seller._reconcile_runs(run.customer, (claim,), 0)
 
     during_run(tmp_path, act, error="lost the call")
 
@@ -283,7 +283,7 @@ def test_an_unfetched_result_expires(tmp_path, monkeypatch):
             await pass_time(90)
             assert len(list(tmp_path.glob("m1/call-results/*"))) == files
 
-    monkeypatch.setattr(sold_runs, "KEPT_MS", 100_000)
+    monkeypatch.setattr(sold_runs, "RETENTION_MS", 100_000)
     during_run(tmp_path, act, error="lost the call")
 
 

@@ -29,7 +29,7 @@ from node.schemas.tokens import TokenOrder
 from node.services.files import Files
 from protocols.calls.messages import Quote
 from protocols.calls.rates import MICRO, Rates
-from protocols.calls.routing import Record
+from protocols.calls.routing import SellerRecord
 from protocols.calls.tabs import UNSPENT_MAX
 from protocols.calls.timed import TimeMeter
 from protocols.economy.operations.operation import Transfer
@@ -73,7 +73,7 @@ class Partner:
         node.main.is_trading = self.sim._is_ordering
         services = {kind: node.services[kind] for kind in (Buyer, Prepayments, Spending)}
         market = services[Buyer].get_market(WARE, self.name, lambda: [self.key])
-        services[Buyer].start_asking(market)
+        services[Buyer].request_quotes(market)
         await pass_time(1)
         services[Files], services[Jobs] = SimpleNamespace(store=None), Jobs(node)
         sellers = services[Sellers] = make_sellers({})
@@ -218,11 +218,11 @@ def test_a_pack_pays_for_its_cores_unless_one_side_is_old(tmp_path, is_old, cred
 )
 def test_slots_follow_the_needs(needs, slots):
     sellers = make_sellers({b"m1": Resources(50, 100, 32)})
-    assert sellers.count_slots(Record(b"m1", slots=16), needs) == slots
+    assert sellers.count_slots(SellerRecord(b"m1", slots=16), needs) == slots
 
 
 @pytest.mark.parametrize(("cores", "paid"), [(4, 1), (8, 8)])
 def test_a_new_seller_costs_no_more_than_an_old_one_that_could_run_the_pack(cores, paid):
     sellers = make_sellers({b"old": Resources(cores=4), b"new": Resources(cores=8)})
-    records = {x: Record(x, Partner.rates, bills_cores=x == b"new") for x in (b"old", b"new")}
+    records = {x: SellerRecord(x, Partner.rates, bills_cores=x == b"new") for x in (b"old", b"new")}
     assert sellers.count_paid_cores(SimpleNamespace(records=records), Needs(cores=cores)) == paid

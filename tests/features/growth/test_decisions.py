@@ -216,7 +216,7 @@ def spread(network, workers, ids, distance):
         reports = {id_: Report(id_, count, False) for id_, count in counts[-2].items()}
         for mover in movers:
             own = joined[mover.consent.me]
-            due = mover.look(network.state, reports, own, SHARE, 1_000)
+            due = mover.list_joinable(network.state, reports, own, SHARE, 1_000)
             trips = {x.committee: distance(mover.consent.me, x.committee) for x in due}
             own += filter(None, [mover.choose(trips)])
         counts.append({id_: sum(id_ in own for own in joined.values()) for id_ in ids})
@@ -238,11 +238,11 @@ def test_a_worker_prefers_the_nearer_committee_and_never_takes_one_out_of_reach(
     network, workers, (near, far) = two
     reports = {near: Report(near, 4, False), far: Report(far, 2, False)}
     mover = Mover(consent_of(workers[0]))
-    assert len(mover.look(network.state, reports, [], SHARE, 10**6)) == 2
+    assert len(mover.list_joinable(network.state, reports, [], SHARE, 10**6)) == 2
     assert mover.choose({near: 5, far: 150}) == near
     assert mover.choose({near: 5, far: 6}) == far
     assert mover.choose({}) is None
-    assert mover.look(network.state, reports, [], SHARE - 1, 10**6) == []
+    assert mover.list_joinable(network.state, reports, [], SHARE - 1, 10**6) == []
 
 
 def test_a_worker_sends_its_share_once_and_never_fills_a_bond_up():
@@ -291,7 +291,7 @@ def test_a_sum_pays_for_many_tasks_within_every_bound():
 
     def compute(me=STRANGER, most=10, committees=1, allowance=10**6, **changes):
         consent = consent_of(me, **changes)
-        return buying.compute_sum(consent, main, there, queue, most, committees, allowance)
+        return buying.compute_lump_sum(consent, main, there, queue, most, committees, allowance)
 
     assert compute() == 10 * buying.SUM_TASKS
     assert compute(allowance=500) == 500

@@ -228,7 +228,7 @@ async def test_a_prefix_that_fits_tasks_of_two_committees_names_neither():
 @pytest.mark.parametrize("hindrance", [None, "no credits", "strangers"])
 async def test_a_sum_returns_from_where_the_node_cannot_post_its_bond(hindrance, autojump_clock):
     node = Node(1_000, 1_000 if hindrance == "no credits" else SHARE, work=True, buy=True)
-    node.grower._chosen.add(node.grown.id)
+    node.grower._selling_in.add(node.grown.id)
     if hindrance == "strangers":
         node.grown.set_members([*PEERS[:4], *node.network.members[:2]])
     await node.live()

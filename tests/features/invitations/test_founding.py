@@ -14,7 +14,7 @@ from node.problem import Problem
 @pytest.fixture
 def founders(tmp_path, monkeypatch):
     """Three homes, and the list that all are given."""
-    monkeypatch.setattr(founding, "LOOK_SECONDS", 0.01)
+    monkeypatch.setattr(founding, "POLL_SECONDS", 0.01)
     list_ = read_founders("village=" + ",".join(f"127.0.0.1:{p}" for p in choose_ports(3)))
     homes = [Home(tmp_path / str(number)) for number in range(3)]
     for number, home in enumerate(homes, 1):

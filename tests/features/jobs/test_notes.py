@@ -5,10 +5,10 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from node.features.jobs.commands import _tell
+from node.features.jobs.commands import _print_job
 from node.features.jobs.schemas import NOTES_MAX, REASON_CHARS_MAX, JobOrder, JobReport
 from node.features.jobs.service import Jobs
-from node.features.jobs.store import Record
+from node.features.jobs.store import JobRecord
 
 RUN = "ab" * 16
 
@@ -21,7 +21,7 @@ def jobs(tmp_path):
 
 
 def test_notes_are_printed_as_plain_lines_until_the_next_report(jobs, capsys):
-    _tell(jobs.report(JobReport(RUN, notes=("idle", "a\x1b[2J\nb"))), False)
+    _print_job(jobs.report(JobReport(RUN, notes=("idle", "a\x1b[2J\nb"))), False)
     lines = capsys.readouterr().out.splitlines()
     assert [line.split() for line in lines[-2:]] == [["note", "idle"], ["note", "a?[2J?b"]]
     assert msgspec.to_builtins(jobs.report(JobReport(RUN)))["notes"] == ()
@@ -31,9 +31,9 @@ def test_stored_jobs_fit_releases_with_and_without_notes(jobs):
     jobs.report(JobReport(RUN, notes=("idle",)))
     stored = msgspec.to_builtins(jobs.get_run(RUN).record)
     assert "notes" not in stored["report"]
-    assert msgspec.convert(stored, Record).notes == ("idle",)
+    assert msgspec.convert(stored, JobRecord).notes == ("idle",)
     del stored["notes"]
-    assert msgspec.convert(stored, Record).notes == ()
+    assert msgspec.convert(stored, JobRecord).notes == ()
 
 
 @pytest.mark.parametrize("notes", [["x"] * (NOTES_MAX + 1), ["x" * (REASON_CHARS_MAX + 1)]])

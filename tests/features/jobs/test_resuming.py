@@ -15,7 +15,7 @@ from econode.formats.pack_format import OUTPUT, encode_results
 from econode.work import _make_marker
 from node.features.jobs.schemas import JobOrder, JobTask
 from node.features.jobs.service import Jobs
-from node.features.jobs.store import Entry
+from node.features.jobs.store import TaskEntry
 from node.features.tasks import service
 from node.problem import Problem
 from node.schemas.service import TaskBatch
@@ -94,7 +94,7 @@ async def test_which_tasks_that_cost_something_are_used_again(state, reason, is_
     ledger = SimpleNamespace(get_task=get_task)
     jobs = Jobs(SimpleNamespace(home=SimpleNamespace(path=Path()), ledger=ledger))
     shown = JobTask("ab", 1, "failed" if state == "failed" else "open", 2, None, 0, None, None)
-    assert await jobs._is_of_use(Entry(1, shown, b"", b"", 9, is_copy)) == is_of_use
+    assert await jobs._is_reusable(TaskEntry(1, shown, b"", b"", 9, is_copy)) == is_of_use
 
 
 @pytest.mark.parametrize("was_executed", [True, False])

@@ -8,7 +8,16 @@ from hypothesis import strategies as st
 
 from econode.errors import Refused
 from econode.jobs.feeder import Feeder
-from econode.jobs.scheduler import AHEAD, GROWTH, Advice, Load, Pace, Room, Scheduler, choose_room
+from econode.jobs.scheduler import (
+    AHEAD,
+    GROWTH,
+    Advice,
+    Capacity,
+    Load,
+    Pace,
+    Scheduler,
+    choose_capacity,
+)
 
 TASK = "ab" * 32
 
@@ -37,7 +46,7 @@ def feed(node, inputs):
 async def test_a_pack_that_is_too_much_is_opened_in_parts_and_each_input_once():
     feeder, opened = feed(Node("limit-reached"), [b"x"] * 600), []
     while feeder.has_more:
-        opened += await feeder.advance(Room(2, 600))
+        opened += await feeder.advance(Capacity(2, 600))
     assert sorted(item.number for parcel in opened for item in parcel.inputs) == list(range(600))
 
 
@@ -46,20 +55,20 @@ async def test_a_batch_that_has_begun_waits_for_verifiers_that_withdrew(returns,
     now_s, node = [1_000], Node()
     monkeypatch.setattr("econode.jobs.feeder.time", SimpleNamespace(monotonic=lambda: now_s[0]))
     feeder = feed(node, [b"x"] * 600)
-    await feeder.advance(Room(1, 300))
+    await feeder.advance(Capacity(1, 300))
     node.refusal = "too-few-verifiers"
     for now_s[0] in range(1_000, 1_120):
-        assert await feeder.advance(Room(1, 300)) is None
+        assert await feeder.advance(Capacity(1, 300)) is None
     assert node.asked == [[300]] * 25
     node.refusal, now_s[0] = ("" if returns else node.refusal), 1_120
-    opened = await feeder.advance(Room(1, 300))
+    opened = await feeder.advance(Capacity(1, 300))
     assert [len(parcel.inputs) for parcel in opened] == ([300] if returns else [])
 
 
 async def test_a_pack_that_may_be_open_is_not_submitted_again():
     node = Node("outcome-unknown")
     with pytest.raises(Refused):
-        await feed(node, [b"x"] * 200).advance(Room(1, 200))
+        await feed(node, [b"x"] * 200).advance(Capacity(1, 200))
     assert node.asked == [[200]]
 
 
@@ -73,18 +82,18 @@ async def test_a_node_of_an_older_release_is_named_as_the_cause():
             return await super().ask_json(method, path, *params, **request)
 
     with pytest.raises(Refused, match=r"older release.*restart the node"):
-        await feed(Older(), [b"x"]).advance(Room(1))
+        await feed(Older(), [b"x"]).advance(Capacity(1))
 
 
 async def test_a_large_input_gets_a_task_of_its_own():
     node = Node()
-    await feed(node, [b"x"] * 5 + [bytes(5 << 20)] + [b"x"] * 5).advance(Room(8, 100))
+    await feed(node, [b"x"] * 5 + [bytes(5 << 20)] + [b"x"] * 5).advance(Capacity(8, 100))
     assert node.asked == [[5, 1, 5]]
 
 
 @pytest.mark.parametrize("ended", [0, 100, 1_000])
 def test_a_program_that_stops_early_has_ordered_a_bounded_multiple_of_what_it_read(ended):
-    room = choose_room(Pace(is_lazy=True), Load(ended=ended), Advice(4_000, 24))
+    room = choose_capacity(Pace(is_lazy=True), Load(ended=ended), Advice(4_000, 24))
     most = max(AHEAD, GROWTH * ended)
     assert most / 2 < room.tasks * room.items <= most
 
@@ -92,19 +101,24 @@ def test_a_program_that_stops_early_has_ordered_a_bounded_multiple_of_what_it_re
 @pytest.mark.parametrize(
     ("pace", "load", "advice", "room"),
     [
-        (Pace(), Load(2), None, Room(14)),
-        (Pace(), Load(2, is_young=True), Advice(1, 6, True), None),
-        (Pace(), Load(2), Advice(1, 6, True), Room(14)),
-        (Pace(), Load(2), Advice(1, 300), Room(598)),
-        (Pace(), Load(2), Advice(50, 6, run_us=9), Room(4, 50, 9)),
-        (Pace(), Load(2, affordable=20), Advice(50, 6), Room(4, 20)),
-        (Pace(is_lazy=True), Load(1, ended=60), Advice(999, 48, run_us=20), Room(3, 320, 20)),
-        (Pace(is_lazy=True), Load(2, ended=60), Advice(999, 48, run_us=10**5), Room(16, 60, 10**5)),
-        (Pace(first=4, depth=1.5), Load(2), Advice(1, 6), Room(7)),
+        (Pace(), Load(2), None, Capacity(14)),
+        (Pace(), Load(2, awaits_run_times=True), Advice(1, 6, True), None),
+        (Pace(), Load(2), Advice(1, 6, True), Capacity(14)),
+        (Pace(), Load(2), Advice(1, 300), Capacity(598)),
+        (Pace(), Load(2), Advice(50, 6, run_us=9), Capacity(4, 50, 9)),
+        (Pace(), Load(2, affordable=20), Advice(50, 6), Capacity(4, 20)),
+        (Pace(is_lazy=True), Load(1, ended=60), Advice(999, 48, run_us=20), Capacity(3, 320, 20)),
+        (
+            Pace(is_lazy=True),
+            Load(2, ended=60),
+            Advice(999, 48, run_us=10**5),
+            Capacity(16, 60, 10**5),
+        ),
+        (Pace(first=4, depth=1.5), Load(2), Advice(1, 6), Capacity(7)),
     ],
 )
 def test_the_room_beside_open_tasks(pace, load, advice, room):
-    assert choose_room(pace, load, advice) == room
+    assert choose_capacity(pace, load, advice) == room
 
 
 @given(
@@ -124,7 +138,7 @@ def test_a_job_never_stalls_and_keeps_its_bound_whatever_the_node_advises(pace, 
     for now_s, advice in enumerate(advices):
         if scheduler.wants_advice():
             scheduler.note_advice(advice, now_s)
-        if (room := scheduler.find_room(now_s)) is None:
+        if (room := scheduler.find_capacity(now_s)) is None:
             scheduler.note_ended(TASK, running.pop(0), 0)
         for _ in range(room.tasks if room else 0):
             scheduler.note_opened(TASK, room.items, 0, "", 1)

@@ -8,7 +8,7 @@ import pytest
 from node.features.jobs.meanings import CapabilityLookup
 from node.features.jobs.schemas import JobOrder, JobTask
 from node.features.jobs.service import Jobs
-from node.features.jobs.store import Entry, Record
+from node.features.jobs.store import JobRecord, TaskEntry
 from node.features.tasks import versions
 from node.problem import Problem
 from node.schemas.service import TaskBatch, TaskRequest
@@ -73,7 +73,7 @@ class Buyer:
         entry.capability, self.rows[entry.shown.id] = id_ * is_named, id_
         entry.shown = msgspec.structs.replace(entry.shown, state="settled")
         self.job.record.undecided.clear()
-        self.jobs.settling._drop(self.job, entry, entry)
+        self.jobs.settling._untrack(self.job, entry, entry)
         return id_
 
 
@@ -137,5 +137,5 @@ def test_records_without_the_fields_for_versions_open():
     stored = msgspec.msgpack.encode(
         [record | {"created_ms": 1, "changed_ms": 2}, entry | {"is_copy": False}]
     )
-    read = msgspec.msgpack.decode(stored, type=tuple[Record, Entry])
+    read = msgspec.msgpack.decode(stored, type=tuple[JobRecord, TaskEntry])
     assert (read[0].meanings, read[1].named, read[1].most) == ({}, "", 9)

@@ -13,8 +13,8 @@ from devnet.sim.market.world import MarketWorld
 from identity import schema
 from identity.errors import InvalidBytes
 from protocols.briefs import content, messages
-from protocols.briefs.content import Brief, cut_account, cut_market
-from protocols.briefs.messages import Joiner, Subscribed, TellLight, split
+from protocols.briefs.content import Brief, extract_account, extract_market
+from protocols.briefs.messages import Reassembler, Subscribed, TellLight, split
 from protocols.briefs.polls import Poll
 from protocols.economy.operations.operation import Transfer
 from tests.features.light.star import Star, make_digest
@@ -30,7 +30,7 @@ def _list_duties(books, key):
 def _assert_current(star, light):
     books, key = star.state.books, light.key
     assert _list_duties(light.books, key) == _list_duties(books, key)
-    own, true = cut_account(light.books, key), cut_account(books, key)
+    own, true = extract_account(light.books, key), extract_account(books, key)
     assert (own.balances, own.nonce, own.unbondings) == (true.balances, true.nonce, true.unbondings)
 
 
@@ -225,15 +225,15 @@ def test_a_subscription_ends_unless_it_is_renewed(crowd):
 def test_the_market_has_the_members_and_the_largest_bonds(crowd, monkeypatch):
     monkeypatch.setattr(content, "SELLERS_MAX", 2)
     large = crowd.hire([(50_000, 100), (60_000, 100)])
-    rows = cut_market(crowd.state.books)
+    rows = extract_market(crowd.state.books)
     assert [row.key for row in rows] == sorted([*large, *crowd.members])
     _trade(crowd)
-    assert [row.balances for row in cut_market(crowd.state.books)] == [x.balances for x in rows]
+    assert [row.balances for row in extract_market(crowd.state.books)] == [x.balances for x in rows]
 
 
 def test_a_long_brief_comes_in_parts_and_is_dropped_if_one_is_lost(monkeypatch):
     monkeypatch.setattr(messages, "PART_BYTES_MAX", 10)
-    data, joiner = make_digest(1), Joiner()
+    data, joiner = make_digest(1), Reassembler()
     parts = list(split(bytes(16), "brief", 0, 7, 0, data))
     assert [joiner.add(part) for part in parts] == [None, None, None, data]
     assert [joiner.add(part) for part in (parts[0], *parts[2:])] == [None] * 3

@@ -65,7 +65,7 @@ class Story:
 
 def _may(holder, note):
     rows = [finder.find_row(holder.tables, holder.space, note.id)]
-    return writer._keep_own(holder.tables, holder.space, rows)
+    return writer._filter_editable(holder.tables, holder.space, rows)
 
 
 def _look(holder):
@@ -276,10 +276,10 @@ def test_notes_expire_by_default_only_after_the_marks_of_others_were_heard(make)
     world.part(0, 1)
     writer.mark_useful(keeper.tables, keeper.space, NoteChoice((useful,)), world.ms)
     world.settle()
-    assert not ann.exchange.is_in_touch(ann.space, set())
-    assert not ann.exchange.is_in_touch(ann.space, {keeper.me})
+    assert not ann.exchange.has_caught_up(ann.space, set())
+    assert not ann.exchange.has_caught_up(ann.space, {keeper.me})
     world.heal()
-    assert ann.exchange.is_in_touch(ann.space, {keeper.me})
+    assert ann.exchange.has_caught_up(ann.space, {keeper.me})
     writer.expire(ann.tables, ann.space, world.ms, True)
     world.settle()
     assert keeper.list_texts() == ann.list_texts() == ["useful"]
@@ -361,13 +361,13 @@ def test_neither_a_reader_nor_a_pull_without_room_tells_which_notes_are_useful(m
     world, keeper, ann, reader = make("writer", "reader")
     world.part(0, 1, 1)
     world.settle()
-    assert not ann.exchange.is_in_touch(ann.space, {reader.me})
+    assert not ann.exchange.has_caught_up(ann.space, {reader.me})
     ann.tables.bytes_max = 1
     world.heal()
-    assert not ann.exchange.is_in_touch(ann.space, {keeper.me})
+    assert not ann.exchange.has_caught_up(ann.space, {keeper.me})
     ann.tables.bytes_max = 1 << 30
     world.settle()
-    assert ann.exchange.is_in_touch(ann.space, {keeper.me})
+    assert ann.exchange.has_caught_up(ann.space, {keeper.me})
 
 
 def test_an_expiry_that_is_cut_short_leaves_no_body_missing_for_ever(make, monkeypatch):

@@ -15,7 +15,7 @@ from protocols.calls.messages import ModelLoad
 from protocols.calls.metering import TokenMeter, join_request
 from protocols.calls.model_list import ModelTraits
 from protocols.calls.model_routing import Candidate, Demand, choose_server
-from protocols.calls.routing import Record
+from protocols.calls.routing import SellerRecord
 from tests.features.models.upstream import Upstream, make_meter
 
 
@@ -46,7 +46,9 @@ async def test_the_owner_goes_first_guests_take_turns_and_a_pause_begins_none(pa
 
 
 def server(name, others=0, price=100, call_ms=5_000, output_us=20_000):
-    return Candidate(Record(name, window=4), ModelLoad(1, others, call_ms, 1_000, output_us), price)
+    return Candidate(
+        SellerRecord(name, window=4), ModelLoad(1, others, call_ms, 1_000, output_us), price
+    )
 
 
 @pytest.mark.parametrize(
@@ -106,12 +108,12 @@ async def test_room_outweighs_neither_a_pause_nor_an_own_model_that_is_not_loade
     meter = TokenMeter(join_request("chat/completions", body.encode()))
     sources = SOURCES | {"me": Source(0, None)}
     assert Choice(meter, sources, "me", Upstream(b"").model, bool).is_own_best()
-    priced = [(Record("short"), 1), (Record("long", paused_until_ms=2), 100)]
+    priced = [(SellerRecord("short"), 1), (SellerRecord("long", paused_until_ms=2), 100)]
     assert Choice(meter, SOURCES, "me", None, bool).choose(priced, 1, None).seller == "short"
 
 
 async def test_the_oldest_request_takes_a_freed_slot(autojump_clock):
-    priced = [(Record(name, window=2, under_way=1), 1) for name in ("short", "long")]
+    priced = [(SellerRecord(name, window=2, under_way=1), 1) for name in ("short", "long")]
     old, new = (Choice(make_meter(), SOURCES, "me", None, bool) for _ in range(2))
     queue = []
     with old.join_queue(queue), new.join_queue(queue):

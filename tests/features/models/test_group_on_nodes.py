@@ -71,7 +71,7 @@ def test_copies_are_described_and_a_cloud_model_must_be_named(group):
     }
     assert found == dict.fromkeys((4_096, 16_384), ("Q4_K_M", DIGEST, ["tools"]))
     with closing(Discovery(sold.url, "", ["big"], None)) as discovery:
-        assert [each.name for each in discovery.take_stock().models] == ["big"]
+        assert [each.name for each in discovery.fetch_inventory().models] == ["big"]
 
 
 def test_the_own_server_answers_what_fits_and_nothing_is_cut(group):

@@ -8,9 +8,9 @@ from hypothesis import strategies as st
 
 from identity.errors import InvalidBytes
 from node.features.calls.wares import CallFailed
-from protocols.calls.limits import SHORTFALL_TOKENS_MAX, find_least, fit_limits
+from protocols.calls.limits import SHORTFALL_TOKENS_MAX, find_lowest_limits, fit_limits
 from protocols.calls.metering import OUTPUT_TOKENS_USUAL, ByteMeter, Limits
-from protocols.calls.rates import Rates, compute_most
+from protocols.calls.rates import Rates, compute_max_price
 from tests.features.models.upstream import Upstream, make_meter, make_stream, make_whole
 
 PRICES = st.integers(0, 10_000)
@@ -26,7 +26,7 @@ PRICES = st.integers(0, 10_000)
 )
 def test_limits_fit_the_budget_and_waste_none_of_it(size, limit, choices, rates, context, budget):
     meter = make_meter(messages="x" * size, max_tokens=limit, n=choices)
-    limits, least = fit_limits(meter, rates, context, budget), find_least(meter, context)
+    limits, least = fit_limits(meter, rates, context, budget), find_lowest_limits(meter, context)
     most = fit_limits(meter, rates, context, 10**18)
     price = rates.compute_price(limits.inputs, limits.outputs)
     assert least.inputs <= limits.inputs <= most.inputs
@@ -34,7 +34,7 @@ def test_limits_fit_the_budget_and_waste_none_of_it(size, limit, choices, rates,
     assert price <= budget or limits == least
     assert limits == most or price > budget - rates.per_input - rates.per_output
     meter.narrow(limits)
-    assert compute_most(rates, meter) == price
+    assert compute_max_price(rates, meter) == price
 
 
 def test_only_a_call_of_a_model_takes_limits_and_never_none_of_output():

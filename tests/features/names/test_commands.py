@@ -11,7 +11,7 @@ from node.commands import naming
 from node.commands.common import render_pairs, render_table, shorten
 from node.commands.reading import read_owned, read_peer, read_peers, read_subject
 from node.features.names.service import _read_heard
-from node.home.names import FILE, HEARD_FILE, is_name, read_names, set_name, write_names
+from node.home.names import CLAIMED_NAMES_FILE, FILE, is_name, read_names, set_name, write_names
 from node.problem import Problem
 from node.text.json_text import can_be_seen
 
@@ -23,7 +23,7 @@ ANN, BOB, EVE = map(compute_peer_id, KEYS)
 def home(founder):
     """The owner knows Ann. Two others call themselves ann and bob."""
     set_name(founder.home, ANN, "Ann")
-    write_names(founder.home / HEARD_FILE, {BOB: "bob", EVE: "ann"})
+    write_names(founder.home / CLAIMED_NAMES_FILE, {BOB: "bob", EVE: "ann"})
     naming.note_home(["x", f"--home={founder.home}", "--", "--home", "/elsewhere"])
     yield founder.home
     naming.note_home([])

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from econode.formats.file_list import InvalidFileList
 from econode.formats.folder_listing import FOLDER, Entry, encode_member_header, index_bundle
-from econode.machine.folder_layout import Content, Layout, Wanted
+from econode.machine.folder_layout import Content, DesiredFiles, Layout
 from econode.runtime.sandbox import SANDBOX, append_folder, read_folder
 from econode.runtime.working_folder import WorkingFolder
 
@@ -28,7 +28,7 @@ def draw_wanted(source, digits):
             listing[name] = source.choice([FOLDER, Entry(1, 1)])
             if listing[name] != FOLDER and source.random() < 0.5:
                 contents[name] = Content(digits, source.randrange(10), 1)
-    return Wanted(listing, contents)
+    return DesiredFiles(listing, contents)
 
 
 @pytest.mark.parametrize("seed", range(3))
@@ -66,7 +66,7 @@ def test_random_changes_are_found_and_undone(tmp_path, monkeypatch, seed):
 
 
 def test_a_call_costs_no_work_for_files_that_it_leaves_alone(tmp_path, monkeypatch):
-    wanted = Wanted({str(number): Entry(1, 1) for number in range(500)}, {})
+    wanted = DesiredFiles({str(number): Entry(1, 1) for number in range(500)}, {})
     with closing(Layout(tmp_path)) as layout:
         layout.apply(wanted)
         (tmp_path / "7").unlink()

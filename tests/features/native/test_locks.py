@@ -74,7 +74,7 @@ def test_an_equal_request_needs_no_index_for_a_day(index, tmp_path):
     assert make_lock(["GREETING"]) == first
     shutil.rmtree(index)
     assert make_lock(["greeting"]) == first
-    os.utime(kept, (0, kept.stat().st_mtime - environments.KEPT_SECONDS_MAX))
+    os.utime(kept, (0, kept.stat().st_mtime - environments.CACHED_SECONDS_MAX))
     with pytest.raises(Error, match="cannot be locked"):
         make_lock(["greeting"])
 

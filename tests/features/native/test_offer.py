@@ -128,6 +128,8 @@ def test_the_self_test_finds_a_hole(home, monkeypatch):
 )
 def test_any_reply_is_bounded_or_a_failure(status, head, names):
     with suppress(RunFailed):
-        assert max(sandbox.parse_head(status + head, sandbox.Bounds(*[1_000] * 7))) < 1 << 20
+        assert (
+            max(sandbox.parse_reply_header(status + head, sandbox.Bounds(*[1_000] * 7))) < 1 << 20
+        )
     with suppress(RunFailed):
         assert all(name and "\0" not in name for name in sandbox.parse_names(names))

@@ -13,7 +13,7 @@ from crdt.facts import OfferedCapability
 from econode.machine.environments import decode_lock, make_lock
 from econode.machine.package_index import FULL_PYTHON, PYTHON, PYTHONS
 from econode.selling.calling import RunFailed
-from node.features.pythons.service import repeat_entry
+from node.features.pythons.service import copy_entry_for
 from node.features.tasks.capability_names import choose_capability
 from node.home.built_in import NATIVE
 from node.home.capability import make_spec
@@ -106,14 +106,14 @@ async def test_downloads_take_room_from_environments(tmp_path):
 
 
 async def test_a_python_that_is_removed_gets_no_more_work(tmp_path):
-    spec = make_spec(repeat_entry(NATIVE, OWN._replace(executable=str(tmp_path / "gone"))))
+    spec = make_spec(copy_entry_for(NATIVE, OWN._replace(executable=str(tmp_path / "gone"))))
     health = Health([spec], tmp_path)
     await health._look(spec.id)
     assert "gone" in health.get_obstacle(spec.id)
 
 
 def test_a_name_without_a_version_means_the_python_of_the_nodes():
-    specs = [make_spec(repeat_entry(NATIVE, Interpreter(each, 0, ""))) for each in PYTHONS]
+    specs = [make_spec(copy_entry_for(NATIVE, Interpreter(each, 0, ""))) for each in PYTHONS]
     items = [OfferedCapability(x.id, x.name, x.version, "judged", tolerance=10**6) for x in specs]
     state = SimpleNamespace(get_standing_bond=lambda _: 1, parameters=SimpleNamespace(bond_min=1))
     for own in items:
@@ -151,7 +151,7 @@ async def test_a_seller_installs_the_lock_of_another_patch_version(tmp_path, ind
 
 
 def test_a_repeated_entry_keeps_the_consent_and_the_id():
-    spec = make_spec(repeat_entry(NATIVE, BASE))
+    spec = make_spec(copy_entry_for(NATIVE, BASE))
     assert (spec.id, spec.programs, spec.interpreter) == (SPEC.id, True, BASE)
 
 
@@ -159,6 +159,6 @@ def test_a_repeated_entry_keeps_the_consent_and_the_id():
 def test_the_promise_is_that_of_a_node_on_the_other_python():
     code = "from node.native.promise import *; print(VERSION, SPECIFICATION, end='')"
     for other in find_others():
-        spec = make_spec(repeat_entry(NATIVE, other))
+        spec = make_spec(copy_entry_for(NATIVE, other))
         told = subprocess.check_output([other.executable, "-c", code], text=True)
         assert told == f"{spec.version} {spec.specification}"

@@ -24,7 +24,7 @@ def test_a_burned_deposit_is_a_fine_and_a_burned_price_is_not():
     tally.add(end("settled", Move(ME, "escrow", ME, "free", 99)), 3)
     tally.add(facts.Charged(moves=(Move(ME, "free", COMMON, "burned", 1),), operation=TASK), 4)
     assert join_periods([tally, tally]) == (Period(0, spent=22, fined=6),)
-    tally.forget(KEPT_MS + DAY_MS)
+    tally.drop_expired(KEPT_MS + DAY_MS)
     assert join_periods([tally]) == ()
 
 
@@ -33,7 +33,7 @@ def test_only_the_buyer_hears_of_a_failure_and_only_for_a_day():
     for each in tallies:
         each.add(end("failed", Move(ME, "escrow", SELLER, "free", 1)), 5)
     assert [each.failed for each in tallies] == [{TASK: 5}, {}]
-    tallies[0].forget(DAY_MS + 5)
+    tallies[0].drop_expired(DAY_MS + 5)
     assert tallies[0].failed == {}
 
 

@@ -13,7 +13,7 @@ def send_calls_away(patch=setattr, *, after=0):
 
     def start_only_needed(state):
         is_pinned = any(x.placement is Placement.HOME and x.waiting for x in state.workloads)
-        if (state.sent_home or is_pinned or len(taken) < after) and start_next(state):
+        if (state.local_only or is_pinned or len(taken) < after) and start_next(state):
             taken.append(True)
             return True
         return False

@@ -214,7 +214,7 @@ def test_only_the_executors_threads_block_signals(open_pool):
     with open_pool(local=1) as pool:
         future, masks = pool.submit(read_mask), [read_mask()]
         future.add_done_callback(lambda _: masks.append(read_mask()))
-        status = Path(f"/proc/self/task/{pool._buying.native_id}/status").read_text()
+        status = Path(f"/proc/self/task/{pool._buyer_thread.native_id}/status").read_text()
     assert int(status.partition("SigBlk:")[2].split()[0], 16) >> (signal.SIGTERM - 1) & 1
     assert [future.result(), *masks] == [[]] * 3
 

@@ -30,7 +30,7 @@ from econode.client.transport import finish
 from econode.errors import Error, FunctionFailed, NotReproducible, NotRunning
 from econode.formats.file_list import NamedFile, encode_with_files
 from econode.formats.pack_format import REJECTED, encode_results
-from econode.jobs.record import Record
+from econode.jobs.record import JobRecord
 from econode.pool.calls import Call, Delivery, Outcome, Program
 from econode.pool.capture.offer_rules import OfferRules
 from econode.pool.capture.programs import Options, Programs
@@ -45,15 +45,15 @@ from econode.pool.progress import Warner
 from econode.pool.remote.direct import Direct
 from econode.pool.remote.downloads import Downloads
 from econode.pool.remote.market import Market
-from econode.pool.remote.packs import read_given
+from econode.pool.remote.packs import decode_responses
 from econode.pool.remote.purse import Purse
 from econode.pool.remote.tasks import Network
 from econode.pool.remote.watcher import Watcher
-from econode.pool.results.cache import Cache, Placed
+from econode.pool.results.cache import Cache, InputLocation
 from econode.pool.results.decoding import read_result
 from econode.pool.results.disputes import Disputes
 from econode.pool.results.intake import Intake
-from econode.pool.results.notes import Notes, Speaker
+from econode.pool.results.notes import Notes, OutputReplayer
 from econode.pool.scheduling.actions import StartRun
 from econode.pool.scheduling.events import Cause, Returned
 from econode.pool.scheduling.model import Placement, Stage
@@ -91,12 +91,12 @@ def doubt(call, endings, output=None):
 def test_a_call_of_an_earlier_run_fails_if_the_node_stays_away(tmp_path, monkeypatch):
     monkeypatch.setattr("econode.pool.remote.tasks.AWAY_SECONDS_MAX", 0)
     endings, purse, call = make_endings(tmp_path), Purse(), make_call(tmp_path)
-    market, record = Market(Gone(), {}), Record(Gone())
+    market, record = Market(Gone(), {}), JobRecord(Gone())
     direct = Direct(Gone(), market, endings.dispatcher, purse, record, None, True)
     network = Network(Gone(), market, make_intake(tmp_path, endings), purse, direct, record, dict)
     call.program.runs_here = False
     call.future.add_done_callback(lambda _: network.end())
-    network.adopt(send(call, endings), Placed("ab", 0, 1))
+    network.adopt(send(call, endings), InputLocation("ab", 0, 1))
     with pytest.warns(UserWarning, match="until the node responds again"):
         finish(network.run())
     assert isinstance(call.future.exception(0), NotRunning)
@@ -161,7 +161,7 @@ def test_an_outage_is_not_withholding(
 
 
 def test_a_sellers_reason_stays_text():
-    assert read_given(encode_results([(REJECTED, b"cno\x1b")]), 1)[0].detail == "no?"
+    assert decode_responses(encode_results([(REJECTED, b"cno\x1b")]), 1)[0].detail == "no?"
 
 
 def test_a_failure_at_a_seller_does_not_end_a_call_that_runs_here(tmp_path):
@@ -233,7 +233,7 @@ def test_tasks_are_polled_whatever_ends_the_event_stream():
 
     watcher = Watcher(Garbled(), threading.Condition())
     watcher.add("ab", 0)
-    wait_until(lambda: watcher.take_news() == {"ab"}, "a poll", 10)
+    wait_until(lambda: watcher.pop_updated() == {"ab"}, "a poll", 10)
 
 
 @pytest.mark.filterwarnings("ignore:worker worker gave a wrong result")
@@ -261,10 +261,10 @@ def test_a_full_disk_is_not_the_functions_result(tmp_path):
 
 def test_a_cache_that_cannot_be_written_loses_no_result(tmp_path):
     cache, call = Cache(tmp_path / "cache", "spot", 0.0), make_call(tmp_path)
-    cache._ask("PRAGMA query_only = ON")
+    cache._execute("PRAGMA query_only = ON")
     endings = make_endings(tmp_path, cache)
     with pytest.warns(UserWarning, match="cannot be written"):
-        cache.note_placed(call, Placed("ab", 0, 1))
+        cache.note_placed(call, InputLocation("ab", 0, 1))
     endings.end(send(call, endings), Outcome(SEVEN, (), "spot", "ab", "worker"))
     cache.close()
     assert call.future.result(0) == 7
@@ -273,7 +273,7 @@ def test_a_cache_that_cannot_be_written_loses_no_result(tmp_path):
 def test_the_cache_gives_no_result_of_an_avoided_account(tmp_path):
     call = make_call(tmp_path)
     trusting, wary = (Cache(tmp_path / "cache", "spot", 0.0, x) for x in (["other"], ["worker"]))
-    trusting.keep(call, Outcome(SEVEN, (), "spot", "ab", "worker"))
+    trusting.store(call, Outcome(SEVEN, (), "spot", "ab", "worker"))
     assert (trusting.find(call).body, wary.find(call)) == (SEVEN, None)
     trusting.close()
     wary.close()
@@ -282,7 +282,7 @@ def test_the_cache_gives_no_result_of_an_avoided_account(tmp_path):
 @pytest.mark.parametrize("checks", ["spot", "spot_by_buyer"])
 def test_a_cached_result_keeps_its_checks_until_its_seller_is_forgotten(tmp_path, checks):
     cache, call = Cache(tmp_path / "cache", "spot", 0.0), make_call(tmp_path)
-    cache.keep(call, Outcome(SEVEN, (), checks, "ab", "worker"))
+    cache.store(call, Outcome(SEVEN, (), checks, "ab", "worker"))
     assert cache.find(call).checks == checks
     cache.forget_worker("worker")
     assert cache.find(call) is None
@@ -411,7 +411,7 @@ def test_a_listener_that_raises_gives_no_call_the_result_of_another(tmp_path, bi
 
 def test_a_log_filter_that_raises_loses_no_result(monkeypatch, capsys):
     monkeypatch.setattr(logging.getLogger("users"), "filters", [lambda record: record.user])
-    Speaker().repeat(("log", "hello", "users", logging.ERROR))
+    OutputReplayer().replay(("log", "hello", "users", logging.ERROR))
     assert capsys.readouterr().err == "hello\n"
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from econode.client.transport import finish
 from econode.errors import NotRunning
-from econode.jobs.scheduler import Pace, Room, Scheduler
+from econode.jobs.scheduler import Capacity, Pace, Scheduler
 from econode.work import make_feeder
 from tests.system.network import ROOT
 
@@ -29,7 +29,7 @@ def test_each_input_gets_a_task_or_its_fault_after_a_failed_upload(inputs):
     feeder, parcels = make_feeder(Returning(), "echo", inputs, {}, None), []
     while feeder.has_more:
         with suppress(NotRunning):
-            parcels += finish(feeder.advance(Room(1, 3)))
+            parcels += finish(feeder.advance(Capacity(1, 3)))
     assert [item.given for each in parcels for item in each.inputs] == inputs
 
 

@@ -138,7 +138,7 @@ def test_the_own_machine_repeats_a_long_first_result_unless_the_calls_are_few(co
 def test_a_new_liar_is_outvoted_and_the_node_is_told():
     world = run([0.01] * 500, seller("lies"), seller(), seller(), workers=0)
     assert is_right(world)
-    assert world.scheduler.records.read_news()["outvoted"] == ["lies0"]
+    assert world.scheduler.records.make_report()["outvoted"] == ["lies0"]
 
 
 def test_a_liar_that_this_machine_finds_does_not_fail_a_job_that_others_can_do():

@@ -240,7 +240,7 @@ def test_a_study_that_shutdown_cuts_short_gives_no_verdict(tmp_path, is_running)
     """A verdict would make the Executor warn that a deterministic function varies."""
     worker = OwnWorker(tmp_path)
     check = worker.check
-    get_child = worker._checking._get_child
+    get_child = worker._check_process._get_child
 
     def get_child_and_stop():
         child = get_child()
@@ -250,7 +250,7 @@ def test_a_study_that_shutdown_cuts_short_gives_no_verdict(tmp_path, is_running)
     def check_once(*given, **options):
         outcome = check(*given, **options)
         if is_running:
-            worker._checking._get_child = get_child_and_stop
+            worker._check_process._get_child = get_child_and_stop
         else:
             worker.stop()
         return outcome

@@ -48,10 +48,10 @@ async def test_the_quota(tmp_path, monkeypatch):
     record = Record(b"job", b"/p", (), outcome=Outcome(0, "", changes), ended_ms=read_clock_ms())
     space.commands[b"run"] = HostedCommand(tmp_path / "run", record)
     assert all(other.store.flag_lacking(cached))
-    await disk.make_room(space, 5 * MB)
+    await disk.ensure_free_bytes(space, 5 * MB)
     with pytest.raises(OSError, match="command_bytes_max"):
-        await disk.make_room(space, 9 * MB)
+        await disk.ensure_free_bytes(space, 9 * MB)
     assert all(space.store.flag_lacking(cached))
     assert not any(space.store.flag_lacking(result))
     record.is_fetched = True
-    await disk.make_room(space, 9 * MB)
+    await disk.ensure_free_bytes(space, 9 * MB)

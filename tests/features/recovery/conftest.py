@@ -9,4 +9,4 @@ from node.features.recovery import splits, waiting
 def brief_waits(monkeypatch):
     """Shortens the times that only make a node wait for partners that it does not know."""
     monkeypatch.setattr(waiting, "LISTEN_MS", 500)
-    monkeypatch.setattr(splits, "AGAIN_SECONDS", 0.5)
+    monkeypatch.setattr(splits, "RECHECK_SECONDS", 0.5)

@@ -6,7 +6,7 @@ from node.features.router import way
 from node.features.router.errors import Refused, RouterError
 from node.features.router.mapping import PortMapping
 from node.features.router.upnp import Entry
-from node.features.router.way import Way
+from node.features.router.way import GatewayRoute
 
 HERE, OTHER = "192.168.1.2", Entry("192.168.1.3", 4710, "a game")
 LABEL = "Econode 12345678"
@@ -15,22 +15,22 @@ LABEL = "Econode 12345678"
 class TableRouter:
     """A router as a table in memory."""
 
-    way = Way("192.168.1.1", HERE, 4710)
+    route = GatewayRoute("192.168.1.1", HERE, 4710)
 
     def __init__(self, outside="11.0.0.1", refuse=lambda port, seconds: None):
         self.outside, self.refuse, self.table, self.seconds = outside, refuse, {}, None
 
-    async def read_outside(self):
+    async def read_outside_address(self):
         return self.outside
 
     async def look_up(self, port):
         if port not in self.table:
-            raise Refused(self.way.gateway, 714)
+            raise Refused(self.route.gateway, 714)
         return self.table[port]
 
     async def add(self, port, label, seconds):
         if code := self.refuse(port, seconds):
-            raise Refused(self.way.gateway, code)
+            raise Refused(self.route.gateway, code)
         self.table[port], self.seconds = Entry(HERE, 4710, label), seconds
 
     async def delete(self, port):
@@ -116,4 +116,4 @@ async def test_a_failure_is_named_and_leaves_no_mapping(outside, code, told):
 def test_only_a_private_listener_behind_the_gateway_has_a_way(monkeypatch, host, listen, is_found):
     monkeypatch.setattr(way, "_read_gateway", lambda: "192.168.1.1")
     monkeypatch.setattr(way, "_find_source", lambda _: host)
-    assert way.find_way([listen]) == (TableRouter.way if is_found else None)
+    assert way.find_gateway_route([listen]) == (TableRouter.way if is_found else None)

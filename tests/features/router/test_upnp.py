@@ -9,9 +9,9 @@ import trio
 
 from node.features.router import upnp
 from node.features.router.errors import BadAnswer, NoAnswer
-from node.features.router.way import Way
+from node.features.router.way import GatewayRoute
 
-WAY = Way("127.0.0.1", "127.0.0.1", 4710)
+WAY = GatewayRoute("127.0.0.1", "127.0.0.1", 4710)
 OK = "HTTP/1.0 200 OK\r\n\r\n"
 
 

@@ -29,12 +29,12 @@ def make_paths(dialable, **relays):
 )
 def test_the_bottlenecks_of_four_members(paths, only_dialable, only_relays):
     assert paths.find_only_dialable() == only_dialable
-    assert paths.list_only_relays(set("abcd"), 3) == list(only_relays)
+    assert paths.list_critical_relays(set("abcd"), 3) == list(only_relays)
 
 
 def test_a_lone_founder_behind_a_router_needs_a_partner_only_to_meet_others():
     assert make_paths("b", a="b").find_only_dialable() is None
-    assert make_paths("b", a="b").list_only_relays({"a"}, 1) == []
+    assert make_paths("b", a="b").list_critical_relays({"a"}, 1) == []
     assert make_paths("b", a="b", c="b").find_only_dialable() == "b"
 
 
@@ -63,4 +63,4 @@ async def test_four_members_depend_on_the_only_one_that_can_be_dialled(tmp_path)
 
 
 def test_a_member_that_is_needed_for_its_vote_is_not_called_the_only_relay():
-    assert make_paths("bc", d="bc").list_only_relays(set("bcd"), 3) == []
+    assert make_paths("bc", d="bc").list_critical_relays(set("bcd"), 3) == []

@@ -24,10 +24,10 @@ DAY_S = 86_400
 
 @pytest.fixture(autouse=True)
 def _looks_often(monkeypatch):
-    monkeypatch.setattr(application, "AGAIN_SECONDS", 0.2)
+    monkeypatch.setattr(application, "RETRY_SECONDS", 0.2)
     monkeypatch.setattr(application, "ANSWER_SECONDS_MAX", 1.0)
     monkeypatch.setattr(readiness, "REPORT_SECONDS", 0.3)
-    monkeypatch.setattr(steward, "LOOK_SECONDS", 0.2)
+    monkeypatch.setattr(steward, "POLL_SECONDS", 0.2)
 
 
 @pytest.fixture

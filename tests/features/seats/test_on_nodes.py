@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.trio, pytest.mark.timeout(600)]
 
 @pytest.fixture(autouse=True)
 def _asks_often(monkeypatch):
-    monkeypatch.setattr(application, "AGAIN_SECONDS", 0.2)
+    monkeypatch.setattr(application, "RETRY_SECONDS", 0.2)
 
 
 async def ask(owner, bond=None):

@@ -144,7 +144,7 @@ def test_a_move_keeps_the_rights_of_peers_and_names_lifted_bans(village, tmp_pat
         set_key(home.config_path, "sharing", right, [compute_peer_id(village.keys[name].public)])
     (home.path / "inviters.json").touch()
     before = load_config(home.config_path).sharing
-    commands._move(home, offers.Offer(b"", found(village), books, None, {}), True)
+    commands._confirm_and_switch(home, offers.Offer(b"", found(village), books, None, {}), True)
     assert load_config(home.config_path).sharing == before
     assert (home.path / "inviters.json").exists()
     assert compute_peer_id(village.keys["m3"].public) in capsys.readouterr().err

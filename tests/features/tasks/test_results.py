@@ -10,7 +10,7 @@ from identity import cbor
 from node.client.client import NodeClient
 from node.features.tasks.commands.outcomes import list_reasons, render_text
 from node.features.tasks.commands.phases import Phases
-from node.features.tasks.commands.plan import _tell_total, _tell_verifiers
+from node.features.tasks.commands.plan import _describe_total, _describe_verifiers
 from node.problem import Problem
 from node.text.outputs import OutputFolder
 from protocols.agents.leases import DURATION_MS
@@ -136,11 +136,11 @@ def test_failures_are_grouped_by_cause_and_name_their_files():
 def test_a_plan_counts_the_verifiers_that_are_paid():
     plan = SimpleNamespace(kind="vickrey", count=300, price=10, check_fee=11, fees=5, checks="all")
     plan.verifiers_min, plan.verifiers_max, plan.verifiers_eligible = 1, 1, 3
-    assert _tell_total(plan).startswith("6305 credits")
-    assert _tell_verifiers(plan) == "1 paid for each result, of 3 eligible"
+    assert _describe_total(plan).startswith("6305 credits")
+    assert _describe_verifiers(plan) == "1 paid for each result, of 3 eligible"
     plan.verifiers_max = 2
-    assert _tell_total(plan).startswith("6305 to 9605 credits")
-    assert _tell_verifiers(plan).endswith("; 2 if the executor is not a member")
+    assert _describe_total(plan).startswith("6305 to 9605 credits")
+    assert _describe_verifiers(plan).endswith("; 2 if the executor is not a member")
 
 
 def test_progress_is_printed_now_and_then_without_a_terminal(running, job, monkeypatch):

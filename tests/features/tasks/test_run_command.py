@@ -43,7 +43,7 @@ def test_ctrl_c_says_what_goes_on(capsys, during, said):
 
     node = SimpleNamespace(**{"submit": lambda *_: TASK, during: interrupt})
     with pytest.raises(KeyboardInterrupt):
-        run._have_run(node, "python", b"", {})
+        run._submit_and_wait(node, "python", b"", {})
     assert said in capsys.readouterr().err
 
 

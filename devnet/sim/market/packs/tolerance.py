@@ -45,7 +45,7 @@ from protocols.agents.plan import Failure, Output
 from protocols.agents.strategies import Costs
 from protocols.economy.checking.tolerance import list_dissents
 from protocols.economy.model import Duty, Task
-from protocols.economy.tasks.tolerance import list_asked
+from protocols.economy.tasks.tolerance import list_pending_checks
 
 _PAID = "W4 checks pay"
 _RIGHT = b"right"
@@ -110,7 +110,9 @@ class _Party(PackParty):
             return spot.Sample(leaves)
         claimed = executor.get_result(task)[1]
         if duty.kind == "accept":
-            refused = (x for x in list_asked(task) if self.say_differs(x.found, claimed[x.item]))
+            refused = (
+                x for x in list_pending_checks(task) if self.say_differs(x.found, claimed[x.item])
+            )
             return spot.Sample((), refused=tuple(sorted(each.party for each in refused)))
         if not numbers:
             return spot.Sample(leaves, claimed, spot.Finding())

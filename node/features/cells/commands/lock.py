@@ -152,11 +152,13 @@ def run_under(lease: "Lease", command: list[str]) -> int:
 def _start_guard(
     reading: int, command: list[str], variables: dict[str, str]
 ) -> "subprocess.Popen[bytes]":
-    from node.machine.guard import PASSED_ON
+    from node.machine.guard import FORWARDED_SIGNALS
     from node.machine.installation import make_command
 
     os.set_inheritable(reading, True)
-    former = signal.pthread_sigmask(signal.SIG_BLOCK, PASSED_ON)  # until the guard handles them
+    former = signal.pthread_sigmask(
+        signal.SIG_BLOCK, FORWARDED_SIGNALS
+    )  # until the guard handles them
     try:
         guarded = [*make_command("node.machine.guard"), str(reading), *command]
         return subprocess.Popen(guarded, env=variables, close_fds=False)
@@ -170,6 +172,6 @@ def _pass_on(tell_guard: Callable[[float], None]) -> contextlib.AbstractContextM
 
     Signals that were ignored at the start, as SIGHUP is under `nohup`, stay ignored.
     """
-    from node.machine.guard import PASSED_ON, list_unignored
+    from node.machine.guard import FORWARDED_SIGNALS, list_unignored
 
-    return handle_signals(list_unignored(PASSED_ON), lambda got: tell_guard(-got))
+    return handle_signals(list_unignored(FORWARDED_SIGNALS), lambda got: tell_guard(-got))

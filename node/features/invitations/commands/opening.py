@@ -54,7 +54,7 @@ This machine has a private address, {host}, which partners on the internet canno
 def settle_opening(home: "Home", open_port: bool | None, *, may_ask: bool) -> None:
     """Put the owner's choice into config.toml. The caller holds the home's lock. Raises Problem."""
     from node.features.router import ASKED_FILE
-    from node.features.router.way import find_way
+    from node.features.router.way import find_gateway_route
     from node.home.config_edits import set_key
     from node.home.config_file import load_config
     from node.machine.files import write_atomic
@@ -64,7 +64,7 @@ def settle_opening(home: "Home", open_port: bool | None, *, may_ask: bool) -> No
         network = load_config(home.config_path).network
         if asked.exists() or network.open_port or network.announce or network.light:
             return
-        if (way := find_way(network.listen)) is None:
+        if (way := find_gateway_route(network.listen)) is None:
             return
         if is_attended():
             typer.echo(_QUESTION.format(host=way.host, gateway=way.gateway), err=True)
@@ -83,13 +83,15 @@ def ask_stun(network: "Network") -> bool:
 
 def settle_stun(home: "Home", stun: bool | None, *, may_ask: bool = False) -> None:
     """Put the owner's choice into config.toml. Only a new node behind a router is asked."""
-    from node.features.router.way import find_way
+    from node.features.router.way import find_gateway_route
     from node.home.config_edits import set_key
     from node.home.config_file import load_config
 
     if stun is None and may_ask and is_attended() and not home.has_history():
         network = load_config(home.config_path).network
-        if not (network.stun or network.announce or network.relays) and find_way(network.listen):
+        if not (network.stun or network.announce or network.relays) and find_gateway_route(
+            network.listen
+        ):
             stun = ask_stun(network)
     if stun is not None:
         set_key(home.config_path, "network", "stun", stun)

@@ -87,4 +87,5 @@ def _find_program() -> list[str]:
 def _quote(word: str) -> str:
     """One word of a unit's line, as systemd.syntax(7) reads it."""
     escapes = {"\\": "\\\\", '"': '\\"', "\n": "\\n", "\r": "\\r", "%": "%%"}
-    return f'"{word.translate(str.maketrans(escapes))}"'
+    escaped = "".join(escapes.get(character, character) for character in word)
+    return f'"{escaped}"'

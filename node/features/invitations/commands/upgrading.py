@@ -7,7 +7,7 @@ its members consent, so a lone member can decide that by itself.
 import time
 from typing import TYPE_CHECKING
 
-from node.commands.asking import ask_in_passing, is_attended
+from node.commands.asking import ask_with_timeout, is_attended
 from node.commands.common import hint
 from node.commands.upgrade import hint_partners
 
@@ -39,7 +39,7 @@ def offer_upgrade(client: "NodeClient", as_json: bool) -> None:
     if not as_json:
         hint_partners(_await_partners(client), False)
     is_asked = not as_json and is_attended()
-    if not (is_asked and ask_in_passing("Upgrade the network now?", _ANSWER_SECONDS_MAX)):
+    if not (is_asked and ask_with_timeout("Upgrade the network now?", _ANSWER_SECONDS_MAX)):
         hint(f"to upgrade, in another terminal: {command}", as_json)
         return
     try:

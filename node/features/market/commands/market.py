@@ -18,7 +18,7 @@ from node.commands.common import (
     shorten,
     show,
 )
-from node.text.amounts import tell_range
+from node.text.amounts import format_range
 
 if TYPE_CHECKING:
     from node.features.market.schemas import MarketPrice, ScreenEvidence
@@ -123,8 +123,8 @@ def prices(
             rows = [
                 (
                     item.name or shorten(item.capability),
-                    tell_range(item.asks),
-                    tell_range(item.recent),
+                    format_range(item.asks),
+                    format_range(item.recent),
                     item.check_fee,
                     item.agents,
                     _describe_market(item),

@@ -61,7 +61,7 @@ _Since = Annotated[
 _Before = Annotated[str | None, typer.Option(metavar="DATE", help="Only notes written earlier.")]
 _PRIVATE = "private"
 _STDIN_BYTES_MAX = 1 << 20
-_YEARS_MS = 100 * 366 * 86_400_000
+_LIFETIME_MS_MAX = 100 * 366 * 86_400_000
 
 
 def _option(metavar: str, text: str, *names: str) -> Any:
@@ -101,7 +101,7 @@ def _add(
     from node.machine.clock import read_clock_ms
 
     links = [argument.partition("=") for argument in link or ()]
-    lifetime_ms = None if expires is None else parse_duration(expires, most_ms=_YEARS_MS)
+    lifetime_ms = None if expires is None else parse_duration(expires, most_ms=_LIFETIME_MS_MAX)
     draft: dict[str, Any] = {"text": _read_text(text), "key": key, "thread": thread}
     draft |= {"speaker": speaker, "tags": tags or [], "replaces": replaces or [], "source": source}
     draft |= {
@@ -210,7 +210,7 @@ def _show(
 
     with open_client(home) as client:
         details = client.call(routes.SHOW, id=note.lower(), space=space)
-    show(details, json, lambda: [*render_pairs(_list_parts(details)), *_quote(details.text)])
+    show(details, json, lambda: [*render_pairs(_list_fields(details)), *_quote(details.text)])
 
 
 @app.command("history")
@@ -375,7 +375,7 @@ def _show_notes(page: "Notes", as_json: bool) -> None:
         hint("no notes", as_json)
 
 
-def _list_parts(note: "NoteShown") -> list[tuple[str, Any]]:
+def _list_fields(note: "NoteShown") -> list[tuple[str, Any]]:
     import json
 
     times = {"written": note.written_ms, "valid from": note.valid_from_ms}

@@ -38,7 +38,7 @@ _Keep = Annotated[
 ]
 _Notes = Annotated[int | None, typer.Option(min=1, help="Notes that each account may keep.")]
 _Size = Annotated[int | None, typer.Option(min=1, help="MiB that each account may keep.")]
-_YEARS_MS = 100 * 366 * 86_400_000
+_LIFETIME_MS_MAX = 100 * 366 * 86_400_000
 
 
 @app.command("new")
@@ -57,7 +57,7 @@ def _new(
     Example:
       econode space new lab
     """
-    space = _ask("CREATE", home, json, _make_order(name, public, keep, notes, mib))
+    space = _call_and_show("CREATE", home, json, _make_settings(name, public, keep, notes, mib))
     hint(f"add members: econode space allow {name} PEERID", json)
     hint(f"they then run: econode space join {space.address}", json)
 
@@ -78,7 +78,7 @@ def _set(
     Example:
       econode space set lab --keep 90d
     """
-    _ask("CHANGE", home, json, _make_order(name, public, keep, notes, mib))
+    _call_and_show("CHANGE", home, json, _make_settings(name, public, keep, notes, mib))
 
 
 @app.command("join")
@@ -98,7 +98,7 @@ def _join(
     Example:
       econode space join PEERID/lab
     """
-    if not _ask("JOIN", home, json, {"address": address, "name": name}).current:
+    if not _call_and_show("JOIN", home, json, {"address": address, "name": name}).current:
         hint("no roster yet: the keeper has not allowed this account, or no member is online", json)
 
 
@@ -145,7 +145,7 @@ def _show(name: _Name, home: HomeOption = None, json: JsonOption = False) -> Non
     Example:
       econode space show lab
     """
-    _ask("SPACE", home, json, space=name)
+    _call_and_show("SPACE", home, json, space=name)
 
 
 @app.command("allow")
@@ -168,7 +168,7 @@ def _allow(
       econode space allow lab PEERID --as editor
     """
     body = {"account": account, "role": role or _find_role(home, name, account)}
-    _ask("SET_ROLE", home, json, body, space=name)
+    _call_and_show("SET_ROLE", home, json, body, space=name)
     if _has_no_credits(home, account):
         hint(
             f"warning: account {account} has no credits in this network. If the id is mistyped,"
@@ -204,15 +204,15 @@ def _make_help(verb: str, summary: str) -> str:
     return f"{summary}\n\n\b\nExample:\n  econode space {verb} lab PEERID"
 
 
-def _add_removal(verb: str, role: str, effect: str) -> None:
+def _add_removal_command(verb: str, role: str, effect: str) -> None:
     @app.command(verb, help=_make_help(verb, f"Take an account off the roster, and {effect}."))
     def remove(
         name: _Name, account: _Account, home: HomeOption = None, json: JsonOption = False
     ) -> None:
-        _ask("SET_ROLE", home, json, {"account": account, "role": role}, space=name)
+        _call_and_show("SET_ROLE", home, json, {"account": account, "role": role}, space=name)
 
 
-def _add_regard(verb: str, regard: str, summary: str) -> None:
+def _add_regard_command(verb: str, regard: str, summary: str) -> None:
     @app.command(verb, help=_make_help(verb, summary))
     def set_regard(
         name: _Name,
@@ -222,26 +222,32 @@ def _add_regard(verb: str, regard: str, summary: str) -> None:
         json: JsonOption = False,
     ) -> None:
         body = {"account": account, "regard": "neutral" if undo else regard}
-        _ask("SET_REGARD", home, json, body, space=name)
+        _call_and_show("SET_REGARD", home, json, body, space=name)
 
 
-_add_removal("remove", "removed", "keep what it wrote so far")
-_add_removal("close", "closed", "withdraw all that it wrote or replaced")
-_add_regard("mute", "muted", "Hide an author's notes on this node.")
-_add_regard("trust", "trusted", "Mark an author as trusted, and rank its notes with your own.")
-_add_regard("distrust", "distrusted", "Cap an author's share of the results on this node.")
+_add_removal_command("remove", "removed", "keep what it wrote so far")
+_add_removal_command("close", "closed", "withdraw all that it wrote or replaced")
+_add_regard_command("mute", "muted", "Hide an author's notes on this node.")
+_add_regard_command(
+    "trust", "trusted", "Mark an author as trusted, and rank its notes with your own."
+)
+_add_regard_command("distrust", "distrusted", "Cap an author's share of the results on this node.")
 
 
-def _make_order(
+def _make_settings(
     name: str, public: bool | None, keep: str | None, notes: int | None, mib: int | None
 ) -> dict[str, Any]:
     order = {"name": name, "public": public, "notes_max": notes, "bytes_max": mib and mib << 20}
     if keep is not None:
-        order["keep_ms"] = 0 if keep == "forever" else parse_duration(keep, most_ms=_YEARS_MS)
+        order["keep_ms"] = (
+            0 if keep == "forever" else parse_duration(keep, most_ms=_LIFETIME_MS_MAX)
+        )
     return order
 
 
-def _ask(route: str, home: Path | None, as_json: bool, body: Any = None, **query: str) -> "Space":
+def _call_and_show(
+    route: str, home: Path | None, as_json: bool, body: Any = None, **query: str
+) -> "Space":
     """Call the API route with the name `route`, then print and return the space in its response."""
     from node.features.memory import routes
 

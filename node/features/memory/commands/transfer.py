@@ -14,7 +14,7 @@ from node.problem import Problem
 if TYPE_CHECKING:
     from econode.node import BlockingMemory
 
-_NAMED_MAX = 10
+_SKIPPED_SHOWN_MAX = 10
 _Space = Annotated[str, typer.Option("--space", metavar="NAME", help="The space of the notes.")]
 
 
@@ -62,8 +62,8 @@ def _import(
             source = read_source(path, name)
             counts = import_notes(memory, source, own_peer_id, prune, is_named=name is not None)
             if source.skipped:
-                more = len(source.skipped) - _NAMED_MAX
-                skipped_names = ", ".join(source.skipped[:_NAMED_MAX])
+                more = len(source.skipped) - _SKIPPED_SHOWN_MAX
+                skipped_names = ", ".join(source.skipped[:_SKIPPED_SHOWN_MAX])
                 if more > 0:
                     skipped_names += f" and {more} more"
                 hint(f"skipped as hidden, backups or trash: {skipped_names}", as_json)

@@ -24,7 +24,7 @@ from econode.selling.runs import Control, get_control
 from econode.selling.serving import CannotServe, RunFailed
 from node.features.offers.commands import cluster_worker
 from node.features.offers.commands.cluster_worker import Job, Recipe
-from node.features.offers.commands.program import Program, refusing
+from node.features.offers.commands.program import Program, translate_cannot_serve
 from node.home.config import Config
 from node.home.config_file import load_config
 from node.home.folder import Home
@@ -37,8 +37,10 @@ having no capacity, and after `LOST_SECONDS_MAX` its runs fail.
 _CONNECT_SECONDS = 5.0
 _RESULT_SECONDS = 120.0
 _END_SECONDS = 2.0
-_LOOK_SECONDS = 0.5
-_NEEDS = "the scheduler and each worker need the same releases of Python, Dask and Econode as here"
+_POLL_SECONDS = 0.5
+_VERSION_HINT = (
+    "the scheduler and each worker need the same releases of Python, Dask and Econode as here"
+)
 
 
 @dataclass(slots=True)
@@ -65,7 +67,7 @@ class Cluster:
     def __init__(self, address: str, recipe: Recipe, report: Callable[[str], None]) -> None:
         self._address = address
         self._recipe = recipe
-        self._tell = report
+        self._report = report
         self._logs: dict[str, _Log] = {}
         self._lock = threading.Lock()
         self._closing = threading.Event()
@@ -73,12 +75,12 @@ class Cluster:
         self._trials: dict[str, Any] = {}
         self._verdicts: dict[str, bool] = {}
         """Whether each current Dask worker gave a good result for the sample input. Only the thread
-        that runs `_follow` uses this and `_trials`, so they need no lock.
+        that runs `_monitor` uses this and `_trials`, so they need no lock.
         """
-        self._fit: frozenset[str] = frozenset()
-        self._room = 0
-        self._heard_at = time.monotonic()
-        self._has_judged = False
+        self._admitted_workers: frozenset[str] = frozenset()
+        self._capacity = 0
+        self._last_response_at = time.monotonic()
+        self._has_tested_all = False
         for handler in logging.getLogger("distributed").handlers:
             handler.setLevel(logging.CRITICAL)  # `report` shows failures, without tracebacks
         dask.config.set({"distributed.admin.large-graph-warning-threshold": "1GiB"})
@@ -89,16 +91,16 @@ class Cluster:
                 f"no Dask scheduler answers at {address}: {name_cause(error)}. Give the address"
                 " that `dask scheduler` prints, such as tcp://127.0.0.1:8786"
             ) from None
-        self._thread = threading.Thread(target=self._follow, daemon=True)
+        self._thread = threading.Thread(target=self._monitor, daemon=True)
         self._thread.start()
 
     def start(self) -> Program:
         """Load the program on a worker, as soon as there is one. Raises CannotServe."""
-        self._tell(f"waiting for a worker of {self._address} to load the program")
+        self._report(f"waiting for a worker of {self._address} to load the program")
         try:
             program = self._compute(partial(cluster_worker.describe, self._recipe), _make_key())
         except RunFailed as failed:
-            raise CannotServe(f"{failed}; {_NEEDS}") from None
+            raise CannotServe(f"{failed}; {_VERSION_HINT}") from None
         if isinstance(program, CannotServe):
             raise CannotServe(f"on a worker of the Dask cluster: {program}")
         judge = partial(self._run, True) if len(self._recipe.targets) > 1 else None
@@ -112,16 +114,16 @@ class Cluster:
         """
         self._sample = sample, digest
         while not self.count_room():
-            if self._has_judged and not self._fit:
+            if self._has_tested_all and not self._admitted_workers:
                 raise CannotServe(
                     "no worker of the Dask cluster gave the right result for the test input"
                 )
-            time.sleep(_LOOK_SECONDS / 5)
+            time.sleep(_POLL_SECONDS / 5)
 
     def count_room(self) -> int:
         """The total number of threads of the workers that take runs now."""
-        if time.monotonic() - self._heard_at < SILENT_SECONDS_MAX:
-            return self._room
+        if time.monotonic() - self._last_response_at < SILENT_SECONDS_MAX:
+            return self._capacity
         return 0
 
     def close(self) -> None:
@@ -131,7 +133,7 @@ class Cluster:
             with suppress(Exception):  # the workers then end the processes by themselves, later
                 end = partial(cluster_worker.end_session, self._recipe.session)
                 client.run(end, on_error="ignore", callback_timeout=_END_SECONDS)
-            self._drop()
+            self._disconnect()
 
     # -- runs ----------------------------------------------------------------------------------
 
@@ -157,33 +159,33 @@ class Cluster:
         client = self._client
         control = get_control()
         woken = threading.Event()
-        workers = None if self._sample is None else self._fit
+        workers = None if self._sample is None else self._admitted_workers
         future = None
         try:
-            self._check(client, workers)
+            self._check_reachable(client, workers)
             future = client.submit(function, key=key, workers=workers and sorted(workers))
             future.add_done_callback(lambda _: woken.set())
             with control.stopped_by(woken.set):
-                while not woken.wait(_LOOK_SECONDS):
-                    self._check(client, workers)
+                while not woken.wait(_POLL_SECONDS):
+                    self._check_reachable(client, workers)
             if control.is_cancelled:
                 raise RunFailed("crashed", "the run was cancelled")
             return future.result(_RESULT_SECONDS)
         except RunFailed:
             raise
         except Exception as error:  # Dask's errors have many types
-            raise _fail(f"{type(error).__name__}: {error}") from None
+            raise _make_failure(f"{type(error).__name__}: {error}") from None
         finally:
             if future is not None:
                 future.release()  # which cancels it, if it still runs
 
-    def _check(self, client: Any, workers: frozenset[str] | None) -> None:
+    def _check_reachable(self, client: Any, workers: frozenset[str] | None) -> None:
         if client is None or client is not self._client:
-            raise _fail("its scheduler is lost")
-        if workers is not None and workers.isdisjoint(self._fit):
-            raise _fail("its workers have gone")
+            raise _make_failure("its scheduler is lost")
+        if workers is not None and workers.isdisjoint(self._admitted_workers):
+            raise _make_failure("its workers have gone")
 
-    def _take_news(self, event: tuple[float, Any]) -> None:
+    def _on_run_event(self, event: tuple[float, Any]) -> None:
         key, start, text, progress = event[1]
         with self._lock:
             if (log := self._logs.get(key)) is not None:
@@ -194,25 +196,25 @@ class Cluster:
 
     def _connect(self) -> Any:
         client = Client(self._address, timeout=_CONNECT_SECONDS, set_as_default=False)
-        client.subscribe_topic(self._recipe.session, self._take_news)
+        client.subscribe_topic(self._recipe.session, self._on_run_event)
         return client
 
-    def _follow(self) -> None:
-        while not self._closing.wait(_LOOK_SECONDS):
+    def _monitor(self) -> None:
+        while not self._closing.wait(_POLL_SECONDS):
             try:
                 self._client = self._client or self._connect()
                 self._look(self._client)
             # Dask reports a lost connection in many types, asyncio's cancellation among them.
             except BaseException as error:
                 if self._client is not None and not self._closing.is_set():
-                    self._tell(f"the Dask scheduler is lost: {name_cause(error)}")
-                    self._drop()
+                    self._report(f"the Dask scheduler is lost: {name_cause(error)}")
+                    self._disconnect()
 
-    def _drop(self) -> None:
+    def _disconnect(self) -> None:
         client = self._client
         self._client = None
-        self._room = 0
-        self._fit = frozenset()
+        self._capacity = 0
+        self._admitted_workers = frozenset()
         self._trials = {}
         self._verdicts = {}
         if client is not None:
@@ -233,13 +235,15 @@ class Cluster:
         }
         if self._sample is not None:
             for worker in present.keys() - self._verdicts.keys():
-                self._try(client, worker, *self._sample)
-        self._fit = frozenset(worker for worker, is_fit in self._verdicts.items() if is_fit)
-        self._room = sum(running.get(worker, 0) for worker in self._fit)
-        self._has_judged = bool(self._verdicts) and not self._trials
-        self._heard_at = time.monotonic()
+                self._test_worker(client, worker, *self._sample)
+        self._admitted_workers = frozenset(
+            worker for worker, is_fit in self._verdicts.items() if is_fit
+        )
+        self._capacity = sum(running.get(worker, 0) for worker in self._admitted_workers)
+        self._has_tested_all = bool(self._verdicts) and not self._trials
+        self._last_response_at = time.monotonic()
 
-    def _try(self, client: Any, worker: str, sample: bytes, digest: str | None) -> None:
+    def _test_worker(self, client: Any, worker: str, sample: bytes, digest: str | None) -> None:
         """Test a new Dask worker on the sample input: start the test, or record its outcome if it
         has finished.
         """
@@ -252,12 +256,12 @@ class Cluster:
         try:
             outcome = self._trials.pop(worker).result(LOST_SECONDS_MAX)[0]
         except Exception as error:  # Dask's errors have many types
-            outcome = f"{type(error).__name__}: {error}; {_NEEDS}"
+            outcome = f"{type(error).__name__}: {error}; {_VERSION_HINT}"
         if isinstance(outcome, bytes) and digest not in (None, hashlib.sha256(outcome).hexdigest()):
             outcome = "its result differs from the first worker's"
         self._verdicts[worker] = isinstance(outcome, bytes)
         if not self._verdicts[worker]:
-            self._tell(f"the worker {worker} gets no runs, as it failed the sample: {outcome!s}")
+            self._report(f"the worker {worker} gets no runs, as it failed the sample: {outcome!s}")
 
 
 @contextmanager
@@ -273,7 +277,7 @@ def open_cluster(
     CannotServe."""
     settings = Config(limits=load_config(home.config_path).limits)
     recipe = Recipe(_make_key(), kind, targets, Path.cwd(), settings, limit_overrides)
-    with refusing(), closing(Cluster(address, recipe, report)) as cluster:
+    with translate_cannot_serve(), closing(Cluster(address, recipe, report)) as cluster:
         yield cluster
 
 
@@ -281,5 +285,5 @@ def _make_key() -> str:
     return f"econode-{secrets.token_hex(16)}"
 
 
-def _fail(reason: str) -> RunFailed:
+def _make_failure(reason: str) -> RunFailed:
     return RunFailed("unreachable", f"the Dask cluster failed: {reason}", is_passing=True)

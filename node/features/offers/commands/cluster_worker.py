@@ -23,10 +23,10 @@ from node.work.limits import read_limits
 IDLE_SECONDS_MAX = 600.0
 """A program's processes end after this long without a run: the `econode serve` that started them
 may have been killed."""
-_LOOK_SECONDS = 0.2
-_TELL_SECONDS = 1.0
-_NEWS_BYTES_MAX = 4_096
-_ENDING = ("closing", "closed", "failed")
+_POLL_SECONDS = 0.2
+_REPORT_SECONDS = 1.0
+_REPORT_BYTES_MAX = 4_096
+_CLOSING_STATUSES = ("closing", "closed", "failed")
 
 Outcome = tuple[bytes | RunFailed, int, bytes]
 """The outcome of a run: its result or failure, the offset at which the retained tail of its
@@ -68,7 +68,7 @@ class Job:
         worker = get_worker()
         control = Control()
         try:
-            with self._watching(worker, control), _use(self._recipe, worker) as program:
+            with self._watching(worker, control), _use_program(self._recipe, worker) as program:
                 run = program.judge if self._is_judge else program.run
                 assert run is not None
                 with control.as_current():
@@ -88,13 +88,17 @@ class Job:
             offset = 0
             progress = 0
             reported_at = time.monotonic()
-            while not has_ended.wait(_LOOK_SECONDS):
+            while not has_ended.wait(_POLL_SECONDS):
                 task = worker.state.tasks.get(self._key)
-                if task is None or task.state == "cancelled" or worker.status.name in _ENDING:
+                if (
+                    task is None
+                    or task.state == "cancelled"
+                    or worker.status.name in _CLOSING_STATUSES
+                ):
                     control.cancel()
                     return
-                if time.monotonic() - reported_at >= _TELL_SECONDS:
-                    start, text = control.errors.read(offset, _NEWS_BYTES_MAX)
+                if time.monotonic() - reported_at >= _REPORT_SECONDS:
+                    start, text = control.errors.read(offset, _REPORT_BYTES_MAX)
                     last_progress = progress
                     progress = control.read_progress()
                     if text or progress != last_progress:
@@ -109,7 +113,7 @@ class Job:
             has_ended.set()
 
 
-class _Started:
+class _SharedProgram:
     """The owner's program, as started for one `econode serve` on one Dask worker. A thread stops
     the program once it is no longer needed.
     """
@@ -139,26 +143,26 @@ class _Started:
 
     def end_when_idle(self, name: tuple[str, str]) -> None:
         while True:
-            time.sleep(_TELL_SECONDS)
+            time.sleep(_REPORT_SECONDS)
             with _lock:
-                is_worker_closing = self._worker.status.name in _ENDING
+                is_worker_closing = self._worker.status.name in _CLOSING_STATUSES
                 if not self.users and (is_worker_closing or time.monotonic() > self.needed_until):
                     del _started[name]
                     break
         self._stack.close()
 
 
-_started: dict[tuple[str, str], _Started] = {}
+_started: dict[tuple[str, str], _SharedProgram] = {}
 """The started programs by session and worker address: a process may hold several workers."""
 _lock = threading.Lock()
 
 
 @contextmanager
-def _use(recipe: Recipe, worker: Any) -> Iterator[Program]:
+def _use_program(recipe: Recipe, worker: Any) -> Iterator[Program]:
     name = recipe.session, worker.address
     with _lock:
         if name not in _started:
-            _started[name] = _Started(recipe, worker)
+            _started[name] = _SharedProgram(recipe, worker)
             threading.Thread(target=_started[name].end_when_idle, args=[name], daemon=True).start()
         started = _started[name]
         started.users += 1
@@ -175,7 +179,7 @@ def describe(recipe: Recipe) -> Program | CannotServe:
     start. `run` and `judge` are blanked in the description, since they work only here.
     """
     try:
-        with _use(recipe, get_worker()) as program:
+        with _use_program(recipe, get_worker()) as program:
             return replace(program, run=bytes, judge=None)
     except CannotServe as error:
         return error

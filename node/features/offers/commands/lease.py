@@ -14,18 +14,18 @@ from node.client.client import NodeClient, connect
 from node.commands.common import hint, render_pairs, shorten, show
 from node.features.offers.commands.program import Program
 from node.features.offers.schemas import Offer, OfferRequest, OfferSample
-from node.features.tasks.commands.verdicts import tell_how_checked
+from node.features.tasks.commands.verdicts import describe_verification
 from node.home.folder import Home
 from node.machine.signals import stop_on_signal
 from node.problem import Problem
 
-RENEW_SECONDS, ORDERED_SECONDS = 1.0, 0.2
-"""The time between two renewals of the offer. `ORDERED_SECONDS` applies until a committee has
+RENEW_SECONDS, FAST_RENEW_SECONDS = 1.0, 0.2
+"""The time between two renewals of the offer. `FAST_RENEW_SECONDS` applies until a committee has
 recorded the offer, and `RENEW_SECONDS` afterwards.
 """
-PATIENCE_SECONDS = 10.0
+WARN_AFTER_SECONDS = 10.0
 """After this long, the user is told that no committee has recorded the offer yet."""
-_AWAY = (503, 504)
+_UNAVAILABLE_STATUSES = (503, 504)
 """The HTTP statuses that mean that the node is unreachable or not ready."""
 
 Events = SimpleQueue[Ended | None]
@@ -77,10 +77,10 @@ class _Lease:
     ) -> None:
         self._count_room = count_capacity
         self._jobs_max = request.jobs
-        self._room = -1
+        self._capacity = -1
         self._home = home
         self._host = host
-        self._wanted = request
+        self._request = request
         self._as_json = as_json
         self._client: NodeClient | None = None
         self._obstacle = self._warning = ""
@@ -89,27 +89,27 @@ class _Lease:
 
     def begin(self, sample: OfferSample | None) -> Offer:
         """Make the first offer. Raises Problem if the node refuses it."""
-        self._follow_room()
-        self.offer = self._lend()
+        self._update_capacity()
+        self.offer = self._send_offer()
         # In renewals, ask for the verification method that the node has chosen now. A restarted
         # node might choose another, which would make the offer a different capability (kind of
         # task).
-        self._wanted = msgspec.structs.replace(self._wanted, verification=self.offer.verification)
+        self._request = msgspec.structs.replace(self._request, verification=self.offer.verification)
         if self.offer.limits.wall_s is not None:  # else the node is older, and refuses the field
-            self._wanted = msgspec.structs.replace(self._wanted, sample=sample)
+            self._request = msgspec.structs.replace(self._request, sample=sample)
         return self.offer
 
     def renew(self) -> None:
         """Renew the offer, and report changes. Raises Problem if the node now refuses it."""
-        if not self._follow_room():
+        if not self._update_capacity():
             self.withdraw()
             return
         try:
-            offer = self._lend()
+            offer = self._send_offer()
         except Problem as problem:
             if problem.type == "results-differ":
                 self.withdraw()
-            if problem.status not in _AWAY:
+            if problem.status not in _UNAVAILABLE_STATUSES:
                 raise
             self.close()
             if self.offer is not None:
@@ -130,9 +130,9 @@ class _Lease:
         """Stop taking work. Returns the number of tasks under way; repeat the call until it is
         0."""
         try:
-            return self._connect().offers.withdraw(self._wanted.name).under_way
+            return self._connect().offers.withdraw(self._request.name).under_way
         except Problem as problem:
-            if problem.status in _AWAY or problem.type == "not-found":
+            if problem.status in _UNAVAILABLE_STATUSES or problem.type == "not-found":
                 return 0
             raise
 
@@ -141,20 +141,22 @@ class _Lease:
             self._client.close()
             self._client = None
 
-    def _follow_room(self) -> bool:
+    def _update_capacity(self) -> bool:
         """Set the offer's `jobs` to the cluster's current capacity. Returns False if that is 0."""
         if self._count_room is None:
             return True
-        before = self._room
-        self._room = min(self._count_room(), self._jobs_max)
-        self._wanted = msgspec.structs.replace(self._wanted, jobs=max(self._room, 1))
-        if self._room != before:
+        before = self._capacity
+        self._capacity = min(self._count_room(), self._jobs_max)
+        self._request = msgspec.structs.replace(self._request, jobs=max(self._capacity, 1))
+        if self._capacity != before:
             no_capacity = "the cluster has no room: the offer is withdrawn until it has"
-            hint(f"tasks at once: {self._room}" if self._room else no_capacity, self._as_json)
-        return self._room > 0
+            hint(
+                f"tasks at once: {self._capacity}" if self._capacity else no_capacity, self._as_json
+            )
+        return self._capacity > 0
 
-    def _lend(self) -> Offer:
-        offer = self._connect().offers.lend(self._wanted)
+    def _send_offer(self) -> Offer:
+        offer = self._connect().offers.lend(self._request)
         self._host.adopt_limits(msgspec.to_builtins(offer.limits))
         return offer
 
@@ -177,31 +179,31 @@ class _Session:
     def run(self, sample: OfferSample | None) -> dict[str, Any]:
         offer = self._lease.begin(sample)
         with stop_on_signal(lambda: self._events.put(None)):
-            if self._wait_ordered(offer):
+            if self._wait_until_recorded(offer):
                 offer = self._lease.offer or offer
                 while self._show_events(RENEW_SECONDS):
                     self._lease.renew()
-            self._end()
+            self._withdraw_and_drain()
         return {"offer": msgspec.to_builtins(offer), "done": self._done, "failed": self._failed}
 
-    def _wait_ordered(self, offer: Offer) -> bool:
+    def _wait_until_recorded(self, offer: Offer) -> bool:
         """Wait until a committee has recorded the offer, and show it. False if the user stops
         first."""
-        warn_at = time.monotonic() + PATIENCE_SECONDS
+        warn_at = time.monotonic() + WARN_AFTER_SECONDS
         while self._lease.offer is None or not self._lease.offer.committees:
             if self._lease.offer and (self._lease.offer.on_trial or self._lease.offer.obstacle):
-                warn_at = max(warn_at, time.monotonic() + PATIENCE_SECONDS)
+                warn_at = max(warn_at, time.monotonic() + WARN_AFTER_SECONDS)
             if time.monotonic() > warn_at:
                 hint("no committee has recorded the offer yet: see `econode status`", self._as_json)
                 warn_at = float("inf")
-            if not self._show_events(ORDERED_SECONDS):
+            if not self._show_events(FAST_RENEW_SECONDS):
                 return False
             self._lease.renew()
         pairs = [
             ("offered", f"{offer.name}, version {offer.version}"),
             ("id", offer.id),
-            ("price", _tell_price(offer, self._lease.takes_files)),
-            ("results", tell_how_checked(offer.verification, offer.tolerance is not None)),
+            ("price", _describe_price(offer, self._lease.takes_files)),
+            ("results", describe_verification(offer.verification, offer.tolerance is not None)),
         ]
         show(None, False, lambda: [] if self._as_json else render_pairs(pairs))
         hint("Ctrl-C withdraws it", self._as_json)
@@ -221,7 +223,9 @@ class _Session:
             self._show(ended)
 
     def _show(self, ended: Ended) -> None:
-        outcome = _describe(ended) + (f" for {ended.items} inputs" if ended.items > 1 else "")
+        outcome = _describe_outcome(ended) + (
+            f" for {ended.items} inputs" if ended.items > 1 else ""
+        )
         offer = self._lease.offer
         if offer is not None and offer.on_trial and not offer.committees:
             outcome += ", repeated to compare"
@@ -236,7 +240,7 @@ class _Session:
         )
         show(None, False, lambda: [] if self._as_json else [" ".join(line.splitlines())])
 
-    def _end(self) -> None:
+    def _withdraw_and_drain(self) -> None:
         """Withdraw the offer, and wait for the tasks under way."""
         under_way = self._lease.withdraw()
         if under_way:
@@ -246,13 +250,13 @@ class _Session:
                 self._as_json,
             )
         while under_way:
-            self._show_events(ORDERED_SECONDS)
+            self._show_events(FAST_RENEW_SECONDS)
             under_way = self._lease.withdraw()
         self._show_events(0.0)
         hint("withdrawn", self._as_json)
 
 
-def _tell_price(offer: Offer, takes_files: bool) -> str:
+def _describe_price(offer: Offer, takes_files: bool) -> str:
     price = f"at least {offer.price} credits a task"
     if offer.per_second:
         price = f"{offer.per_second:g} credits a second of run time"
@@ -266,7 +270,7 @@ def _tell_price(offer: Offer, takes_files: bool) -> str:
     return price
 
 
-def _describe(ended: Ended) -> str:
+def _describe_outcome(ended: Ended) -> str:
     if ended.rejection:
         return f"input rejected: {ended.failure}"
     if ended.limit:

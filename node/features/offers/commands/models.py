@@ -17,7 +17,7 @@ from node.features.models.discovery import (
     KEY_VARIABLE,
     LIST_SECONDS,
     Discovery,
-    Stock,
+    Inventory,
     complete_url,
     make_offer,
 )
@@ -49,7 +49,7 @@ def _read_key() -> str:
     return key
 
 
-def _describe(request: ModelOfferRequest, left_out: tuple[str, ...]) -> list[tuple[str, str]]:
+def _describe_offer(request: ModelOfferRequest, left_out: tuple[str, ...]) -> list[tuple[str, str]]:
     prices = f"{request.price_out} out, {request.get_price_cached()} cached"
     return [
         ("offered", ", ".join(model.name for model in request.models)),
@@ -71,14 +71,14 @@ def sell_permanently(home: Home, table: ModelServer, as_json: bool) -> None:
         raise Problem("too-many-offers", detail, remedy="end an offer with --withdraw")
     key = _read_key() or keys.read_keys(home.path).get(table.url, "")
     with closing(Discovery(table.url, key, table.models, table.name)) as discovery:
-        stock = discovery.take_stock(is_strict=True)
+        stock = discovery.fetch_inventory(is_strict=True)
     keys.set_key(home.path, table.url, key)
     _remove_tables(home, table.url)
     settings = {
         name: value for name, value in msgspec.to_builtins(table).items() if value is not None
     }
     set_model_server(home.config_path, table.url, settings)
-    pairs = _describe(make_offer(table, key, stock), stock.left_out)
+    pairs = _describe_offer(make_offer(table, key, stock), stock.left_out)
     if earlier:
         pairs.append(("replaces", "this server's earlier offer, with its models and prices"))
     summary = {"url": table.url, "models": [model.name for model in stock.models]}
@@ -113,16 +113,16 @@ def _remove_tables(home: Home, url: str) -> bool:
 def sell(home: Home, table: ModelServer, as_json: bool) -> None:
     """Offer the server's models until Ctrl-C or SIGTERM. Raises Problem."""
     with closing(Discovery(table.url, _read_key(), table.models, table.name)) as discovery:
-        stock = discovery.take_stock(is_strict=True)
+        stock = discovery.fetch_inventory(is_strict=True)
         request = make_offer(table, discovery.key, stock)
         stop = threading.Event()
         lease = _Lease(home, as_json)
         lease.renew(request, is_first=True)
         with stop_on_signal(stop.set):
-            pairs = _describe(request, (*stock.left_out, *lease.state.left_out))
+            pairs = _describe_offer(request, (*stock.left_out, *lease.state.left_out))
             show(None, False, lambda: [] if as_json else render_pairs(pairs))
             hint("Ctrl-C withdraws it; with --permanent it lasts without this command", as_json)
-            poller = _Watch(discovery, stock, stop, as_json)
+            poller = _ModelPoller(discovery, stock, stop, as_json)
             threading.Thread(target=poller.run, daemon=True).start()
             try:
                 while not stop.wait(RENEW_SECONDS):
@@ -136,12 +136,12 @@ def sell(home: Home, table: ModelServer, as_json: bool) -> None:
     show(state | {"models": [model.name for model in request.models]}, as_json, list)
 
 
-class _Watch:
+class _ModelPoller:
     """Polls the server's model list in a thread, so that a slow server does not delay the renewal
     of the offer."""
 
     def __init__(
-        self, discovery: Discovery, stock: Stock, stop: threading.Event, as_json: bool
+        self, discovery: Discovery, stock: Inventory, stop: threading.Event, as_json: bool
     ) -> None:
         self._discovery = discovery
         self.stock = stock
@@ -149,20 +149,20 @@ class _Watch:
         self._as_json = as_json
 
     def run(self) -> None:
-        last_status = _tell_stock(self.stock)
+        last_status = _describe_stock(self.stock)
         while not self._stop.wait(LIST_SECONDS if self.stock.models else RENEW_SECONDS):
             try:
-                self.stock = self._discovery.take_stock()
-                status = _tell_stock(self.stock)
+                self.stock = self._discovery.fetch_inventory()
+                status = _describe_stock(self.stock)
             except Problem as problem:
-                self.stock = Stock((), (), self.stock.jobs)
+                self.stock = Inventory((), (), self.stock.jobs)
                 status = f"nothing is offered until the server is back: {problem.detail}"
             if status != last_status:
                 last_status = status
                 hint(status, self._as_json)
 
 
-def _tell_stock(stock: Stock) -> str:
+def _describe_stock(stock: Inventory) -> str:
     return "; ".join(
         [f"offered now: {', '.join(model.name for model in stock.models)}", *stock.left_out]
     )
@@ -176,7 +176,7 @@ class _Lease:
     def __init__(self, home: Home, as_json: bool) -> None:
         self._home = home
         self._as_json = as_json
-        self._is_away = False
+        self._is_unreachable = False
         self.state = ModelOffer(0, 0, 0, 0, 0, "")
 
     def renew(self, request: ModelOfferRequest, *, is_first: bool = False) -> bool:
@@ -188,20 +188,20 @@ class _Lease:
         except Problem as problem:
             if is_first or problem.status not in (503, 504):
                 raise
-            if not self._is_away:
+            if not self._is_unreachable:
                 hint("the node is unreachable; the offer resumes when it is back", self._as_json)
-            self._is_away = True
+            self._is_unreachable = True
             return False
-        if self._is_away:
+        if self._is_unreachable:
             hint("the node is back: offered again", self._as_json)
         elif not is_first and not self._as_json:
-            show(None, False, lambda: _tell(self.state, current))
+            show(None, False, lambda: _describe_changes(self.state, current))
         self.state = current
-        self._is_away = False
+        self._is_unreachable = False
         return True
 
 
-def _tell(before: ModelOffer, current: ModelOffer) -> list[str]:
+def _describe_changes(before: ModelOffer, current: ModelOffer) -> list[str]:
     lines = []
     if current.tokens_in > before.tokens_in or current.done > before.done:
         read = current.tokens_in - before.tokens_in

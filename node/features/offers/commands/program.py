@@ -82,7 +82,7 @@ def open_program(
     holds limits that override those of config.toml. Raises Problem if it cannot run."""
     limits = read_limits(load_config(home.config_path), own)
     targets = [target] if judge is None else [target, judge]
-    with refusing(), ExitStack() as stack:
+    with translate_cannot_serve(), ExitStack() as stack:
         if command is not None:
             yield _open_file_command(stack, target, command, jobs, limits)
         elif kind == "mcp":
@@ -92,7 +92,7 @@ def open_program(
 
 
 @contextmanager
-def refusing() -> Iterator[None]:
+def translate_cannot_serve() -> Iterator[None]:
     """Turn CannotServe into a Problem."""
     try:
         yield
@@ -133,8 +133,8 @@ def try_program(program: Program, sample: bytes, verification: str | None) -> st
     differ and the user chose no method, `accepted` is returned. Raises Problem if the program
     fails, or if the user chose `exact` and the results differ.
     """
-    first = _try(program, sample)
-    if verification not in (None, "exact") or _try(program, sample) == first:
+    first = _run_sample(program, sample)
+    if verification not in (None, "exact") or _run_sample(program, sample) == first:
         return verification
     if verification is None:
         return "accepted"
@@ -146,7 +146,7 @@ def try_program(program: Program, sample: bytes, verification: str | None) -> st
     )
 
 
-def _try(program: Program, sample: bytes) -> bytes:
+def _run_sample(program: Program, sample: bytes) -> bytes:
     outcome = attempt(program.run, sample)
     if isinstance(outcome, RunFailed):
         hint = program.hint if str(outcome).startswith(("TypeError", "AttributeError")) else ""
@@ -220,7 +220,7 @@ def _open_services(
     specs = [_make_spec(kind, target, folder) for target in targets]
     scratch = stack.enter_context(tempfile.TemporaryDirectory(prefix="econode-serve-"))
     executor = Executor(specs, limits, jobs * len(specs), Path(scratch), folder)
-    token = stack.enter_context(_running(executor))
+    token = stack.enter_context(_run_in_thread(executor))
     runs = [partial(_run, executor, token, spec.id) for spec in specs]
     return Program(runs[0], runs[1] if len(runs) > 1 else None, limits.output_bytes_max)
 
@@ -245,13 +245,13 @@ def try_file_command(program: Program, sample: Path | None, verification: str | 
     """
     if sample is None or program.rehearse is None:
         return verification or "accepted"
-    sample_input = encode_with_files([_name_sample(sample)], b"")
+    sample_input = encode_with_files([_describe_file(sample)], b"")
     return try_program(
         replace(program, run=partial(program.rehearse, sample)), sample_input, verification
     )
 
 
-def _name_sample(path: Path) -> NamedFile:
+def _describe_file(path: Path) -> NamedFile:
     with path.open("rb") as file:
         digest = hashlib.file_digest(file, "sha256").digest()
     return NamedFile(digest, path.stat().st_size, "sample" + find_extension(path.name))
@@ -268,14 +268,14 @@ def _open_file_command(
     sample_spec = replace(task_spec, name="tried", stages_files=True)
     scratch = stack.enter_context(tempfile.TemporaryDirectory(prefix="econode-serve-"))
     executor = Executor([task_spec, sample_spec], limits, jobs, Path(scratch))
-    run = partial(_run, executor, stack.enter_context(_running(executor)))
+    run = partial(_run, executor, stack.enter_context(_run_in_thread(executor)))
 
     def rehearse(sample: Path, data: bytes) -> bytes:
         async def fetch(_: NamedFile) -> Path:
             return sample.absolute()
 
         async def keep(path: Path) -> NamedFile:
-            return await trio.to_thread.run_sync(_name_sample, path)
+            return await trio.to_thread.run_sync(_describe_file, path)
 
         return run(sample_spec.id, data, RunContext(fetch=fetch, keep=keep))
 
@@ -307,7 +307,7 @@ def _split_command(command: str, folder: Path) -> list[str]:
 
 
 @contextmanager
-def _running(executor: Executor) -> Iterator[trio.lowlevel.TrioToken]:
+def _run_in_thread(executor: Executor) -> Iterator[trio.lowlevel.TrioToken]:
     """Run the executor in a thread for the duration of the block, and yield its trio token."""
     logging.getLogger("econode.agent").addHandler(logging.NullHandler())  # `serve` reports failures
     started: SimpleQueue[trio.lowlevel.TrioToken | BaseException] = SimpleQueue()
@@ -348,7 +348,7 @@ def _run(
     control = get_control()
     scope = trio.CancelScope()
     if control.task == CALL:
-        context = replace(context, emit=partial(_pass_on, control))
+        context = replace(context, emit=partial(_emit_in_thread, control))
     with control.stopped_by(lambda: token.run_sync_soon(scope.cancel)):
         run = partial(_run_watched, executor, capability, data, control, scope, context)
         outcome = trio.from_thread.run(run, trio_token=token)
@@ -363,7 +363,7 @@ def _run(
     return outcome.output
 
 
-async def _pass_on(control: Control, piece: bytes) -> None:
+async def _emit_in_thread(control: Control, piece: bytes) -> None:
     with trio.CancelScope(shield=True):
         await trio.to_thread.run_sync(control.emit, piece)
 

@@ -79,7 +79,7 @@ PerSecondOption = Annotated[
     float | None,
     typer.Option(min=0, max=1e6, help="Price of a second of run time. [from config.toml]"),
 ]
-CheckedOption = Annotated[
+VerificationOption = Annotated[
     str | None,
     typer.Option(metavar="HOW", help="How results are checked: exact, judged, accepted or votes."),
 ]
@@ -199,7 +199,7 @@ def serve(
     version: VersionOption = "1",
     specification: SpecificationOption = None,
     price: PriceOption = None,
-    verification: CheckedOption = None,
+    verification: VerificationOption = None,
     answers: AnswersOption = "",
     judge: JudgeOption = None,
     sample: SampleOption = None,
@@ -259,29 +259,29 @@ def serve(
         per_second,
         "" if version == "1" else version,
     )
-    _check_models(
+    _check_model_options(
         openai, model or token_price or permanent or withdraw, (*program_options, *run_options)
     )
     if openai is not None:
         model_terms = _read_model_terms(model, name, token_price, jobs, buyers)
         return _sell_models(openai, model_terms, permanent, withdraw, home, json)
     kind, target = _choose(function, command, http, mcp)
-    _check_company(kind, name, tool, judge, verification if tolerance is None else None)
+    _check_option_combinations(kind, name, tool, judge, verification if tolerance is None else None)
     sample_input = SAMPLE if sample is None else read_file(sample)
     _check_dask(kind, dask)
     open_client(home).close()  # fail early if the node is not running
     terms: dict[str, Any] = {"name": name, "version": version, "answers": answers, "price": price}
     terms |= {"specification": specification, "jobs": jobs or (_JOBS_MAX if dask else 1)}
-    terms = _complete(terms | {"per_second": per_second}, verification, tolerance, buyers)
+    terms = _complete_terms(terms | {"per_second": per_second}, verification, tolerance, buyers)
 
     from node.features.offers.commands.program import read_file_command
 
     file_command = read_file_command(command, param or [])
-    source = _Source(kind, target, judge, tool, dask, limit or [], file_command, sample)
+    source = _ProgramOptions(kind, target, judge, tool, dask, limit or [], file_command, sample)
     return show(_offer(open_home(home), source, terms, sample_input, json), json, list)
 
 
-def _complete(
+def _complete_terms(
     terms: dict[str, Any],
     verification: str | None,
     tolerance: float | None,
@@ -297,7 +297,7 @@ def _complete(
     return terms
 
 
-def _check_models(url: str | None, model_option: object, others: tuple[object, ...]) -> None:
+def _check_model_options(url: str | None, model_option: object, others: tuple[object, ...]) -> None:
     if url is None and model_option:
         detail = "--model, --token-price, --permanent and --withdraw need --openai"
         raise typer.BadParameter(detail, param_hint="--openai")
@@ -351,7 +351,7 @@ def _sell_models(
         models.sell(open_home(home), models.read_table(url, terms), as_json)
 
 
-class _Source(NamedTuple):
+class _ProgramOptions(NamedTuple):
     """The options of `econode serve` that say which program runs, where, and with which limits."""
 
     kind: "Kind"
@@ -365,7 +365,7 @@ class _Source(NamedTuple):
 
 
 def _offer(
-    home: "Home", source: _Source, terms: dict[str, Any], sample: bytes, as_json: bool
+    home: "Home", source: _ProgramOptions, terms: dict[str, Any], sample: bytes, as_json: bool
 ) -> dict[str, Any]:
     """Start the program, test it, and offer it until Ctrl-C."""
     from node.features.offers.commands.lease import lend
@@ -461,7 +461,7 @@ def _choose(
     return chosen[0]
 
 
-def _check_company(
+def _check_option_combinations(
     kind: str, name: str | None, tool: str | None, judge: str | None, verification: str | None
 ) -> None:
     """Check the options that need, or exclude, one another."""

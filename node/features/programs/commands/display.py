@@ -10,12 +10,12 @@ from collections.abc import Collection, Mapping
 from node.commands.common import hint, make_printable
 from node.folders.delivery import CHANGED_HERE, CODE, UNKNOWN, YOURS, Report
 from node.folders.scanning import RESULTS
-from node.schemas.needs import tell_count
+from node.schemas.needs import format_count
 from node.text.terminal import TerminalFilter
 from protocols.programs.manifest import Kind
 from protocols.programs.messages import STDERR, STDOUT
 
-_NAMED_MAX = 5
+_PATHS_SHOWN_MAX = 5
 _TERMINAL_SECONDS = 0.25
 _LOG_SECONDS = 15.0
 _PROGRESS_STEP_BYTES = 256 << 10
@@ -28,9 +28,9 @@ class Display:
         self.lock = threading.RLock()
         self.terminals = [stream for stream in (STDOUT, STDERR) if os.isatty(stream)]
         self._filters = {stream: TerminalFilter() for stream in self.terminals}
-        self._has_bar = self._is_in_line = self._is_styled = False
+        self._has_bar = self._is_mid_line = self._is_styled = False
         self._shown_s = time.monotonic()
-        self._said: set[str] = set()
+        self._printed: set[str] = set()
 
     def write(self, stream: int, data: bytes) -> None:
         with self.lock:
@@ -39,19 +39,19 @@ class Display:
                 data = self._filters[stream].feed(data).encode()
                 self._is_styled |= b"\x1b" in data
             if data and (stream in self._filters or stream == STDERR):
-                self._is_in_line = not data.endswith(b"\n")
+                self._is_mid_line = not data.endswith(b"\n")
             _write_all(stream, data)
 
-    def say(self, text: str) -> None:
+    def print_status(self, text: str) -> None:
         with self.lock:
-            self.tidy()
+            self.reset_terminal()
             hint(f"econode: {text}", False)
 
-    def say_once(self, text: str) -> None:
+    def print_status_once(self, text: str) -> None:
         with self.lock:
-            if text not in self._said:
-                self._said.add(text)
-                self.say(text)
+            if text not in self._printed:
+                self._printed.add(text)
+                self.print_status(text)
 
     def show_progress(self, text: str) -> None:
         is_terminal = STDERR in self.terminals
@@ -60,9 +60,9 @@ class Display:
         with self.lock:
             self._shown_s = time.monotonic()
             if not is_terminal:
-                self.say(text)
+                self.print_status(text)
                 return
-            self.tidy()
+            self.reset_terminal()
             width = (os.get_terminal_size(STDERR).columns or 80) - 1
             _write_all(STDERR, make_printable(f"econode: {text}")[:width].encode())
             self._has_bar = True
@@ -71,24 +71,24 @@ class Display:
         """Show no progress of a step that ends quickly."""
         self._shown_s = time.monotonic()
 
-    def tidy(self) -> None:
+    def reset_terminal(self) -> None:
         """Leave the terminal at the start of a line, in its own colours."""
         with self.lock:
             self._erase_bar()
             if self._is_styled:
                 _write_all(self.terminals[-1], b"\x1b[0m")
-            if self._is_in_line:
+            if self._is_mid_line:
                 _write_all(STDERR, b"\n")
-            self._is_in_line = self._is_styled = False
+            self._is_mid_line = self._is_styled = False
 
     def _erase_bar(self) -> None:
         if self._has_bar:
             self._has_bar = False
             _write_all(STDERR, b"\r\x1b[K")
 
-    def tell_leftovers(self, report: Report, job: str) -> None:
+    def report_unapplied(self, report: Report, job: str) -> None:
         if report.refused:
-            self.say(f"not delivered: {describe_reasons(report.refused)}")
+            self.print_status(f"not delivered: {describe_reasons(report.refused)}")
         if report.set_aside:
             reasons = set(report.set_aside.values())
             text = f"set aside in {RESULTS}/{job}: {describe_reasons(report.set_aside)}."
@@ -97,7 +97,9 @@ class Display:
             if CODE in reasons:
                 text += " Code and pickles arrive after `econode peers --trust`."
             overwrite_note = ", over your own versions" if CHANGED_HERE in reasons else ""
-            self.say(f"{text} To apply them{overwrite_note}: econode job fetch {job} --accept")
+            self.print_status(
+                f"{text} To apply them{overwrite_note}: econode job fetch {job} --accept"
+            )
 
 
 class Meter:
@@ -106,7 +108,7 @@ class Meter:
     def __init__(self, display: Display | None, verb: str, total: int = 0) -> None:
         self._display = display
         self._verb = verb
-        self._of_total = f" of {tell_bytes(total)}" if total else ""
+        self._of_total = f" of {format_bytes(total)}" if total else ""
         self._done = self._shown = 0
         if display is not None:
             display.restart_progress()
@@ -115,14 +117,14 @@ class Meter:
         self._done += size
         if self._display is not None and self._done > self._shown + _PROGRESS_STEP_BYTES:
             self._shown = self._done
-            self._display.show_progress(f"{self._verb} {tell_bytes(self._done)}{self._of_total}")
+            self._display.show_progress(f"{self._verb} {format_bytes(self._done)}{self._of_total}")
 
 
-def tell_bytes(size: int) -> str:
+def format_bytes(size: int) -> str:
     for unit, factor in (("GB", 10**9), ("MB", 10**6), ("kB", 10**3)):
         if size >= factor:
             return f"{size / factor:.1f} {unit}"
-    return tell_count(size, "byte")
+    return format_count(size, "byte")
 
 
 def _write_all(stream: int, data: bytes) -> None:
@@ -134,9 +136,9 @@ def _write_all(stream: int, data: bytes) -> None:
             select.select([], [stream], [])
 
 
-def name_some(paths: Collection[bytes]) -> str:
-    listed = ", ".join(map(os.fsdecode, sorted(paths)[:_NAMED_MAX]))
-    more = len(paths) - _NAMED_MAX
+def summarize_paths(paths: Collection[bytes]) -> str:
+    listed = ", ".join(map(os.fsdecode, sorted(paths)[:_PATHS_SHOWN_MAX]))
+    more = len(paths) - _PATHS_SHOWN_MAX
     return f"{listed} and {more:,} more" if more > 0 else listed
 
 
@@ -144,15 +146,15 @@ def describe_reasons(reasons: Mapping[bytes, str]) -> str:
     paths = defaultdict(list)
     for path, reason in reasons.items():
         paths[reason].append(path)
-    return "; ".join(f"{name_some(paths[reason])} ({reason})" for reason in sorted(paths))
+    return "; ".join(f"{summarize_paths(paths[reason])} ({reason})" for reason in sorted(paths))
 
 
 def describe_changes(report: Report) -> str:
     written = [entry.path for entry in report.applied if entry.kind is not Kind.DELETED]
     deleted = [entry.path for entry in report.applied if entry.kind is Kind.DELETED]
-    parts = [f"wrote {name_some(written)}"] if written else []
+    parts = [f"wrote {summarize_paths(written)}"] if written else []
     if deleted:
-        parts.append(f"deleted {name_some(deleted)}")
+        parts.append(f"deleted {summarize_paths(deleted)}")
     if report.set_aside:
-        parts.append(f"{tell_count(len(report.set_aside), 'change')} set aside")
+        parts.append(f"{format_count(len(report.set_aside), 'change')} set aside")
     return "; ".join(parts) or "no file changed"

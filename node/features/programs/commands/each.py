@@ -31,18 +31,18 @@ from node.features.programs.schemas import CommandBid
 from node.folders.delivery import CHANGED_HERE, Report
 from node.folders.scanning import FileChanged
 from node.problem import Problem
-from node.schemas.needs import tell_count
+from node.schemas.needs import format_count
 from protocols.programs.manifest import Entry, Kind, list_parents
 from protocols.programs.messages import BATCH_BYTES, STDERR, STDOUT
 
 _REPORT_SECONDS = 1.0
-_AWAY_SECONDS_MIN = 20.0
+_UNREACHABLE_SECONDS_MIN = 20.0
 """An input leaves an unreachable seller for an idle machine after as long as it had run, and at
 least this long."""
 _TRANSFERS_AT_ONCE = 4
 _STOP_SECONDS = 5.0
 _SINGLE_RUN_PROBLEMS = ("run-failed", "file-changed")
-_NEEDED = (
+_INHERITED_VARIABLES = (
     "PATH",
     "HOME",
     "USER",
@@ -73,33 +73,35 @@ def _list_own_variables() -> dict[str, str]:
     """The variables that a run here needs. Others would make it differ from a partner's."""
     prefix = os.environ.get("CONDA_PREFIX") or "\0"
     needed = {
-        name: value for name, value in os.environ.items() if name in _NEEDED or prefix in value
+        name: value
+        for name, value in os.environ.items()
+        if name in _INHERITED_VARIABLES or prefix in value
     }
     return needed | {"LANG": "C.UTF-8"}
 
 
-class Each:
+class EachRunner:
     def __init__(self, launch: Launch, texts: Sequence[str]) -> None:
         self._launch = launch
         self._options = launch.options
         self._display = launch.display
         self._cores = launch.options.cores or 1
         self._items = [self._make_item(*pair) for pair in enumerate(texts, 1)]
-        self._paths = {item.path for item in self._items}
-        self._own_entries = defaultdict[bytes, dict[bytes, Entry]](dict)
+        self._input_paths = {item.path for item in self._items}
+        self._entries_by_input = defaultdict[bytes, dict[bytes, Entry]](dict)
         self._common: dict[bytes, Entry] = {}
         self._divide_folder()
         command = repr((list(self._options.argv), sorted(self._options.variables.items())))
-        self._topic = f"job each {hashlib.sha256(command.encode()).hexdigest()}"
+        self._history_topic = f"job each {hashlib.sha256(command.encode()).hexdigest()}"
         self._skip_finished()
-        self._list = WorkList(item for item in self._items if item.failure)
+        self._work_list = WorkList(item for item in self._items if item.failure)
         self._done = sum(not item.failure for item in self._items)
         self._failed = 0
-        self._places = Counter[str]()
+        self._runs_by_location = Counter[str]()
         self._report = Report()
         self._processes: set[subprocess.Popen[bytes]] = set()
         self._own_variables = _list_own_variables()
-        self._fault: BaseException | None = None
+        self._fatal_error: BaseException | None = None
 
     def _make_item(self, number: int, text: str) -> Item:
         if not os.path.lexists(text):
@@ -119,28 +121,28 @@ class Each:
         referenced = {os.fsencode(os.path.normpath(word)) for word in words}
         referenced.update(os.path.relpath(os.path.realpath(path)) for path in links)
         folders = {path for path, entry in entries.items() if entry.kind is Kind.FOLDER}
-        referenced -= folders - self._paths
+        referenced -= folders - self._input_paths
         for path in entries:
             lineage = [path, *list_parents(path)]
-            owners = self._paths.intersection(lineage)
+            owners = self._input_paths.intersection(lineage)
             for owner in owners:
-                self._own_entries[owner].update((part, entries[part]) for part in lineage)
+                self._entries_by_input[owner].update((part, entries[part]) for part in lineage)
             if not owners or not referenced.isdisjoint(lineage):
                 self._common.update((part, entries[part]) for part in lineage)
 
     def _skip_finished(self) -> None:
         history = self._launch.project.history
         if not self._options.resumes:
-            history.forget(self._topic)
-        finished = history.read(self._topic)
+            history.forget(self._history_topic)
+        finished = history.read(self._history_topic)
         repeats = Counter[str]()
         for item in self._items:
             repeats[item.text] += 1
             item.key = b"%d %b" % (repeats[item.text], os.fsencode(item.text))
-            if finished.get(item.key) == self._identify(item):
+            if finished.get(item.key) == self._fingerprint(item):
                 item.failure = ""
 
-    def _identify(self, item: Item) -> bytes:
+    def _fingerprint(self, item: Item) -> bytes:
         """A digest that changes with the input's file, or with any file in its folder."""
         digest = hashlib.sha256()
         paths = [os.fsencode(item.text)] if item.path or item.stays_home else []
@@ -164,20 +166,22 @@ class Each:
         try:
             if self._done < len(self._items):
                 self._start_machines()
-            while not self._list.wait(_REPORT_SECONDS):
+            while not self._work_list.wait(_REPORT_SECONDS):
                 self._show_progress()
         except BaseException:  # whatever ends the job, its processes must end too
             self._stop()
             with suppress(Problem):
                 self._launch.report(done=self._done, failed=self._failed, closed=True)
-            if self._places:
-                self._display.say(f"stopped after {self._done} inputs; --resume does the rest")
-                self._display.tell_leftovers(self._report, self._launch.job)
+            if self._runs_by_location:
+                self._display.print_status(
+                    f"stopped after {self._done} inputs; --resume does the rest"
+                )
+                self._display.report_unapplied(self._report, self._launch.job)
             raise
-        if self._fault is not None:
+        if self._fatal_error is not None:
             self._stop()
-            raise self._fault
-        return self._sum_up()
+            raise self._fatal_error
+        return self._print_summary()
 
     def _start_machines(self) -> None:
         launch = self._launch
@@ -197,18 +201,18 @@ class Each:
         if not (usable_bids or local_slots):
             raise explain_no_seller(problems)
         for obstacle in problems if usable_bids else [explain_no_seller(problems)]:
-            self._display.say(obstacle.detail)
+            self._display.print_status(obstacle.detail)
         launch.confirm(usable_bids)
         locations = [f"{local_slots} here"] if local_slots else []
         locations += [
-            f"{self._count_slots(bid)} at {launch.reach(bid).name}" for bid in usable_bids
+            f"{self._count_slots(bid)} at {launch.make_seller(bid).name}" for bid in usable_bids
         ]
-        left = tell_count(len(self._items) - self._done, "input")
-        self._display.say(f"job {launch.job} runs {left}; at once {', '.join(locations)}")
+        left = format_count(len(self._items) - self._done, "input")
+        self._display.print_status(f"job {launch.job} runs {left}; at once {', '.join(locations)}")
         for bid in usable_bids:
-            self._start(bid.peer, partial(self._open_partner, bid))
+            self._start_thread(bid.peer, partial(self._open_partner, bid))
         for _ in range(local_slots):
-            self._start(HOME, partial(self._work, HOME, "here", self._run_here))
+            self._start_thread(HOME, partial(self._process_items, HOME, "here", self._run_locally))
 
     def _count_own_slots(self) -> int:
         slots = max(1, count_cores() // self._cores)
@@ -219,17 +223,17 @@ class Each:
         slots_by_memory = bid.memory_bytes // (self._options.memory_bytes or 1)
         return min(slots, slots_by_memory or 1, len(self._items))
 
-    def _start(self, machine: str, work: Callable[[], None]) -> None:
+    def _start_thread(self, machine: str, work: Callable[[], None]) -> None:
         def guard() -> None:
             try:
                 work()
             except BaseException as error:  # the main thread raises it
-                self._fault = error
-                self._list.stop()
+                self._fatal_error = error
+                self._work_list.stop()
             finally:
-                self._list.leave(machine)
+                self._work_list.leave(machine)
 
-        self._list.join(machine)
+        self._work_list.join(machine)
         threading.Thread(target=guard, daemon=True).start()
 
     def _show_progress(self) -> None:
@@ -244,7 +248,7 @@ class Each:
 
     def _stop(self) -> None:
         with self._display.lock:
-            self._list.stop()
+            self._work_list.stop()
             processes = list(self._processes)
         self._launch.link.runs.close()
         deadline_s = time.monotonic() + _STOP_SECONDS
@@ -256,13 +260,15 @@ class Each:
                 with suppress(subprocess.TimeoutExpired, KeyboardInterrupt):
                     process.wait(max(0.0, deadline_s - time.monotonic()))
 
-    def _sum_up(self) -> int:
+    def _print_summary(self) -> int:
         failed = [item for item in self._items if item.failure]
         for item in failed:
-            self._display.say(f"failed: {item.text}: {item.failure}")
+            self._display.print_status(f"failed: {item.text}: {item.failure}")
         line = f"{self._done} of {len(self._items)} done"
-        if self._places:
-            counts = ", ".join(f"{count} {location}" for location, count in self._places.items())
+        if self._runs_by_location:
+            counts = ", ".join(
+                f"{count} {location}" for location, count in self._runs_by_location.items()
+            )
             line += f" (ran {counts})"
         with suppress(Problem):  # the node has just stopped
             reason = f"{failed[0].text}: {failed[0].failure}" if failed else ""
@@ -272,23 +278,25 @@ class Each:
             line += f"; partners: {describe_changes(self._report)}"
         if failed:
             line += "; --resume runs only the failed inputs"
-        self._display.say(line)
-        self._display.tell_leftovers(self._report, self._launch.job)
+        self._display.print_status(line)
+        self._display.report_unapplied(self._report, self._launch.job)
         return 1 if failed or self._report.set_aside else 0
 
     # --- workers ----------------------------------------------------------------------------------
 
-    def _work(self, machine: str, location: str, run: _Run) -> None:
-        while (item := self._list.take(machine)) is not None:
+    def _process_items(self, machine: str, location: str, run: _Run) -> None:
+        while (item := self._work_list.take(machine)) is not None:
             with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as errors:
                 output = {STDOUT: out, STDERR: errors}
                 try:
                     failure = run(item, output)
                 except (Problem, OSError) as error:
                     item.failure = str(error)
-                    if not self._list.is_stopped:
-                        self._display.say_once(f"{error}; other machines take over if they can")
-                    self._list.finish(item, machine)
+                    if not self._work_list.is_stopped:
+                        self._display.print_status_once(
+                            f"{error}; other machines take over if they can"
+                        )
+                    self._work_list.finish(item, machine)
                     if isinstance(error, Problem) and error.type not in _SINGLE_RUN_PROBLEMS:
                         return
                 else:
@@ -296,25 +304,27 @@ class Each:
 
     def _finish(self, item: Item, failure: str, location: str, output: _Output) -> None:
         with self._display.lock:
-            if self._list.is_stopped:
+            if self._work_list.is_stopped:
                 return
             for stream, file in output.items():
                 file.seek(0)
                 while data := file.read(BATCH_BYTES):
                     self._display.write(stream, data)
             item.failure = f"{failure}, {location}" if failure else ""
-            self._places[location] += 1
+            self._runs_by_location[location] += 1
             if failure:
                 self._failed += 1
             else:
                 self._done += 1
-                self._launch.project.history.put(self._topic, {item.key: self._identify(item)})
-        self._list.finish(item)
+                self._launch.project.history.put(
+                    self._history_topic, {item.key: self._fingerprint(item)}
+                )
+        self._work_list.finish(item)
 
-    def _run_here(self, item: Item, output: _Output) -> str:
+    def _run_locally(self, item: Item, output: _Output) -> str:
         argv, variables = inputs.fill(self._options.argv, item.text, item.number)
         with self._display.lock:
-            if self._list.is_stopped:
+            if self._work_list.is_stopped:
                 return "it was interrupted"
             process = subprocess.Popen(
                 argv,
@@ -332,7 +342,7 @@ class Each:
         return f"exit code {code}" if code else ""
 
     def _open_partner(self, bid: CommandBid) -> None:
-        seller = self._launch.reach(bid)
+        seller = self._launch.make_seller(bid)
         common = dict(self._common)
         manifest = None
         while manifest is None:
@@ -343,19 +353,21 @@ class Each:
             except FileChanged as changed:
                 del common[changed.path]  # a run on this machine writes it, so it is an output
                 message = f"{os.fsdecode(changed.path)} is being written here, so partners lack it"
-                self._display.say_once(message)
+                self._display.print_status_once(message)
             except Problem as problem:
-                self._display.say(problem.detail)
+                self._display.print_status(problem.detail)
                 return
-        run = partial(self._run_there, _Partner(seller, common, manifest))
+        run = partial(self._run_remotely, _Partner(seller, common, manifest))
         for _ in range(self._count_slots(bid)):
-            self._start(bid.peer, partial(self._work, bid.peer, f"at {seller.name}", run))
+            self._start_thread(
+                bid.peer, partial(self._process_items, bid.peer, f"at {seller.name}", run)
+            )
 
-    def _run_there(self, partner: _Partner, item: Item, output: _Output) -> str:
+    def _run_remotely(self, partner: _Partner, item: Item, output: _Output) -> str:
         launch = self._launch
         give_up = partial(self._give_up_if_idle, partner.seller, time.monotonic())
         seller = replace(partner.seller, on_unreachable=give_up)
-        input_entries = self._own_entries.get(item.path, {})
+        input_entries = self._entries_by_input.get(item.path, {})
         with partner.transfers:
             manifests = (
                 partner.manifest,
@@ -368,7 +380,7 @@ class Each:
         try:
             outcome = command.follow(
                 lambda stream, data: output[stream].write(data),
-                lambda phase: self._display.say_once(f"{seller.name}: {phase}"),
+                lambda phase: self._display.print_status_once(f"{seller.name}: {phase}"),
             )
         finally:
             command.cancel()
@@ -386,8 +398,10 @@ class Each:
                 )
         except OSError as error:  # further results would be paid for, and lost as well
             detail = f"the files of {item.text} cannot be written: {error}"
-            self._fault = Problem("undelivered", detail, remedy="correct that, and add --resume")
-            self._list.stop()
+            self._fatal_error = Problem(
+                "undelivered", detail, remedy="correct that, and add --resume"
+            )
+            self._work_list.stop()
             raise
         with self._display.lock:
             self._report.add(report)
@@ -400,6 +414,8 @@ class Each:
 
     def _give_up_if_idle(self, seller: Seller, began_s: float, unreachable_s: float) -> None:
         ran_s = time.monotonic() - began_s - unreachable_s
-        is_overdue = unreachable_s >= max(_AWAY_SECONDS_MIN, ran_s)
-        if self._list.is_stopped or (is_overdue and self._list.has_idle_beside(seller.peer)):
-            raise seller.blame("it cannot be reached")
+        is_overdue = unreachable_s >= max(_UNREACHABLE_SECONDS_MIN, ran_s)
+        if self._work_list.is_stopped or (
+            is_overdue and self._work_list.has_idle_elsewhere(seller.peer)
+        ):
+            raise seller.make_problem("it cannot be reached")

@@ -12,7 +12,7 @@ from node.folders.scanning import RESULTS
 from node.problem import Problem
 
 _PLACEHOLDER = re.compile(r"(?<!\$)\{(|\.|/|//|/\.|#)\}")
-_IN_SCRIPT = re.compile(rf"""{_PLACEHOLDER.pattern}|\\.|\$\(|['"`()]""", re.DOTALL)
+_SCRIPT_TOKEN = re.compile(rf"""{_PLACEHOLDER.pattern}|\\.|\$\(|['"`()]""", re.DOTALL)
 _VARIABLES = {
     "": "ECONODE_INPUT",
     ".": "ECONODE_INPUT_ROOT",
@@ -23,18 +23,18 @@ _VARIABLES = {
 }
 _SHELLS = ("sh", "bash", "dash", "zsh", "ksh")
 _SHELL_OPTIONS = re.compile(r"(-[a-z]*[oO] \w+ |--?[a-z]+ )*-[a-z]*c[a-z]*")
-_QUOTE_IT = "put a pattern in quotes, as in --each '*.csv'"
+_QUOTING_HINT = "put a pattern in quotes, as in --each '*.csv'"
 
 
 def read_inputs(source: str, argv: Sequence[str]) -> list[str]:
     """The lines of a file or of standard input (-), or the matches of a pattern. Raises Problem."""
     if "--" in argv and os.path.isfile(argv[0]) and not os.access(argv[0], os.X_OK):
-        raise Problem("invalid-request", "the shell has expanded the pattern", remedy=_QUOTE_IT)
+        raise Problem("invalid-request", "the shell has expanded the pattern", remedy=_QUOTING_HINT)
     if source == "-" or (os.path.exists(source) and not os.path.isdir(source)):
         data = recode(sys.stdin.buffer.read() if source == "-" else Path(source).read_bytes())
         if b"\0" in data:
             detail = f"expected lines of text in {source}, got binary data"
-            raise Problem("invalid-request", detail, remedy=_QUOTE_IT)
+            raise Problem("invalid-request", detail, remedy=_QUOTING_HINT)
         inputs = [os.fsdecode(line) for line in data.splitlines() if line.strip()]
     else:
         matches = sorted(glob.glob(os.path.expanduser(source), recursive=True))
@@ -99,4 +99,4 @@ def _refer_to_variables(script: str) -> str:
             closers.append(")" if token == "(" else token)
         return match[0]
 
-    return _IN_SCRIPT.sub(rewrite, script)
+    return _SCRIPT_TOKEN.sub(rewrite, script)

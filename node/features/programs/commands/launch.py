@@ -12,7 +12,7 @@ from typing import Any
 from econode.pool.termination import start_thread
 from node.commands.common import make_printable, shorten
 from node.commands.naming import find_peer
-from node.commands.sharing_words import tell_name
+from node.commands.sharing_words import format_peer_name
 from node.environments.capturing import capture
 from node.features.jobs import routes as job_routes
 from node.features.jobs.schemas import (
@@ -23,7 +23,7 @@ from node.features.jobs.schemas import (
     JobShown,
 )
 from node.features.programs import routes
-from node.features.programs.commands.display import Meter, describe_reasons, tell_bytes
+from node.features.programs.commands.display import Meter, describe_reasons, format_bytes
 from node.features.programs.commands.link import Link, Seller
 from node.features.programs.commands.options import Options
 from node.features.programs.schemas import CommandBid
@@ -31,7 +31,7 @@ from node.features.sharing.routes import TRUSTED
 from node.folders.delivery import Delivery
 from node.folders.scanning import IGNORE_FILE, SECRET, Project, Scan
 from node.problem import Problem
-from node.schemas.needs import tell_count, tell_size
+from node.schemas.needs import format_count, format_memory_size
 from node.text.quantities import Unclear
 from protocols.programs.manifest import Kind, count_bytes, list_parents
 from protocols.programs.messages import Done, Order, Probe
@@ -39,13 +39,13 @@ from protocols.programs.messages import Done, Order, Probe
 _PROBE_SECONDS = 15.0
 _NOTICE_SECONDS = 2.0
 _ELF_MACHINES = {b">\0": "x86_64", b"\xb7\0": "aarch64", b"(\0": "arm", b"\x03\0": "i386"}
-_MACH_O = (b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe")
+_MACH_O_MAGIC = (b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe")
 
 
 def describe_size(scan: Scan) -> str:
     files = [entry for entry in scan.entries.values() if entry.kind is Kind.FILE]
     size = count_bytes(b"".join(entry.content for entry in files))
-    return f"{tell_count(len(files), 'file')}, {tell_bytes(size)}"
+    return f"{format_count(len(files), 'file')}, {format_bytes(size)}"
 
 
 def describe_cost(job: JobShown) -> str:
@@ -60,8 +60,8 @@ class Launch:
         self.link = link
         self.display = link.display
         self.project = project
-        self._first_bids: Future[list[CommandBid]] | None = Future()
-        start_thread(self._ask_early, self._first_bids)
+        self._prefetched_bids: Future[list[CommandBid]] | None = Future()
+        start_thread(self._prefetch_bids, self._prefetched_bids)
         self.scan = self.rescan()
         self._environment = self._capture_environment()
         self._trusted = link.call(TRUSTED).peers
@@ -72,11 +72,15 @@ class Launch:
         self.job = shorten(link.job)
 
     def _capture_environment(self) -> bytes:
-        notice = threading.Timer(_NOTICE_SECONDS, self.display.say, ["listing your packages, once"])
+        notice = threading.Timer(
+            _NOTICE_SECONDS, self.display.print_status, ["listing your packages, once"]
+        )
         notice.start()
         try:
             variables = os.environ | self.options.variables
-            return capture(self.project.folder, variables, self.options.argv[0], self.display.say)
+            return capture(
+                self.project.folder, variables, self.options.argv[0], self.display.print_status
+            )
         finally:
             notice.cancel()
 
@@ -91,7 +95,7 @@ class Launch:
 
     # --- sellers ----------------------------------------------------------------------------------
 
-    def _ask_early(self, bids: "Future[list[CommandBid]]") -> None:
+    def _prefetch_bids(self, bids: "Future[list[CommandBid]]") -> None:
         try:
             bids.set_result(self._ask_bids())
         except Exception as error:  # the main thread raises it
@@ -99,8 +103,8 @@ class Launch:
 
     def list_bids(self) -> list[CommandBid]:
         """The bids of the sellers that `--on` allows, the best first."""
-        prefetched = self._first_bids
-        self._first_bids = None
+        prefetched = self._prefetched_bids
+        self._prefetched_bids = None
         known_sellers = self.project.history.read("sellers")
 
         def rank(bid: CommandBid) -> tuple[bool, bool, bool, float]:
@@ -117,33 +121,35 @@ class Launch:
             partner = find_peer(partner)
         is_peer_id = partner.startswith("12D3KooW") and len(partner) == 52
         bids = self.link.call(routes.BIDS, seller=partner if is_peer_id else None).bids
-        matches = [bid for bid in bids if _is_named(bid, partner)]
+        matches = [bid for bid in bids if _matches_name(bid, partner)]
         if len(matches) != 1:
-            sellers = ", ".join(tell_name(bid.peer, bid.name) for bid in bids) or "none"
+            sellers = ", ".join(format_peer_name(bid.peer, bid.name) for bid in bids) or "none"
             detail = f"expected one sharing partner named {self.options.on!r}, found {len(matches)}"
             remedy = "see `econode status`" if is_peer_id else f"name one of these: {sellers}"
             raise Problem("no-seller", detail, remedy=remedy)
         return matches
 
-    def reach(self, bid: CommandBid) -> Seller:
-        return Seller(self.link, bid.peer, tell_name(bid.peer, bid.name))
+    def make_seller(self, bid: CommandBid) -> Seller:
+        return Seller(self.link, bid.peer, format_peer_name(bid.peer, bid.name))
 
     def check(self, bid: CommandBid, program: str) -> None:
         """Raise Problem if it can be known that the command would not run there."""
-        seller = self.reach(bid)
+        seller = self.make_seller(bid)
         if bid.obstacle:
-            raise seller.blame(bid.obstacle)
+            raise seller.make_problem(bid.obstacle)
         if (self.options.cores or 1) > bid.cores:
-            raise seller.blame(f"it shares only {tell_count(bid.cores, 'core')}")
+            raise seller.make_problem(f"it shares only {format_count(bid.cores, 'core')}")
         if self.options.memory_bytes > bid.memory_bytes:
-            raise seller.blame(f"it gives a command at most {tell_size(bid.memory_bytes)}")
-        needed, machine = self._inspect(program)
+            raise seller.make_problem(
+                f"it gives a command at most {format_memory_size(bid.memory_bytes)}"
+            )
+        needed, machine = self._find_requirements(program)
         probe = Probe(
             os.fsencode(needed), os.fsencode(self.project.folder), machine, self._environment
         )
-        seller.wait_at_most(_PROBE_SECONDS).ask(probe, Done)
+        seller.with_timeout(_PROBE_SECONDS).ask(probe, Done)
 
-    def _inspect(self, program: str) -> tuple[str, str]:
+    def _find_requirements(self, program: str) -> tuple[str, str]:
         """The program that the seller must have, and the architecture; each may be empty."""
         if "/" not in program or os.fsencode(os.path.relpath(program)) not in self.scan.entries:
             return program, ""
@@ -154,7 +160,7 @@ class Launch:
             return words[1] if uses_env else words[0], ""
         if head.startswith(b"\x7fELF"):
             return "", _ELF_MACHINES.get(head[18:20], "another processor")
-        return "", "macOS" if head.startswith(_MACH_O) else ""
+        return "", "macOS" if head.startswith(_MACH_O_MAGIC) else ""
 
     def confirm(self, bids: Sequence[CommandBid]) -> None:
         """Ask before the folder first goes to a seller."""
@@ -170,15 +176,15 @@ class Launch:
         }
         for bid in new_bids:
             recipient = f"{bid.name} ({bid.peer})" if bid.name else bid.peer
-            self.display.say(
+            self.display.print_status(
                 f"{self.project.folder} ({describe_size(self.scan)}) goes to {recipient},"
                 " who can read it"
             )
         if excluded:
             remedy = f"a line !NAME in {IGNORE_FILE} sends a file"
-            self.display.say(f"staying here: {describe_reasons(excluded)}; {remedy}")
+            self.display.print_status(f"staying here: {describe_reasons(excluded)}; {remedy}")
             history.put("left", dict.fromkeys(excluded, b""))
-        if new_bids and not self.options.is_confirmed and not _ask("Send it?"):
+        if new_bids and not self.options.is_confirmed and not _ask_yes_no("Send it?"):
             remedy = "--yes agrees, and --dry-run lists the files"
             raise Problem("not-confirmed", "the folder was not sent", remedy=remedy)
         history.put("sellers", {bid.peer.encode(): b"" for bid in new_bids})
@@ -227,14 +233,14 @@ def _guess_mistake(program: str) -> str:
     return ""
 
 
-def _is_named(bid: CommandBid, text: str) -> bool:
+def _matches_name(bid: CommandBid, text: str) -> bool:
     part = text.strip("…. ")
     matches_peer_id = len(part) >= 6 and (bid.peer.startswith(part) or bid.peer.endswith(part))
     name = (bid.name or "").lstrip("~").casefold()
     return matches_peer_id or (name != "" and name == text.lstrip("~").casefold())
 
 
-def _ask(question: str) -> bool:
+def _ask_yes_no(question: str) -> bool:
     """Ask at the terminal, since standard input belongs to the command."""
     with suppress(OSError), open("/dev/tty", "r+b", 0) as terminal:
         if os.isatty(2) and os.tcgetpgrp(terminal.fileno()) == os.getpgrp():

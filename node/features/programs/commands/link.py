@@ -27,10 +27,10 @@ from node.routes.route import Route
 from protocols.programs import messages
 
 _T = TypeVar("_T")
-_WINDOW = 6
+_IN_FLIGHT_MAX = 6
 _RETRY_SECONDS = 0.25
 _NOTICE_SECONDS = 3.0
-_PASSING = ("seller-away", "not-running", "not-ready", "cancelled")
+_TRANSIENT_ERRORS = ("seller-away", "not-running", "not-ready", "cancelled")
 
 
 class Link:
@@ -63,7 +63,9 @@ class Link:
                     opening = self._client.caller.open_socket(
                         routes.BIDS.path, {"job": self.job}, SUBPROTOCOL
                     )
-                    self.runs.connect(Line(finish(opening), self._report_fault, self._pass_notice))
+                    self.runs.connect(
+                        Line(finish(opening), self._report_fault, self._ignore_notice)
+                    )
             except Problem as problem:
                 if problem.status not in (429, 503, 504):
                     raise
@@ -71,9 +73,9 @@ class Link:
                     self._client = open_client(self._home)
 
     def _report_fault(self, error: Exception) -> None:
-        self.display.say_once(f"the connection to the node has failed: {error}")
+        self.display.print_status_once(f"the connection to the node has failed: {error}")
 
-    def _pass_notice(self, _: str) -> None:
+    def _ignore_notice(self, _: str) -> None:
         """The seller's own responses say the same, and `Seller` reports their absence."""
 
     def send(
@@ -108,7 +110,7 @@ class Seller:
         sent = deque[tuple[Request, "Future[Ending]"]]()
         for request in requests:
             sent.append(self.link.send(self.peer, request))
-            if len(sent) >= _WINDOW:
+            if len(sent) >= _IN_FLIGHT_MAX:
                 yield self._decode(self._receive(*sent.popleft()), kind)
         while sent:
             yield self._decode(self._receive(*sent.popleft()), kind)
@@ -116,12 +118,14 @@ class Seller:
     def _receive(self, request: Request, ending: "Future[Ending]") -> bytes:
         unreachable_s = 0.0
         while isinstance(output := ending.result().output, Error):
-            if output.type not in _PASSING:
+            if output.type not in _TRANSIENT_ERRORS:
                 raise Problem(output.type, output.detail, remedy=output.remedy)
             self.on_unreachable(unreachable_s)
             if unreachable_s == _NOTICE_SECONDS:
                 who = self.name if self.link.runs.is_connected else "your own node"
-                self.link.display.say_once(f"waiting for {who}; a command that has begun goes on")
+                self.link.display.print_status_once(
+                    f"waiting for {who}; a command that has begun goes on"
+                )
             time.sleep(_RETRY_SECONDS)
             unreachable_s += _RETRY_SECONDS
             request, ending = self.link.send(self.peer, request.data)
@@ -131,17 +135,19 @@ class Seller:
         try:
             response: _T | messages.Refusal = messages.decode(data, kind | messages.Refusal)
         except InvalidBytes as error:
-            raise self.blame(str(error)) from None
+            raise self.make_problem(str(error)) from None
         if isinstance(response, messages.Refusal):
-            raise self.blame(response.detail)
+            raise self.make_problem(response.detail)
         return response
 
-    def blame(self, detail: str, remedy: str = "") -> Problem:
+    def make_problem(self, detail: str, remedy: str = "") -> Problem:
         return Problem("seller-failed", f"{self.name}: {detail}", remedy=remedy)
 
-    def wait_at_most(self, seconds: float) -> "Seller":
+    def with_timeout(self, seconds: float) -> "Seller":
         def give_up(unreachable_s: float) -> None:
             if unreachable_s >= seconds:
-                raise self.blame("it cannot be reached", "try again later; see `econode status`")
+                raise self.make_problem(
+                    "it cannot be reached", "try again later; see `econode status`"
+                )
 
         return Seller(self.link, self.peer, self.name, give_up)

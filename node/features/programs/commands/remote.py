@@ -30,7 +30,7 @@ class RemoteCommand:
     def __init__(self, seller: Seller, run: bytes | None = None) -> None:
         self.run = run or secrets.token_bytes(16)
         self.seller = seller
-        self._polled = replace(seller, on_unreachable=self._on_away)
+        self._polled_seller = replace(seller, on_unreachable=self._on_unreachable)
         self._purchase: Future[Ending] | None = None
         self.cancel: Callable[[], None] = lambda: None
 
@@ -55,7 +55,7 @@ class RemoteCommand:
             error.type, detail.replace(self.seller.peer, self.seller.name), remedy=error.remedy
         )
 
-    def _on_away(self, unreachable_s: float) -> None:
+    def _on_unreachable(self, unreachable_s: float) -> None:
         if problem := self.find_problem():
             raise problem
         self.seller.on_unreachable(unreachable_s)
@@ -65,7 +65,7 @@ class RemoteCommand:
         empty_polls = 0
         while True:
             is_purchase_pending = self._purchase is not None and not self._purchase.done()
-            progress = self._polled.ask(Poll(self.run, offset, phase), Progress)
+            progress = self._polled_seller.ask(Poll(self.run, offset, phase), Progress)
             if progress.is_known and not progress.is_withheld:
                 return progress
             if not is_purchase_pending:
@@ -73,7 +73,7 @@ class RemoteCommand:
             if problem := self.find_problem():
                 raise problem
             if empty_polls > (_WITHHELD_POLLS_MAX if progress.is_known else 0):
-                raise self.seller.blame(progress.phase or "it no longer has this command")
+                raise self.seller.make_problem(progress.phase or "it no longer has this command")
 
     def follow(
         self,

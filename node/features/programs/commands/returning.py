@@ -24,7 +24,7 @@ _REACH_SECONDS = 30.0
 _PAST_THE_LOG = 1 << 62
 
 
-def remember(launch: Launch) -> None:
+def save_base(launch: Launch) -> None:
     """Keep what a later delivery needs, which must not come from the seller."""
     history = launch.project.history
     history.put(f"job {launch.job}", {b"base": encode_manifest(launch.scan.entries.values())})
@@ -58,7 +58,7 @@ def _find_command(link: Link, job: JobShown) -> RemoteCommand:
     link.job = job.id
     seller = Seller(link, job.command.seller, name_end(job.command.seller))
     run = bytes.fromhex(job.command.run)
-    RemoteCommand(seller.wait_at_most(_REACH_SECONDS), run).poll(_PAST_THE_LOG)
+    RemoteCommand(seller.with_timeout(_REACH_SECONDS), run).poll(_PAST_THE_LOG)
     return RemoteCommand(seller, run)
 
 
@@ -67,13 +67,13 @@ def show_log(prefix: str, waits: bool, home: Path | None) -> int:
     with closing(Link(home, display)) as link:
         command = _find_command(link, link.call(SHOW, prefix=prefix))
         try:
-            outcome = command.follow(display.write, display.say, waits=waits)
+            outcome = command.follow(display.write, display.print_status, waits=waits)
         finally:
-            display.tidy()
+            display.reset_terminal()
     if outcome is None:
         return 0
     if outcome.exit_code is None:
-        display.say(f"the command did not finish: {outcome.failure}")
+        display.print_status(f"the command did not finish: {outcome.failure}")
         return 1 if waits else 0
     return outcome.exit_code if waits else 0
 
@@ -96,10 +96,10 @@ def fetch(prefix: str, accepts: bool, home: Path | None) -> int:
                 report.set_aside.clear()
                 report.add(Delivery(project, name).accept())
     where = "" if project.folder == os.getcwd() else f" in {project.folder}"
-    display.say(f"{state}; {describe_changes(report)}{where}")
+    display.print_status(f"{state}; {describe_changes(report)}{where}")
     if accepts and report.applied:
-        display.say(f"any earlier versions stay in {find_cache() / 'replaced'} for a week")
-    display.tell_leftovers(report, name)
+        display.print_status(f"any earlier versions stay in {find_cache() / 'replaced'} for a week")
+    display.report_unapplied(report, name)
     return 0
 
 

@@ -18,7 +18,7 @@ from node.features.programs.commands.remote import RemoteCommand
 from node.features.programs.schemas import CommandBid
 from node.folders.scanning import FileChanged
 from node.problem import Problem
-from node.schemas.needs import tell_count
+from node.schemas.needs import format_count
 from protocols.programs.messages import BATCH_BYTES, STDOUT, Done, Input, Interrupt, Order
 
 _BID_SECONDS = 2.0
@@ -34,24 +34,25 @@ def run_single(launch: Launch) -> int:
     try:
         bid = _choose(launch)
         launch.confirm([bid])
-        seller = launch.reach(bid)
+        seller = launch.make_seller(bid)
         cores = launch.options.cores or bid.free_cores or bid.cores
         verb = "runs" if bid.free_cores >= cores else "will run"
         price = f"{3_600 * bid.rate * cores:,.0f} credits an hour" if bid.rate else "free"
-        launch.display.say(
-            f"job {launch.job} {verb} at {seller.name} on {tell_count(cores, 'core')}, for {price}"
+        launch.display.print_status(
+            f"job {launch.job} {verb} at {seller.name} on {format_count(cores, 'core')},"
+            f" for {price}"
         )
         order = _make_order(launch, _upload(launch, seller))
     except (Problem, OSError, KeyboardInterrupt) as error:
         with suppress(Problem):  # the first error is the one to report
             launch.report(str(error) or "it was interrupted", failed=1, closed=True)
         raise
-    returning.remember(launch)
+    returning.save_base(launch)
     command = RemoteCommand(seller)
     command.buy(order, cores, launch.options)
     if launch.options.is_detached:
         return _detach(launch, command, order)
-    return _attend(launch, command, order)
+    return _run_in_foreground(launch, command, order)
 
 
 def _choose(launch: Launch) -> CommandBid:
@@ -70,8 +71,8 @@ def _choose(launch: Launch) -> CommandBid:
             busy.append(bid)
         if not busy:
             break
-        who = f"{launch.reach(busy[0]).name} is" if len(busy) == 1 else "all partners are"
-        launch.display.say_once(f"{who} busy; the command waits for free cores")
+        who = f"{launch.make_seller(busy[0]).name} is" if len(busy) == 1 else "all partners are"
+        launch.display.print_status_once(f"{who} busy; the command waits for free cores")
         if len(busy) == 1 or round_number >= _BIDS_BEFORE_QUEUEING:
             return busy[0]
         time.sleep(_BID_SECONDS)
@@ -118,7 +119,7 @@ def _has_input(launch: Launch) -> bool:
     # A script's own input is often a pipe that stays open and silent.
     is_ready = _wait_for_input(_PIPE_SECONDS)
     if not is_ready:
-        launch.display.say("standard input is silent, so the detached command gets none")
+        launch.display.print_status("standard input is silent, so the detached command gets none")
     return is_ready
 
 
@@ -170,16 +171,16 @@ def _detach(launch: Launch, command: RemoteCommand, order: Order) -> int:
         command.cancel()
         raise
     if outcome is not None and outcome.failure:
-        raise command.seller.blame(outcome.failure)
+        raise command.seller.make_problem(outcome.failure)
     job = launch.job
-    launch.display.say(
+    launch.display.print_status(
         f"this machine may be off now. Later: `econode job logs {job}`, `econode job fetch {job}`"
     )
     launch.display.write(STDOUT, f"{job}\n".encode())
     return 0
 
 
-class _Attendant:
+class _InputForwarder:
     """Passes input and Ctrl-C on. A second Ctrl-C kills the command, and a third this process."""
 
     def __init__(self, command: RemoteCommand) -> None:
@@ -203,21 +204,21 @@ class _Attendant:
     def _interrupt(self) -> None:
         command = self._command
         with suppress(Problem):
-            if command.seller.wait_at_most(0).ask(Interrupt(command.run), Done).is_taken:
+            if command.seller.with_timeout(0).ask(Interrupt(command.run), Done).is_taken:
                 return
         command.cancel()
 
 
-def _attend(launch: Launch, command: RemoteCommand, order: Order) -> int:
+def _run_in_foreground(launch: Launch, command: RemoteCommand, order: Order) -> int:
     display = launch.display
     seller = command.seller
-    forwarder = _Attendant(command)
+    forwarder = _InputForwarder(command)
     if order.has_input:
         start_thread(forwarder.forward_input)
     previous_handler = signal.signal(signal.SIGINT, forwarder.on_interrupt)
     try:
         outcome = command.follow(
-            display.write, lambda phase: display.say(f"{seller.name}: {phase}")
+            display.write, lambda phase: display.print_status(f"{seller.name}: {phase}")
         )
     except Problem as problem:
         if forwarder.interrupts:
@@ -236,10 +237,10 @@ def _attend(launch: Launch, command: RemoteCommand, order: Order) -> int:
     ending = "stopped" if outcome.exit_code is None else f"exit code {outcome.exit_code}"
     with suppress(Problem):  # the node has just stopped
         ending += f", {describe_cost(launch.link.call(SHOW, prefix=launch.link.job))}"
-    display.say(f"{ending}; {describe_changes(report)}")
-    display.tell_leftovers(report, launch.job)
+    display.print_status(f"{ending}; {describe_changes(report)}")
+    display.report_unapplied(report, launch.job)
     if outcome.exit_code is not None:
         return outcome.exit_code
     if forwarder.interrupts:
         return _INTERRUPTED
-    raise forwarder.problem or command.find_problem() or seller.blame(outcome.failure)
+    raise forwarder.problem or command.find_problem() or seller.make_problem(outcome.failure)

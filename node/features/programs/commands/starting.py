@@ -40,14 +40,14 @@ def execute(options: Options) -> int:
     except BrokenPipeError:
         return 128 + signal.SIGPIPE
     except (Problem, OSError) as error:
-        display.tidy()
+        display.reset_terminal()
         problem = error if isinstance(error, Problem) else Problem("system", str(error))
         for line in problem.render().splitlines():
             hint(line, False)
         return OWN_FAILURE
     finally:
         with suppress(OSError):  # the terminal may be gone
-            display.tidy()
+            display.reset_terminal()
 
 
 def _run(options: Options, link: Link, project: Project) -> int:
@@ -56,4 +56,4 @@ def _run(options: Options, link: Link, project: Project) -> int:
     from node.features.programs.commands import each, inputs
 
     texts = inputs.read_inputs(options.each, options.argv)
-    return each.Each(Launch(options, link, project, len(texts)), texts).run()
+    return each.EachRunner(Launch(options, link, project, len(texts)), texts).run()

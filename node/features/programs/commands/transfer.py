@@ -13,7 +13,7 @@ from protocols.programs import manifest, messages
 from protocols.programs.manifest import Entry, count_bytes, make_key
 from protocols.programs.messages import Chunks, Done, Get, Lacking, Offer
 
-_LEVELS = (1, 3, 6, 9)
+_COMPRESSION_LEVELS = (1, 3, 6, 9)
 _BATCHES_PER_ADJUSTMENT = 12
 
 
@@ -34,7 +34,7 @@ def upload(
         )
         lacking = seller.ask(Offer(recipe), Lacking)
     if not lacking.of_files:
-        raise seller.blame("it has not kept the list of files")
+        raise seller.make_problem("it has not kept the list of files")
     if any(lacking.flags):
         keys = manifest.list_keys(sorted(entries, key=lambda entry: entry.path))
         read = LocalChunks(project, entries).read
@@ -61,14 +61,14 @@ def _compress(batches: Iterator[list[bytes]]) -> Iterator[bytes]:
     working_s = waiting_s = 0.0
     for number, chunks in enumerate(batches, 1):
         began_s = time.monotonic()
-        request = messages.encode(Chunks(chunks), _LEVELS[level_index])
+        request = messages.encode(Chunks(chunks), _COMPRESSION_LEVELS[level_index])
         ready_s = time.monotonic()
         yield request
         working_s += ready_s - began_s
         waiting_s += time.monotonic() - ready_s
         if number % _BATCHES_PER_ADJUSTMENT == 0:
             if waiting_s > 2 * working_s:
-                level_index = min(level_index + 1, len(_LEVELS) - 1)
+                level_index = min(level_index + 1, len(_COMPRESSION_LEVELS) - 1)
             elif waiting_s < working_s / 2:
                 level_index = max(level_index - 1, 0)
             working_s = waiting_s = 0.0
@@ -81,7 +81,7 @@ def download(seller: Seller, display: Display | None, keys: list[bytes]) -> Iter
     requests = (messages.encode(Get(b"".join(batch))) for batch in batches)
     for batch, response in zip(batches, seller.ask_all(requests, Chunks), strict=True):
         if list(map(make_key, response.chunks)) != batch:
-            raise seller.blame("it has sent other content than it had named")
+            raise seller.make_problem("it has sent other content than it had named")
         meter.add(sum(map(len, response.chunks)))
         yield from response.chunks
 
@@ -94,4 +94,4 @@ def download_manifest(seller: Seller, recipe: bytes) -> list[Entry]:
             b"".join(download(seller, None, manifest.split_keys(recipe)))
         )
     except InvalidBytes as error:
-        raise seller.blame(f"its list of changes is invalid: {error}") from None
+        raise seller.make_problem(f"its list of changes is invalid: {error}") from None

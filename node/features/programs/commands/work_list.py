@@ -23,7 +23,7 @@ class Item:
     key: bytes = b""
     """Identifies the input, for `--resume`."""
     stays_home: bool = False
-    tried: set[str] = field(default_factory=set)
+    failed_machines: set[str] = field(default_factory=set)
     failure: str = "no machine could run it"
 
 
@@ -32,10 +32,10 @@ class WorkList:
 
     def __init__(self, items: Iterable[Item]) -> None:
         self._changed = threading.Condition()
-        self._fresh = deque[Item]()
+        self._unrestricted = deque[Item]()
         self._restricted = deque[Item]()
         for item in items:
-            queue = self._restricted if item.stays_home else self._fresh
+            queue = self._restricted if item.stays_home else self._unrestricted
             queue.append(item)
         self._running = 0
         self._workers = Counter[str]()
@@ -55,10 +55,14 @@ class WorkList:
         """Wait for an item that this machine may run; None once there can be no more."""
         with self._changed:
             self._idle[machine] += 1
-            self._changed.wait_for(lambda: self._find(machine) or self._is_over())
+            self._changed.wait_for(lambda: self._find_runnable(machine) or self._is_over())
             self._idle[machine] -= 1
-            if item := self._find(machine):
-                queue = self._restricted if item.stays_home or item.tried else self._fresh
+            if item := self._find_runnable(machine):
+                queue = (
+                    self._restricted
+                    if item.stays_home or item.failed_machines
+                    else self._unrestricted
+                )
                 queue.remove(item)
                 self._running += 1
             return item
@@ -68,12 +72,12 @@ class WorkList:
         with self._changed:
             self._running -= 1
             if failed_machine is not None:
-                item.tried.add(failed_machine)
+                item.failed_machines.add(failed_machine)
                 self._restricted.appendleft(item)
             if failed_machine is not None or not self._running:
                 self._changed.notify_all()
 
-    def has_idle_beside(self, machine: str) -> bool:
+    def has_idle_elsewhere(self, machine: str) -> bool:
         with self._changed:
             return self._idle.total() > self._idle[machine]
 
@@ -87,15 +91,17 @@ class WorkList:
             self.is_stopped = True
             self._changed.notify_all()
 
-    def _find(self, machine: str) -> Item | None:
+    def _find_runnable(self, machine: str) -> Item | None:
         if self.is_stopped:
             return None
         for item in self._restricted:
-            if machine not in item.tried and (machine == HOME or not item.stays_home):
+            if machine not in item.failed_machines and (machine == HOME or not item.stays_home):
                 return item
-            if not item.tried:  # all further ones stay at home, too
+            if not item.failed_machines:  # all further ones stay at home, too
                 break
-        return self._fresh[0] if self._fresh else None
+        return self._unrestricted[0] if self._unrestricted else None
 
     def _is_over(self) -> bool:
-        return self.is_stopped or not (self._running or any(map(self._find, self._workers)))
+        return self.is_stopped or not (
+            self._running or any(map(self._find_runnable, self._workers))
+        )

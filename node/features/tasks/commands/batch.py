@@ -17,17 +17,19 @@ from typing import TYPE_CHECKING
 
 from node.commands.common import hint
 from node.commands.progress import show_transfer
-from node.features.tasks.commands.files import measure
+from node.features.tasks.commands.files import read_file_size
 
 if TYPE_CHECKING:
-    from econode.jobs.record import Placed
+    from econode.jobs.record import InputLocation
     from node.client.client import NodeClient
     from node.client.unanswered import Note
 
 FOLDER = "batches"
 KEPT_S_MAX = 30 * 24 * 3_600
 """After this time, repeating a command starts a new job."""
-_LINE = re.compile(r"^([0-9a-f]{32})[0-9a-f]{32} (?:(\d{1,5})@)?([0-9a-f]{64})$", re.MULTILINE)
+_LEGACY_LINE = re.compile(
+    r"^([0-9a-f]{32})[0-9a-f]{32} (?:(\d{1,5})@)?([0-9a-f]{64})$", re.MULTILINE
+)
 """Matches a line of a note that an earlier release wrote: a file's mark, its number within a task
 of many inputs, and that task's id.
 """
@@ -35,18 +37,18 @@ of many inputs, and that task's id.
 
 class Batch:
     """The input files of one submission. `is_begun` says that tasks may have been opened for them,
-    and `is_well` that no task has failed.
+    and `has_succeeded` that no task has failed.
     """
 
     def __init__(self, files: Sequence[Path], note: "Note") -> None:
         self.files = files
         self.note = note
         self.is_begun = note.asked_at is not None
-        self.is_well = True
-        self._places = list(_place(files))
+        self.has_succeeded = True
+        self._path_tags = list(_tag_paths(files))
         self._marks: dict[int, bytes] = {}
 
-    def mark(self, number: int) -> bytes:
+    def compute_mark(self, number: int) -> bytes:
         """The mark of the input file with this number: a digest of its content and path.
 
         The first call reads the file, and later ones return the cached mark. Make the first call
@@ -62,33 +64,33 @@ class Batch:
             except OSError as error:
                 detail = f"cannot read the input file: {error.strerror}"
                 raise Problem("no-file", detail, where=str(self.files[number])) from None
-            digest.update(self._places[number])
+            digest.update(self._path_tags[number])
             self._marks[number] = digest.digest()[:MARK_BYTES]
         return self._marks[number]
 
-    def recall(self, client: "NodeClient", earlier: "dict[bytes, Placed]") -> set[int]:
+    def recall(self, client: "NodeClient", earlier: "dict[bytes, InputLocation]") -> set[int]:
         """Return the numbers of the input files that already have a task.
 
         `earlier` maps marks to the tasks that the node has recorded for the job. Earlier releases
         listed the tasks in the note instead; any found there are first added to `earlier`.
         """
-        from econode.jobs.record import Placed
+        from econode.jobs.record import InputLocation
 
-        lines = _LINE.findall(
+        lines = _LEGACY_LINE.findall(
             self.note.path.read_text("ascii", "replace") if self.note.path else ""
         )
         counts = {task: _count_items(client, task) for task in {task for _, _, task in lines}}
         for mark, digits, task in reversed(lines):
             index = int(digits or 0)
             if index < counts[task]:
-                earlier.setdefault(bytes.fromhex(mark), Placed(task, index, counts[task]))
+                earlier.setdefault(bytes.fromhex(mark), InputLocation(task, index, counts[task]))
         if not earlier:
             return set()
-        offsets = [0, *accumulate(map(measure, self.files))]
+        offsets = [0, *accumulate(map(read_file_size, self.files))]
         with show_transfer() as show_progress:
             for number in range(len(self.files)):
                 show_progress("comparing", offsets[number], offsets[-1])
-                self.mark(number)
+                self.compute_mark(number)
         return {number for number, mark in self._marks.items() if mark in earlier}
 
 
@@ -120,12 +122,12 @@ def open_batch(home: Path, command: object, files: Sequence[Path]) -> Iterator[B
         batch = Batch(files, note)
         try:
             yield batch
-            note.is_answered = batch.is_well
+            note.is_answered = batch.has_succeeded
         finally:
             note.is_answered |= not batch.is_begun
 
 
-def _place(files: Sequence[Path]) -> Iterator[bytes]:
+def _tag_paths(files: Sequence[Path]) -> Iterator[bytes]:
     """Yield each file's path with the count of its earlier occurrences, to tell repeats apart."""
     seen = Counter[Path]()
     for path in map(Path.resolve, files):

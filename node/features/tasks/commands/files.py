@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from econode.formats.file_list import NamedFile
     from node.client.client import NodeClient
 
-_LOOK_S = 1.0
+_POLL_S = 1.0
 
 ParamOption = Annotated[
     list[str] | None,
@@ -31,7 +31,7 @@ ParamOption = Annotated[
 ]
 
 
-def plan_call(
+def encode_params(
     home: Path | None, committee: str, capability: str, params: Sequence[str]
 ) -> bytes | None:
     """Encode the `--param` values that go with each input file. None unless the capability is a
@@ -55,7 +55,7 @@ def plan_call(
     return body if takes_files else None
 
 
-def measure(file: Path) -> int:
+def read_file_size(file: Path) -> int:
     """The file's size; 0 if it is missing, which is reported later when it is read."""
     try:
         return file.stat().st_size
@@ -74,18 +74,20 @@ class Uploads:
         self._client = client
         self._sealed = sealed
         self._meter = Meter(show)
-        self._left = {file: measure(file) for file in files}
-        self.done, self._total = 0, sum(self._left.values())
+        self._pending_sizes = {file: read_file_size(file) for file in files}
+        self.done, self._total = 0, sum(self._pending_sizes.values())
 
     def put(self, path: Path, call: bytes) -> bytes:
         """Upload a file, and return the task input that refers to it. Raises Problem."""
         from econode.formats.file_list import encode_with_files
 
         def on_progress(verb: str, done: int, _: int) -> None:
-            self._meter.tell(verb, self.done + min(done, self._left.get(path, 0)), self._total)
+            self._meter.tell(
+                verb, self.done + min(done, self._pending_sizes.get(path, 0)), self._total
+            )
 
         file = self._client.put_file(path, self._sealed, on_progress)
-        self.done += self._left.pop(path, 0)
+        self.done += self._pending_sizes.pop(path, 0)
         return encode_with_files([file], call)
 
 
@@ -103,7 +105,7 @@ def show_sending(client: "NodeClient", show: Callable[[str], None]) -> Iterator[
 
     def watch() -> None:
         baseline = last = None
-        while not has_ended.wait(_LOOK_S):
+        while not has_ended.wait(_POLL_S):
             with suppress(Problem):  # the main thread reports an unreachable node
                 sent = client.call(LIST, limit=1).sent_bytes
                 baseline = sent if baseline is None else min(baseline, sent)
@@ -119,7 +121,7 @@ def show_sending(client: "NodeClient", show: Callable[[str], None]) -> Iterator[
         yield
     finally:
         has_ended.set()
-        thread.join(_LOOK_S)
+        thread.join(_POLL_S)
 
 
 def find_returned(result: bytes) -> "NamedFile | None":

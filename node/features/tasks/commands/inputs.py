@@ -17,8 +17,8 @@ if TYPE_CHECKING:
     from node.problem import Problem
 
 FILES_MAX = 10_000
-AGAIN = "run the same command again: it collects the results, and pays for no task twice"
-_NAMED_MAX = 3
+RERUN_HINT = "run the same command again: it collects the results, and pays for no task twice"
+_PATHS_SHOWN_MAX = 3
 
 
 def find_files(
@@ -31,7 +31,7 @@ def find_files(
     if folder is not None:
         entries = list(_walk(folder))
         files += [path for path, is_file in entries if is_file]
-        _tell_left_out([path for path, is_file in entries if not is_file], json)
+        _report_skipped([path for path, is_file in entries if not is_file], json)
     if not files:
         if folder is None:
             raise typer.BadParameter("give --input FILE or --dir DIR as the input of the tasks")
@@ -39,7 +39,7 @@ def find_files(
     if skip >= len(files):
         raise typer.BadParameter(f"--skip {skip} skips all {len(files)} files")
     for file in files[skip:]:
-        _check(file, any_size)
+        _check_input_file(file, any_size)
     return files[skip:]
 
 
@@ -90,19 +90,19 @@ def _walk(folder: Path) -> Iterator[tuple[Path, bool]]:
             )
 
 
-def _tell_left_out(skipped: list[Path], json: bool) -> None:
+def _report_skipped(skipped: list[Path], json: bool) -> None:
     """Report the skipped entries: links to folders, broken links, pipes and the like."""
     if skipped:
-        hint(f"note: skipped, because they are not regular files: {name_first(skipped)}", json)
+        hint(f"note: skipped, because they are not regular files: {summarize_paths(skipped)}", json)
 
 
-def name_first(paths: Sequence[Path]) -> str:
+def summarize_paths(paths: Sequence[Path]) -> str:
     """The first few paths, and how many more there are."""
-    more = f" and {len(paths) - _NAMED_MAX} more" if len(paths) > _NAMED_MAX else ""
-    return ", ".join(map(str, paths[:_NAMED_MAX])) + more
+    more = f" and {len(paths) - _PATHS_SHOWN_MAX} more" if len(paths) > _PATHS_SHOWN_MAX else ""
+    return ", ".join(map(str, paths[:_PATHS_SHOWN_MAX])) + more
 
 
-def _check(file: Path, any_size: bool) -> None:
+def _check_input_file(file: Path, any_size: bool) -> None:
     from node.problem import Problem
     from protocols.economy.operations.operation import BLOB_BYTES_MAX
 
@@ -149,7 +149,7 @@ def tell_part(
     Shows the submitted tasks, the error, and the command that submits the other files. `is_noted`:
     the submission was recorded, so repeating the unchanged command resumes it.
     """
-    how_to_resume = AGAIN if is_noted else repeat_command("--skip", skipped + sent.count)
+    how_to_resume = RERUN_HINT if is_noted else repeat_command("--skip", skipped + sent.count)
     summary = f"{sent.count} of {len(files)} tasks were submitted"
     pairs = list(zip(sent.ids, map(str, files), strict=False))
     rows = [(shorten(task), file) for task, file in pairs]

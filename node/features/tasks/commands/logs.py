@@ -29,7 +29,7 @@ half as many, so this stops one that sends without end.
 """
 JSON_CHARS_MAX = 1 << 20
 """With --json, only this many characters from the end of the log are kept."""
-_OVER = ("delivered", "settled", "failed", "cancelled")
+_ENDED_STATES = ("delivered", "settled", "failed", "cancelled")
 
 
 def logs(
@@ -103,11 +103,11 @@ def _read(client: "NodeClient", task: str, follow: bool, as_json: bool) -> "Iter
                 yield piece
                 if not piece.more:
                     break
-            if not follow or piece.state in _OVER:
+            if not follow or piece.state in _ENDED_STATES:
                 return
         except Problem as problem:
             is_unreachable = problem.type == "logs-unavailable"
-            if not (follow and is_unreachable) or client.task(task).state in _OVER:
+            if not (follow and is_unreachable) or client.task(task).state in _ENDED_STATES:
                 raise
             if problem.detail != last_warning:
                 last_warning = problem.detail

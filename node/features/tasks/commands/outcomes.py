@@ -15,7 +15,7 @@ import typer
 from node.commands.common import hint, make_printable, render_table, shorten, show
 from node.commands.progress import show_transfer
 from node.features.tasks.commands.files import find_returned
-from node.features.tasks.commands.inputs import name_first
+from node.features.tasks.commands.inputs import summarize_paths
 from node.features.tasks.commands.reading import Results
 
 if TYPE_CHECKING:
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 SHOWN_BYTES_MAX = 8 << 10
 DONE = ("settled", "delivered")
 """States of tasks that have a result."""
-_NAMED_MAX = 10
+_PATHS_SHOWN_MAX = 10
 _AGENT = re.compile(r" \(agent 12D3\w+(\)|; )")
 """Matches the seller's name in a failure reason, as `node.features.tasks.failures` writes it."""
 
@@ -97,7 +97,7 @@ class Saved:
                     return {}
                 if (file := find_returned(data)) is not None:
                     name = self._save_file(client, number, task, file)
-                elif not (number in self._paid and _holds(self._path / name, data)):
+                elif not (number in self._paid and _has_content(self._path / name, data)):
                     self._folder.write(name, data)
             except Problem as problem:
                 return {"not_saved": f"{problem.where or name}: {problem.detail}"}
@@ -118,7 +118,7 @@ class Saved:
         return name
 
 
-def _holds(file: Path, data: bytes) -> bool:
+def _has_content(file: Path, data: bytes) -> bool:
     try:
         return file.stat().st_size == len(data) and file.read_bytes() == data
     except OSError:
@@ -172,7 +172,7 @@ def show_ended(
             hint(line, False)
         done = [task for task in tasks if task.state in DONE]
         if saved is not None:
-            _tell_places(outcomes)
+            _report_saving(outcomes)
         elif len(tasks) == 1 and done:
             show_result(client, done[0])
         elif done:
@@ -193,14 +193,14 @@ def list_reasons(tasks: "Sequence[Task]", files: Sequence[Path]) -> list[str]:
             cause = _AGENT.sub(lambda match: " (" if match[1] == "; " else "", task.reason)
             failed.setdefault(cause, []).append(file)
     return [
-        f"{len(inputs)} of {len(tasks)} failed ({name_first(inputs)}): {cause}"
+        f"{len(inputs)} of {len(tasks)} failed ({summarize_paths(inputs)}): {cause}"
         for cause, inputs in failed.items()
     ]
 
 
-def _tell_places(outcomes: Sequence[dict[str, str]]) -> None:
+def _report_saving(outcomes: Sequence[dict[str, str]]) -> None:
     saved = [outcome["saved"] for outcome in outcomes if "saved" in outcome]
-    if len(saved) > _NAMED_MAX:
+    if len(saved) > _PATHS_SHOWN_MAX:
         hint(f"saved: {len(saved)} results, each under its input's name", False)
     else:
         for file in saved:

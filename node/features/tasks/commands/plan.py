@@ -14,7 +14,7 @@ from node.commands.common import (
     render_pairs,
     show,
 )
-from node.features.tasks.commands.files import plan_call
+from node.features.tasks.commands.files import encode_params
 from node.features.tasks.commands.inputs import find_files
 from node.features.tasks.commands.verdicts import (
     HOW_CHECKED,
@@ -27,12 +27,12 @@ from node.features.tasks.commands.verdicts import (
     ToleranceOption,
     VotersOption,
     VotesOption,
+    describe_verification,
     make_options,
     read_deadline,
-    read_fit,
-    tell_how_checked,
+    read_placement,
 )
-from node.text.amounts import tell_range
+from node.text.amounts import format_range
 
 if TYPE_CHECKING:
     from node.features.forecasts.schemas import JobForecast
@@ -73,11 +73,11 @@ def plan(
     """
     duration_ms = read_deadline(deadline)
     size = 0  # the size adds nothing to the price of a command with files
-    if file is not None and plan_call(home, committee, capability, []) is None:
+    if file is not None and encode_params(home, committee, capability, []) is None:
         size = find_files([file], None, 0, json)[0].stat().st_size
     parties = {"votes": votes, "voters": voters or (), "questions": questions}
     options = make_options(
-        {}, **parties, checks=checks, tolerance=tolerance, **read_fit(needs, avoid)
+        {}, **parties, checks=checks, tolerance=tolerance, **read_placement(needs, avoid)
     )
     with open_client(home, committee) as client:
         task_plan = client.auctions.plan_tasks(
@@ -102,19 +102,19 @@ def _render(plan: "TaskPlan") -> list[str]:
         operations = str(plan.operations_min)
     pairs: list[tuple[str, Any]] = [
         ("tasks", f"{plan.count} of {plan.capability}"),
-        ("results", tell_how_checked(plan.verification, plan.checks.endswith("tolerance"))),
+        ("results", describe_verification(plan.verification, plan.checks.endswith("tolerance"))),
         ("auction", f"{plan.direction} {plan.kind}, one for each task and round"),
         *(("why" if number == 0 else "", line) for number, line in enumerate(plan.why)),
         ("bidders", len(plan.bidders)),
-        ("verifiers", _tell_verifiers(plan)),
-        *(_tell_choice(plan, choice) for choice in plan.choices),
-        ("asks", tell_range(plan.asks) or "unknown"),
-        ("recent awards", tell_range(plan.recent) or "none"),
+        ("verifiers", _describe_verifiers(plan)),
+        *(_describe_choice(plan, choice) for choice in plan.choices),
+        ("asks", format_range(plan.asks) or "unknown"),
+        ("recent awards", format_range(plan.recent) or "none"),
         ("budget", f"{plan.budget} each"),
         ("expected price", expected),
         ("check fee", "none" if plan.check_fee is None else f"{plan.check_fee} for each check"),
-        ("expected total", _tell_total(plan)),
-        *_tell_forecast(plan.forecast, plan.count),
+        ("expected total", _describe_total(plan)),
+        *_describe_forecast(plan.forecast, plan.count),
         ("escrow", f"{plan.escrow} credits, {plan.fees} more as fees; the rest comes back"),
         ("bids lock", f"{plan.deposit} credits each"),
         ("operations", f"{operations}, by all together"),
@@ -129,7 +129,7 @@ def _render(plan: "TaskPlan") -> list[str]:
     return render_pairs([*pairs, *_list_obstacles(plan)])
 
 
-def _tell_forecast(forecast: "JobForecast", count: int) -> list[tuple[str, str]]:
+def _describe_forecast(forecast: "JobForecast", count: int) -> list[tuple[str, str]]:
     lines = ["no times yet: they need 20 ended tasks"]
     if forecast.half_ms and forecast.most_ms:
         half, most, job = (
@@ -148,7 +148,7 @@ def _tell_forecast(forecast: "JobForecast", count: int) -> list[tuple[str, str]]
     return [("" if number else "forecast", line) for number, line in enumerate(lines)]
 
 
-def _tell_choice(plan: "TaskPlan", choice: "ChecksChoice") -> tuple[str, str]:
+def _describe_choice(plan: "TaskPlan", choice: "ChecksChoice") -> tuple[str, str]:
     name = f"--checks {choice.checks.partition('_')[0]}"
     if choice.obstacle:
         return name, f"refused now: {choice.obstacle.replace('_', ' ')}"
@@ -158,20 +158,20 @@ def _tell_choice(plan: "TaskPlan", choice: "ChecksChoice") -> tuple[str, str]:
     return name, f"{marker}{choice.promise}; {costs}"
 
 
-def _count_paid(plan: "TaskPlan") -> tuple[int, int]:
+def _count_paid_checkers(plan: "TaskPlan") -> tuple[int, int]:
     """The minimum and maximum number of checkers or judges that are paid for a result."""
     if plan.verifiers_min is None or plan.verifiers_max is None:
         return plan.verifiers, plan.verifiers
     return plan.verifiers_min, plan.verifiers_max
 
 
-def _tell_verifiers(plan: "TaskPlan") -> str:
-    least, most = _count_paid(plan)
+def _describe_verifiers(plan: "TaskPlan") -> str:
+    least, most = _count_paid_checkers(plan)
     other = f"; {most} if the executor is not a member" if most != least else ""
     return f"{least} paid for each result, of {plan.verifiers_eligible} eligible{other}"
 
 
-def _tell_total(plan: "TaskPlan") -> str:
+def _describe_total(plan: "TaskPlan") -> str:
     from protocols.economy.sampling import ONE_IN
 
     if plan.price is None:
@@ -181,7 +181,7 @@ def _tell_total(plan: "TaskPlan") -> str:
         check_fees //= ONE_IN
     totals = {
         plan.count * plan.price + checkers * check_fees + plan.fees
-        for checkers in _count_paid(plan)
+        for checkers in _count_paid_checkers(plan)
     }
     total = " to ".join(map(str, sorted(totals)))
     if plan.kind == "draw":
@@ -197,7 +197,7 @@ def _describe_votes(plan: "TaskPlan") -> list[tuple[str, Any]]:
         ("results", f"{plan.verification}: {HOW_CHECKED[plan.verification]}"),
         *(("why" if number == 0 else "", line) for number, line in enumerate(plan.why)),
         ("expected price", f"{plan.price} each"),
-        ("expected total", _tell_total(plan)),
+        ("expected total", _describe_total(plan)),
         ("escrow", f"{plan.escrow} credits, {plan.fees} more as fees; the rest comes back"),
         ("deadline", f"{plan.duration_ms // 1000} s; {plan.shortest_ms / 1000:g} s at least"),
     ]

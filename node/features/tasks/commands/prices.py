@@ -5,8 +5,8 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from node.commands.common import hint
-from node.features.tasks.commands.verdicts import tell_how_checked
-from node.text.amounts import tell_range
+from node.features.tasks.commands.verdicts import describe_verification
+from node.text.amounts import format_range
 from node.text.shell import repeat_command
 
 if TYPE_CHECKING:
@@ -37,7 +37,7 @@ def check_before_paying(
     verification = terms.options.get_verification() or plan.verification
     if verification != "exact":
         hint(
-            f"results are {tell_how_checked(verification, plan.checks.endswith('tolerance'))}",
+            f"results are {describe_verification(verification, plan.checks.endswith('tolerance'))}",
             as_json,
         )
     for reason in ("too_few_judges", "too_few_voters", "too_few_to_compare"):
@@ -52,10 +52,10 @@ def check_before_paying(
     return verification == "exact" or plan.checks.endswith("tolerance")
 
 
-def tell_prices(asks: Sequence[int], recent: Sequence[int], input_bytes: int) -> str:
+def describe_prices(asks: Sequence[int], recent: Sequence[int], input_bytes: int) -> str:
     """One line with the sellers' prices for an input of this size, and the recently paid prices."""
-    asked = f"agents ask {tell_range(asks)}" if asks else "no agent publishes its price"
-    return f"{asked} for {input_bytes} bytes; recent awards: {tell_range(recent) or 'none'}"
+    asked = f"agents ask {format_range(asks)}" if asks else "no agent publishes its price"
+    return f"{asked} for {input_bytes} bytes; recent awards: {format_range(recent) or 'none'}"
 
 
 def tell_unwanted(client: "NodeClient", tasks: Sequence["Task"], as_json: bool) -> None:

@@ -28,9 +28,9 @@ from node.features.tasks.commands.verdicts import (
     NeedsOption,
     SealedOption,
     make_options,
-    read_fit,
+    read_placement,
 )
-from node.features.tasks.commands.wait import tell_goes_on, tell_unsure
+from node.features.tasks.commands.wait import tell_goes_on, warn_may_be_submitted
 from node.problem import Problem
 
 if TYPE_CHECKING:
@@ -41,7 +41,9 @@ if TYPE_CHECKING:
 
 SCRIPT_BYTES_MAX = 1 << 20
 STANDARD_INPUT = "-"
-_NAMES_PACKAGES = re.compile(r"(?ms)^# /// script\s*$.*?^#\s*dependencies\s*=\s*\[[#\s]*[^\]#\s]")
+_HEADER_WITH_DEPENDENCIES = re.compile(
+    r"(?ms)^# /// script\s*$.*?^#\s*dependencies\s*=\s*\[[#\s]*[^\]#\s]"
+)
 CRASH_REMEDY = "look for infinite recursion; in a module, also for functions too large to compile"
 InputOption = Annotated[
     str | None,
@@ -136,12 +138,12 @@ def run(
 
     source = _read_script(script)
     terms = _make_terms(budget, deadline, sealed, checks)
-    terms.update(cast("Terms", read_fit(needs, avoid)))
+    terms.update(cast("Terms", read_placement(needs, avoid)))
     program = _Program(source, [script.name, *(arguments or ())], data, files or [], fuel)
     try:
         check_names(program.files, "--file")
         node = econode.connect(open_home(home).path, committee=committee)
-        is_native = isinstance(source, str) and _NAMES_PACKAGES.search(source)
+        is_native = isinstance(source, str) and _HEADER_WITH_DEPENDENCIES.search(source)
         run_program = _run_native if is_native else _run_wasm
         code = run_program(node, program, terms, out, force)
     except econode.Error as error:
@@ -165,7 +167,9 @@ def _run_wasm(
     contents = {path.name: _read(path) for path in files}
     capability, terms = choose_terms(source, fuel, terms)
     with connection as node:
-        result = _have_run(node, capability, pack(source, stdin, argv[1:], contents, fuel), terms)
+        result = _submit_and_wait(
+            node, capability, pack(source, stdin, argv[1:], contents, fuel), terms
+        )
     show_bytes({}, result.output, None, False)
     typer.echo(result.errors, nl=False, err=True)
     if result.exit_code == OUT_OF_FUEL:
@@ -197,7 +201,9 @@ def _run_native(
     return result.exit_code
 
 
-def _have_run(node: "Node", capability: str, request: bytes, terms: "Terms") -> "ScriptResult":
+def _submit_and_wait(
+    node: "Node", capability: str, request: bytes, terms: "Terms"
+) -> "ScriptResult":
     from econode.formats.script import unpack
 
     task = None
@@ -206,7 +212,7 @@ def _have_run(node: "Node", capability: str, request: bytes, terms: "Terms") -> 
         return unpack(node.wait(task))
     except KeyboardInterrupt:
         if task is None:
-            tell_unsure()
+            warn_may_be_submitted()
         else:
             tell_goes_on([task], False)
             hint(f"to cancel it: `econode task cancel {shorten(task)}`", False)

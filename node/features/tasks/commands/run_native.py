@@ -29,7 +29,7 @@ is dropped, because the script does not use this program's packages."""
 
 
 @dataclass(frozen=True, slots=True)
-class Ran:
+class NativeResult:
     """The results of a script. `files` are those that it wrote, by their names in its folder."""
 
     exit_code: int
@@ -38,7 +38,7 @@ class Ran:
     files: dict[str, Path | bytes]
 
 
-class _Away(econode.Executor):
+class _RemoteOnlyExecutor(econode.Executor):
     """An Executor that runs scripts only on other machines.
 
     Users of `econode run` expect the script to be kept away from their own machine. So this
@@ -51,7 +51,7 @@ class _Away(econode.Executor):
 
 def _open_pool(packages: Sequence[str], options: dict[str, Any]) -> econode.Executor:
     try:
-        return _Away(packages, local=0, **options)
+        return _RemoteOnlyExecutor(packages, local=0, **options)
     except econode.Error as error:
         error.remedy = error.remedy.replace('use checks="spot"', "do without: --checks spot")
         raise
@@ -76,7 +76,7 @@ def run_native(
     stdin_source: Path | bytes,
     files: Sequence[Path],
     options: dict[str, Any],
-) -> Ran:
+) -> NativeResult:
     """Run a script on the network, and return its output and files.
 
     `stdin_source` is the script's standard input, and `options` go to `econode.Executor`. Raises
@@ -105,5 +105,5 @@ def run_native(
             isinstance(name, str) and isinstance(path, Path | bytes)
             for name, path in written.items()
         ):
-            return Ran(code, output, errors, written)
+            return NativeResult(code, output, errors, written)
     raise econode.FunctionFailed("the task's result is not that of a script")

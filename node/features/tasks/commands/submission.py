@@ -2,8 +2,8 @@
 together), and shows the outcome.
 
 `Batch` identifies the files, so that a repeated command resumes its job. `Feeder` submits them at
-the pace that `Scheduler` sets, and may put many into one task (a pack). `Record` reports the job's
-progress to the node. A "command with files" is a capability that takes a large file, which is
+the pace that `Scheduler` sets, and may put many into one task (a pack). `JobRecord` reports the
+job's progress to the node. A "command with files" is a capability that takes a large file, which is
 uploaded separately. With `--funded-by`, credits first travel from another committee.
 """
 
@@ -19,7 +19,7 @@ from econode.client.transport import finish, iterate
 from econode.errors import Error, Refused
 from econode.jobs.driver import drive, submit_all
 from econode.jobs.feeder import REQUEST_BYTES_MAX, TASKS_PER_REQUEST, Feeder, Item, Parcel
-from econode.jobs.record import Record
+from econode.jobs.record import JobRecord
 from econode.jobs.scheduler import AHEAD, Pace, Scheduler
 from econode.outcomes import OpenTask
 from node.client.client import NodeClient
@@ -27,18 +27,18 @@ from node.client.http import explain
 from node.commands.common import MAIN, hint, open_client, open_home, render_table, shorten, show
 from node.features.tasks.commands import funding
 from node.features.tasks.commands.batch import Batch, open_batch
-from node.features.tasks.commands.files import Uploads, measure, plan_call, show_sending
-from node.features.tasks.commands.inputs import AGAIN, Sent, find_files, read_file, tell_part
+from node.features.tasks.commands.files import Uploads, encode_params, read_file_size, show_sending
+from node.features.tasks.commands.inputs import RERUN_HINT, Sent, find_files, read_file, tell_part
 from node.features.tasks.commands.outcomes import DONE, Saved, plan_saving, show_ended
 from node.features.tasks.commands.prices import check_before_paying, tell_unwanted
 from node.features.tasks.commands.reading import Statuses
 from node.features.tasks.commands.verdicts import Terms
-from node.features.tasks.commands.wait import Progress, Watch, tell_goes_on, tell_unsure
+from node.features.tasks.commands.wait import Progress, Watch, tell_goes_on, warn_may_be_submitted
 from node.problem import Problem
 from node.schemas.service import Task, TaskRequest
 
 
-class Wanted(NamedTuple):
+class SubmitSettings(NamedTuple):
     """The options that say which files to submit, the job's name and budget, and where results
     go."""
 
@@ -55,11 +55,11 @@ class Wanted(NamedTuple):
     json: bool
 
 
-def run(terms: Terms, settings: Wanted, committee: str | None, home: Path | None) -> None:
+def run(terms: Terms, settings: SubmitSettings, committee: str | None, home: Path | None) -> None:
     """Submit the files; exit with 1 if a task failed. Without a `committee`, the node may choose
     among several."""
     target = MAIN if committee is None else committee
-    file_params = plan_call(home, target, terms.capability, settings.params)
+    file_params = encode_params(home, target, terms.capability, settings.params)
     files = find_files(
         settings.inputs, settings.folder, settings.skip, settings.json, file_params is not None
     )
@@ -76,10 +76,10 @@ def run(terms: Terms, settings: Wanted, committee: str | None, home: Path | None
         open_client(home, target) as client,
         open_batch(open_home(home).path, command, files) as batch,
     ):
-        batch.is_well = _Submission(client, terms, settings, batch, file_params).run(
+        batch.has_succeeded = _Submission(client, terms, settings, batch, file_params).run(
             committee is None
         )
-    if not batch.is_well:
+    if not batch.has_succeeded:
         raise typer.Exit(1)
 
 
@@ -91,14 +91,14 @@ class _Submission:
         self,
         client: NodeClient,
         terms: Terms,
-        settings: Wanted,
+        settings: SubmitSettings,
         batch: Batch,
         file_params: bytes | None,
     ) -> None:
         self._client = client
         self._terms = terms
-        self._wanted = settings
-        self._call = file_params
+        self._settings = settings
+        self._file_params = file_params
         self._batch = batch
         self._files = batch.files
         self._json = settings.json
@@ -108,7 +108,7 @@ class _Submission:
         self._ids: dict[int, str] = {}
         self._ended: dict[int, Task] = {}
         self._saved: Saved | None = None
-        self._told: set[str] = set()
+        self._printed: set[str] = set()
 
     def run(self, in_any_committee: bool) -> bool:
         """Submit the files, wait if asked to, and show the outcome. Returns whether all went
@@ -119,37 +119,37 @@ class _Submission:
         try:
             if self._terms.funded_by in (None, client.committee):
                 with explain(self._batch.note):
-                    self._run_job(in_any_committee and len(files) > 1 and not self._wanted.hurry)
+                    self._run_job(in_any_committee and len(files) > 1 and not self._settings.hurry)
             else:
-                self._fund()
-            if not self._wanted.wait:
+                self._submit_funded()
+            if not self._settings.wait:
                 self._show_sent()
                 return True
             ended = [task for _, task in sorted(self._ended.items())]
             if not (has_succeeded := show_ended(client, ended, files, self._saved, json)):
                 tell_unwanted(client, ended, json)
         except (Problem, KeyboardInterrupt) as error:
-            self._tell_stopped(error)
+            self._report_stop(error)
             raise
         return has_succeeded
 
     def _run_job(self, in_any_committee: bool) -> None:
         client = self._client
         terms = self._terms
-        settings = self._wanted
+        settings = self._settings
         batch = self._batch
         total = len(self._files)
         name = settings.name or terms.capability
         order = {"name": name, "key": batch.note.key, "total": total, "budget": settings.budget}
-        record = Record(client.caller, self._tell, kind="submit", **order)
+        record = JobRecord(client.caller, self._print_once, kind="submit", **order)
         if batch.is_begun:
             finish(record.open())
-        paid = batch.recall(client, record.earlier)
+        paid = batch.recall(client, record.earlier_tasks)
         self._saved = plan_saving(settings.out, settings.force, self._files, settings.folder, paid)
         if paid:
             resumed = f"{len(paid)} of {total} tasks of an interrupted run of this command"
             hint(f"resuming {resumed}; they are not paid again", False)
-        size = measure(self._files[0]) if self._call is None else 0
+        size = read_file_size(self._files[0]) if self._file_params is None else 0
         is_checked = total > len(paid) and check_before_paying(
             client, terms, total - len(paid), self._json, size
         )
@@ -162,26 +162,26 @@ class _Submission:
             client.caller,
             terms.capability,
             range(total),
-            self._read,
+            self._read_input,
             {**request, "options": msgspec.to_builtins(terms.options)},
             sealed=terms.sealed,
             key=None,
             anywhere=in_any_committee,
             hurry=settings.hurry,
         )
-        feeder.join(record, Scheduler(pace), batch.mark)
-        feeder.count_put = lambda: self._uploads.done
-        feeder.hear = self._hear
+        feeder.join(record, Scheduler(pace), batch.compute_mark)
+        feeder.count_uploaded_bytes = lambda: self._uploads.done
+        feeder.hear = self._on_notice
         was_begun = batch.is_begun
         batch.is_begun = True
         has_answer = True
         try:
             if settings.wait:
-                self._follow(feeder, record)
+                self._submit_and_wait(feeder, record)
             else:
                 self._leave(feeder)
         except Error as error:
-            has_answer = isinstance(error, Refused) and not feeder.undecided
+            has_answer = isinstance(error, Refused) and not feeder.unanswered_request
             if has_answer:
                 batch.is_begun = was_begun or bool(self._ids) or error.type == "outcome-unknown"
             raise
@@ -190,19 +190,23 @@ class _Submission:
                 if has_answer:
                     counts = self._count() if len(self._ended) == total else {}
                     finish(record.report(closed=True, **counts))
-        if record.shown and total > 1 and not settings.wait:
-            hint(f"see the progress: `econode job show {shorten(record.shown['id'])}`", self._json)
+        if record.status and total > 1 and not settings.wait:
+            hint(f"see the progress: `econode job show {shorten(record.status['id'])}`", self._json)
 
     def _leave(self, feeder: Feeder[int]) -> None:
         with self._progress:
             for parcel in iterate(submit_all(feeder)):
                 self._progress.advance(len(self._note_opened(parcel)))
 
-    def _follow(self, feeder: Feeder[int], record: Record) -> None:
+    def _submit_and_wait(self, feeder: Feeder[int], record: JobRecord) -> None:
         client = self._client
         progress = self._progress
         watch = Watch(client, progress)
-        sending = nullcontext() if self._call is None else show_sending(client, progress.note_idly)
+        sending = (
+            nullcontext()
+            if self._file_params is None
+            else show_sending(client, progress.set_fallback_note)
+        )
         events: Any = iterate(drive(feeder, watch.follower))
         with progress, sending, closing(events):
             for event in events:
@@ -241,7 +245,7 @@ class _Submission:
             self._ended[number] = task
             if self._saved is not None and task.state in DONE:
                 self._saved.save_one(self._client, number, name)  # `show_ended` reports failures
-        feeder.put_back([item for item in opened.inputs if item.number not in self._ids])
+        feeder.requeue([item for item in opened.inputs if item.number not in self._ids])
 
     def _count(self) -> dict[str, Any]:
         reasons = [task.reason for task in self._ended.values() if task.state not in DONE]
@@ -249,12 +253,12 @@ class _Submission:
         last = reasons[-1] if reasons else ""
         return {"done": len(self._ended) - failed, "failed": failed, "reason": last}
 
-    def _fund(self) -> None:
+    def _submit_funded(self) -> None:
         """Submit with credits from another committee; the tasks open when the credits arrive."""
         client = self._client
         sent = self._sent
         files = self._files
-        settings = self._wanted
+        settings = self._settings
         name, budget, duration_ms, options, payer, sealed = self._terms
         self._saved = plan_saving(settings.out, settings.force, files, settings.folder)
         with client.together(), self._progress:
@@ -264,10 +268,10 @@ class _Submission:
                 for number in range(sent.count, min(len(files), sent.count + TASKS_PER_REQUEST)):
                     if size < REQUEST_BYTES_MAX or options.pool:
                         part.append(number)
-                        size += measure(files[number])
+                        size += read_file_size(files[number])
                 tasks = [
                     TaskRequest(name, blob)
-                    for blob in client.put_blobs(map(self._read, part), sealed)
+                    for blob in client.put_blobs(map(self._read_input, part), sealed)
                 ]
                 sent.fundings.append(
                     client.fund_tasks(tasks, budget, duration_ms, payer or "", options)
@@ -280,22 +284,22 @@ class _Submission:
         if settings.wait:
             self._ended = {number: client.task(task) for number, task in self._ids.items()}
 
-    def _read(self, number: int) -> bytes:
-        if self._call is None:
+    def _read_input(self, number: int) -> bytes:
+        if self._file_params is None:
             return read_file(self._files[number], self._terms.options.questions)
-        return self._uploads.put(self._files[number], self._call)
+        return self._uploads.put(self._files[number], self._file_params)
 
-    def _tell(self, text: str, topic: str = "") -> None:
-        if (topic or text) not in self._told:
-            self._told.add(topic or text)
+    def _print_once(self, text: str, topic: str = "") -> None:
+        if (topic or text) not in self._printed:
+            self._printed.add(topic or text)
             hint(text, False)
 
-    def _hear(self, notice: str | Refused) -> None:
+    def _on_notice(self, notice: str | Refused) -> None:
         if isinstance(notice, str):
-            self._tell(notice)
+            self._print_once(notice)
         else:
             when = "as tasks end" if notice.type == "must-wait" else "if sellers return"
-            self._tell(f"waiting: {notice.detail}; the rest is submitted {when}", "waiting")
+            self._print_once(f"waiting: {notice.detail}; the rest is submitted {when}", "waiting")
 
     def _show_sent(self) -> None:
         pairs = [(task, self._files[number]) for number, task in sorted(self._ids.items())]
@@ -303,7 +307,7 @@ class _Submission:
         rows = [(shorten(task), file) for task, file in pairs]
         show({"tasks": document}, self._json, lambda: render_table(("task", "input"), rows))
 
-    def _tell_stopped(self, error: Problem | KeyboardInterrupt) -> None:
+    def _report_stop(self, error: Problem | KeyboardInterrupt) -> None:
         sent = self._sent
         ids = self._ids
         files = self._files
@@ -316,15 +320,15 @@ class _Submission:
             tell_part(
                 sent,
                 [files[number] for number in order],
-                self._wanted.skip,
+                self._settings.skip,
                 self._json,
                 is_resumable,
             )
         if isinstance(error, KeyboardInterrupt) and not sent.count:
-            tell_unsure()
+            warn_may_be_submitted()
         elif isinstance(error, KeyboardInterrupt):
             if ids:
                 self._show_sent()
             tell_goes_on(sent.ids or [transfer.id for transfer in sent.fundings], self._json)
             if is_resumable:
-                hint(AGAIN, self._json)
+                hint(RERUN_HINT, self._json)

@@ -77,7 +77,7 @@ from node.features.tasks.commands.verdicts import (
     cancel,
     make_options,
     read_deadline,
-    read_fit,
+    read_placement,
     reject,
 )
 from node.features.tasks.commands.votes import describe_votes
@@ -162,7 +162,7 @@ def submit(
       econode task submit --graph job.toml --wait
       econode task submit --capability mood --input letter.txt --votes 5 --wait
     """
-    from node.features.tasks.commands.submission import Wanted, run
+    from node.features.tasks.commands.submission import SubmitSettings, run
 
     if funded_by and (name or job_budget is not None):
         raise typer.BadParameter("--name and --job-budget do not go with --funded-by")
@@ -187,20 +187,20 @@ def submit(
         **pay,
         checks=checks,
         tolerance=tolerance,
-        **read_fit(needs, avoid),
+        **read_placement(needs, avoid),
     )
     terms = Terms(capability, budget, read_deadline(deadline), options, funded_by, sealed)
     wait = wait or out is not None
-    settings = Wanted(
+    settings = SubmitSettings(
         inputs or [], folder, skip, out, force, param or [], wait, hurry, name, job_budget, json
     )
     if wish is not None:
         find_files(settings.inputs, folder, skip, json=True, any_size=True)  # fail before waiting
         await_seller(lambda: open_client(home, committee), terms, *wish, json)
-    run(terms, settings, committee if _is_named(context) else None, home)
+    run(terms, settings, committee if _is_committee_given(context) else None, home)
 
 
-def _is_named(context: typer.Context) -> bool:
+def _is_committee_given(context: typer.Context) -> bool:
     source = context.get_parameter_source("committee")
     return source is not None and source.name != "DEFAULT"
 
@@ -285,7 +285,10 @@ def show_task(
         votes = describe_votes(client, record)
     hidden = ("scores", "score", "holders") if votes else ()
     rows = [
-        (name, ", ".join(map(_tell, value)) if isinstance(value, (list, tuple)) else value)
+        (
+            name,
+            ", ".join(map(_format_element, value)) if isinstance(value, (list, tuple)) else value,
+        )
         for name, value in msgspec.to_builtins(record).items()
         if value not in (None, "", [], ()) and not name.startswith("waiting") and name not in hidden
     ]
@@ -300,7 +303,7 @@ def show_task(
     show(document, json, lambda: render_pairs(rows))
 
 
-def _tell(value: Any) -> str:
+def _format_element(value: Any) -> str:
     """Format one element of a list field: a key, or a judge with its score."""
     if isinstance(value, dict):
         return f"{value['judge']} {value['score']}"

@@ -36,7 +36,7 @@ HOW_CHECKED = {
 """An explanation for users of each verification method."""
 
 
-def tell_how_checked(verification: str, compares_values: bool) -> str:
+def describe_verification(verification: str, compares_values: bool) -> str:
     """The verification of a capability or task, with its meaning."""
     within = "others run it again and compare within the tolerance; nobody is fined"
     return f"{verification}: {within if compares_values else HOW_CHECKED[verification]}"
@@ -290,7 +290,7 @@ def read_votes(text: str | None) -> dict[str, int]:
     return dict(zip(("votes", "votes_max"), map(int, parts), strict=False))
 
 
-def read_fit(needs: list[str] | None, avoid: list[str] | None) -> dict[str, Any]:
+def read_placement(needs: list[str] | None, avoid: list[str] | None) -> dict[str, Any]:
     """Parse --needs and --avoid into task options. Raises Problem."""
     from node.schemas.needs import read_avoided, split_needs
 
@@ -339,7 +339,7 @@ def accept(
     Example:
       econode task accept 3f9a
     """
-    _answer(task, paid_ppm, committee, home, json)
+    _send_verdict(task, paid_ppm, committee, home, json)
 
 
 def reject(
@@ -354,10 +354,10 @@ def reject(
     Example:
       econode task reject 3f9a
     """
-    _answer(task, 0, committee, home, json)
+    _send_verdict(task, 0, committee, home, json)
 
 
-def _answer(task: str, paid_ppm: int, committee: str, home: Any, json: bool) -> None:
+def _send_verdict(task: str, paid_ppm: int, committee: str, home: Any, json: bool) -> None:
     with open_client(home, committee) as client:
         updated = client.answer_task(client.task(task).id, paid_ppm)
     _show(updated, json)

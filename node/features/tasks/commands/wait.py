@@ -25,11 +25,11 @@ class Watch:
 
         for halt in client.status().halts:
             hint(f"halted: {tell_halt(halt)}", False)
-        self.follower = Follower(client.caller, self._hear, is_whole=True)
+        self.follower = Follower(client.caller, self._on_fact, is_whole=True)
         self.phases = Phases(())
         self._progress = progress
 
-    def _hear(self, fact: Any) -> None:
+    def _on_fact(self, fact: Any) -> None:
         if fact and fact["kind"] == "market_halted":
             hint(tell_halt_fact(fact), False)
         if fact and (state := self.phases.apply(fact)):
@@ -73,7 +73,7 @@ def tell_goes_on(ids: list[str], json: bool) -> None:
         hint(f"{len(ids)} tasks keep running; see them: `econode task list`", json)
 
 
-def tell_unsure() -> None:
+def warn_may_be_submitted() -> None:
     """Tell a user who interrupts a submission that its request may have been sent."""
     hint("tasks that were being submitted may keep running; see `econode task list`", False)
 
@@ -87,8 +87,8 @@ class Progress:
         self._text = text
         self._total = total
         self._done = 0
-        self._told_s = time.monotonic()
-        self._note = self._idle_note = ""
+        self._printed_s = time.monotonic()
+        self._note = self._fallback_note = ""
         if sys.stderr.isatty():
             import rich.progress
             from rich.console import Console
@@ -136,15 +136,15 @@ class Progress:
         self._note = text
         self._show_note()
 
-    def note_idly(self, text: str) -> None:
+    def set_fallback_note(self, text: str) -> None:
         """Set a fallback text to show beside the count whenever the text of `note` is empty.
         Another thread may call this.
         """
-        self._idle_note = text
+        self._fallback_note = text
         self._show_note()
 
     def _show_note(self) -> None:
-        note = self._note or self._idle_note
+        note = self._note or self._fallback_note
         if self._bar is not None:
             self._bar.update(self._task, note=note)
         elif note:
@@ -152,8 +152,8 @@ class Progress:
 
     def _print(self) -> None:
         now_s = time.monotonic()
-        note = self._note or self._idle_note
-        if self._bar is None and (self._total > 1 or note) and now_s - self._told_s >= LINE_S:
-            self._told_s = now_s
+        note = self._note or self._fallback_note
+        if self._bar is None and (self._total > 1 or note) and now_s - self._printed_s >= LINE_S:
+            self._printed_s = now_s
             parts = (f"progress: {self._done} of {self._total}", self._text, note)
             hint("; ".join(filter(None, parts)), False)
