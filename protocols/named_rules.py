@@ -132,6 +132,8 @@ class Rules(Generic[T]):
     """Silence is fined only where it could hide a lie, and then only after a further wait."""
     corrected_time: T = _V8
     """A quorum of members can set back an agreed time that is far ahead of their clocks."""
+    bounded_agreement: T = _V8
+    """A voter never earns more than its price, even if the others skip questions."""
     successors: T = _V8
     """A genesis may take over the bonds and cells of a network that has lost its quorum."""
 

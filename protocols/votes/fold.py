@@ -61,20 +61,23 @@ def compute_weight(score_ppm: int) -> int:
     return PPM + score_ppm * (WEIGHT_RATIO - 1)
 
 
-def count_votes(terms: VoteTerms, votes: Sequence[Vote]) -> Count:
-    """Tally the `votes`, which must be of different parties."""
+def count_votes(terms: VoteTerms, votes: Sequence[Vote], *, is_bounded: bool = True) -> Count:
+    """Tally the `votes`, which must be of different parties.
+
+    `is_bounded` is false for ledgers without the rule `bounded_agreement`.
+    """
     votes = sorted(votes, key=lambda vote: vote.party)
     tolerance = terms.form.tolerance if terms.form.kind == "number" else None
-    rows = [_unify(row) for row in zip(*(vote.answers for vote in votes), strict=True)]
+    rows = [_unify_spelling(row) for row in zip(*(vote.answers for vote in votes), strict=True)]
     weights = _choose_weights(terms, votes, rows, tolerance)
     casts = [tuple(zip(row, weights, strict=True)) for row in rows]
-    answers = tuple(_combine(cast, tolerance) for cast in casts)
+    answers = tuple(_choose_winner(cast, tolerance) for cast in casts)
     total = sum(weights)
     support_ppm = sum(
         sum(weight for answer, weight in cast if _agree(answer, winner, tolerance)) * PPM // total
         for cast, winner in zip(casts, answers, strict=True)
     )
-    agreed = _compute_agreed(casts, len(votes), tolerance)
+    agreed = _compute_agreed(casts, len(votes), tolerance, is_bounded)
     return Count(answers, support_ppm // terms.questions, agreed)
 
 
@@ -91,7 +94,7 @@ def _choose_weights(
     for _ in range(ROUNDS):
         right = [0] * len(votes)
         for row in rows:
-            winner = _combine(tuple(zip(row, weights, strict=True)), tolerance)
+            winner = _choose_winner(tuple(zip(row, weights, strict=True)), tolerance)
             for index, answer in enumerate(row):
                 right[index] += _agree(answer, winner, tolerance)
         former = weights
@@ -127,7 +130,7 @@ def compute_log2(number: int) -> int:
     return (whole << _LOG_BITS) | fraction
 
 
-def _unify(row: Sequence[Answer]) -> Sequence[Answer]:
+def _unify_spelling(row: Sequence[Answer]) -> Sequence[Answer]:
     """Replace texts that differ only in the case of A-Z by their most common spelling."""
     spellings = Counter(answer for answer in row if isinstance(answer, str))
     if len(spellings) < 2:
@@ -146,7 +149,7 @@ def _agree(one: Answer, other: Answer, tolerance: int | None) -> bool:
     return abs(int(one) - int(other)) <= tolerance
 
 
-def _combine(cast: Cast, tolerance: int | None) -> Answer:
+def _choose_winner(cast: Cast, tolerance: int | None) -> Answer:
     """The winning answer to one question; None where nobody answered."""
     if tolerance is not None:
         return _find_medians(cast)[0]
@@ -181,18 +184,25 @@ def _find_medians(cast: Cast) -> tuple[Answer, Answer]:
 # --- who is paid -------------------------------------------------------------------------------
 
 
-def _compute_agreed(casts: Sequence[Cast], parties: int, tolerance: int | None) -> tuple[int, ...]:
+def _compute_agreed(
+    casts: Sequence[Cast], parties: int, tolerance: int | None, is_bounded: bool
+) -> tuple[int, ...]:
     """For each party the share of its answers with which the others agree."""
     if tolerance is None:
-        references = [_ask_others(cast) for cast in casts]
+        references = [_list_others_majorities(cast) for cast in casts]
     else:
-        references = [_ask_others_numbers(cast, tolerance) for cast in casts]
-    return tuple(
-        _compare(
-            [cast[party][0] for cast in casts], [others[party] for others in references], tolerance
-        )
-        for party in range(parties)
-    )
+        references = [_list_others_medians(cast, tolerance) for cast in casts]
+    shares = []
+    for party in range(parties):
+        mine = [cast[party][0] for cast in casts]
+        others = [reference[party] for reference in references]
+        share = _compare(mine, others, tolerance)
+        if is_bounded and share > PPM:
+            # Answers to questions that the others skipped have inflated the agreement by chance.
+            mine = [None if other is None else own for own, other in zip(mine, others, strict=True)]
+            share = _compare(mine, others, tolerance)
+        shares.append(share)
+    return tuple(shares)
 
 
 def _compare(mine: Sequence[Answer], others: Sequence[Answer], tolerance: int | None) -> int:
@@ -212,7 +222,7 @@ def _compare(mine: Sequence[Answer], others: Sequence[Answer], tolerance: int | 
     return beyond if beyond >= AGREED_MIN_PPM else 0
 
 
-def _ask_others(cast: Cast) -> list[Answer]:
+def _list_others_majorities(cast: Cast) -> list[Answer]:
     """For each party, the majority answer of the others; in a tie, its own answer wins."""
     tally = _tally(cast)
     ranked = sorted((-weight, answer) for answer, weight in tally.items() if weight)[:2]
@@ -225,7 +235,7 @@ def _ask_others(cast: Cast) -> list[Answer]:
     return majorities
 
 
-def _ask_others_numbers(cast: Cast, tolerance: int) -> list[Answer]:
+def _list_others_medians(cast: Cast, tolerance: int) -> list[Answer]:
     """For each party, the weighted median of the others' numbers. If the lower and the upper median
     differ, the upper one is taken only if it agrees with the party's own number.
     """

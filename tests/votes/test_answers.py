@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from crdt.facts.votes import ANSWERS_BYTES_MAX, AnswerForm, VoteTerms
 from protocols.votes.answers import (
     InvalidAnswers,
-    _tidy,
+    _normalise,
     find_fault,
     parse_form,
     read_output,
@@ -107,4 +107,4 @@ def test_every_python_normalises_text_as_python_3_11_does():
     characters = (chr(code) for code in range(0x20000) if not 0xD800 <= code <= 0xDFFF)
     text = "|".join(f"a\u0345{each}\u0334{each}{each}" for each in characters)
     by_unicode_14 = "2bb15b03d7ac324b6a5b3bbc3e5d250cab386b127b4366b0c4a926226098cb85"
-    assert hashlib.sha256(_tidy(text).encode()).hexdigest() == by_unicode_14
+    assert hashlib.sha256(_normalise(text).encode()).hexdigest() == by_unicode_14

@@ -78,6 +78,15 @@ def test_ties_go_to_the_first_option_and_the_lower_median():
     )
 
 
+def test_skipped_questions_earn_nobody_more_than_the_price():
+    terms = VoteTerms(COLOURS, questions=16)
+    half = (0,) * 8 + (None,) * 8
+    rows = [(1,) + (0,) * 15, half, half]
+    votes = [Vote(bytes([party]) * 32, PPM, row) for party, row in enumerate(rows)]
+    assert count_votes(terms, votes).agreed_ppm == (0, 0, 0)
+    assert count_votes(terms, votes, is_bounded=False).agreed_ppm == (1_142_857, 0, 0)
+
+
 def test_a_reputation_weighs_at_most_twice_as_much():
     assert fold.compute_weight(0) == PPM
     assert fold.compute_weight(PPM) == 2 * PPM

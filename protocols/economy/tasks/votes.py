@@ -41,7 +41,7 @@ from protocols.economy.operations.votes import (
 from protocols.economy.task_terms import compute_lease_ms
 from protocols.economy.tasks.bidding import fail_task, find_round
 from protocols.economy.tasks.bidding import open_tasks as open_all_tasks
-from protocols.economy.tasks.checks import ask_drawn, hurry, is_alive
+from protocols.economy.tasks.checks import ask_drawn, is_alive, shorten_wait
 from protocols.economy.tasks.endings import end_task
 from protocols.economy.tasks.room import draw_shortlist
 from protocols.economy.tasks.slashing import pause
@@ -63,7 +63,7 @@ def open_tasks(books: Books, ordered: OrderedOperation, body: OpenTasks) -> list
         for task in reversed(newest_first):
             if task.checking.is_voted:
                 task.round = 1
-                _draw(books, task, _get_terms(task).seats, escalated=False)
+                _draw_voters(books, task, _get_terms(task).seats, escalated=False)
     return rejected
 
 
@@ -80,7 +80,7 @@ def seal_answers(books: Books, signer: bytes, item: SealedAnswers) -> None:
     )
     books.hear(task, signer)
     if 2 * len(task.answers) > _get_terms(task).seats:
-        hurry(books, task)
+        shorten_wait(books, task)
 
 
 def ask_voters(books: Books, signer: bytes, item: AskedVoters) -> None:
@@ -94,7 +94,7 @@ def ask_voters(books: Books, signer: bytes, item: AskedVoters) -> None:
     if item.more > count_room(books, task):
         raise Refused("too_many_voters")
     if item.more:
-        _draw(books, task, item.more, escalated=True)
+        _draw_voters(books, task, item.more, escalated=True)
     else:
         _open(books, task)
 
@@ -140,7 +140,7 @@ def close(books: Books, task: Task) -> None:
     )
     free_seats = count_room(books, task) if has_time else 0
     if committed < terms.seats and free_seats:
-        _draw(books, task, terms.seats - committed, escalated=True)
+        _draw_voters(books, task, terms.seats - committed, escalated=True)
     elif 2 * committed <= terms.seats:
         fail_task(books, task)
     elif free_seats:
@@ -179,7 +179,7 @@ def _get_terms(task: Task) -> VoteTerms:
     return terms
 
 
-def _draw(books: Books, task: Task, count: int, *, escalated: bool) -> None:
+def _draw_voters(books: Books, task: Task, count: int, *, escalated: bool) -> None:
     drawn = tuple(sorted(_list_candidates(books, task)[:count]))
     task.verifiers += drawn
     time_ms = compute_lease_ms(books.get_parameters(task), task.terms)
@@ -220,7 +220,8 @@ def _count(books: Books, task: Task) -> None:
     if not votes:
         fail_task(books, task)
         return
-    count, price = count_votes(terms, votes), compute_seat_price(task)
+    count = count_votes(terms, votes, is_bounded=books.rules.bounded_agreement)
+    price = compute_seat_price(task)
     paid = tuple(compute_share(price, agreed) for agreed in count.agreed_ppm)
     parts: list[Part] = [
         (task.requester, "escrow", vote.party, "free", amount)
@@ -228,12 +229,12 @@ def _count(books: Books, task: Task) -> None:
     ]
     parts.append((task.requester, "escrow", COMMON, "burned", price * len(votes) - sum(paid)))
     task.escrow -= price * len(votes)
-    output = _tell_count(books, task, votes, count, paid, compute_moves(*parts))
+    output = _emit_count(books, task, votes, count, paid, compute_moves(*parts))
     rest: Part = (task.requester, "escrow", task.requester, "free", task.escrow)
     end_task(books, task, "settled", compute_moves(rest), output=output)
 
 
-def _tell_count(
+def _emit_count(
     books: Books,
     task: Task,
     votes: list[Vote],
