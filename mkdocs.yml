@@ -41,8 +41,8 @@ nav:
       - index.md
       - Quick start: repository/README.md
       - install.md
-      - pool.md
       - exec.md
+      - pool.md
       - models.md
       - agents-memory.md
       - selling.md
@@ -68,6 +68,7 @@ nav:
           - reference/multiprocessing.md
           - reference/jobs.md
           - reference/calls.md
+          - reference/model-api.md
           - reference/model-routing.md
           - reference/sellers.md
           - reference/runs.md

@@ -199,8 +199,7 @@ def read_place(address: bytes) -> Place:
 
 
 # The peer that asks runs `_initiate_sync`, the other `_answer_sync`.
-# Both return when it is time to connect, with
-# the addresses that the other side named.
+# Both return when it is time to connect, with the addresses that the other side named.
 
 
 async def _initiate_sync(stream: Any, own_address: bytes) -> Collection[bytes]:
