@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import TypeVar
 
 import msgspec
+import trio
 
 from devnet.manifest import choose_ports
 from devnet.processes import Interrupted, stop_all
@@ -26,6 +27,7 @@ from devnet.soak.changes import CHANGES, form_second, prune, type_command
 from devnet.soak.chores import CHORES, Chore
 from devnet.soak.fines import list_unexplained, read_entries
 from devnet.soak.growth import Growth
+from devnet.soak.long_runs import run_a_long_command, run_a_long_function
 from devnet.soak.programs import PROGRAMS, deploy_counters
 from devnet.soak.sharing import SHARING, open_space, run_a_function
 from devnet.soak.tally import Tally, Wrong
@@ -41,6 +43,7 @@ from devnet.soak.town import (
 from devnet.soak.trades import TRADES
 from identity.keys import PrivateKey, compute_peer_id
 from node.client.client import NodeClient
+from node.containers.fitness import find_obstacle
 from node.home.folder import Home
 from node.native.fitness import check_fitness
 from node.problem import Problem
@@ -100,9 +103,13 @@ class Conductor:
         try:
             folder.mkdir(parents=True, exist_ok=True)
             check_fitness(folder)
-            self._chores.append(run_a_function)
+            self._chores += [run_a_function, run_a_long_function]
         except Problem as problem:
             say(f"SKIPPED: functions: {problem.detail}; {problem.remedy}")
+        if obstacle := trio.run(find_obstacle, folder):
+            say(f"SKIPPED: commands: {obstacle}")
+        elif run_a_function in self._chores:
+            self._chores.append(run_a_long_command)
         say("growing a network by `econode up` and `econode join`")
         self._town = found_town(folder, self._draw, shares=run_a_function in self._chores)
         self._tally = Tally()

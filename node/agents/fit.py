@@ -65,14 +65,14 @@ def find_misfit(books: Books, capability: bytes, buyer: bytes, terms: TaskTerms)
     Sellers drop out by their `buyers` lists, by the task's needs, and by its avoided accounts.
     """
     query = (books, capability, buyer, terms)
-    verification = terms.verification
-    offered_verification = verification
+    way = terms.verification
+    offered_verification = way
     is_narrowed = bool(terms.needs or terms.avoid)
-    if not is_narrowed and verification != "exact" and count_eligible(*query, 1):
+    if not is_narrowed and way != "exact" and count_eligible(*query, 1):
         return None
     if read_checking(terms).admits_any_pair:
-        verification = "accepted"
-    if verification == "exact" and books.has_verifiers(capability, buyer, terms):
+        way = "accepted"
+    if way == "exact" and books.has_verifiers(capability, buyer, terms):
         return None
     offering = [
         key for key in books.list_eligible(capability, b"", offered_verification) if key != buyer
@@ -88,12 +88,12 @@ def find_misfit(books: Books, capability: bytes, buyer: bytes, terms: TaskTerms)
     if not able:
         return None
     members = sum(map(books.committee.is_member, able))
-    is_strict = verification == "exact" and not (terms.checks or terms.or_judged)
-    if (verification == "exact" and requires_member_checks(*query)) or (
-        verification == "judged" and not has_panel(*query)
+    is_strict = way == "exact" and not (terms.checks or terms.or_judged)
+    if (way == "exact" and requires_member_checks(*query)) or (
+        way == "judged" and not has_panel(*query)
     ):
         required = books.count_checkers_min(capability, buyer, terms)
-        if verification == "judged":
+        if way == "judged":
             required = max(required, terms.panel + 1)
         return _too_few_problem(f"{required} members of the committee", members)
     if is_strict and sum(map(books.committee.is_member, offering)) >= books.agreeing_min:

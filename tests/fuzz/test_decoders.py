@@ -22,12 +22,12 @@ GROWTH_BYTES_MAX = 50 << 20
 NOT_FUZZED = {
     # On streams, sockets or channels, where a target does the same without them.
     "node/links/gossip.py": {"continuously_read_stream", "_deliver", "_guard", "guarded"},
-    "node/links/reach.py": {"_ask", "answer"},
+    "node/links/reach.py": {"_request_dial_back", "answer"},
     "node/links/relay.py": {"_connect", "_describe"},
     "node/links/relayed.py": {"accept", "wrap"},
     "node/nearby/neighbours.py": {"_listen"},
     "node/nearby/search.py": {"find_nodes", "listen"},
-    "node/replication/peer_logs.py": {"_take_gossip"},
+    "node/replication/peer_logs.py": {"_handle_gossip"},
     # The address is checked, and whatever is wrong with it is one dial that fails.
     "node/links/host.py": {"_connect", "_wrap_websocket", "listen"},
     # What this node wrote itself.

@@ -70,13 +70,13 @@ class OfferService:
         if name in loans and self._offers.is_running(loans[name]):
             check_maker(self._creator_tokens.get(name), f"the offer {name}")
         self._check_answers(wanted)
-        verification = "votes" if wanted.answers else wanted.verification
+        way = "votes" if wanted.answers else wanted.verification
         if wanted.tolerance is not None:
-            self._check_tolerance(wanted, verification)
-            verification = "judged"
-        if verification is None:
+            self._check_tolerance(wanted, way)
+            way = "judged"
+        if way is None:
             await self._node.main.look_at_market()
-        entry = _make_config_entry(wanted, verification or self._choose(wanted, loans.get(name)))
+        entry = _make_config_entry(wanted, way or self._choose(wanted, loans.get(name)))
         if name in loans and loans[name].item == entry:
             await trio.lowlevel.checkpoint()
         else:
@@ -170,19 +170,19 @@ class OfferService:
         return self._describe(loan)
 
     def _check_answers(self, request: schemas.OfferRequest) -> None:
-        verification = request.verification or ("votes" if request.answers else "exact")
+        way = request.verification or ("votes" if request.answers else "exact")
         try:
-            check_answers(request.name, verification, request.answers)
+            check_answers(request.name, way, request.answers)
         except InvalidCapability as error:
             remedy = "see `econode serve --help`"
             raise Problem("invalid-answers", str(error), where="answers", remedy=remedy) from None
-        if verification == "votes":
+        if way == "votes":
             newest = max(self._node.places.values(), key=lambda place: place.committee.semantics)
             require_rules(newest, SINCE.voted_results, "agents may vote on results")
 
-    def _check_tolerance(self, request: schemas.OfferRequest, verification: str | None) -> None:
+    def _check_tolerance(self, request: schemas.OfferRequest, way: str | None) -> None:
         try:
-            check_tolerance(request.name, verification, request.tolerance)
+            check_tolerance(request.name, way, request.tolerance)
         except InvalidCapability as error:
             remedy = "leave out the verification and the answers, or the tolerance"
             raise Problem(
@@ -286,9 +286,7 @@ class OfferService:
         )
 
 
-def _make_config_entry(
-    request: schemas.OfferRequest, verification: schemas.Verification
-) -> Capability:
+def _make_config_entry(request: schemas.OfferRequest, way: schemas.Verification) -> Capability:
     """Convert the request into the equivalent capability entry of config.toml."""
     url = f"http://node:{request.secret}@127.0.0.1:{request.port}/"
     priced = request.price is not None
@@ -298,7 +296,7 @@ def _make_config_entry(
         version=request.version,
         kind="http",
         target=url,
-        verification=verification,
+        verification=way,
         answers=request.answers,
         tolerance=request.tolerance,
         judge=f"{url}judge" if request.judges else None,

@@ -183,7 +183,7 @@ def test_frozen_time_is_free(tmp_path):
 
     story = during_run(tmp_path, act)
     assert story.read_signed("m1") // SECOND == 60
-    assert "pauses sharing" in story.notices[0]
+    assert "needs the machine" in story.notices[0]
 
 
 def test_a_frozen_run_is_given_up_for_an_idle_seller(tmp_path):
