@@ -2,7 +2,7 @@
 
 Members notify a follower of each batch, so its polls only renew that subscription and repair
 losses. Earlier releases forget a follower after three seconds; a member that remembers it for
-`FOLLOWED_MS` announces `FEATURE`.
+`FOLLOWER_TIMEOUT_MS` announces `FEATURE`.
 """
 
 from dataclasses import dataclass

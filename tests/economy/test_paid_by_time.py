@@ -24,7 +24,7 @@ from protocols.genesis import PPM
 
 TEN = (10 * PPM,) * 4
 FIRST_WINS = (9 * PPM, *TEN[1:])
-CUTS = [(1, 1), (12, 1), (600, 1), (1, 600), (12, 50)]
+CUTS = [(1, 1), (12, 1), (120, 1), pytest.param(600, 1, marks=pytest.mark.full), (1, 600), (12, 50)]
 
 
 def find(market, kind):

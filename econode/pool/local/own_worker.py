@@ -3,8 +3,8 @@
 As in any process pool, it runs calls in the program's folder, and its state lasts between calls.
 
 Requests and replies are pickles: both ends belong to the same user. While a call runs, the worker
-sends its prints (events of `runtime.output`), and `HAS_SHOWN` to wait until they are displayed. It
-ends with ("done", the encoded result, the absolute paths of the returned files), ("short", the
+sends its prints (events of `runtime.output`), and `FLUSH_REQUEST` to wait until they are displayed.
+It ends with ("done", the encoded result, the absolute paths of the returned files), ("short", the
 resource that ran out), or ("broken", the initializer's traceback).
 
 The program is the user's process, which holds the Executor, and the script is its `__main__`. The

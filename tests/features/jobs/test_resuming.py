@@ -30,7 +30,7 @@ RUN = "0" * 32
 class Node:
     """An earlier attempt has had all `inputs` copied, in settled tasks of `size` inputs."""
 
-    is_anywhere = False
+    allows_any_committee = False
 
     def __init__(self, inputs, size):
         self.inputs, self.fetched = inputs, Counter()

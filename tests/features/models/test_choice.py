@@ -73,7 +73,7 @@ def server(name, others=0, price=100, call_ms=5_000, output_us=20_000):
     ],
 )
 def test_the_wait_is_weighed_against_price_speed_and_cache(servers, demand, chosen):
-    demand = Demand(**{"inputs": 100, "outputs": 256, "familiar": "cached"} | demand)
+    demand = Demand(**{"inputs": 100, "outputs": 256, "previous_server": "cached"} | demand)
     for order in (servers, servers[::-1]):
         record, is_due = choose_server(order, demand, 1)
         assert (record.seller if is_due else None) == chosen
