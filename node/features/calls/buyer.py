@@ -215,6 +215,8 @@ class Buyer:
         self._node = node
         self._wire = node.services[Wire]
         self._wire.buyer = self
+        self.on_quote: Callable[[bytes, messages.Quote], None] = lambda *_: None
+        """A callback for each quote and its seller. The feature `partners` sets it."""
         self.markets: dict[bytes, Market] = {}
         self.deals = Deals(node, self.markets)
         self._prepayments = Prepayments(node, self.deals)
@@ -260,7 +262,9 @@ class Buyer:
     def handle(self, peer: bytes, message: messages.ToBuyer) -> None:
         if not isinstance(message, messages.Quote):
             self.deals.handle(peer, message)
-        elif (market := self.markets.get(message.capability)) is not None:
+            return
+        self.on_quote(peer, message)
+        if (market := self.markets.get(message.capability)) is not None:
             market.take(peer, message)
             if peer in market.invited:
                 self.deals.note_quote(peer, message)

@@ -1,4 +1,4 @@
-"""The HTTP handler that lists the work that this node has sold to and bought from each peer."""
+"""HTTP handlers that list the pool's machines, and the work sold to and bought from each."""
 
 from fastapi import Response
 from msgspec.structs import replace
@@ -8,13 +8,22 @@ from node.api.checks import PAGE_MAX, Cursor, Limit
 from node.api.handlers.base import Handlers, handles
 from node.features.names.service import Naming
 from node.features.partners import routes
+from node.features.partners.pool import describe_pool
 from node.features.partners.schemas import Usage
 from node.features.partners.usage import UsageBook
 from node.pages import cut_page
 
 
 class PartnerHandlers(Handlers):
-    """Handles the HTTP request for usage by peer."""
+    """Handles the HTTP requests for the pool, and for usage by peer."""
+
+    @handles(routes.POOL)
+    async def _show_pool(self) -> Response:
+        """List the pool's machines with their cores, memory, GPUs, models and load.
+
+        The node asks its connected sellers for their load, and waits up to a second for them.
+        """
+        return answer(await describe_pool(self._node))
 
     @handles(routes.USAGE)
     async def _list(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:

@@ -1,6 +1,7 @@
-"""The route of the local API that lists the work sold to and bought from each peer."""
+"""Routes of the local API for the pool's machines, and the work sold to and bought from each."""
 
-from node.features.partners.schemas import Usage
+from node.features.partners.schemas import Pool, Usage
 from node.routes.route import Route
 
+POOL = Route("GET", "/v1/pool", Pool, right="read")
 USAGE = Route("GET", "/v1/usage", Usage, right="read")

@@ -1,4 +1,4 @@
-"""The API's responses about the work that this node has sold to and bought from each peer."""
+"""The API's responses about the pool's machines, and the work sold to and bought from each."""
 
 from typing import Literal
 
@@ -27,3 +27,35 @@ class Usage(Answer, frozen=True):
 
     uses: tuple[Use, ...]
     next: str | None = None
+
+
+class PoolMachine(Answer, frozen=True):
+    """A machine of the pool. The fields that a partner has in the node's status mean the same here.
+
+    `relation` is "own" for the owner's other machines. `cores`, `memory_bytes` and `gpus` are what
+    it states that work may use; 0 if it states nothing. `busy_cores` run the pool's work, and do
+    not include its owner's programs. They and `free_cores` are None if it is not connected or has
+    not said. `obstacle` is its reason for taking no work now, if it has given one.
+    """
+
+    peer_id: str
+    name: str | None
+    relation: Literal["this", "own", "partner"]
+    online: bool
+    offers: tuple[str, ...]
+    models: tuple[str, ...]
+    cores: int
+    memory_bytes: int
+    gpus: int
+    busy_cores: int | None = None
+    free_cores: int | None = None
+    obstacle: str = ""
+    blocked: bool = False
+    link: Literal["direct", "relayed"] | None = None
+
+
+class Pool(Answer, frozen=True):
+    """The first of `count` machines: this one, then those online, sellers before buyers."""
+
+    machines: tuple[PoolMachine, ...]
+    count: int

@@ -36,10 +36,18 @@ class Partners:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
 
-    def describe(self) -> PartnerList:
-        """List up to SHOWN_MAX partners: running ones first, and sellers before buyers."""
-        node = self._node
+    def list_models(self) -> dict[bytes, list[str]]:
+        """The names of the models that each other node sells."""
         models = defaultdict[bytes, list[str]](list)
+        for name, listings in self._node.services[Shelf].list_others(afresh=True).items():
+            for listing in listings:
+                models[listing.seller].append(name)
+        return dict(models)
+
+    def describe(self, limit: int = SHOWN_MAX) -> PartnerList:
+        """List up to `limit` partners: running ones first, and sellers before buyers."""
+        node = self._node
+        models = self.list_models()
         shelf = node.services[Shelf]
         if is_committee_unavailable(node.main):
             offered = node.services[Listings].list_offers()
@@ -48,9 +56,6 @@ class Partners:
             offered = dict(node.main.chain.state.offers())
             listed = node.services[Listings].list_offers() if node.own_machines else {}
             offered |= {key: listed[key] for key in node.own_machines & listed.keys()}
-        for name, listings in shelf.list_others(afresh=True).items():
-            for listing in listings:
-                models[listing.seller].append(name)
         connections = node.transport.list_connected()
         online = node.services[Presence].list_online()
         known = {*node.logs.directory.get_authors(), *node.main.committee.members}
@@ -73,5 +78,5 @@ class Partners:
             return Partner(peer, names.get(peer), key in online, offers, is_blocked, link)
 
         names = node.services[Naming].list_shown()
-        partners = map(describe_one, sorted(known, key=rank)[:SHOWN_MAX])
+        partners = map(describe_one, sorted(known, key=rank)[:limit])
         return PartnerList(tuple(partners), len(known), list_offers(node.key.public, shelf.own))
