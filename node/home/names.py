@@ -1,8 +1,7 @@
 """Stores readable names for accounts, by PeerId, in the node's home directory.
 
-`names.json` has the names that the owner chose: nicknames, and the node's own name. Only these are
-accepted in place of a PeerId. `heard-names.json` has the names that other nodes claim for
-themselves, which are only displayed.
+`names.json` has the names that the owner chose: nicknames, and the node's own name. `heard-names.json`
+has the names that other nodes claim for themselves, which prove nothing.
 """
 
 import fcntl
@@ -80,6 +79,13 @@ def find_peer_by_name(names: dict[str, str], name: str) -> str | None:
     return next(
         (peer for peer, candidate in names.items() if fold_name(candidate) == fold_name(name)), None
     )
+
+
+def choose_short_name(peer: str, names: dict[str, str]) -> str:
+    """An account's name in `names`, with the end of its PeerId if the name is missing or shared."""
+    name = names.get(peer, "")
+    namesakes = sum(fold_name(other) == fold_name(name) for other in names.values())
+    return name if namesakes == 1 else f"{name} …{peer[-8:]}".lstrip()
 
 
 def write_names(path: Path, names: dict[str, str]) -> None:

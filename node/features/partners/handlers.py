@@ -8,7 +8,7 @@ from node.api.checks import PAGE_MAX, Cursor, Limit
 from node.api.handlers.base import Handlers, handles
 from node.features.names.service import Naming
 from node.features.partners import routes
-from node.features.partners.pool import describe_pool
+from node.features.partners.pool import PoolView
 from node.features.partners.schemas import Usage
 from node.features.partners.usage import UsageBook
 from node.pages import cut_page
@@ -23,7 +23,7 @@ class PartnerHandlers(Handlers):
 
         The node asks its connected sellers for their load, and waits up to a second for them.
         """
-        return answer(await describe_pool(self._node))
+        return answer(await self._node.services[PoolView].describe())
 
     @handles(routes.USAGE)
     async def _list(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:

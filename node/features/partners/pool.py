@@ -21,24 +21,30 @@ from protocols.calls.timed import compute_functions_id
 POOL_PARTNERS_MAX = 256
 
 
-async def describe_pool(node: NodeContext) -> Pool:
-    """Describe this machine and its partners. Waits briefly for the partners' loads."""
-    listing = node.services[Partners].describe(POOL_PARTNERS_MAX)
-    partners = {parse_peer_id(partner.peer_id): partner for partner in listing.partners}
-    offers = node.services[Listings].list_offers()
-    function_wares = {
-        seller: compute_functions_id(capability.id)
-        for seller in partners
-        for capability in offers.get(seller, ())
-        if capability.name == CAPABILITY
-    }
-    quotes = await node.services[Loads].fetch_quotes(function_wares)
-    models = node.services[Partners].list_models()
-    machines = [_describe_this_machine(node, listing.own_offers)]
-    for key, partner in partners.items():
-        machine = _describe_partner(node, key, partner, models.get(key, []))
-        machines.append(_add_load(machine, quotes[key]) if key in quotes else machine)
-    return Pool(tuple(machines), listing.count + 1)
+class PoolView:
+    def __init__(self, node: NodeContext) -> None:
+        self._node = node
+        self._loads = Loads(node)
+
+    async def describe(self) -> Pool:
+        """Describe this machine and its partners. Waits briefly for the partners' loads."""
+        node = self._node
+        listing = node.services[Partners].describe(POOL_PARTNERS_MAX)
+        partners = {parse_peer_id(partner.peer_id): partner for partner in listing.partners}
+        offers = node.services[Listings].list_offers()
+        function_wares = {
+            seller: compute_functions_id(capability.id)
+            for seller in partners
+            for capability in offers.get(seller, ())
+            if capability.name == CAPABILITY
+        }
+        quotes = await self._loads.fetch_quotes(function_wares)
+        models = node.services[Partners].list_models()
+        machines = [_describe_this_machine(node, listing.own_offers)]
+        for key, partner in partners.items():
+            machine = _describe_partner(node, key, partner, models.get(key, []))
+            machines.append(_add_load(machine, quotes[key]) if key in quotes else machine)
+        return Pool(tuple(machines), listing.count + 1)
 
 
 def _describe_this_machine(node: NodeContext, offer_words: tuple[str, ...]) -> PoolMachine:
