@@ -323,9 +323,8 @@ class Executor(concurrent.futures.Executor):
         remote_count = sum(
             count for kind, count in self._endings.checks.copy().items() if kind != OWN
         )
-        return ", ".join(
-            [*self._traffic.parts, f"{remote_count} by partners, {self._purse.spent} credits"]
-        )
+        cost = "1 credit" if self._purse.spent == 1 else f"{self._purse.spent} credits"
+        return ", ".join([*self._traffic.parts, f"{remote_count} by partners", cost])
 
     def share(self, data: Any) -> Shared:
         """Have a file or a value travel to each worker once, however many calls use it.

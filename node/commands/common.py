@@ -164,9 +164,9 @@ def hint_unlisted(page: Any, shown: int, state: str | None, as_json: bool) -> No
     Such items date from before the part of the log that this node holds.
     """
     counts = getattr(page, "counts", {})
-    known = counts.get(state, 0) if state else sum(counts.values())
-    if page.next is None and known > shown:
-        hint(f"{known - shown} older ones are not shown; to list all by id: --cursor 00", as_json)
+    total = counts.get(state, 0) if state else sum(counts.values())
+    if page.next is None and total > shown:
+        hint(f"{total - shown} older ones are not shown; to list all by id: --cursor 00", as_json)
 
 
 def hint_next(option: str, value: object, as_json: bool) -> None:
@@ -184,18 +184,23 @@ def hint_check(verb: str, file: Path, home: Path | None, as_json: bool) -> None:
 
 def make_printable(text: str) -> str:
     """Replace unprintable characters with `?`: names and errors may come from any peer."""
-    return "".join(c if can_be_seen(c) else "?" for c in text)
+    return "".join(char if can_be_seen(char) else "?" for char in text)
 
 
 def render_pairs(pairs: Sequence[tuple[str, Any]]) -> list[str]:
     """`name  value` lines, the names padded to one width."""
     width = max((len(name) for name, _ in pairs), default=0)
-    return [f"{name:<{width}}  {_name(name, value, describe_peers)}" for name, value in pairs]
+    return [
+        f"{name:<{width}}  {_format_cell(name, value, describe_peers)}" for name, value in pairs
+    ]
 
 
 def render_table(head: Sequence[str], rows: Sequence[Sequence[Any]]) -> list[str]:
     """Format a table as `align_table` does, with accounts' names in place of their PeerIds."""
-    named = [[_name(*each, name_peers) for each in zip(head, row, strict=False)] for row in rows]
+    named = [
+        [_format_cell(title, cell, name_peers) for title, cell in zip(head, row, strict=False)]
+        for row in rows
+    ]
     return align_table(head, named)
 
 
@@ -206,23 +211,28 @@ def align_table(head: Sequence[str], rows: Sequence[Sequence[Any]]) -> list[str]
     """
     cells = [["" if cell is None else str(cell) for cell in row] for row in rows]
     widths = [max(len(row[i]) for row in [list(head), *cells]) for i in range(len(head))]
-    if sum(widths) + 2 * (len(widths) - 1) <= get_columns():
-        right = [all(_is_number(row[i]) for row in cells) and bool(cells) for i in range(len(head))]
+    table_width = sum(widths) + 2 * (len(widths) - 1)
+    if table_width <= get_columns():
+        numeric_columns = [
+            all(_is_number(row[i]) for row in cells) and bool(cells) for i in range(len(head))
+        ]
         return [
             "  ".join(
-                cell.rjust(width) if to_right else cell.ljust(width)
-                for cell, width, to_right in zip(row, widths, right, strict=True)
+                cell.rjust(width) if is_numeric else cell.ljust(width)
+                for cell, width, is_numeric in zip(row, widths, numeric_columns, strict=True)
             ).rstrip()
             for row in [list(head), *cells]
         ]
     lines: list[str] = []
     for row in cells:
         pairs = [(name, cell) for name, cell in zip(head, row, strict=True) if cell]
-        lines += [*([""] if lines else []), *render_pairs(pairs)]
+        if lines:
+            lines.append("")
+        lines += render_pairs(pairs)
     return lines
 
 
-def _name(title: str, cell: Any, name: Callable[[str], str]) -> Any:
+def _format_cell(title: str, cell: Any, name: Callable[[str], str]) -> Any:
     """Replace the PeerIds in a text cell by calling `name`. Cells titled "value" hold users' stored
     data, and are left unchanged.
     """

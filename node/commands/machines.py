@@ -3,13 +3,17 @@
 from collections.abc import Iterator
 from pathlib import Path
 
+import typer
+
 from node.client.client import NodeClient
+from node.commands.accounts import confirm_account, find_account, read_claims
 from node.commands.asking import confirm
 from node.commands.common import hint, open_client, render_table, show
 from node.features.machines import routes
 from node.features.machines.schemas import OwnMachine, OwnMachines
 from node.problem import Problem
 from node.routes.core import LEAVE
+from node.text.quantities import Unclear
 
 _PART_CHARS_MIN = 6
 
@@ -19,18 +23,18 @@ def show_machines(home: Path | None, as_json: bool) -> None:
         _show(client.call(routes.LIST), client.info.peer_id, as_json)
 
 
-def remove_machine(named: str, home: Path | None, as_json: bool) -> None:
+def remove_machine(text: str, home: Path | None, as_json: bool) -> None:
     with open_client(home) as client:
         before = client.call(routes.LIST)
-        peer = _find(before, named)
+        peer = _find_machine(before, text)
         risk = f"{peer} loses all rights on your machines, and can return only with a new home."
         confirm(risk, "Remove it?", is_confirmed=False)
         _show(client.call(routes.REMOVE, peer=peer), client.info.peer_id, as_json)
-    if any(each.invited_by == peer for each in before.machines):
+    if any(machine.invited_by == peer for machine in before.machines):
         hint("the listed machines that it has invited stay: remove any that is not yours", as_json)
-    if any(each.peer_id == peer and not each.connected for each in before.machines):
+    if any(machine.peer_id == peer and not machine.connected for machine in before.machines):
         hint("if you have removed another machine on that one, check this list for it", as_json)
-    if any(each.peer_id == peer and each.member for each in before.machines):
+    if any(machine.peer_id == peer and machine.member for machine in before.machines):
         hint(
             "it still has a seat in the committee: see `econode member remove`, or, if the others"
             " have no quorum, docs/reference/successor.md",
@@ -38,35 +42,47 @@ def remove_machine(named: str, home: Path | None, as_json: bool) -> None:
         )
 
 
-def hand_over(client: NodeClient, named: str, is_confirmed: bool, as_json: bool) -> None:
-    peer = _find(client.call(routes.LIST), named)
+def hand_over(client: NodeClient, text: str, is_confirmed: bool, as_json: bool) -> None:
+    peer = _find_machine(client.call(routes.LIST), text)
     risk = (
         f"{peer} will keep the ledger alone. It should stay on, and your partners must be able to"
         " reach it: see `econode doctor` there."
     )
     confirm(risk, "Hand the ledger over?", is_confirmed=is_confirmed)
-    done = client.call(LEAVE, to=peer)
-    show(done, as_json, lambda: [f"{peer} keeps the ledger after position {done.position}"])
+    executed = client.call(LEAVE, to=peer)
+    show(executed, as_json, lambda: [f"{peer} keeps the ledger after position {executed.position}"])
     hint("make backups there from now on: econode ledger backup", as_json)
 
 
-def _find(found: OwnMachines, named: str) -> str:
-    """The PeerId of the one machine of which `named` is the PeerId, or a part of it."""
-    known = [*(each.peer_id for each in found.machines), *found.removed]
-    matches = [peer for peer in known if len(named) >= _PART_CHARS_MIN and named in peer]
+def _find_machine(listing: OwnMachines, text: str) -> str:
+    """The PeerId of the one machine that `text` means: by a part of its id, or by its name."""
+    known = [*(machine.peer_id for machine in listing.machines), *listing.removed]
+    part = text.lstrip("….")
+    matches = [peer for peer in known if len(part) >= _PART_CHARS_MIN and part in peer]
+    if not matches:
+        claims = {peer: name for peer, name in read_claims(known).items() if peer in known}
+        if claimant := find_account(text, claims):
+            try:
+                confirm_account(text, claimant, claims[claimant])
+            except Unclear as error:
+                raise typer.BadParameter(str(error)) from None
+            return claimant
     if len(matches) != 1:
-        detail = f"expected one of your machines to match {named!r}, found {len(matches)}"
+        detail = f"expected one of your machines to match {text!r}, found {len(matches)}"
         raise Problem("not-found", detail, remedy="see `econode peers --mine`", status=404)
     return matches[0]
 
 
-def _show(found: OwnMachines, me: str, as_json: bool) -> None:
-    rows = [(x.peer_id, ", ".join(_describe(x, me)), x.invited_by) for x in found.machines]
-    rows += [(peer, "removed", None) for peer in found.removed]
-    nothing = "no machines; to add yours: econode invite --mine"
+def _show(listing: OwnMachines, me: str, as_json: bool) -> None:
+    rows = [
+        (machine.peer_id, ", ".join(_describe(machine, me)), machine.invited_by)
+        for machine in listing.machines
+    ]
+    rows += [(peer, "removed", None) for peer in listing.removed]
+    empty_message = "no machines; to add yours: econode invite --mine"
     head = ("machine", "state", "invited by")
-    show(found, as_json, lambda: render_table(head, rows) if rows else [nothing])
-    if not all(each.knows_removals for each in found.machines):
+    show(listing, as_json, lambda: render_table(head, rows) if rows else [empty_message])
+    if not all(machine.knows_removals for machine in listing.machines):
         hint(
             "a machine confirms a removal when it connects to this one; if it stays unconfirmed in"
             " `econode peers --mine`, repeat the removal there",

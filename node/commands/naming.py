@@ -7,8 +7,10 @@ from contextlib import suppress
 from functools import cache
 from itertools import pairwise, takewhile
 from pathlib import Path
+from typing import TYPE_CHECKING
 
-from node.text.quantities import Unclear
+if TYPE_CHECKING:
+    from node.home.folder import Home
 
 _PEERS = re.compile(r"12D3KooW\w{44}(, 12D3KooW\w{44})*")
 _home: Path | None = None
@@ -20,32 +22,28 @@ def note_home(arguments: Sequence[str]) -> None:
     It is read from the raw arguments, because Typer may parse it only after the PeerIds.
     """
     global _home
-    options = takewhile(lambda word: word != "--", arguments)
-    words = [part for x in options for part in (x.split("=", 1) if x[:7] == "--home=" else [x])]
-    _home = next((Path(y) for x, y in reversed([*pairwise(words)]) if x == "--home"), None)
-    _read_shown.cache_clear()
+    words = []
+    for argument in takewhile(lambda word: word != "--", arguments):
+        words += argument.split("=", 1) if argument.startswith("--home=") else [argument]
+    homes = [value for option, value in pairwise(words) if option == "--home"]
+    _home = Path(homes[-1]) if homes else None
+    _read_display_names.cache_clear()
+
+
+def get_noted_home() -> "Home":
+    """The home of the command that is being parsed or run."""
+    from node.home.folder import find_home
+
+    return find_home(_home)
 
 
 def find_peer(text: str) -> str:
-    """The PeerId that the owner has given the nickname `text`, or else `text` itself.
-
-    Raises Unclear for a name that a peer only claims for itself, and Problem.
-    """
+    """The PeerId that has the owner's nickname `text`, or else `text` itself. Raises Problem."""
     if not text or text.startswith("12D3"):
         return text
-    from node.home.folder import find_home
-    from node.home.names import CLAIMED_NAMES_FILE, find_peer_by_name, read_names
+    from node.home.names import find_peer_by_name, read_names
 
-    home = find_home(_home).path
-    if peer := find_peer_by_name(read_names(home), text):
-        return peer
-    if find_peer_by_name(read_names(home, CLAIMED_NAMES_FILE), name := text.removeprefix("~")):
-        raise Unclear(
-            f"{name!r} is only what a peer calls itself, and anybody can. Find the PeerId with"
-            f" `econode name list`, confirm it with its owner, and run `econode name set {name}"
-            " PEERID`"
-        )
-    return text
+    return find_peer_by_name(read_names(get_noted_home().path), text) or text
 
 
 def name_peers(text: str, width: int | None = None) -> str:
@@ -56,11 +54,12 @@ def name_peers(text: str, width: int | None = None) -> str:
     """
     if not _PEERS.fullmatch(text):
         return text
-    chosen, heard = _read_shown()
-    return ", ".join(
-        chosen.get(peer) or peer[:width] + (f" (~{heard[peer]})" if peer in heard else "")
-        for peer in text.split(", ")
-    )
+    nicknames, claims = _read_display_names()
+    cells = []
+    for peer in text.split(", "):
+        claim = f" (~{claims[peer]})" if peer in claims else ""
+        cells.append(nicknames.get(peer) or peer[:width] + claim)
+    return ", ".join(cells)
 
 
 def name_end(peer: str) -> str:
@@ -68,33 +67,38 @@ def name_end(peer: str) -> str:
     return name_peers(peer).replace(peer, f"…{peer[-8:]}")
 
 
+def name_peers_in(sentence: str) -> str:
+    """Apply `name_end` to each PeerId in a sentence."""
+    return re.sub(r"12D3KooW\w{44}", lambda matched: name_end(matched[0]), sentence)
+
+
 def describe_peers(text: str) -> str:
     """Like `name_peers`, but show each full PeerId as well as its nickname."""
     if not _PEERS.fullmatch(text):
         return text
-    chosen = _read_shown()[0]
+    nicknames, _ = _read_display_names()
     return ", ".join(
-        f"{x} ({chosen[x]})" if x in chosen else name_peers(x) for x in text.split(", ")
+        f"{peer} ({nicknames[peer]})" if peer in nicknames else name_peers(peer)
+        for peer in text.split(", ")
     )
 
 
 @cache
-def _read_shown() -> tuple[dict[str, str], dict[str, str]]:
+def _read_display_names() -> tuple[dict[str, str], dict[str, str]]:
     """The names to display: the owner's nicknames, and the names that peers claim, by PeerId.
 
     If the output is not a terminal, only nicknames are used, so no peer can affect a script's
     input.
     """
-    from node.home.folder import find_home
     from node.home.names import CLAIMED_NAMES_FILE, read_names
     from node.problem import Problem
 
-    home = find_home(_home)
+    home = get_noted_home()
     with suppress(Problem):  # on a bad file, show PeerIds; the node logs a warning
-        chosen = read_names(home.path)
+        nicknames = read_names(home.path)
         if sys.stdout.isatty():
-            return chosen, read_names(home.path, CLAIMED_NAMES_FILE)
-        if chosen:
-            chosen.pop(home.load_peer_id(), None)
-        return chosen, {}
+            return nicknames, read_names(home.path, CLAIMED_NAMES_FILE)
+        if nicknames:
+            nicknames.pop(home.load_peer_id(), None)
+        return nicknames, {}
     return {}, {}

@@ -1,5 +1,6 @@
 """The commands `econode status`, `peers` and `dashboard`, which show the running node's state."""
 
+import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -17,6 +18,8 @@ from node.commands.common import (
     shorten,
     show,
 )
+from node.commands.copying import complete_commands
+from node.commands.naming import name_peers_in
 from node.commands.reading import read_peer, read_peer_part
 from node.features.tasks.commands.wait_reasons import tell_halt
 
@@ -27,20 +30,61 @@ _MEASURE_SECONDS = 0.5
 
 
 def status(
-    committee: CommitteeOption = MAIN, home: HomeOption = None, json: JsonOption = False
+    committee: CommitteeOption = MAIN,
+    home: HomeOption = None,
+    json: JsonOption = False,
+    shows_all: Annotated[
+        bool, typer.Option("--all", help="Show every machine and all details.")
+    ] = False,
 ) -> None:
-    """Show the state of the running node.
+    """Show your machines, jobs and credits.
 
-    Begins with whether trading works, and if not, why and what to do. Its partners, credits,
-    offers, running work and disk follow, then its committee, log position, connections and memory
-    use.
+    Begins with whether trading works, and if not, why and what to do. A terminal then shows the
+    machines, running jobs, credits, and all warnings. With --all, or in a pipe, it shows the
+    details: offers, disk, committee, log position, connections and memory use.
 
     \b
     Example:
       econode status
+      econode status --all
     """
     with open_client(home, committee) as client:
         state = client.status()
+        work = None
+        if state.partners and not json and (shows_all or sys.stdout.isatty()):
+            from node.commands import short_status
+
+            work = short_status.fetch_work(client)
+    rows = _list_trading(state.trading)
+    if work and not shows_all:
+        rows = [
+            (label, name_peers_in(text) if label == "trading" else text) for label, text in rows
+        ]
+        rows += short_status.list_short_rows(state, *work)
+        # One alarm only repeats the rows on trading.
+        repeated = f"{state.trading.reason}; {state.trading.remedy}" if state.trading else ""
+        rows += [(label, text) for label, text in _list_troubles(state) if text != repeated]
+        rows.append(("details", complete_commands("econode status --all")))
+    else:
+        if work:
+            pool, jobs = work
+            rows += short_status.list_machines(pool, pool.count)
+            rows += short_status.list_jobs(jobs, len(jobs))
+        rows += _list_details(state, open_home(home).path)
+        rows += _list_troubles(state)
+    show(state, json, lambda: render_pairs(rows))
+
+
+def _list_troubles(state: "Status") -> list[tuple[str, str]]:
+    rows = [("halted", tell_halt(halt)) for halt in state.halts]
+    rows += [("warning", warning) for warning in state.warnings]
+    rows += [("ALARM", alarm) for alarm in state.alarms]
+    if state.frozen_borders:
+        rows.append(("ALARM", f"frozen: the bridge to {', '.join(state.frozen_borders)}"))
+    return rows
+
+
+def _list_details(state: "Status", path: Path) -> list[tuple[str, str]]:
     faults = "it survives no fault" if state.f == 0 else f"it survives {state.f}"
     pairs = [
         ("peer", state.peer_id),
@@ -51,7 +95,7 @@ def status(
         ("depends on", _describe_reliance(state.depends_on, state.peer_id)),
         ("view", f"{state.view}, led by {state.primary}"),
         ("position", f"{state.position} (certified to {state.certified_position})"),
-        ("checkpoint", state.stable_checkpoint),
+        ("checkpoint", str(state.stable_checkpoint)),
         ("head", state.head),
         ("state root", state.state_root),
         ("logs root", state.logs_root),
@@ -64,21 +108,14 @@ def status(
         ("up", f"{state.uptime_s:.0f} s"),
         ("version", state.version),
     ]
-    pairs += [("halted", tell_halt(halt)) for halt in state.halts]
-    pairs += [("warning", warning) for warning in state.warnings]
-    pairs += [("ALARM", alarm) for alarm in state.alarms]
-    if state.frozen_borders:
-        pairs.append(("ALARM", f"frozen: the bridge to {', '.join(state.frozen_borders)}"))
     pairs = [(name, value) for name, value in pairs if value != ""]
-    path = open_home(home).path
-    trading_rows = [*_list_trading(state.trading), *_list_calls(state)]
     offers = state.partners.own_offers if state.partners else None
     own_rows = [
         *_list_sharing(state),
         *_list_own(state.own, offers, path),
         *_list_models(state.models),
     ]
-    show(state, json, lambda: render_pairs([*trading_rows, *own_rows, *pairs]))
+    return [*_list_calls(state), *own_rows, *pairs]
 
 
 def _list_sharing(state: "Status") -> list[tuple[str, str]]:

@@ -15,23 +15,23 @@ def show_usage(home: Path | None, as_json: bool) -> None:
     from node.features.partners import routes
 
     with open_client(home) as client:
-        found = client.call_pages(routes.USAGE, "uses")
+        usage = client.call_pages(routes.USAGE, "uses")
     head = ("day", "peer", "work", "requests", "run time", "credits")
     rows = [
         (
-            x.day,
-            format_peer_name(x.peer_id, x.name),
-            _ROLES[x.role],
-            x.requests,
-            _tell_time(x.seconds),
-            f"{x.credits:.2f}",
+            use.day,
+            format_peer_name(use.peer_id, use.name),
+            _ROLES[use.role],
+            use.requests,
+            _format_run_time(use.seconds),
+            f"{use.credits:.2f}",
         )
-        for x in found.uses
+        for use in usage.uses
     ]
-    show(found, as_json, lambda: render_table(head, rows) if rows else ["no work so far"])
+    show(usage, as_json, lambda: render_table(head, rows) if rows else ["no work so far"])
 
 
-def _tell_time(seconds: float) -> str:
+def _format_run_time(seconds: float) -> str:
     if seconds >= 60:
         return render_duration(1_000 * round(seconds))
     return f"{seconds:.1f}s"
@@ -77,17 +77,21 @@ def change_block(peer: str, key: str | None, home: Path | None, as_json: bool) -
     """
     from node.home.config_file import load_config
 
-    (node_home := open_home(home)).check_initialised()
+    node_home = open_home(home)
+    node_home.check_initialised()
     config = load_config(node_home.config_path, environment={})
-    lists = {x: getattr(config.sharing, x) for x in ("blocked", "blocked_with_invited")}
+    lists = {name: getattr(config.sharing, name) for name in ("blocked", "blocked_with_invited")}
     check_other(peer, node_home)
     if key == "blocked_with_invited" and config.network.light:
         detail = "a light node cannot see whom an account has invited"
         raise Problem("invalid-request", detail, remedy="block each account by itself")
-    if key is None and not any(peer in each for each in lists.values()):
+    if key is None and not any(peer in blocked for blocked in lists.values()):
         remedy = "if it is blocked with its inviter, unblock that account"
         raise Problem("not-found", f"{peer} is not on the list of blocked accounts", remedy=remedy)
-    changed = {x: [*(y for y in lists[x] if y != peer), *[peer] * (x == key)] for x in lists}
+    changed = {name: [other for other in lists[name] if other != peer] for name in lists}
+    if key is not None:
+        changed[key].append(peer)
     store_sharing(node_home, changed)
-    whom = peer + ", and those whom it has brought in," * (key == "blocked_with_invited")
-    show(changed, as_json, lambda: [f"{whom} {'can buy nothing here' if key else 'is unblocked'}"])
+    invited = ", and those whom it has brought in," if key == "blocked_with_invited" else ""
+    effect = "can buy nothing here" if key else "is unblocked"
+    show(changed, as_json, lambda: [f"{peer}{invited} {effect}"])

@@ -7,8 +7,8 @@ from collections.abc import Mapping
 
 from node.commands.sharing_words import format_peer_name
 from node.machine.local_time import tell_clock
-from node.schemas.needs import format_count
 from node.schemas.service import Prepaid, RunsAt, SellerOutlook
+from node.text.quantities import format_count
 
 
 def list_call_rows(
@@ -39,7 +39,9 @@ def list_call_rows(
 
 
 def _describe_tabs(prepaid: Prepaid) -> str:
-    amount = f"{prepaid.credits} credits at {format_count(prepaid.sellers, 'seller')}"
+    amount = (
+        f"{format_count(prepaid.credits, 'credit')} at {format_count(prepaid.sellers, 'seller')}"
+    )
     until = "" if prepaid.until_ms is None else f" until {tell_clock(prepaid.until_ms)}"
     if not prepaid.committee_unreachable:
         return f"{amount}; they pay for direct calls{until}, even without the committee"
@@ -50,16 +52,17 @@ def _describe_tabs(prepaid: Prepaid) -> str:
     ]
     if not working:
         return f"{amount}, where no call works now"
-    amount = f"{sum(working)} credits at {format_count(len(working), 'seller')}"
+    amount = f"{format_count(sum(working), 'credit')} at {format_count(len(working), 'seller')}"
     return f"direct calls still work{until}, for {amount}"
 
 
 def _describe_outlook(seller: SellerOutlook, name: str) -> str:
     if seller.obstacle:
         return f"do not work with {name}: {seller.obstacle}"
-    text = (
-        f"work with {name}, for {seller.prepaid} credits prepaid and {seller.on_account} on account"
-    )
+    if seller.free:
+        return f"work with {name}, for free"
+    prepaid = format_count(seller.prepaid, "credit")
+    text = f"work with {name}, for {prepaid} prepaid and {seller.on_account} on account"
     if seller.seconds is None:
         return text
     minutes = seller.seconds // 60

@@ -25,7 +25,9 @@ if TYPE_CHECKING:
 
 _PEER_START = "12D3KooW"
 _PEER_CHARS = 52
-_PART_CHARS_MIN = 8
+_NAMED_PEER_ID = re.compile(r"(12D3KooW\w{44}) \(\S+\)")
+_LISTED_ACCOUNT = re.compile(r"~[^,\s]+ …\w+|…?\w+ \([^,\s]+\)|[^,\s]+")
+"""One account in a list: `~bob …3kD9fQ`, `12D3KooWAbc (~bob)`, or a single word."""
 
 
 Reader = Callable[..., Any]
@@ -126,18 +128,21 @@ def read_id(value: str) -> str:
 
 @_as_typer_parser
 def read_peer_part(value: str) -> str:
-    """Parse a nickname, a PeerId, or the part of a PeerId that tables show.
-
-    `resolve_peer` can expand such a part.
-    """
+    """Parse an account, and leave a claimed name or a part of a PeerId for `resolve_peer`."""
     return find_peer(_extract_peer(value))
 
 
 def _extract_peer(value: str) -> str:
-    """The peer's part of PEER@ADDRESS or ADDRESS/p2p/PEER, without an ellipsis."""
+    """The peer's part of PEER@ADDRESS, ADDRESS/p2p/PEER or `PEERID (NAME)`.
+
+    An ellipsis is dropped at the end. At the start it stays: it marks a text as no name.
+    """
     before_address, _, _ = tidy(read_text(value)).partition("@")
     _, _, peer = before_address.rpartition("/p2p/")
-    return _check_not_blank(peer.strip("…."), value)
+    if named := _NAMED_PEER_ID.fullmatch(peer):
+        return named[1]
+    bare = _check_not_blank(peer.strip("…."), value)
+    return bare if bare.startswith(_PEER_START) else peer.rstrip("….")
 
 
 def _check_not_blank(text: str, typed: str) -> str:
@@ -149,30 +154,43 @@ def _check_not_blank(text: str, typed: str) -> str:
 
 @_as_typer_parser
 def read_peer(value: str) -> str:
-    """Parse a nickname or a whole PeerId, and return the PeerId.
+    """Parse an account in any form that commands print, and return its PeerId.
 
-    The PeerId may also be given in the line that `econode id` prints, or at the end of a multiaddr.
+    The user must confirm a claimed name or a part of a PeerId, on a terminal.
     """
-    return _check_full_peer_id(read_peer_part(value))
+    text: str = read_peer_part(value)
+    if not text or (len(text) >= _PEER_CHARS and " " not in text):
+        return text
+    from node.commands.accounts import resolve_confirmed
+
+    return resolve_confirmed(text)
+
+
+def parse_peer(text: str, parameter: str) -> str:
+    """Like `read_peer`, for use in a command's body. Raises a usage error about `parameter`."""
+    try:
+        return str(read_peer(text))
+    except ValueError as error:
+        raise typer.BadParameter(str(error), param_hint=parameter) from None
 
 
 @_as_typer_parser
 def read_peer_or_name(value: str) -> str:
-    """Like `read_peer`, but leave nicknames for the node to resolve."""
+    """Parse a whole PeerId, or a name for the node to resolve."""
     return _check_full_peer_id(_extract_peer(value))
 
 
 @_as_typer_parser
 def read_peers(value: str) -> str:
-    """Replace the nicknames with PeerIds in a list that is separated by commas or blanks."""
-    return re.sub(r"[^,\s]+", lambda matched: find_peer(matched[0]), read_text(value))
+    """Apply `read_peer` to each account in a list that is separated by commas or blanks."""
+    return _LISTED_ACCOUNT.sub(lambda matched: read_peer(matched[0]), read_text(value))
 
 
 @_as_typer_parser
 def read_owned(value: str) -> str:
-    """Parse OWNER/NAME, and replace the owner's nickname with its PeerId."""
+    """Parse OWNER/NAME, and apply `read_peer` to the owner."""
     owner, slash, name = read_text(value).partition("/")
-    return f"{find_peer(owner)}/{name}" if slash else owner
+    return f"{read_peer(owner)}/{name}" if slash else owner
 
 
 def _check_full_peer_id(text: str) -> str:
@@ -186,23 +204,17 @@ def _check_full_peer_id(text: str) -> str:
 
 
 def resolve_peer(client: "NodeClient", text: str) -> str:
-    """Expand the beginning or end of an account's PeerId.
+    """Expand a claimed name or a part of a PeerId without asking, for a command that risks nothing.
 
     Raises Problem if several accounts match.
     """
-    if not _PART_CHARS_MIN <= len(text) < _PEER_CHARS:
-        return text
-    from node.problem import Problem
+    from node.commands.accounts import find_account, read_claims
+    from node.home.names import is_peer_id
 
-    known = (account.peer_id for account in client.stake().accounts)
-    matches = [peer for peer in known if peer.startswith(text) or peer.endswith(text)]
-    if len(matches) > 1:
-        raise Problem(
-            "ambiguous",
-            f"the ids of {len(matches)} accounts begin or end with {text}",
-            remedy="give more characters",
-        )
-    return matches[0] if matches else text
+    if is_peer_id(text):
+        return text
+    claims = read_claims(account.peer_id for account in client.stake().accounts)
+    return find_account(text, claims) or text
 
 
 def parse_duration(text: str, **bounds: int) -> int:
@@ -240,11 +252,9 @@ def read_cell_name(text: str) -> tuple[str | None, str]:
     Raises a usage error if either is invalid.
     """
     first, slash, rest = text.partition("/")
-    is_foreign = slash and first.startswith(("12D3Koo", "@"))
-    try:
-        owner, name = (read_peer(first.removeprefix("@")), rest) if is_foreign else (None, text)
-    except ValueError as error:
-        raise typer.BadParameter(str(error), param_hint="NAME") from None
+    is_foreign = slash and first.startswith(("12D3Koo", "@", "~", "…"))
+    owner = parse_peer(first.removeprefix("@"), "NAME") if is_foreign else None
+    name = rest if is_foreign else text
     if not re.fullmatch("[A-Za-z0-9][A-Za-z0-9._/-]{0,63}", name):
         raise typer.BadParameter(
             "expected a cell name (1 to 64 of A-Z a-z 0-9 . _ - /, starting with a letter or"

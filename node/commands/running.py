@@ -7,7 +7,7 @@ from node.home.folder import Home
 from node.problem import Problem
 
 _START_SECONDS_MAX = 60.0
-_LOOK_SECONDS = 0.2
+_POLL_SECONDS = 0.2
 
 
 def find_node(home: Home) -> NodeClient | None:
@@ -39,5 +39,5 @@ def is_free(home: Home, until_s: float) -> bool:
     except Problem as problem:
         if problem.type != "home-in-use" or time.monotonic() > until_s:
             raise
-    time.sleep(_LOOK_SECONDS)
+    time.sleep(_POLL_SECONDS)
     return False

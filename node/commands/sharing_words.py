@@ -2,8 +2,9 @@
 status` and `econode share`.
 """
 
-from node.schemas.needs import format_count, format_memory_size
+from node.schemas.needs import format_memory_size
 from node.schemas.service import PartnerList, SharingState
+from node.text.quantities import format_count
 
 _NAMED_MAX = 8
 _REMEDIES = {

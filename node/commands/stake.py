@@ -19,7 +19,7 @@ from node.commands.common import (
     render_table,
     show,
 )
-from node.commands.reading import read_peer, read_peer_part, resolve_peer
+from node.commands.reading import parse_peer, read_peer, read_peer_part, resolve_peer
 from node.text.quantities import Unclear, read_whole
 
 if TYPE_CHECKING:
@@ -240,7 +240,7 @@ def pay_all(
                 f"expected PEERID=AMOUNT, got {payment!r}; to pay one account: econode stake"
                 " transfer"
             )
-        peer = read_peer(to)
+        peer = parse_peer(to, "PEERID=AMOUNT")
         if peer in amounts:
             raise typer.BadParameter(
                 f"{peer} is named twice as a recipient: give one amount for it"

@@ -75,10 +75,10 @@ class _Root(Group):
         return [*super().list_commands(ctx), *sorted(_find_plugins())]
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
-        own = super().get_command(ctx, cmd_name)
+        built_in = super().get_command(ctx, cmd_name)
         plugin = _find_plugins().get(cmd_name)
-        if own is not None or plugin is None:
-            return own
+        if built_in is not None or plugin is None:
+            return built_in
         return _load_plugin(plugin)
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
@@ -95,26 +95,28 @@ class _Root(Group):
                 rows[titles.get(name, _OTHERS)].append((name.ljust(width), text))
         with formatter.section("Commands"):
             pass
-        for title, found in rows.items():
-            if found:
+        for title, commands in rows.items():
+            if commands:
                 with formatter.section(title):
-                    formatter.write_dl(found)
+                    formatter.write_dl(commands)
         if not shows_all:
             formatter.write_paragraph()
             formatter.write_text(_FOOTER)
 
 
 def _find_plugins() -> dict[str, metadata.EntryPoint]:
-    return {point.name: point for point in metadata.entry_points(group=COMMANDS_GROUP)}
+    return {
+        entry_point.name: entry_point for entry_point in metadata.entry_points(group=COMMANDS_GROUP)
+    }
 
 
-def _load_plugin(point: metadata.EntryPoint) -> Any:
+def _load_plugin(entry_point: metadata.EntryPoint) -> Any:
     try:
-        command = typer.main.get_command(point.load())
+        command = typer.main.get_command(entry_point.load())
     except ImportError as error:
         # Only this plugin's command reports the error, when it is used; the others still work.
-        return _make_unusable(point.name, str(error))
-    command.name = point.name
+        return _make_unusable(entry_point.name, str(error))
+    command.name = entry_point.name
     return command
 
 
@@ -189,19 +191,23 @@ def choose_branch(arguments: Sequence[str]) -> typer.Typer:
     if list(arguments) == ["--version"] or (arguments and _HELP_WORDS.issuperset(arguments)):
         return _make_outline(app)
     branch = copy(app)
-    named = arguments[:1]
-    branch.registered_commands = [each for each in app.registered_commands if each.name in named]
-    branch.registered_groups = [each for each in app.registered_groups if each.name in named]
+    first_word = arguments[:1]
+    branch.registered_commands = [
+        command for command in app.registered_commands if command.name in first_word
+    ]
+    branch.registered_groups = [
+        group for group in app.registered_groups if group.name in first_word
+    ]
     if branch.registered_commands or branch.registered_groups:
         return branch
     return app
 
 
-def _make_outline(whole: typer.Typer) -> typer.Typer:
+def _make_outline(tree: typer.Typer) -> typer.Typer:
     """A copy of the tree with only the top-level commands and their help, for a fast --help."""
-    outline = copy(whole)
-    outline.registered_commands = list(map(copy, whole.registered_commands))
-    outline.registered_groups = list(map(copy, whole.registered_groups))
+    outline = copy(tree)
+    outline.registered_commands = list(map(copy, tree.registered_commands))
+    outline.registered_groups = list(map(copy, tree.registered_groups))
     for command in outline.registered_commands:
         command.help = command.help or command.callback.__doc__
         command.callback = lambda: None

@@ -4,6 +4,7 @@ from datetime import UTC, datetime
 
 from node.grants.records import Grant
 from node.problem import Problem
+from node.text.quantities import format_count
 
 
 def unauthorised() -> Problem:
@@ -69,7 +70,8 @@ def explain_limit(grant: Grant, amount: int) -> Problem:
         next_period = f"; the next {grant.period} begins at {render_time(next_ms)}"
     return Problem(
         "limit-reached",
-        f"this request may cost {amount} credits, and the API token {grant.name!r} has {left} left"
+        f"this request may cost {format_count(amount, 'credit')}, and the API token"
+        f" {grant.name!r} has {left} left"
         f" of {limit}{per}{reserved}{next_period}",
         remedy=remedy,
         status=403,

@@ -1,7 +1,7 @@
 """Stores readable names for accounts, by PeerId, in the node's home directory.
 
-`names.json` has the names that the owner chose: nicknames, and the node's own name. `heard-names.json`
-has the names that other nodes claim for themselves, which prove nothing.
+`names.json` has the names that the owner chose: nicknames, and the node's own name.
+`heard-names.json` has the names that other nodes claim for themselves, which prove nothing.
 """
 
 import fcntl

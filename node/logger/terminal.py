@@ -5,16 +5,26 @@ import time
 from collections import Counter
 from pathlib import Path
 
+from node.home.names import CLAIMED_NAMES_FILE, choose_short_name, read_names
 from node.logger.filter import FOREIGN
 from node.logger.lines import FIELDS, TextLines, escape, read_event, read_message
+from node.problem import Problem
+from node.text.shell import render_command
 
 _WINDOW_SECONDS = 600
 _REPEATS_MAX = 5
 """The most lines of one event and level that are shown in one window."""
 _NOTICE_EVENTS = frozenset(
-    {"capability_back", "credits_sent_home", "hook_back", "invitation_returned", "not_dialable"}
+    {
+        "capability_back",
+        "credits_sent_home",
+        "hook_back",
+        "invitation_returned",
+        "not_dialable",
+        "partner_offline",
+        "partner_online",
+    }
 )
-_CONNECTION_EVENTS = {"link_up": "connected", "link_down": "disconnected"}
 
 
 class Terminal:
@@ -25,6 +35,7 @@ class Terminal:
         self._window_start_s = 0.0
         self._counts: Counter[tuple[str, int]] = Counter()
         self._runs = 0
+        self._has_capability_failed = False
 
     def format_line(self, record: logging.LogRecord) -> str:
         """The line to show for a record, with its newline; empty if the record is not shown."""
@@ -32,6 +43,10 @@ class Terminal:
         is_run = event == "capability_ended"
         if is_run:
             self._runs += 1
+        if event == "capability_away":
+            self._has_capability_failed = True
+        if event == "capability_back" and not self._has_capability_failed:
+            return ""  # it was only loaded
         if not (text := self._describe(record, event)):
             return ""
         if abs(record.created - self._window_start_s) >= _WINDOW_SECONDS:
@@ -47,6 +62,8 @@ class Terminal:
     def _describe(self, record: logging.LogRecord, event: str) -> str:
         if record.name.partition(".")[0] in FOREIGN:
             return ""  # libraries log single connections; the node logs what matters
+        if event == "no_fault_survived":  # the normal state of a small pool
+            return "note: this machine keeps the ledger; with fewer than 4 that do, none may fail"
         if record.levelno >= logging.WARNING:
             is_plain_message = record.msg and not record.exc_info
             text = escape(read_message(record)) if is_plain_message else _format_whole(record)
@@ -55,9 +72,22 @@ class Terminal:
             return f"ready: the node runs until Ctrl-C; its full log is {self._log_path}"
         if event == "capability_ended":
             return f"running tasks: {self._runs} done since the start"
-        if event in _CONNECTION_EVENTS:
-            return f"peer {record.__dict__[FIELDS]['peer']} {_CONNECTION_EVENTS[event]}"
+        if event == "partner_joined":
+            command = render_command("status", home=self._log_path.parent)
+            return f"{escape(read_message(record))}; to see the machines: {command}"
+        if event == "machines_changed":
+            peer = record.__dict__[FIELDS]["peer"]
+            return read_message(record).replace(peer, self._read_name(peer))
         return escape(read_message(record)) if event in _NOTICE_EVENTS else ""
+
+    def _read_name(self, peer: str) -> str:
+        home = self._log_path.parent
+        try:
+            claims = read_names(home, CLAIMED_NAMES_FILE)
+            names = {account: f"~{name}" for account, name in claims.items()} | read_names(home)
+        except Problem:  # a warning in the status reports a damaged file
+            return peer
+        return choose_short_name(peer, names)
 
 
 def _format_whole(record: logging.LogRecord) -> str:

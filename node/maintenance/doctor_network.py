@@ -194,7 +194,7 @@ def check_peers(home: Home) -> Iterator[Finding]:
             "peers", "fail", alarm, "follow the alarm's advice; econode evidence list shows proofs"
         )
     for warning in status.warnings:
-        yield Finding("selling", "warn", warning, "follow the alarm's advice")
+        yield Finding("status", "warn", warning, "follow the warning's advice")
     if "observing" in status.roles and status.n > 1:
         message = "this member only observes: it has lost the record of some of its votes"
         yield Finding(

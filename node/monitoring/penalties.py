@@ -26,6 +26,7 @@ from node.place import Place
 from node.replication.blob_store import BlobAbsent, BlobError, StoreFull
 from node.replication.blobs import BlobUnavailable
 from node.text.differences import show_both, show_digest
+from node.text.quantities import format_count
 from node.work.executor import Failed, Reason
 from protocols.economy.model import Strike
 from protocols.economy.tasks.strikes import STRIKE_MS
@@ -130,7 +131,8 @@ class Penalties(Woken):
         if missing > 0 and (strikes or any(event.burned for event in self._events)):
             option = f" --committee {self._place.name}" if self._in_committee else ""
             alarms.append(
-                f"the bond of this account{self._in_committee} is {missing} credits short of"
+                f"the bond of this account{self._in_committee} is"
+                f" {format_count(missing, 'credit')} short of"
                 " the security"
                 f" deposit needed to run tasks for others: `econode stake bond {missing}{option}`"
             )
@@ -183,7 +185,11 @@ class Penalties(Woken):
                 "contradicting votes, as happens when two nodes share a key (`econode evidence"
                 " list`)"
             )
-        bond = "its bond" if slashed is None else f"its bond of {slashed.amount} credits"
+        bond = (
+            "its bond"
+            if slashed is None
+            else f"its bond of {format_count(slashed.amount, 'credit')}"
+        )
         return (
             f"this account is banned{self._in_committee} for {cause}: {bond} burned,"
             " and it can neither "
@@ -220,7 +226,8 @@ class Penalties(Woken):
                 )
             case facts.Outvoted(party=self._me):
                 return (
-                    f"{account} was fined {burned} credits: its result of task {subject} was "
+                    f"{account} was fined {format_count(burned, 'credit')}: its result of task"
+                    f" {subject} was "
                     f"outvoted. It got {show_digest(fact.output)}, the others got "
                     f"{show_digest(fact.result)}. Find out why {self._name(fact.capability)} gives "
                     "other results on this machine"
@@ -228,7 +235,7 @@ class Penalties(Woken):
         if not burned or type(fact) not in _FINE_REASONS:
             return None
         return (
-            f"{account} was fined {burned} credits of a deposit:"
+            f"{account} was fined {format_count(burned, 'credit')} of a deposit:"
             f" {_FINE_REASONS[type(fact)].format(subject)}. It continues to sell;"
             " node.log shows what"
             " went wrong. Stop a node with Ctrl-C or SIGTERM, so that it hands back its work"

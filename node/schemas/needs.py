@@ -19,7 +19,7 @@ from identity.errors import InvalidKey
 from identity.keys import parse_peer_id
 from node.problem import Problem
 from node.schemas.views import Machine
-from node.text.quantities import Unclear, read_size, read_whole
+from node.text.quantities import Unclear, format_count, read_size, read_whole
 
 Written = int | str | tuple[str, ...]
 _KEYS = ("memory", "cores", "gpus", "labels")
@@ -137,8 +137,3 @@ def format_resources(resources: Needs | Resources | Machine | None) -> str:
     if resources.labels:
         parts.append(f"labels: {' '.join(resources.labels)}")
     return ", ".join(parts)
-
-
-def format_count(count: int, noun: str) -> str:
-    plural = "" if count == 1 else "s"
-    return f"{count} {noun}{plural}"

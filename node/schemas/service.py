@@ -91,7 +91,8 @@ class SellerOutlook(Answer, frozen=True):
     """One seller's availability to this node while the committee is unreachable.
 
     It works for `prepaid` credits and `on_account` more, which keep all its `slots` busy for
-    `seconds` if it sells run time. If it does nothing now, `obstacle` says why.
+    `seconds` if it sells run time. If it does nothing now, `obstacle` says why. It is `free` if it
+    charges this node nothing.
     """
 
     peer: str
@@ -100,6 +101,7 @@ class SellerOutlook(Answer, frozen=True):
     slots: int
     seconds: int | None
     obstacle: str
+    free: bool = False
 
 
 class RunsAt(Answer, frozen=True):

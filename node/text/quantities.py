@@ -195,3 +195,8 @@ def render_duration(value_ms: int) -> str:
 
 def _quote(text: str) -> str:
     return repr(text if len(text) <= _TEXT_CHARS_MAX else f"{text[:_TEXT_CHARS_MAX]}…")
+
+
+def format_count(count: int, noun: str) -> str:
+    plural = "" if count == 1 else "s"
+    return f"{count} {noun}{plural}"

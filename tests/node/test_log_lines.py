@@ -162,6 +162,9 @@ def test_a_calm_terminal_gets_few_lines_and_the_file_all(tmp_path, capsys):
                 logger.info("", extra=about("capability_ended"))
                 logger.warning("bad\x1b", extra=about("fault"))
             logger.error("", extra=about("fault", kind="worse"))
+            logger.info("linked", extra=about("link_up", peer="invitation"))
+            logger.info("it can run", extra=about("capability_back"))
+            logger.info("0123456789 is yours", extra=about("machines_changed", peer="0123456789"))
     finally:
         logging.getLogger("econode").setLevel(logging.NOTSET)
         logging.getLogger().setLevel(logging.WARNING)
@@ -170,5 +173,6 @@ def test_a_calm_terminal_gets_few_lines_and_the_file_all(tmp_path, capsys):
         *4 * [r"warning: bad\x1b"],
         rf"warning: bad\x1b (more of these: {home.log_path})",
         "error: fault kind=worse",
+        "…23456789 is yours",
     ]
-    assert len(home.log_path.read_text().splitlines()) == 151
+    assert len(home.log_path.read_text().splitlines()) == 154

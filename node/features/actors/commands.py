@@ -18,8 +18,13 @@ from node.commands.common import (
     render_table,
     show,
 )
-from node.commands.naming import name_end
-from node.commands.reading import read_peer_or_name, read_peer_part, read_text, resolve_peer
+from node.commands.naming import find_peer, get_noted_home, name_end
+from node.commands.reading import (
+    read_peer,
+    read_peer_part,
+    read_text,
+    resolve_peer,
+)
 from node.problem import Problem
 from node.text.shell import repeat_command
 
@@ -35,10 +40,31 @@ An actor is a named object whose methods handle one call at a time. Its state is
 several nodes, so it survives the loss of one.
 """)
 
+
+def _read_account(value: str) -> str:
+    """Like `read_peer`, but leave the owner's names to the node: cells can hold such names, too."""
+    from node.home.names import is_name
+    from protocols.economy.cells.rules import NAMES
+
+    text = value.strip()
+    if text in ("self", NOBODY) or find_peer(text) != text:
+        return text
+    if is_name(text):
+        with open_client(get_noted_home().path) as client:
+            if any(cell.name == NAMES + text for cell in client.cells.list().cells):
+                return text
+    return str(read_peer(value))
+
+
+def _read_actor(value: str) -> str:
+    actor, at, owner = read_text(value).rpartition("@")
+    return f"{actor}@{_read_account(owner)}" if at and owner else value
+
+
 ActorArgument = Annotated[
     str,
     typer.Argument(
-        metavar="ACTOR", help="The actor: NAME, NAME/KEY or NAME@OWNER.", parser=read_text
+        metavar="ACTOR", help="The actor: NAME, NAME/KEY or NAME@OWNER.", parser=_read_actor
     ),
 ]
 NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="The deployment's name.")]
@@ -61,12 +87,12 @@ KeyOption = Annotated[
     ),
 ]
 OwnerArgument = Annotated[
-    str, typer.Argument(metavar="PEERID", help="The actors' owner.", parser=read_peer_or_name)
+    str, typer.Argument(metavar="PEERID", help="The actors' owner.", parser=_read_account)
 ]
 
 
 def _peers(flag: str, text: str) -> Any:
-    return typer.Option(flag, metavar="PEERID", help=text, parser=read_peer_or_name)
+    return typer.Option(flag, metavar="PEERID", help=text, parser=_read_account)
 
 
 @app.command("deploy")

@@ -37,6 +37,7 @@ from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from node.problem import Problem
 from node.service_set import Sample
+from node.text.quantities import format_count
 from protocols.bounded import put_newest
 from protocols.calls import messages, routing
 from protocols.calls.limits import OUTPUT_TOKENS_MIN, fit_limits, plan_growth
@@ -705,7 +706,8 @@ class Buyer:
             return
         if search.lowest_price_over_limit is not None and not search.tries:
             detail = (
-                f"the call may cost {round_up(search.lowest_price_over_limit)} credits,"
+                "the call may cost"
+                f" {format_count(round_up(search.lowest_price_over_limit), 'credit')},"
                 " above credits_max"
             )
             remedy = "send less, or ask for fewer tokens; [calls] credits_max is in config.toml"

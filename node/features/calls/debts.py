@@ -18,6 +18,7 @@ from node.machine.beat import await_beat
 from node.place import NodeContext
 from node.services.orders import order
 from node.services.trading import describe_trading
+from node.text.quantities import format_count
 from node.work.limits import count_workers
 from protocols.calls import accounts
 from protocols.calls.accounts import Account
@@ -80,7 +81,7 @@ class Debts:
     def list_warnings(self) -> list[str]:
         warnings = self._file.list_warnings()
         for account in self.list_unsettled():
-            owed = f"{round_up(account.owed)} credits for work on account"
+            owed = f"{format_count(round_up(account.owed), 'credit')} for work on account"
             if account.is_overdue:
                 buyer = compute_peer_id(account.buyer)
                 warnings.append(f"{buyer} has not paid {owed}, and gets no more until it has")

@@ -16,7 +16,7 @@ from node.machine.beat import await_beat
 from node.place import NodeContext
 from node.schemas.service import Prepaid, RunsAt, SellerOutlook
 from protocols.calls.messages import ANY_WARE
-from protocols.calls.rates import MICRO, round_up
+from protocols.calls.rates import MICRO, Rates, round_up
 from protocols.calls.routing import SellerRecord
 
 _ASK_SECONDS = 2.0
@@ -92,7 +92,10 @@ class Outlook:
         if not (obstacle or prepaid + tab.credit or record.seller in self._node.own_machines):
             obstacle = "nothing is prepaid there, and it does not work on account for this node"
         peer = compute_peer_id(record.seller)
-        return SellerOutlook(peer, prepaid // MICRO, tab.credit // MICRO, slots, seconds, obstacle)
+        is_free = record.rates == Rates(0, 0, 0)
+        return SellerOutlook(
+            peer, prepaid // MICRO, tab.credit // MICRO, slots, seconds, obstacle, is_free
+        )
 
     def _find_obstacle(self, record: SellerRecord) -> str:
         if not self._wire.can_reach(record.seller):

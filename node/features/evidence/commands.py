@@ -23,6 +23,7 @@ from node.commands.common import (
 )
 from node.commands.reading import read_id
 from node.commands.trust import read_trusted
+from node.text.quantities import format_count
 
 if TYPE_CHECKING:
     from node.features.evidence.schemas import EvidenceItem
@@ -206,7 +207,9 @@ def _describe_punished(item: "EvidenceItem") -> list[str]:
         position_text = "" if penalty.position is None else f" at position {penalty.position}"
         match penalty.what:
             case "slashed":
-                amount = "its bond" if penalty.amount is None else f"{penalty.amount} credits"
+                amount = (
+                    "its bond" if penalty.amount is None else format_count(penalty.amount, "credit")
+                )
                 lines.append(f"{amount} burned in {penalty.committee}{position_text}")
             case "frozen-log":
                 lines.append(f"its log is frozen{position_text}")

@@ -38,6 +38,7 @@ from node.place import NodeContext
 from node.problem import Problem
 from node.services.files import Files
 from node.services.trading import describe_trading
+from node.text.quantities import format_count
 from protocols.calls.allowance import Fund, fit_allowance
 from protocols.calls.rates import MICRO, Rates, round_up
 from protocols.calls.routing import SellerRecord
@@ -357,7 +358,8 @@ def _count_unfinished(job: Job) -> int:
 
 def _explain_budget(job: Job, needed: int) -> Problem:
     detail = (
-        f"the job has paid {job.record.paid} credits of its budget of {job.record.order.budget},"
+        f"the job has paid {format_count(job.record.paid, 'credit')} of its budget"
+        f" of {job.record.order.budget},"
         f" and its next call may cost {round_up(needed)}"
     )
     return Problem("limit-reached", detail, remedy="raise the budget", status=403)

@@ -33,6 +33,7 @@ from node.features.tasks.commands.outcomes import Saved
 from node.features.tasks.commands.wait import Progress
 from node.machine.local_time import tell_day
 from node.problem import Problem
+from node.text.quantities import format_count
 
 if TYPE_CHECKING:
     from econode.graphs import Named
@@ -348,7 +349,9 @@ def _follow(client: "NodeClient", begun: "GraphShown", json: bool) -> "GraphShow
     try:
         with Progress("walking", 0) as progress:
             while (found := client.graphs.show(begun.id)).state not in ENDED:
-                progress.tell(f"{found.done} of {found.tasks} tasks, {found.paid} credits")
+                progress.tell(
+                    f"{found.done} of {found.tasks} tasks, {format_count(found.paid, 'credit')}"
+                )
                 if found.waiting not in ("", told):
                     told = found.waiting
                     hint(f"waiting: {told}", json)

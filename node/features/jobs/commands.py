@@ -8,6 +8,7 @@ from node.commands import common
 from node.commands.common import HomeOption, JsonOption, open_client, shorten, show
 from node.commands.reading import read_id
 from node.machine.local_time import tell_day
+from node.text.quantities import format_count
 
 if TYPE_CHECKING:
     from node.features.jobs.schemas import JobShown
@@ -84,7 +85,7 @@ def _print_job(job: "JobShown", json: bool) -> None:
         (name, value) for name, value in _describe(job).items() if value is not None
     ]
     for machine in job.machines:
-        work = f"{machine.calls} calls in {machine.run_ms / 1_000:.1f} s"
+        work = f"{format_count(machine.calls, 'call')} in {machine.run_ms / 1_000:.1f} s"
         direct = f"{work} for {machine.paid:.2f} credits at {machine.seller}"
         pairs.append(("direct", direct) if machine.seller else ("own machine", work))
     pairs += [("note", note) for note in job.notes]

@@ -8,7 +8,7 @@ from node.api.bodies import answer, parse
 from node.api.checks import Prefix
 from node.api.handlers.base import Handlers, handles
 from node.features.jobs import routes
-from node.features.jobs.schemas import JobOrder, JobReport
+from node.features.jobs.schemas import JobOrder, JobReport, State
 from node.features.jobs.service import Jobs
 
 Limit = Annotated[int, Query(ge=1, le=1_000)]
@@ -38,9 +38,11 @@ class JobHandlers(Handlers):
         return answer(await jobs.show(job.id) if report.closed else job)
 
     @handles(routes.LIST)
-    async def _list(self, limit: Limit = 100, cursor: Before = None) -> Response:
-        """List this node's jobs of the last 30 days, the newest first."""
-        return answer(await self._node.services[Jobs].list_jobs(limit, cursor))
+    async def _list(
+        self, limit: Limit = 100, cursor: Before = None, state: State | None = None
+    ) -> Response:
+        """List this node's jobs of the last 30 days, the newest first: all, or those in `state`."""
+        return answer(await self._node.services[Jobs].list_jobs(limit, cursor, state))
 
     @handles(routes.SHOW)
     async def _show(self, prefix: Prefix) -> Response:

@@ -29,7 +29,15 @@ from node.features.jobs.meanings import (
     ResolvedName,
     explain_change,
 )
-from node.features.jobs.schemas import JobOrder, JobPage, JobReport, JobShown, JobTask, JobTasks
+from node.features.jobs.schemas import (
+    JobOrder,
+    JobPage,
+    JobReport,
+    JobShown,
+    JobTask,
+    JobTasks,
+    State,
+)
 from node.features.jobs.settling import Settling
 from node.features.jobs.store import FILE, Job, JobRecord, JobStore, TaskEntry
 from node.grants import purse
@@ -290,8 +298,15 @@ class Jobs:
             job.record.changed_ms = read_clock_ms()
             yield job
 
-    async def list_jobs(self, limit: int, cursor: str | None) -> JobPage:
-        jobs = reversed(self._jobs.values())
+    async def list_jobs(
+        self, limit: int, cursor: str | None, state: State | None = None
+    ) -> JobPage:
+        now_ms = read_clock_ms()
+        jobs = (
+            job
+            for job in reversed(self._jobs.values())
+            if state is None or job.describe(now_ms).state == state
+        )
         page = [
             *islice((job for job in jobs if not cursor or job.record.number < int(cursor)), limit)
         ]

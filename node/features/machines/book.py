@@ -155,7 +155,7 @@ class MachineBook:
     def _set_others(self, others: frozenset[bytes]) -> None:
         for key in others ^ self._node.own_machines:
             peer = compute_peer_id(key)
-            logger.warning(
+            logger.info(
                 "%s is %s one of your machines",
                 peer,
                 "now" if key in others else "no longer",

@@ -10,7 +10,8 @@ from node.commands.reading import read_peer
 
 app = common.make_app("""Name this node and its peers.
 
-Every command takes a name that you have set in the place of a PeerId.
+Every command takes a name that you have set in the place of a PeerId. What a peer calls itself
+works, too, but you must confirm it on a terminal before you pay or trust that peer.
 """)
 
 
@@ -35,7 +36,8 @@ def _set(
     """
     from node.home.names import set_name
 
-    (node_home := open_home(home)).check_initialised()
+    node_home = open_home(home)
+    node_home.check_initialised()
     peer = node_home.load_peer_id() if peer is None else peer
     set_name(node_home.path, peer, name)
     show({"peer_id": peer, "name": name}, json, lambda: [f"{name} is {peer}"])
@@ -73,13 +75,14 @@ def _list(home: HomeOption = None, json: JsonOption = False) -> None:
     """
     from node.home.names import CLAIMED_NAMES_FILE, read_names
 
-    (node_home := open_home(home)).check_initialised()
-    chosen = read_names(node_home.path)
-    heard = read_names(node_home.path, CLAIMED_NAMES_FILE)
-    told = {node_home.load_peer_id(): "(this node)", **heard}
-    rows = [(chosen.get(peer), told.get(peer), peer) for peer in {**told, **chosen}]
+    node_home = open_home(home)
+    node_home.check_initialised()
+    nicknames = read_names(node_home.path)
+    claims = read_names(node_home.path, CLAIMED_NAMES_FILE)
+    labels = {node_home.load_peer_id(): "(this node)", **claims}
+    rows = [(nicknames.get(peer), labels.get(peer), peer) for peer in {**labels, **nicknames}]
     head = ("your name", "calls itself", "peer")
-    show({"chosen": chosen, "heard": heard}, json, lambda: common.align_table(head, rows))
+    show({"chosen": nicknames, "heard": claims}, json, lambda: common.align_table(head, rows))
 
 
 def register(root: typer.Typer) -> None:

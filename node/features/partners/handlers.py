@@ -30,6 +30,8 @@ class PartnerHandlers(Handlers):
         """List who has run how much on this node, and what it has run where, by day."""
         names = self._node.services[Naming].list_shown()
         book = self._node.services[UsageBook]
-        uses = [replace(each, name=names.get(each.peer_id)) for each in book.list_uses()]
-        page = cut_page(uses, lambda x: f"{x.day}.{x.peer_id[-16:]}.{x.role}", limit, cursor)
+        uses = [replace(use, name=names.get(use.peer_id)) for use in book.list_uses()]
+        page = cut_page(
+            uses, lambda use: f"{use.day}.{use.peer_id[-16:]}.{use.role}", limit, cursor
+        )
         return answer(Usage(*page))

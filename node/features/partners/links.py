@@ -12,7 +12,7 @@ from node.links.circuit import is_circuit
 from node.machine.beat import await_beat
 from node.place import NodeContext
 
-LOOK_SECONDS = 2.0
+POLL_SECONDS = 2.0
 PARTNERS_MAX = 32
 SPARE_CIRCUITS_MAX = 4
 """Relays allow a peer few circuits, and work must find one free."""
@@ -34,7 +34,7 @@ class PartnerLinks:
                 }
                 if partners and (reach.relays or reach.is_dialable is False):
                     self._dial_through_relays(nursery, partners)
-                await await_beat(LOOK_SECONDS)
+                await await_beat(POLL_SECONDS)
 
     def _choose_partners(self) -> dict[bytes, Entry]:
         """The nodes across the internet that this one may need, or that may need it."""
@@ -61,7 +61,9 @@ class PartnerLinks:
         shelf = node.services[Shelf]
         serving = set(filter(node.services[Listings].is_seller, accounts))
         serving.update(node.main.committee.members)
-        serving.update(x.seller for listed in shelf.list_others().values() for x in listed)
+        serving.update(
+            listing.seller for listings in shelf.list_others().values() for listing in listings
+        )
         if shelf.own:
             serving.add(node.key.public)
         return serving
@@ -77,5 +79,5 @@ class PartnerLinks:
             if peer in online and peer not in connected
             if node.key.public < peer or not node.transport.reach.relays  # one side suffices
         }
-        relayed = sum(bool(each.muxed_conn.relay) for each in connected.values())
+        relayed = sum(bool(connection.muxed_conn.relay) for connection in connected.values())
         self._dialler.dial(nursery, circuits, SPARE_CIRCUITS_MAX - relayed)

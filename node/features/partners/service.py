@@ -28,8 +28,8 @@ _WORDS = {
 
 def describe_offers(capabilities: Iterable[str], models: Iterable[str] = ()) -> tuple[str, ...]:
     """Describe capabilities and models, given by name, in words for a person."""
-    named = [_WORDS.get(name, f'tasks "{name}"') for name in sorted(capabilities)]
-    return tuple(dict.fromkeys([*named, *(f"model {name}" for name in sorted(models))]))
+    descriptions = [_WORDS.get(name, f'tasks "{name}"') for name in sorted(capabilities)]
+    return tuple(dict.fromkeys([*descriptions, *(f"model {name}" for name in sorted(models))]))
 
 
 class Partners:
@@ -63,7 +63,7 @@ class Partners:
         known.discard(node.key.public)
 
         def list_offers(key: bytes, models: Iterable[str]) -> tuple[str, ...]:
-            return describe_offers((each.name for each in offered.get(key, ())), models)
+            return describe_offers((offer.name for offer in offered.get(key, ())), models)
 
         def rank(key: bytes) -> tuple[bool, bool, bytes]:
             return key not in online, not (key in models or offered.get(key)), key

@@ -54,7 +54,7 @@ class UsageBook:
         self._uses: dict[tuple[str, str, Role], Use] = {}
         self._counted: dict[str, int] = {}
         self._is_changed = False
-        self._trouble = ""
+        self._warning = ""
         self._saving = trio.Lock()
         node.services[Wire].on_billed = self._note_call
         node.services.early_loads.append(self._read_file)
@@ -101,12 +101,12 @@ class UsageBook:
 
     async def _read_file(self) -> None:
         try:
-            found = read_json(self._path, _File, FILE_BYTES_MAX, _LOSS) or _File([], {})
+            stored = read_json(self._path, _File, FILE_BYTES_MAX, _LOSS) or _File([], {})
         except Problem as problem:
-            self._trouble = f"{problem.detail}; it will be written again, but {_LOSS}"
+            self._warning = f"{problem.detail}; it will be written again, but {_LOSS}"
         else:
-            self._uses = {(x.day, x.peer_id, x.role): x for x in found.uses}
-            self._counted = found.counted
+            self._uses = {(use.day, use.peer_id, use.role): use for use in stored.uses}
+            self._counted = stored.counted
 
     async def run(self) -> None:
         while True:
@@ -116,16 +116,17 @@ class UsageBook:
     async def leave(self) -> None:
         async with self._saving:
             if self._is_changed:
-                self._is_changed, content = False, _File(self.list_uses(), dict(self._counted))
+                self._is_changed = False
+                content = _File(self.list_uses(), dict(self._counted))
                 try:
                     await trio.to_thread.run_sync(write_json, self._path, content)
-                    self._trouble = ""
+                    self._warning = ""
                 except Problem as problem:
                     self._is_changed = True
-                    self._trouble = f"{problem.detail}; {problem.remedy}"
+                    self._warning = f"{problem.detail}; {problem.remedy}"
 
     def list_warnings(self) -> list[str]:
-        return [self._trouble] if self._trouble else []
+        return [self._warning] if self._warning else []
 
 
 class TaskCounter:
@@ -138,11 +139,14 @@ class TaskCounter:
     def on_executed(self, executed: Executed) -> None:
         # TaskEnded pays checkers
         book = self._book
-        paying = executed.find(Settled, TaskEnded)
-        if not paying or not book.advance(self._committee, executed.position):
+        payments = executed.find(Settled, TaskEnded)
+        if not payments or not book.advance(self._committee, executed.position):
             return
-        seconds = {(x.task, x.party): x.run_us / 1e6 for x in executed.find(Metered)}
-        for fact in paying:
+        seconds = {
+            (metered.task, metered.party): metered.run_us / 1e6
+            for metered in executed.find(Metered)
+        }
+        for fact in payments:
             for move in fact.moves:
                 if (move.source_bucket, move.target_bucket) == ("escrow", "free"):
                     run_s = seconds.pop((fact.task, move.target), 0.0)

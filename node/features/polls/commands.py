@@ -17,7 +17,7 @@ from node.commands.common import (
     shorten,
     show,
 )
-from node.commands.reading import parse_duration, parse_percent, read_id, read_peer
+from node.commands.reading import parse_duration, parse_peer, parse_percent, read_id, read_peer
 from node.machine.local_time import tell_clock
 
 if TYPE_CHECKING:
@@ -69,7 +69,7 @@ def _open(
     answers = tuple(filter(None, map(str.strip, options.split(","))))
     limits = parse_percent(threshold), parse_percent(turnout), parse_duration(time, least_ms=10_000)
     named = [
-        *(read_peer(x) for each in voter or () for x in each.split(",") if x),
+        *(parse_peer(text, "--voter") for text in ",".join(voter or ()).split(",") if text),
         *(_read_voters(voters) if voters else ()),
     ]
     with open_client(home) as client:

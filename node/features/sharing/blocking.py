@@ -21,8 +21,11 @@ from node.machine.json_files import read_json, write_json
 from node.place import NodeContext
 from node.problem import Problem
 
-FILE, ACCOUNTS_MAX, FILE_BYTES_MAX = "inviters.json", 16_384, 1 << 22
-_LOOK_SECONDS, _TRACED_AT_ONCE = 1.0, 32
+FILE = "inviters.json"
+ACCOUNTS_MAX = 16_384
+FILE_BYTES_MAX = 1 << 22
+_POLL_SECONDS = 1.0
+_TRACED_AT_ONCE = 32
 _LOSS = "a block no longer reaches those who were invited before the ledger's oldest entry"
 
 
@@ -38,10 +41,13 @@ class Blocking:
     """Tells whether this node's owner has blocked an account, and records accounts' inviters."""
 
     def __init__(self, node: NodeContext) -> None:
-        self._node, self._path = node, node.home.path / FILE
+        self._node = node
+        self._path = node.home.path / FILE
         self._payers: dict[bytes, bytes | None] = {}
-        self._named = self._with_invited = frozenset[bytes]()
-        self._turn, self._trouble = trio.Lock(), ""
+        self._blocked = frozenset[bytes]()
+        self._blocked_with_invited = frozenset[bytes]()
+        self._lock = trio.Lock()
+        self._warning = ""
         self.configure(node.config.sharing)
         node.services[Debts].count_accounts = lambda: len(self._payers)
         node.services[Debts].is_new_key = self.is_new_key
@@ -50,17 +56,17 @@ class Blocking:
         """Whether an account came after the first `known` ones, by payments that go back to
         `payer` through such accounts. One whose inviter is not looked up yet counts."""
         newer = dict(islice(self._payers.items(), known, None))
-        link: bytes | None = account
+        ancestor: bytes | None = account
         for _ in range(CHAIN_MAX):
-            if link is None or link not in newer:
-                return link is not None and link not in self._payers
-            if (link := newer[link]) == payer:
+            if ancestor is None or ancestor not in newer:
+                return ancestor is not None and ancestor not in self._payers
+            if (ancestor := newer[ancestor]) == payer:
                 break
         return True
 
     def configure(self, settings: Sharing) -> None:
-        self._with_invited = frozenset(map(parse_peer_id, settings.blocked_with_invited))
-        self._named = self._with_invited.union(map(parse_peer_id, settings.blocked))
+        self._blocked_with_invited = frozenset(map(parse_peer_id, settings.blocked_with_invited))
+        self._blocked = self._blocked_with_invited.union(map(parse_peer_id, settings.blocked))
 
     def is_blocked(self, account: bytes) -> bool:
         """Whether the owner has blocked the account, either by name or through a block on one of
@@ -69,74 +75,78 @@ class Blocking:
         While any block extends in that way, a new account counts as blocked until its inviter has
         been looked up.
         """
-        if not self._named or account in (b"", self._node.key.public):
+        if not self._blocked or account in (b"", self._node.key.public):
             return False
-        if account in self._named or not self._with_invited:
-            return account in self._named
-        link: bytes | None = account
+        if account in self._blocked or not self._blocked_with_invited:
+            return account in self._blocked
+        ancestor: bytes | None = account
         for _ in range(CHAIN_MAX):
-            if link is None:
+            if ancestor is None:
                 return False
-            if link in self._with_invited:
+            if ancestor in self._blocked_with_invited:
                 break
-            if link not in self._payers:
-                is_traced_soon = self._node.main.chain.state.stake.has(link)
+            if ancestor not in self._payers:
+                is_traced_soon = self._node.main.chain.state.stake.has(ancestor)
                 return is_traced_soon and len(self._payers) < ACCOUNTS_MAX
-            link = self._payers[link]
+            ancestor = self._payers[ancestor]
         return True
 
     async def load(self) -> None:
         self._payers = dict.fromkeys(self._node.genesis.get_member_keys())
         try:
-            found = read_json(self._path, _File, FILE_BYTES_MAX, _LOSS)
-            self._payers |= found.payers if found else ()
+            stored = read_json(self._path, _File, FILE_BYTES_MAX, _LOSS)
+            self._payers |= stored.payers if stored else ()
         except Problem as problem:
-            self._trouble = f"{problem.detail}; it will be written again, but {_LOSS}"
+            self._warning = f"{problem.detail}; it will be written again, but {_LOSS}"
 
     async def rewind(self, cut: Cut) -> None:
         """Forget the inviters of lost accounts: in the other history somebody else may pay them."""
         if not (cut.is_main and cut.is_exact):
             return  # an earlier state lacks accounts whose inviters could not be traced again
-        async with self._turn:
-            for account in [x for x in self._payers if not cut.place.chain.state.stake.has(x)]:
+        async with self._lock:
+            for account in [
+                key for key in self._payers if not cut.place.chain.state.stake.has(key)
+            ]:
                 del self._payers[account]
             await trio.to_thread.run_sync(write_json, self._path, _File([*self._payers.items()]))
 
     async def run(self) -> None:
-        counted = 0
+        traced_count = 0
         while not self._node.config.network.light:  # its ledger lacks others' payments
             count = self._node.main.chain.state.stake.count_accounts()
-            if (count != counted or self._with_invited) and not await self.trace_new():
-                counted = count
-            await await_beat(_LOOK_SECONDS)
+            if (count != traced_count or self._blocked_with_invited) and not await self.trace_new():
+                traced_count = count
+            await await_beat(_POLL_SECONDS)
 
     async def trace_new(self) -> bool:
         """Look up and store the inviters of up to `_TRACED_AT_ONCE` accounts that are not recorded
         yet. Returns whether there were any such accounts.
         """
-        node, payers = self._node, self._payers
-        async with self._turn:
-            unknown = (x for x in node.main.chain.state.stake.accounts() if x not in payers)
-            new = list(islice(unknown, max(0, min(_TRACED_AT_ONCE, ACCOUNTS_MAX - len(payers)))))
-            if not new:
+        node = self._node
+        payers = self._payers
+        async with self._lock:
+            unknown = (key for key in node.main.chain.state.stake.accounts() if key not in payers)
+            capacity = max(0, ACCOUNTS_MAX - len(payers))
+            batch = list(islice(unknown, min(_TRACED_AT_ONCE, capacity)))
+            if not batch:
                 return False
             await node.main.flush()
-            for account in new:
-                found = await trace_inviters(
+            for account in batch:
+                inviters = await trace_inviters(
                     node.ledger, node.main_id, account, node.key.public, only_gifts=True
                 )
-                for paid, payer in pairwise((account, *found.accounts)):
+                for paid, payer in pairwise((account, *inviters.accounts)):
                     payers.setdefault(paid, payer)
-                if not found.is_truncated:
-                    payers.setdefault((account, *found.accounts)[-1], None)
+                if not inviters.is_truncated:
+                    payers.setdefault((account, *inviters.accounts)[-1], None)
             try:
                 await trio.to_thread.run_sync(write_json, self._path, _File([*payers.items()]))
-                self._trouble = ""
+                self._warning = ""
             except Problem as problem:
-                self._trouble = f"{problem.detail}; {problem.remedy}"
+                self._warning = f"{problem.detail}; {problem.remedy}"
             return True
 
     def list_warnings(self) -> list[str]:
-        if self._with_invited and len(self._payers) >= ACCOUNTS_MAX:
+        if self._blocked_with_invited and len(self._payers) >= ACCOUNTS_MAX:
             return [f"blocks reach the invited only among the first {ACCOUNTS_MAX} accounts"]
-        return [self._trouble] if self._trouble else []
+        return [self._warning] if self._warning else []

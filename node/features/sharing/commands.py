@@ -112,17 +112,19 @@ def _share(
         raise typer.BadParameter("--buyers says whom this machine serves: use it with `on`")
     changes = _read_action(action, pause_for)
     _check_cores(cores)
-    given: _Changes = {
+    options: _Changes = {
         ("agent", "workers"): cores,
         ("agent", "cores"): cores,
         ("agent", "memory_bytes"): None if memory is None else _read_memory(memory),
         ("sharing", "hours"): None if hours is None else _read_hours(hours),
         ("sharing", "on_battery"): on_battery,
-        ("sharing", "commands"): None if commands is None else ("on" if commands else "off"),
-        ("sharing", "priority"): priority and priority.value,
+        ("sharing", "priority"): None if priority is None else priority.value,
     }
-    changes |= {key: value for key, value in given.items() if value is not None}
-    (node_home := open_home(home)).check_initialised()
+    if commands is not None:
+        changes["sharing", "commands"] = "on" if commands else "off"
+    changes |= {key: value for key, value in options.items() if value is not None}
+    node_home = open_home(home)
+    node_home.check_initialised()
     _change(node_home, action, buyers, changes, json)
 
 
@@ -155,9 +157,10 @@ def _read_memory(text: str) -> int:
         size = read_size(text)
     except Unclear as error:
         raise typer.BadParameter(str(error), param_hint="--memory") from None
-    if size and not MEMORY_BYTES_MIN <= size <= (whole := read_memory_bytes()):
-        most = format_memory_size(read_memory_bytes() if size < MEMORY_BYTES_MIN else whole)
-        detail = f"expected 16 MiB to {most}, with a unit, got {text!r}"
+    total_bytes = read_memory_bytes()
+    if size and not MEMORY_BYTES_MIN <= size <= total_bytes:
+        maximum = format_memory_size(total_bytes)
+        detail = f"expected 16 MiB to {maximum}, with a unit, got {text!r}"
         raise typer.BadParameter(detail, param_hint="--memory")
     return size
 
@@ -166,8 +169,8 @@ def _read_hours(text: str) -> str:
     """Parse --hours into the value of [sharing] hours: `HH:MM-HH:MM`, or empty for always."""
     if (plain := "".join(text.lower().split())) == "always":
         return ""
-    if found := _HOURS.fullmatch(plain):
-        numbers = [int(each or 0) for each in found.groups()]
+    if matched := _HOURS.fullmatch(plain):
+        numbers = [int(digits or 0) for digits in matched.groups()]
         times = [numbers[:2], numbers[2:]]
         if all(minute < 60 and 60 * hour + minute <= 24 * 60 for hour, minute in times):
             start, end = (f"{hour % 24:02}:{minute:02}" for hour, minute in times)
@@ -219,8 +222,8 @@ def _change(
             return
         # A node of an earlier release reports no sharing state in its status. The call of RELOAD
         # then fails with an error that tells the user that the node lacks this route.
-        known = None if changes else client.status().sharing
-        state = client.call(routes.RELOAD) if known is None else known
+        current = None if changes else client.status().sharing
+        state = client.call(routes.RELOAD) if current is None else current
         show(state, as_json, lambda: render_pairs([describe_state(state), *describe_limits(state)]))
         if action is Action.PAUSE and state.functions:
             hint(_FROZEN, as_json)

@@ -25,7 +25,9 @@ def find_absence(settings: Sharing, now: datetime, is_on_battery: bool) -> str:
 
 def _is_within(hours: str, clock: str) -> bool:
     start, end = hours.split("-")
-    return start <= clock < end if start < end else not end <= clock < start
+    if start < end:
+        return start <= clock < end
+    return clock >= start or clock < end  # the hours include midnight
 
 
 def read_on_battery() -> bool | None:
@@ -35,13 +37,15 @@ def read_on_battery() -> bool | None:
     supplies = list(SUPPLIES.glob("*"))
     # Skip the batteries of peripherals such as a mouse, which have the scope "Device".
     batteries = [
-        x for x in supplies if _read(x / "type") == "Battery" and _read(x / "scope") != "Device"
+        supply
+        for supply in supplies
+        if _read(supply / "type") == "Battery" and _read(supply / "scope") != "Device"
     ]
     if not batteries:
         return None
-    chargers = (each for each in supplies if _read(each / "type") != "Battery")
-    is_plugged = any(_read(each / "online") == "1" for each in chargers)
-    return not is_plugged and any(_read(each / "status") == "Discharging" for each in batteries)
+    chargers = (supply for supply in supplies if _read(supply / "type") != "Battery")
+    is_plugged = any(_read(supply / "online") == "1" for supply in chargers)
+    return not is_plugged and any(_read(supply / "status") == "Discharging" for supply in batteries)
 
 
 def _read(path: Path) -> str:

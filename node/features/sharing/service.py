@@ -26,7 +26,7 @@ from node.work.limits import count_workers
 
 logger = logging.getLogger("econode.agent")
 
-_LOOK_SECONDS = 1.0
+_POLL_SECONDS = 1.0
 _ENDED = "its owner no longer sells this to the account"
 _SWITCHES = (
     "functions",
@@ -60,7 +60,7 @@ class Sharing:
         value given as a flag of `econode start` stays in force until its key is edited.
         """
         self._is_on_battery = False
-        self._turn = trio.Lock()
+        self._lock = trio.Lock()
         self._offers.is_blocked = self._blocking.is_blocked
         self._guests.owner = node.key.public
         self._guests.configure(node.config)
@@ -80,27 +80,28 @@ class Sharing:
 
     async def run(self) -> None:
         while True:
-            await await_beat(_LOOK_SECONDS)
+            await await_beat(_POLL_SECONDS)
             await self._follow_schedule()
 
     def describe(self) -> SharingState:
         settings = self._settings
         resources = self._offers.resources
         is_idle = settings.sharing.priority == "idle"
-        whole = resources.memory_total_bytes
+        total_bytes = resources.memory_total_bytes
         return SharingState(
             functions=self._offers.has_functions(),
             absence=self._offers.suspension_reason,
             priority=settings.sharing.priority,
             cores=min(count_workers(settings), resources.cores),
-            memory_bytes=settings.agent.memory_bytes or (whole // 2 if is_idle else whole),
+            memory_bytes=settings.agent.memory_bytes
+            or (total_bytes // 2 if is_idle else total_bytes),
             hours=settings.sharing.hours,
             on_battery=settings.sharing.on_battery,
         )
 
     async def reload(self) -> None:
         """Apply config.toml's settings for sharing. Raises Problem."""
-        async with self._turn:
+        async with self._lock:
             stored = await trio.to_thread.run_sync(load_config, self._node.home.config_path)
             before = self._settings
             self._settings = self._merge(stored)
@@ -109,7 +110,9 @@ class Sharing:
             await self._follow_schedule()
             while self._settings.sharing.blocked_with_invited and await self._blocking.trace_new():
                 pass
-            self._guests.hand_back(_ENDED, lambda x: self._blocking.is_blocked(x.context.buyer))
+            self._guests.hand_back(
+                _ENDED, lambda visit: self._blocking.is_blocked(visit.context.buyer)
+            )
             await self._switch_functions(stored)
             if _read_sizes(before) != _read_sizes(self._settings):
                 self._offers.resize(self._settings)
@@ -125,28 +128,33 @@ class Sharing:
         def list_changes(section: str, keys: tuple[str, ...]) -> dict[str, object]:
             old = getattr(self._stored or self._settings, section)
             new = getattr(stored, section)
-            changed = (x for x in keys if x in _SWITCHES or getattr(new, x) != getattr(old, x))
+            changed = (
+                key for key in keys if key in _SWITCHES or getattr(new, key) != getattr(old, key)
+            )
             return {key: getattr(new, key) for key in changed}
 
-        now = self._settings
-        sharing = replace(now.sharing, **list_changes("sharing", now.sharing.__struct_fields__))
-        agent = replace(now.agent, **list_changes("agent", _AGENT_KEYS))
-        return replace(now, sharing=sharing, agent=agent)
+        current = self._settings
+        sharing = replace(
+            current.sharing, **list_changes("sharing", current.sharing.__struct_fields__)
+        )
+        agent = replace(current.agent, **list_changes("agent", _AGENT_KEYS))
+        return replace(current, sharing=sharing, agent=agent)
 
     async def _switch_functions(self, stored: Config) -> None:
         """Start or stop offering Python functions, as config.toml says. Raises Problem if this
         machine cannot run them."""
-        entries = [x for x in add_accepted_native(stored).capability if x.target == TARGET]
-        entries = (
-            entries if self._settings.agent.enabled and self._settings.sharing.functions else []
-        )
+        entries = [
+            entry for entry in add_accepted_native(stored).capability if entry.target == TARGET
+        ]
+        if not (self._settings.agent.enabled and self._settings.sharing.functions):
+            entries = []
         if entries and not self._offers.has_functions():
-            programs = any(each.programs for each in entries)
+            programs = any(entry.programs for entry in entries)
             await trio.to_thread.run_sync(check_fitness, self._node.home.path, programs)
         had_functions = self._offers.has_functions()
         await self._offers.switch_functions(entries)
         if had_functions and not entries:
-            self._guests.hand_back(_ENDED, lambda x: self._offers.is_function(x.capability))
+            self._guests.hand_back(_ENDED, lambda visit: self._offers.is_function(visit.capability))
             await self._node.executor.end_idle_processes()
         self._node.services[OtherPythons].configure(stored)
 
@@ -156,8 +164,8 @@ class Sharing:
         offers.sharing = apply_roster(
             self._settings.sharing, self._machines.roster, node.key.public
         )
-        if gone := offers.own_machines - node.own_machines:
-            self._guests.hand_back(_ENDED, lambda visit: visit.context.buyer in gone)
+        if removed := offers.own_machines - node.own_machines:
+            self._guests.hand_back(_ENDED, lambda visit: visit.context.buyer in removed)
         offers.own_machines = node.own_machines
 
     async def _follow_schedule(self) -> None:

@@ -19,6 +19,7 @@ from node.grants.purse import ASKER, Asker
 from node.place import Place
 from node.problem import Problem
 from node.schemas.service import TaskBatch
+from node.text.quantities import format_count
 from protocols.agents import meters
 from protocols.agents.keys import sum_key_fees
 from protocols.economy.operations.operation import TaskSpec
@@ -67,7 +68,8 @@ def take_affordable(
     if first_cost > free + tied_up:
         raise Problem(
             "insufficient-credits",
-            f"a task with a budget of {specs[0].budget} reserves {first_cost} credits, including"
+            f"a task with a budget of {specs[0].budget} reserves"
+            f" {format_count(first_cost, 'credit')}, including"
             f" verification and fees, but the account has {free + tied_up}",
             remedy=MORE_CREDITS,
             status=409,
@@ -107,7 +109,8 @@ def take_reservable(
     needed = running_totals[0] if batch.paced and not batch.options.pool else running_totals[-1]
     if needed > unspent:
         detail = (
-            f"the next work reserves {needed} credits, and {unspent} are left of the job's budget"
+            f"the next work reserves {format_count(needed, 'credit')}, and {unspent} are"
+            " left of the job's budget"
         )
         raise Problem("limit-reached", detail, remedy="raise the budget", status=409)
     if needed > unspent - reserved:

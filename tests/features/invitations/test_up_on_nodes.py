@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from node.features.partners.routes import POOL
 from node.home.config_edits import set_key
 from node.native.fitness import check_fitness
 from node.problem import Problem
@@ -52,7 +53,14 @@ def test_two_owners_share_after_one_command_each(owners, tmp_path):
     with on_terminal(partner, b"y\nn\n", "join", line, "--listen", make_address()) as read:
         for each in (founder, partner):
             wait_offers(each, "native", "native-accepted")
+        wait_until(lambda: "next, in another terminal: econode status" in read(), "the next step")
         assert "econode.Executor" in read()
+        wait_until(lambda: re.search(r"~\S+ is online", read()), "the founder's name")
+        wait_until(lambda: "partner_joined ~" in founder.read_log(), "the partner's name")
+        assert re.findall(r"partner_\w+ .* peer=(\w+)", founder.read_log()) == [partner.peer_id]
+        assert founder.peer_id not in read()
+        assert "native" not in read()
+        wait_until(lambda: founder.client.call(POOL).machines[1].free_cores, "the partner's load")
         assert "everybody who has credits" in read()
         assert "operation_ordered" not in read()
         assert "warning" not in read()
@@ -85,6 +93,7 @@ def test_two_owners_share_after_one_command_each(owners, tmp_path):
     assert next(iter(shown)) == "trading"
     assert shown.keys() >= {"credits", "offers", "work", "disk"}
     assert "000 bonded" in shown["credits"]
+    assert "(this one)" in light.econode("status", "--all").out
 
     do(partner, "member", "join", "--bond", "10000")
     assert "candidate" in partner.client.status().roles

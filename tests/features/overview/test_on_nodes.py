@@ -3,6 +3,7 @@
 import pytest
 
 import econode
+from node.features.jobs.routes import LIST
 from tests.system.network import wait_until
 
 
@@ -28,6 +29,8 @@ def test_credits_are_sorted_by_their_cause_and_counted_again_after_a_restart(own
         assert node.owner.overview()["lasts_ms"] is None or before["spent"]
         list(node.map("word-count", ["a b"] * 60, name="sums"))
         node.transfer(other.peer_id, 777)
+        wait_until(lambda: buyer.client.call(LIST, state="done").jobs, "the job's end")
+        assert buyer.client.call(LIST, state="cancelled").jobs == ()
         paid = wait_until(lambda: not (x := node.jobs.list()["jobs"][0])["held"] and x["paid"], "")
         sums, found = check_sums(buyer), node.owner.overview()
     assert (sums["spent"] - before["spent"], sums["sent"], sums["fined"]) == (paid + 1, 777, 0)
@@ -48,6 +51,8 @@ def test_a_nickname_serves_in_commands_and_a_published_name_does_not(own_network
     me, ann, *_ = own_network.nodes
     assert ann.econode("name", "set", "ann-laptop").code == 0
     wait_until(lambda: "ann-laptop" in me.econode("name", "list").out, "the published name")
+    assert ann.peer_id in me.econode("stake", "show", "~ann-laptop").out
+    assert "calls itself" in me.econode("actor", "allow", "ann-laptop").err
     assert "calls itself" in me.econode("stake", "transfer", "ann-laptop", 5).err
     assert "`econode name list" in me.econode("stake", "transfer", "ann", 5).err
     with econode.connect(me.home.path) as node:

@@ -11,6 +11,7 @@ from node.features.invitations.commands.opening import settle_stun
 from node.features.invitations.commands.replying import prepare_reply, tell_reply
 from node.features.invitations.commands.roles import name_after_machine
 from node.problem import Problem
+from node.text.quantities import format_count
 from node.text.shell import render_command
 
 if TYPE_CHECKING:
@@ -32,10 +33,10 @@ def enter(
     from node.home.contacts import REPLY_MS, add_contacts
     from node.home.folder import check_member_addresses
 
-    is_begun = _is_begun(home, invitation)
+    is_set_up = _is_set_up(home, invitation)
     listen = choose_listening(home, listen)
-    if not is_begun:
-        _check_time(invitation)
+    if not is_set_up:
+        _check_not_expired(invitation)
         hint(f"network {invitation.name}: asking its nodes for the genesis", as_json)
     # These imports take seconds on a slow machine.
     from node.features.invitations.genesis import LISTEN, fetch_genesis, list_contacts
@@ -47,33 +48,33 @@ def enter(
         settle_stun(home, stun)
 
     can_reply = stun or (is_attended() and not as_json)
-    reached_at: Sequence[str] = (LISTEN,)
+    listen_addresses: Sequence[str] = (LISTEN,)
     try:
         # Fetching it again shows whether a reply is needed.
-        is_known = is_begun and not can_reply
+        is_known = is_set_up and not can_reply
         genesis = home.load_genesis() if is_known else _run(fetch_genesis, invitation)
-    except Problem as silence:
-        if silence.type != "unreachable" or not can_reply:
+    except Problem as unreachable:
+        if unreachable.type != "unreachable" or not can_reply:
             raise
         make_home()
-        reached_at = _reply(home, invitation, silence, may_ask=stun is None)
-        genesis = _run(fetch_genesis, invitation, reached_at, REPLY_MS / 1000)
+        listen_addresses = _print_reply(home, invitation, unreachable, may_ask=stun is None)
+        genesis = _run(fetch_genesis, invitation, listen_addresses, REPLY_MS / 1000)
     check_member_addresses(genesis, home.genesis_path)
     make_home()
-    if not is_begun:
+    if not is_set_up:
         put_genesis(home, genesis)
     _check_light(home, invitation)
     hint(f"network {genesis.name}: genesis checked", as_json)
     from node.features.invitations.claim import claim
 
     add_contacts(home.path, list_contacts(invitation))
-    credits = _run(claim, invitation, genesis, home.load_public_key(), reached_at)
-    hint(f"{credits} credits", as_json)
+    credits = _run(claim, invitation, genesis, home.load_public_key(), listen_addresses)
+    hint(format_count(credits, "credit"), as_json)
     return credits
 
 
-def _reply(
-    home: "Home", invitation: "Invitation", silence: Problem, *, may_ask: bool
+def _print_reply(
+    home: "Home", invitation: "Invitation", unreachable: Problem, *, may_ask: bool
 ) -> Sequence[str]:
     """Print a reply, and return where to listen for the inviter. Raises Problem if none helps."""
     from node.home.config_file import load_config
@@ -84,12 +85,12 @@ def _reply(
         raise Problem(
             "unreachable",
             f"no node responds at the invitation's addresses, and {obstacle.detail}",
-            where=silence.where,
+            where=unreachable.where,
             remedy=f"check that the inviter's node runs. If it does, {obstacle.remedy}",
             status=504,
         ) from None
     if line is None:
-        raise silence
+        raise unreachable
     tell_reply(line)
     hint("waiting up to an hour for the inviter; Ctrl-C stops, and you can run this again", False)
     return load_config(home.config_path).network.listen
@@ -109,7 +110,7 @@ def _run(function: Callable[..., Awaitable[T]], *arguments: Any) -> T:
         raise pick_error(error) from None
 
 
-def _is_begun(home: "Home", invitation: "Invitation") -> bool:
+def _is_set_up(home: "Home", invitation: "Invitation") -> bool:
     """Whether an earlier attempt has set the home up with this genesis, without running the node.
     Raises Problem if the home has joined already, or belongs to another network."""
 
@@ -151,7 +152,7 @@ def _check_light(home: "Home", invitation: "Invitation") -> None:
         )
 
 
-def _check_time(invitation: "Invitation") -> None:
+def _check_not_expired(invitation: "Invitation") -> None:
     from node.machine.clock import read_clock_ms
     from node.machine.local_time import tell_clock
 

@@ -33,6 +33,7 @@ from node.home.credits import (
     limit_invitation,
 )
 from node.machine.local_time import tell_day
+from node.text.quantities import format_count
 
 if TYPE_CHECKING:
     from node.client.client import NodeClient
@@ -124,21 +125,24 @@ def invite(
     with open_client(home) as client:
         if credits is None:
             credits = _fit_credits(choose_credits(open_home(home).load_genesis()), client, json)
-        now = client.members()
+        committee = client.members()
         me = client.info.peer_id
-        if member and now.gatekeeper in (None, me):
-            confirm_growth(now, None, yes)
-        may_consent = now.seats_by_consent and any(each.peer_id == me for each in now.members)
-        withholds = may_consent and (no_seat or light)
-        made = client.invitations.make(credits, duration_ms, member, seat=not withholds)
-    made = _make_light(made) if light else made
-    show(made, json, lambda: [made.line])
+        if member and committee.gatekeeper in (None, me):
+            confirm_growth(committee, None, yes)
+        may_consent = committee.seats_by_consent and any(
+            seated.peer_id == me for seated in committee.members
+        )
+        withholds_consent = may_consent and (no_seat or light)
+        issued = client.invitations.make(credits, duration_ms, member, seat=not withholds_consent)
+    issued = _make_light(issued) if light else issued
+    show(issued, json, lambda: [issued.line])
+    options = " --member" if member else ""
     hint(
         "whoever has this line can take the credits: send it to one person, who runs "
-        f"`econode join LINE{' --member' * member}` on the other machine",
+        f"`econode join LINE{options}` on the other machine",
         json,
     )
-    if may_consent and not withholds:
+    if may_consent and not withholds_consent:
         hint(SEAT_NOTICE, json)
 
 
@@ -148,33 +152,33 @@ def _invite_own(
     node_home = open_home(home)
     with open_client(home) as client:
         if credits is None:
-            usual = choose_credits(node_home.load_genesis())
-            credits = max(1, _fit_credits(uses * usual, client, as_json) // uses)
-        made = client.invitations.make(uses * credits, duration_ms, machines=uses)
-        show(made, as_json, lambda: [made.line])
-        finish_inviting(node_home, client, made, as_json)
+            default_credits = choose_credits(node_home.load_genesis())
+            credits = max(1, _fit_credits(uses * default_credits, client, as_json) // uses)
+        issued = client.invitations.make(uses * credits, duration_ms, machines=uses)
+        show(issued, as_json, lambda: [issued.line])
+        finish_inviting(node_home, client, issued, as_json)
 
 
-def _fit_credits(usual: int, client: "NodeClient", as_json: bool) -> int:
-    """Choose an invitation's credits: `usual`, or less if the account has few free credits."""
+def _fit_credits(default_credits: int, client: "NodeClient", as_json: bool) -> int:
+    """Choose an invitation's credits: the default, or less if the account has few free credits."""
     own = client.status().own
     if own is None or own.free < SPENDABLE:
-        return usual
-    credits = limit_invitation(usual, own.free)
-    if credits == usual:
-        return usual
+        return default_credits
+    credits = limit_invitation(default_credits, own.free)
+    if credits == default_credits:
+        return default_credits
     hint(
         f"the invitation carries {credits} of your {own.free} free credits: see --credits", as_json
     )
     return credits
 
 
-def _make_light(made: "InvitationLine") -> "InvitationLine":
+def _make_light(issued: "InvitationLine") -> "InvitationLine":
     from msgspec.structs import replace
 
     from protocols.invitation import read_line, write_line
 
-    return replace(made, line=write_line(replace(read_line(made.line), light=True)))
+    return replace(issued, line=write_line(replace(read_line(issued.line), light=True)))
 
 
 def choose_credits(genesis: "Genesis") -> int:
@@ -202,20 +206,20 @@ def list_invitations(home: HomeOption = None, json: JsonOption = False) -> None:
       econode invite list
     """
     with open_client(home) as client:
-        found = client.invitations.list()
+        listing = client.invitations.list()
     head = ("id", "state", "credits", "left", "returned", "expires")
     rows = [
         (
-            each.id,
-            each.state,
-            each.credits,
-            each.left,
-            each.returned,
-            tell_day(each.expires_ms),
+            invitation.id,
+            invitation.state,
+            invitation.credits,
+            invitation.left,
+            invitation.returned,
+            tell_day(invitation.expires_ms),
         )
-        for each in found.invitations
+        for invitation in listing.invitations
     ]
-    show(found, json, lambda: render_table(head, rows) if rows else ["no invitations"])
+    show(listing, json, lambda: render_table(head, rows) if rows else ["no invitations"])
 
 
 @app.command("show")
@@ -232,9 +236,9 @@ def show_line(
       econode invite show 0123456789abcdef0123456789abcdef
     """
     with open_client(home) as client:
-        found = client.invitations.show(id_.strip().lower())
-    found = _make_light(found) if light else found
-    show(found, json, lambda: [found.line])
+        issued = client.invitations.show(id_.strip().lower())
+    issued = _make_light(issued) if light else issued
+    show(issued, json, lambda: [issued.line])
 
 
 @app.command("remove")
@@ -250,11 +254,15 @@ def remove_invitation(
       econode invite remove 0123456789abcdef0123456789abcdef
     """
     with open_client(home) as client:
-        ended = client.invitations.take_back(id_.strip().lower())
-    show(ended, json, lambda: _describe(ended))
+        revoked = client.invitations.take_back(id_.strip().lower())
+    show(revoked, json, lambda: _describe(revoked))
 
 
-def _describe(ended: "Invitation") -> list[str]:
+def _describe(revoked: "Invitation") -> list[str]:
     return render_pairs(
-        [("id", ended.id), ("state", ended.state), ("returned", f"{ended.returned} credits")]
+        [
+            ("id", revoked.id),
+            ("state", revoked.state),
+            ("returned", format_count(revoked.returned, "credit")),
+        ]
     )

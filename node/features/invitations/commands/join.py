@@ -34,6 +34,7 @@ from node.features.invitations.commands.opening import (
     tell_opening,
 )
 from node.features.invitations.commands.roles import (
+    print_next_command,
     take_roles,
     tell_dashboard,
     wait_for_node,
@@ -50,6 +51,7 @@ from node.features.invitations.commands.volunteering import (
     has_volunteered,
     settle_volunteering,
 )
+from node.machine.interrupts import has_terminal
 from node.text.shell import render_command
 
 if TYPE_CHECKING:
@@ -57,6 +59,8 @@ if TYPE_CHECKING:
     from protocols.invitation import Invitation
 
 
+_ROLES_WAIT_SECONDS = 15.0
+"""The greeting's last line waits this long for the bond or the seat, which may take much longer."""
 LineArgument = Annotated[
     str | None,
     typer.Argument(
@@ -184,7 +188,8 @@ def _set_up(
     home.make_folder()
     with home.lock():
         home.check_key_kept()
-        listen = listen or ([] if no_start else avoid_busy_port(home))
+        if not listen and not no_start:
+            listen = avoid_busy_port(home)
         credits = enter(home, invitation, listen, as_json, roles.stun)
         if new_offers:
             add_offers(home.config_path, price_offers(new_offers, home))
@@ -225,9 +230,16 @@ def _show_joined(home: "Home", credits: int, next_verb: str, as_json: bool) -> N
 
 def _start(home: "Home", credits: int, offer: list[str], member: bool, as_json: bool) -> None:
     document = {**describe_home(home), "credits": credits}
-    _hint_next(home, bool(offer), as_json)
-    threading.Thread(target=_greet, args=(home, as_json), daemon=True).start()
-    take_roles(home, credits, offer, member, as_json)
+    _print_notes(home, bool(offer), as_json)
+    roles_thread = take_roles(home, credits, offer, member, as_json)
+
+    def greet() -> None:
+        _greet(home, as_json)
+        if roles_thread is not None:
+            roles_thread.join(_ROLES_WAIT_SECONDS)
+        print_next_command(as_json, is_service=False)
+
+    threading.Thread(target=greet, daemon=True).start()
     code = run_home(home, load_for_start(home, []))
     show({**document, "stopped": True, "exit_code": code}, as_json, list)
     raise typer.Exit(code)
@@ -238,9 +250,10 @@ def _start_service(
 ) -> None:
     start_service(home)
     _greet(home, as_json)
-    if (roles := take_roles(home, credits, offer, member, as_json)) is not None:
-        roles.join()
-    _hint_next(home, bool(offer), as_json)
+    if (roles_thread := take_roles(home, credits, offer, member, as_json)) is not None:
+        roles_thread.join()
+    _print_notes(home, bool(offer), as_json)
+    print_next_command(as_json, is_service=True)
     show({**describe_home(home), "credits": credits}, as_json, list)
 
 
@@ -273,11 +286,7 @@ def _greet(home: "Home", as_json: bool) -> None:
         tell_opening(client, as_json)
 
 
-def _hint_next(home: "Home", is_selling: bool, as_json: bool) -> None:
-    hint(
-        "next, in another terminal, run your functions with econode.Executor (docs/pool.md)",
-        as_json,
-    )
+def _print_notes(home: "Home", is_selling: bool, as_json: bool) -> None:
     if serves_only_own(home):
         return
     if len(home.load_genesis().members) == 1:
@@ -286,9 +295,9 @@ def _hint_next(home: "Home", is_selling: bool, as_json: bool) -> None:
             " your credits, and only direct calls work while it is off (docs/credits.md)",
             as_json,
         )
-    if not is_selling:
+    if not is_selling and not has_terminal():  # a person was told of `econode share on`
         bond = home.load_genesis().parameters.bond_min
-        hint(f"or sell work: econode stake bond {bond}, then econode serve", as_json)
+        hint(f"to sell work: econode stake bond {bond}, then econode serve", as_json)
 
 
 def read_invitation(text: str) -> "Invitation":
@@ -306,8 +315,8 @@ def read_invitation(text: str) -> "Invitation":
         invitation = read_line(text)
         for contact in invitation.contacts:
             is_relayed = contact.address.endswith("/p2p-circuit")
-            place = contact.address.rpartition("/p2p/")[0] if is_relayed else contact.address
-            if read_address(place) != place:
+            address = contact.address.rpartition("/p2p/")[0] if is_relayed else contact.address
+            if read_address(address) != address:
                 raise Unclear(
                     f"the invitation's address {contact.address!r} is not a multiaddr, such as"
                     " /ip4/192.0.2.7/tcp/4710"

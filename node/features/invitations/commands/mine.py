@@ -38,19 +38,20 @@ JoinMineOption = Annotated[
 
 
 def finish_inviting(
-    home: "Home", client: "NodeClient", made: "InvitationLine", as_json: bool
+    home: "Home", client: "NodeClient", issued: "InvitationLine", as_json: bool
 ) -> None:
     """Let the inviter work for the new machines, and print the next steps."""
     from node.machine.local_time import tell_clock
 
     share_with_own(home)
     hint(
-        f"run `econode join LINE --mine` on up to {made.invitation.machines} of your machines, by"
-        f" {tell_clock(made.invitation.expires_ms)}, while this node runs. Give the line to nobody:"
+        f"run `econode join LINE --mine` on up to {issued.invitation.machines} of your machines, by"
+        f" {tell_clock(issued.invitation.expires_ms)}, while this node runs. Give"
+        " the line to nobody:"
         " whoever joins by it can run code as you",
         as_json,
     )
-    if [each.peer_id for each in client.members().members] == [client.info.peer_id]:
+    if [member.peer_id for member in client.members().members] == [client.info.peer_id]:
         hint(
             "this machine alone keeps the ledger; if it is often off, then hand that to one that"
             " stays on: econode member leave --to PEERID",
@@ -87,7 +88,8 @@ def _check_home(home: "Home", ticket: "MachineTicket", is_light: bool) -> None:
 
     if is_light or (home.config_path.exists() and load_config(home.config_path).network.light):
         raise typer.BadParameter("--mine needs a node that holds the log, not a light node")
-    if (roster := read_machines(home)[1]) is None:
+    _, roster = read_machines(home)
+    if roster is None:
         return
     me = home.load_public_key()
     if me == ticket.inviter:

@@ -14,7 +14,7 @@ def list_networks(as_json: bool) -> None:
     search."""
     hint("looking for networks on the local network", as_json)
     try:
-        found = trio.run(find_nodes)
+        neighbours = trio.run(find_nodes)
     except OSError as error:
         raise Problem(
             "no-local-network",
@@ -22,7 +22,7 @@ def list_networks(as_json: bool) -> None:
             remedy="ask somebody who belongs to a network for an invitation, and give its line: "
             "econode join LINE",
         ) from None
-    counts = Counter((each.name, each.network.hex()) for each in found.values())
+    counts = Counter((neighbour.name, neighbour.network.hex()) for neighbour in neighbours.values())
     networks = [
         {"name": name, "network_id": id_, "nodes": nodes}
         for (name, id_), nodes in counts.most_common()

@@ -59,21 +59,21 @@ def settle_opening(home: "Home", open_port: bool | None, *, may_ask: bool) -> No
     from node.home.config_file import load_config
     from node.machine.files import write_atomic
 
-    asked = home.path / ASKED_FILE
+    asked_path = home.path / ASKED_FILE
     if open_port is None and may_ask:
         network = load_config(home.config_path).network
-        if asked.exists() or network.open_port or network.announce or network.light:
+        if asked_path.exists() or network.open_port or network.announce or network.light:
             return
-        if (way := find_gateway_route(network.listen)) is None:
+        if (route := find_gateway_route(network.listen)) is None:
             return
         if is_attended():
-            typer.echo(_QUESTION.format(host=way.host, gateway=way.gateway), err=True)
+            typer.echo(_QUESTION.format(host=route.host, gateway=route.gateway), err=True)
             open_port = ask_before_start("Open a port on the router?", has_run=home.has_history())
         if not open_port:
             hint("to be reached from the internet through a router: econode up --open-port", False)
     if open_port is not None:
         set_key(home.config_path, "network", "open_port", open_port)
-        write_atomic(asked, b"The owner has chosen whether to open a port: see config.toml.\n")
+        write_atomic(asked_path, b"The owner has chosen whether to open a port: see config.toml.\n")
 
 
 def ask_stun(network: "Network") -> bool:
@@ -89,9 +89,8 @@ def settle_stun(home: "Home", stun: bool | None, *, may_ask: bool = False) -> No
 
     if stun is None and may_ask and is_attended() and not home.has_history():
         network = load_config(home.config_path).network
-        if not (network.stun or network.announce or network.relays) and find_gateway_route(
-            network.listen
-        ):
+        is_configured = network.stun or network.announce or network.relays
+        if not is_configured and find_gateway_route(network.listen):
             stun = ask_stun(network)
     if stun is not None:
         set_key(home.config_path, "network", "stun", stun)

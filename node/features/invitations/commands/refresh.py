@@ -26,7 +26,11 @@ def refresh_addresses(home: Home, invitation: Invitation, has_options: bool, as_
     home.check_key_kept()
     me = home.load_public_key()
     now_ms = read_clock_ms()
-    contacts = [KeptContact(x.peer, x.address, now_ms) for x in invitation.contacts if x.peer != me]
+    contacts = [
+        KeptContact(contact.peer, contact.address, now_ms)
+        for contact in invitation.contacts
+        if contact.peer != me
+    ]
     if not contacts:
         raise Problem(
             "already-joined",
@@ -37,17 +41,19 @@ def refresh_addresses(home: Home, invitation: Invitation, has_options: bool, as_
             status=409,
         )
     add_contacts(home.path, contacts)
-    named = [f"{compute_peer_id(each.peer)}@{each.address}" for each in contacts]
+    addresses = [f"{compute_peer_id(contact.peer)}@{contact.address}" for contact in contacts]
     document = describe_home(home)
     is_running = _is_running(home)
-    head = f"this home belongs to network {document['network']} already; it now knows the addresses"
+    heading = (
+        f"this home belongs to network {document['network']} already; it now knows the addresses"
+    )
     try:
         reply = prepare_reply(home, invitation, may_ask=False)  # this node may have moved
     except Problem as obstacle:
         reply = None
         hint(f"note: {obstacle.detail}. If no connection follows, {obstacle.remedy}", as_json)
-    document |= {"contacts": named, "running": is_running, "reply": reply}
-    show(document, as_json, lambda: [head, *(f"  {each}" for each in named)])
+    document |= {"contacts": addresses, "running": is_running, "reply": reply}
+    show(document, as_json, lambda: [heading, *(f"  {address}" for address in addresses)])
     hint(
         "no credits were claimed: any that the invitation holds stay there for a newcomer, and"
         " return to the inviter when it expires",

@@ -66,17 +66,19 @@ def accept(
 
     node_home = open_home(home)
     with open_client(home) as client:
-        reply = _read(line, node_home)
+        reply = _parse_reply(line, node_home)
         addresses = [write_tcp(host, reply.port) for host in reply.list_hosts()]
         now_ms = read_clock_ms()
-        contacts = [KeptContact(reply.node, each, now_ms, reply.invitation) for each in addresses]
+        contacts = [
+            KeptContact(reply.node, address, now_ms, reply.invitation) for address in addresses
+        ]
         add_contacts(node_home.path, contacts)
         _await_connection(client, reply)
     document = {"peer_id": compute_peer_id(reply.node), "addresses": addresses}
     show(document, json, lambda: [f"connected to {document['peer_id']}"])
 
 
-def _read(line: str, home: "Home") -> "JoinReply":
+def _parse_reply(line: str, home: "Home") -> "JoinReply":
     from node.home.distance import Distance, find_host_distance
     from protocols.rendezvous import InvalidReply, read_reply
 
@@ -100,13 +102,14 @@ def _read(line: str, home: "Home") -> "JoinReply":
 def _await_connection(client: "NodeClient", reply: "JoinReply") -> None:
     from identity.keys import compute_peer_id
 
-    node, invitation = map(compute_peer_id, (reply.node, reply.invitation))
+    node_id = compute_peer_id(reply.node)
+    invitation_id = compute_peer_id(reply.invitation)
     deadline = time.monotonic() + _ACCEPT_SECONDS
     while time.monotonic() < deadline:
         for peer in client.peers().peers:
             # The connection with the invitation's key may be over between two looks.
-            has_called = peer.peer_id == invitation and peer.frames_in > 0
-            if has_called or (peer.peer_id == node and peer.connected):
+            has_called = peer.peer_id == invitation_id and peer.frames_in > 0
+            if has_called or (peer.peer_id == node_id and peer.connected):
                 return
         time.sleep(LOOK_SECONDS)
     raise Problem(

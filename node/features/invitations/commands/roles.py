@@ -6,6 +6,7 @@ seller hold more tasks at once. The home is the node's data directory.
 """
 
 import contextlib
+import math
 import threading
 import time
 from collections.abc import Callable, Sequence
@@ -14,6 +15,7 @@ from typing import TYPE_CHECKING, TypeVar
 from node.commands.common import hint
 from node.commands.member import describe_seat
 from node.machine.interrupts import has_terminal
+from node.text.quantities import format_count
 
 if TYPE_CHECKING:
     from node.client.client import NodeClient
@@ -35,7 +37,8 @@ def name_after_machine(home: "Home", as_json: bool) -> None:
     from node.home.names import NAME_CHARS_MAX, is_name, set_name
 
     host = socket.gethostname().partition(".")[0][:NAME_CHARS_MAX]
-    set_name(home.path, home.load_peer_id(), name := host if is_name(host) else "node")
+    name = host if is_name(host) else "node"
+    set_name(home.path, home.load_peer_id(), name)
     hint(f"peers see this node as {name}; to change that: econode name set NAME", as_json)
 
 
@@ -49,23 +52,30 @@ def take_roles(
     that waits for the node, or None if there is nothing to do.
     """
 
-    def can_pay(needed: int, what: str, command: str) -> bool:
-        missing = f"{needed - credits} more credits are needed to {what}"
+    def can_pay(needed: int, purpose: str, command: str) -> bool:
+        missing = f"{needed - credits} more credits are needed to {purpose}"
         if credits < needed:
             hint(f"{missing}; once you have them: econode {command}", as_json)
         return credits >= needed
 
     rules = home.load_genesis().parameters
     bond = rules.bond_min
-    seat = max(rules.member_bond_min, rules.bond_min)
+    member_bond = max(rules.member_bond_min, rules.bond_min)
     fees = 2 * rules.operation_fee if offers else 0  # for posting the bond and the offer
-    is_seated = member and can_pay(
-        seat + rules.operation_fee + fees, "become a member", "member join"
+    applies_for_seat = member and can_pay(
+        member_bond + rules.operation_fee + fees, "become a member", "member join"
     )
-    if is_seated or (offers and can_pay(bond + fees, "sell work", f"stake bond {bond}")):
+    if applies_for_seat or (offers and can_pay(bond + fees, "sell work", f"stake bond {bond}")):
         bond = _choose_bond(home, credits) if "native" in offers else bond
-        arguments = (home, seat if is_seated else bond, is_seated, offers, as_json)
-        (thread := threading.Thread(target=_ask, args=arguments, daemon=True)).start()
+        arguments = (
+            home,
+            member_bond if applies_for_seat else bond,
+            applies_for_seat,
+            offers,
+            as_json,
+        )
+        thread = threading.Thread(target=_post_bond_or_apply, args=arguments, daemon=True)
+        thread.start()
         return thread
     return None
 
@@ -79,22 +89,26 @@ def _choose_bond(home: "Home", credits: int) -> int:
 
     rules = home.load_genesis().parameters
     workers = count_workers(load_config(home.config_path))
-    wanted = -(-min(2 * workers, _TASKS_HELD_MAX) // rules.awards_active_max)
-    return rules.bond_min * max(1, min(wanted, credits // 10 // max(1, rules.bond_min)))
+    tasks = min(2 * workers, _TASKS_HELD_MAX)
+    bonds_needed = math.ceil(tasks / rules.awards_active_max)
+    bonds_affordable = credits // 10 // max(1, rules.bond_min)
+    return rules.bond_min * max(1, min(bonds_needed, bonds_affordable))
 
 
-def _ask(home: "Home", bond: int, member: bool, offers: Sequence[str], as_json: bool) -> None:
+def _post_bond_or_apply(
+    home: "Home", bond: int, member: bool, offers: Sequence[str], as_json: bool
+) -> None:
     """Wait until the node responds and sees its credits in the log; then post the bond, or apply
     for a seat."""
     from node.problem import Problem
 
     me = home.load_peer_id()
-    done = None
+    executed = None
     with wait_for_node(home) as client:
-        _wait(lambda: any(each.free >= bond for each in client.stake(me).accounts))
-        while done is None:
+        _poll(lambda: any(account.free >= bond for account in client.stake(me).accounts))
+        while executed is None:
             try:
-                done = client.join_committee(bond) if member else client.bond(bond)
+                executed = client.join_committee(bond) if member else client.bond(bond)
             except Problem as problem:
                 if problem.type != "epoch-full":
                     hint(f"not done: {problem.detail}; {problem.remedy}", as_json)
@@ -103,10 +117,12 @@ def _ask(home: "Home", bond: int, member: bool, offers: Sequence[str], as_json: 
                     return
                 time.sleep(LOOK_SECONDS)  # another node joined at the same moment
         if member:
-            hint(describe_seat(client, done), as_json)
+            hint(describe_seat(client, executed), as_json)
         if offers:
-            _wait(lambda: "agent" in client.status().roles)
-            hint(f"sells {', '.join(offers)}: tasks arrive automatically", as_json)
+            _poll(lambda: "agent" in client.status().roles)
+            is_sharing = has_terminal() and list(offers) == ["native"]
+            role = "this machine is shared" if is_sharing else f"sells {', '.join(offers)}"
+            hint(f"{role}: tasks arrive automatically", as_json)
 
 
 def keep_bond(home: "Home", client: "NodeClient", as_json: bool) -> None:
@@ -114,16 +130,18 @@ def keep_bond(home: "Home", client: "NodeClient", as_json: bool) -> None:
     from node.problem import Problem
 
     me = home.load_peer_id()
-    _wait(lambda: not awaits_partners(client))
+    _poll(lambda: not awaits_partners(client))
     # A node that has not read the log yet knows nothing of its account.
-    (own,) = _wait(lambda: [x for x in client.stake(me).accounts if x.free or x.bonded])
+    (own,) = _poll(
+        lambda: [account for account in client.stake(me).accounts if account.free or account.bonded]
+    )
     if (missing := _choose_bond(home, own.free + own.bonded) - own.bonded) > 0:
         trading = client.status().trading
         if trading is not None and trading.code == "members-away":
             hint("the bond waits for the committee; direct calls are sold meanwhile", as_json)
         try:
             client.bond(missing)
-            hint(f"bonded {missing} credits, which a seller needs", as_json)
+            hint(f"bonded {format_count(missing, 'credit')}, which a seller needs", as_json)
         except Problem as problem:
             if problem.type == "timeout":
                 hint(_BOND_WAITS, False)
@@ -141,23 +159,30 @@ def wait_for_node(home: "Home") -> "NodeClient":
     """Wait until the node that this process starts responds, and return a client for it."""
     from node.client.client import connect
 
-    return _wait(lambda: connect(home))
+    return _poll(lambda: connect(home))
 
 
 def tell_dashboard(home: "Home", as_json: bool) -> None:
     """Print the dashboard's URL. Its token is shown only on a terminal: logs are kept, and read by
     others."""
     if url := home.find_dashboard():
-        bare = f"{url.partition('#')[0]} (`econode dashboard` adds the token)"
-        hint(f"dashboard: {url if has_terminal() else bare}", as_json)
+        without_token = f"{url.partition('#')[0]} (`econode dashboard` adds the token)"
+        hint(f"dashboard: {url if has_terminal() else without_token}", as_json)
 
 
-def _wait(look: Callable[[], T]) -> T:
-    """Poll `look`, ignoring Problems, until it returns a true value; return that value."""
+def print_next_command(as_json: bool, *, is_service: bool) -> None:
+    """End the greeting of `up` or `join` with the command to type next."""
+    hint("to use others' machines: `econode exec COMMAND`, or econode.Executor in Python", as_json)
+    where = "" if is_service else ", in another terminal"
+    hint(f"next{where}: econode status", as_json)
+
+
+def _poll(read: Callable[[], T]) -> T:
+    """Poll `read`, ignoring Problems, until it returns a true value; return that value."""
     from node.problem import Problem
 
     while True:
         with contextlib.suppress(Problem):
-            if answer := look():
-                return answer
+            if value := read():
+                return value
         time.sleep(LOOK_SECONDS)

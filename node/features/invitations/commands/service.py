@@ -25,7 +25,7 @@ ServiceOption = Annotated[
     ),
 ]
 _START_SECONDS_MAX = 600.0
-_LOOK_SECONDS = 0.2
+_POLL_SECONDS = 0.2
 _CHECK_SECONDS = 5.0
 _STOP_SECONDS_MAX = 45.0
 
@@ -33,10 +33,10 @@ _STOP_SECONDS_MAX = 45.0
 def find_unit(home: "Home") -> Path:
     """The path of the systemd unit file for this home (data directory). Each home has its own."""
     path = home.path.resolve()
-    is_usual = path == (Path.home() / ".econode").resolve()
-    mark = "" if is_usual else f"-{hashlib.sha256(os.fsencode(path)).hexdigest()[:8]}"
-    settings = Path(os.environ.get("XDG_CONFIG_HOME") or Path.home() / ".config")
-    return settings / "systemd" / "user" / f"econode{mark}.service"
+    is_default = path == (Path.home() / ".econode").resolve()
+    suffix = "" if is_default else f"-{hashlib.sha256(os.fsencode(path)).hexdigest()[:8]}"
+    config_folder = Path(os.environ.get("XDG_CONFIG_HOME") or Path.home() / ".config")
+    return config_folder / "systemd" / "user" / f"econode{suffix}.service"
 
 
 def _write_unit(unit: Path, home: "Home") -> None:
@@ -52,7 +52,7 @@ def _write_unit(unit: Path, home: "Home") -> None:
 
 def require_systemd() -> None:
     """Raise Problem, before anything is changed, unless this user has a service manager."""
-    _control("show-environment")
+    _run_systemctl("show-environment")
 
 
 def start_service(home: "Home") -> None:
@@ -62,24 +62,24 @@ def start_service(home: "Home") -> None:
     home.load_key(_refuse_passphrase)
     unit = find_unit(home)
     _write_unit(unit, home)
-    _control("daemon-reload")
-    _control("enable", "--now", unit.name)
+    _run_systemctl("daemon-reload")
+    _run_systemctl("enable", "--now", unit.name)
     if _run("loginctl", "--no-ask-password", "enable-linger").returncode:
         hint(
             "it runs only while you are logged in, until: sudo loginctl enable-linger $USER", False
         )
-    until_s = time.monotonic() + _START_SECONDS_MAX
-    checked_s = time.monotonic()
-    while time.monotonic() < until_s:
+    deadline = time.monotonic() + _START_SECONDS_MAX
+    checked_at = time.monotonic()
+    while time.monotonic() < deadline:
         try:
             connect(home).close()
         except Problem:
-            time.sleep(_LOOK_SECONDS)
+            time.sleep(_POLL_SECONDS)
         else:
             hint(f"the node runs as the service {unit.name}; to stop it: econode down", False)
             return
-        if time.monotonic() > checked_s + _CHECK_SECONDS:
-            checked_s = time.monotonic()
+        if time.monotonic() > checked_at + _CHECK_SECONDS:
+            checked_at = time.monotonic()
             if _run("systemctl", "--user", "is-active", unit.name).returncode:
                 break
     remedy = f"see why: journalctl --user -u {unit.name}; remove it: econode down --no-service"
@@ -99,11 +99,11 @@ def _run(*command: str) -> "subprocess.CompletedProcess[str]":
     return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True)
 
 
-def _control(*words: str) -> None:
-    if (done := _run("systemctl", "--user", *words)).returncode:
+def _run_systemctl(*words: str) -> None:
+    if (result := _run("systemctl", "--user", *words)).returncode:
         raise Problem(
             "no-systemd",
-            f"`systemctl --user {words[0]}` has failed: {' '.join(done.stderr.split())}",
+            f"`systemctl --user {words[0]}` has failed: {' '.join(result.stderr.split())}",
             remedy="log in directly, not through su or sudo; on WSL2, turn systemd on. Without"
             " systemd, omit --service (docs/owner.md)",
         )
@@ -125,15 +125,16 @@ def _down(
       econode down
       econode down --no-service
     """
-    (node_home := open_home(home)).check_initialised()
+    node_home = open_home(home)
+    node_home.check_initialised()
     was_running = _stop(node_home)
     unit = find_unit(node_home)
     if unit.exists() and no_service:
-        _control("disable", "--now", unit.name)
+        _run_systemctl("disable", "--now", unit.name)
         unit.unlink()
-        _control("daemon-reload")
+        _run_systemctl("daemon-reload")
     elif unit.exists():
-        _control("stop", unit.name)  # even while systemd waits to restart it
+        _run_systemctl("stop", unit.name)  # even while systemd waits to restart it
         hint("it starts again at boot, or by `econode up --service`", json)
     document = {"stopped": was_running, "service": unit.exists()}
     show(document, json, lambda: ["stopped" if was_running else "the node was not running"])
@@ -147,8 +148,8 @@ def _stop(home: "Home") -> bool:
         return False
     with client:
         client.shutdown()
-    until_s = time.monotonic() + _STOP_SECONDS_MAX
-    while not is_free(home, until_s):
+    deadline = time.monotonic() + _STOP_SECONDS_MAX
+    while not is_free(home, deadline):
         pass
     return True
 

@@ -55,22 +55,22 @@ def settle_sharing(home: "Home", share: bool | None, buyers: str | None, *, may_
     """Store the owner's choice in the home (the node's data directory). Returns whether the owner
     has chosen to share, now or earlier. The caller holds the home's lock. Raises Problem.
     """
-    if not _list_shared(home):
-        asks = share is None and may_ask and not home.asked_path.exists() and is_attended()
-        if (share or asks) and (obstacle := _find_obstacle(home)):
+    if not _list_function_offers(home):
+        should_ask = share is None and may_ask and not home.asked_path.exists() and is_attended()
+        if (share or should_ask) and (obstacle := _find_obstacle(home)):
             hint(f"this machine can buy, but cannot be shared: {obstacle}", False)
             hint("once that is corrected: econode up --share", False)
             return False
-        if asks:
+        if should_ask:
             share = _ask(home)
     if share and buyers is None and _was_shared_by_mine(home):
         buyers = "all"
     if share is not None:
         record_sharing(home, share, buyers)
     if may_ask and is_attended():
-        _settle_programs(home)
-        _settle_commands(home)
-    return home.asked_path.exists() and bool(_list_shared(home))
+        _ask_about_programs(home)
+        _ask_about_commands(home)
+    return home.asked_path.exists() and bool(_list_function_offers(home))
 
 
 def record_sharing(home: "Home", share: bool, buyers: str | None) -> None:
@@ -82,9 +82,9 @@ def record_sharing(home: "Home", share: bool, buyers: str | None) -> None:
 
     commands = load_config(home.config_path).sharing.commands
     if share:
-        if commands == "ask" and not _list_shared(home):
+        if commands == "ask" and not _list_function_offers(home):
             set_key(home.config_path, "sharing", "commands", "on")
-        _offer(home, buyers)
+        _store_offer(home, buyers)
         if not load_config(home.config_path).sharing.functions:
             set_key(home.config_path, "sharing", "functions", True)
     else:
@@ -99,7 +99,7 @@ def share_with_own(home: "Home") -> None:
     offer serves them. The caller must not hold the home's lock. Raises Problem."""
     from node.commands.partners import reload_sharing
 
-    if _list_shared(home):
+    if _list_function_offers(home):
         return
     if obstacle := _find_obstacle(home):
         hint(f"this machine can use your others, but cannot work for them: {obstacle}", False)
@@ -114,7 +114,7 @@ def serves_only_own(home: "Home") -> bool:
     from node.home.config_file import load_config
 
     offers = load_config(home.config_path).capability
-    return {each.buyers for each in offers} == {(home.load_peer_id(),)}
+    return {offer.buyers for offer in offers} == {(home.load_peer_id(),)}
 
 
 def _was_shared_by_mine(home: "Home") -> bool:
@@ -137,21 +137,21 @@ def describe_sharing(home: "Home") -> str:
     from node.home.config_file import load_config
     from node.native.promise import PROGRAMS_ALLOWED
 
-    shared = _list_shared(home)
-    named = [buyer for each in shared for buyer in each.buyers or ()]
+    shared = _list_function_offers(home)
+    buyers = [buyer for offer in shared for buyer in offer.buyers or ()]
     config = load_config(home.config_path)
-    if not (named and config.agent.enabled and config.sharing.functions):
+    if not (buyers and config.agent.enabled and config.sharing.functions):
         return "this machine is not shared; to run others' functions: econode share on"
-    if named == [home.load_peer_id()]:
+    if buyers == [home.load_peer_id()]:
         return (
             "this machine works only for your own; for others, too: econode share on --buyers all"
         )
-    whom = _EVERYBODY if "all" in named else ", ".join(named)
-    programs = f"; {PROGRAMS_ALLOWED}" if any(each.programs for each in shared) else ""
-    return f"sharing is on, for {whom}{programs}; to end it: econode share off"
+    audience = _EVERYBODY if "all" in buyers else ", ".join(buyers)
+    programs = f"; {PROGRAMS_ALLOWED}" if any(offer.programs for offer in shared) else ""
+    return f"sharing is on, for {audience}{programs}; to end it: econode share off"
 
 
-def _settle_programs(home: "Home") -> None:
+def _ask_about_programs(home: "Home") -> None:
     """Ask whether functions may start programs, if the owner's offer lacks the key `programs`.
 
     The option --share does not count as consent to this. It may stand in a script that was written
@@ -160,34 +160,34 @@ def _settle_programs(home: "Home") -> None:
     from node.home.config_edits import record_programs
     from node.native.promise import TARGET
 
-    if any(each.programs is None for each in _list_shared(home)):
+    if any(offer.programs is None for offer in _list_function_offers(home)):
         typer.echo(_PROGRAMS_QUESTION, err=True)
         allowed = ask_before_start("Let functions start programs?", has_run=True)
         if allowed is not None:
             record_programs(home.config_path, TARGET, allowed=allowed)
 
 
-def _settle_commands(home: "Home") -> None:
+def _ask_about_commands(home: "Home") -> None:
     """Ask an owner who began to share before there were commands."""
     from node.home.config_edits import set_key
     from node.home.config_file import load_config
 
     sharing = load_config(home.config_path).sharing
-    if _list_shared(home) and sharing.functions and sharing.commands == "ask":
+    if _list_function_offers(home) and sharing.functions and sharing.commands == "ask":
         typer.echo(_COMMANDS_QUESTION, err=True)
         allowed = ask_before_start("Run others' commands?", has_run=True)
         if allowed is not None:
             set_key(home.config_path, "sharing", "commands", "on" if allowed else "off")
 
 
-def _list_shared(home: "Home") -> list["Capability"]:
+def _list_function_offers(home: "Home") -> list["Capability"]:
     from node.home.config_file import load_config
     from node.native.promise import TARGET
 
-    return [each for each in load_config(home.config_path).capability if each.target == TARGET]
+    return [offer for offer in load_config(home.config_path).capability if offer.target == TARGET]
 
 
-def _offer(home: "Home", buyers: str | None) -> None:
+def _store_offer(home: "Home", buyers: str | None) -> None:
     """Add the offer of functions to config.toml, or change whom an existing offer serves. Without
     `buyers`, a new offer serves everybody, but an existing one keeps its list of buyers.
     """
@@ -196,7 +196,7 @@ def _offer(home: "Home", buyers: str | None) -> None:
     from node.home.config_edits import set_buyers
     from node.native.promise import NAME, TARGET
 
-    if not _list_shared(home):
+    if not _list_function_offers(home):
         add_offers(home.config_path, list_new_offers(home.config_path, [NAME], buyers or "all"))
     elif buyers is not None:
         set_buyers(home.config_path, TARGET, split_buyers([buyers]))

@@ -30,6 +30,7 @@ from node.features.invitations.commands.roles import (
     awaits_partners,
     keep_bond,
     name_after_machine,
+    print_next_command,
     tell_dashboard,
     wait_for_node,
 )
@@ -45,6 +46,7 @@ from node.features.invitations.commands.volunteering import VolunteerOption, set
 from node.features.router import WAYS_OUT
 from node.home.credits import POOL_FREE, POOL_INVITED
 from node.machine.local_time import tell_day
+from node.text.quantities import format_count
 
 if TYPE_CHECKING:
     from node.client.client import NodeClient
@@ -118,7 +120,7 @@ def _up(
         settle_sharing(node_home, share, buyers, may_ask=not json)
         settle_volunteering(node_home, volunteer, may_ask=not json)
         settle_opening(node_home, open_port, may_ask=not json)
-        _keep_relay(node_home, relay)
+        _store_relay(node_home, relay)
         settle_stun(node_home, stun, may_ask=not json)
         node_home.remove_info()  # a killed node's file may name another port
     hint(describe_sharing(node_home), json)
@@ -126,7 +128,7 @@ def _up(
     sells = config.agent.enabled and bool(config.capability) and not serves_only_own(node_home)
     if service:
         start_service(node_home)
-        _greet(node_home, sells, json)
+        _greet(node_home, sells, json, is_service=True)
         return
     threading.Thread(target=_greet, args=(node_home, sells, json), daemon=True).start()
     raise typer.Exit(run_home(node_home, config))
@@ -162,7 +164,7 @@ def _complete_home(home: "Home", listen: list[str], address: str | None, as_json
         hint(f"created the network {genesis.name} in {home.path}", as_json)
 
 
-def _keep_relay(home: "Home", relay: str | None) -> None:
+def _store_relay(home: "Home", relay: str | None) -> None:
     from identity.keys import compute_peer_id
     from node.home.addresses import read_relay
     from node.home.config_edits import set_key
@@ -177,7 +179,7 @@ def _keep_relay(home: "Home", relay: str | None) -> None:
     set_key(home.config_path, "network", "relays", [f"{compute_peer_id(key)}@{address}"])
 
 
-def _greet(home: "Home", sells: bool, as_json: bool) -> None:
+def _greet(home: "Home", sells: bool, as_json: bool, *, is_service: bool = False) -> None:
     """Wait until the node responds, then print the invitation and the next steps."""
     from node.problem import Problem
 
@@ -186,24 +188,28 @@ def _greet(home: "Home", sells: bool, as_json: bool) -> None:
         router = None
         try:
             router = tell_opening(client, as_json)
-            made = _invite(home, client)
+            invitation = _invite(home, client)
         except Problem as problem:
-            made = None
+            invitation = None
             hint(f"no invitation: {problem.detail}; {problem.remedy}", False)
         document = describe_home(home)
         if as_json:
-            more = {"invitation": made and made.line, "dashboard": home.find_dashboard()}
-            show(document | more | {"router": router}, True, list)
-        elif made:
-            _tell_invitation(made, document["address"], router.address if router else None)
-            _tell_obstacles(client)
+            links = {
+                "invitation": invitation and invitation.line,
+                "dashboard": home.find_dashboard(),
+            }
+            show(document | links | {"router": router}, True, list)
+        elif invitation:
+            _print_invitation(invitation, document["address"], router.address if router else None)
+            _print_obstacles(client)
             if client.members().seats_by_consent:
                 hint(SEAT_NOTICE, False)
         else:
-            hint("to invite somebody, in another terminal: econode invite", False)
+            hint("to invite somebody: econode invite", False)
         if sells:
             keep_bond(home, client, as_json)
         offer_upgrade(client, as_json)
+    print_next_command(as_json, is_service=is_service)
 
 
 def _invite(home: "Home", client: "NodeClient") -> "InvitationLine | None":
@@ -216,26 +222,29 @@ def _invite(home: "Home", client: "NodeClient") -> "InvitationLine | None":
     from node.machine.files import write_atomic
 
     me = home.load_peer_id()
-    if [each.peer for each in home.load_genesis().members] != [me] or client.status().n > 1:
+    founders = [member.peer for member in home.load_genesis().members]
+    if founders != [me] or client.status().n > 1:
         return None
     if awaits_partners(client) or home.load_genesis().get_predecessor():
         return None
     issued = client.invitations.list().invitations
-    known = 1 + len(issued) + len(home.load_genesis().accounts)
+    expected_accounts = 1 + len(issued) + len(home.load_genesis().accounts)
     # A restored founder may have partners whose invitations it no longer knows.
-    if any(each.state == "used" for each in issued) or len(client.stake().accounts) > known:
+    is_any_used = any(invitation.state == "used" for invitation in issued)
+    if is_any_used or len(client.stake().accounts) > expected_accounts:
         return None
     path = home.path / "up.invitation"
-    if waiting := [each.id for each in issued if each.state == "open"]:
-        own = path.read_text(errors="replace") if path.exists() else ""
-        return client.invitations.show(own) if own in waiting else None
+    if open_ids := [invitation.id for invitation in issued if invitation.state == "open"]:
+        saved_id = path.read_text(errors="replace") if path.exists() else ""
+        return client.invitations.show(saved_id) if saved_id in open_ids else None
     free = client.stake(me).accounts[0].free
-    made = client.invitations.make(max(1, min(POOL_INVITED, free // _PARTNER_PART)), _VALID_MS)
-    write_atomic(path, made.invitation.id.encode())
-    return made
+    credits = max(1, min(POOL_INVITED, free // _PARTNER_PART))
+    created = client.invitations.make(credits, _VALID_MS)
+    write_atomic(path, created.invitation.id.encode())
+    return created
 
 
-def _tell_obstacles(client: "NodeClient") -> None:
+def _print_obstacles(client: "NodeClient") -> None:
     """Say why the invitation may not work from another home."""
     status = client.status()
     for warning in status.warnings:
@@ -245,25 +254,25 @@ def _tell_obstacles(client: "NodeClient") -> None:
         hint(f"your router changes ports. If a partner cannot connect, {WAYS_OUT}", False)
 
 
-def _tell_invitation(made: "InvitationLine", address: str, outside: str | None) -> None:
+def _print_invitation(issued: "InvitationLine", address: str, outside: str | None) -> None:
     from node.home.addresses import describe_reach
     from protocols.invitation import read_line
 
     hint(
         f"send this command to one partner, as you would a password; it carries"
-        f" {made.invitation.credits} credits until {tell_day(made.invitation.expires_ms)}:",
+        f" {format_count(issued.invitation.credits, 'credit')} until {tell_day(issued.invitation.expires_ms)}:",
         False,
     )
-    typer.echo(f"\neconode join {made.line}\n")
-    listed = [each.address for each in read_line(made.line).contacts]
-    address = address if address in listed else listed[0]
-    named = f"{address}, {describe_reach(address)}"
+    typer.echo(f"\neconode join {issued.line}\n")
+    addresses = [contact.address for contact in read_line(issued.line).contacts]
+    address = address if address in addresses else addresses[0]
+    description = f"{address}, {describe_reach(address)}"
     if outside:
-        named = f"{outside} for the internet, and {address} for your local network"
-    others = [each for each in listed if each not in (address, outside)]
+        description = f"{outside} for the internet, and {address} for your local network"
+    others = [other for other in addresses if other not in (address, outside)]
     if others:
-        named += f", and also {', '.join(others)}"
-    hint(f"it names {named}; to name another: econode up --address HOST:PORT", False)
+        description += f", and also {', '.join(others)}"
+    hint(f"it names {description}; to name another: econode up --address HOST:PORT", False)
 
 
 def register(app: typer.Typer) -> None:

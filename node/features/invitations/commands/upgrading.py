@@ -18,34 +18,37 @@ if TYPE_CHECKING:
 _ANSWER_SECONDS_MAX = 120.0
 _ANNOUNCE_SECONDS_MAX = 30.0
 _CONNECT_SECONDS_MAX = 15.0
-_LOOK_SECONDS = 0.3
+_POLL_SECONDS = 0.3
 
 
 def offer_upgrade(client: "NodeClient", as_json: bool) -> None:
     """Ask whether to upgrade if a user is at the terminal; otherwise print the command for it."""
     from node.problem import Problem
 
-    now = client.upgrades()
-    is_alone = [each.peer_id for each in now.members] == [client.info.peer_id]
-    if not is_alone or now.semantics >= now.supported:
+    upgrades = client.upgrades()
+    is_alone = [member.peer_id for member in upgrades.members] == [client.info.peer_id]
+    if not is_alone or upgrades.semantics >= upgrades.supported:
         return
-    command = f"econode upgrade consent {now.supported}"
-    changes = next(each.changes for each in now.versions if each.semantics == now.supported)
+    command = f"econode upgrade consent {upgrades.supported}"
+    changes = next(
+        version.changes for version in upgrades.versions if version.semantics == upgrades.supported
+    )
     hint(
-        f"this network follows version {now.semantics} of the rules. In version {now.supported},"
+        f"this network follows version {upgrades.semantics} of the rules. In version"
+        f" {upgrades.supported},"
         f" {changes}. An upgrade cannot be undone, and partners need this release for it",
         as_json,
     )
     if not as_json:
         hint_partners(_await_partners(client), False)
-    is_asked = not as_json and is_attended()
-    if not (is_asked and ask_with_timeout("Upgrade the network now?", _ANSWER_SECONDS_MAX)):
+    can_ask = not as_json and is_attended()
+    if not (can_ask and ask_with_timeout("Upgrade the network now?", _ANSWER_SECONDS_MAX)):
         hint(f"to upgrade, in another terminal: {command}", as_json)
         return
     try:
         _await_announcement(client)
-        client.consent_upgrade(now.supported)
-        hint(f"the network follows version {now.supported} now", False)
+        client.consent_upgrade(upgrades.supported)
+        hint(f"the network follows version {upgrades.supported} now", False)
     except Problem as problem:
         hint(f"not upgraded: {problem.detail}; to try again: {command}", False)
 
@@ -53,9 +56,9 @@ def offer_upgrade(client: "NodeClient", as_json: bool) -> None:
 def _await_partners(client: "NodeClient") -> "Upgrades":
     """Give the partners a moment to connect to this node, which has only just started."""
     deadline = time.monotonic() + _CONNECT_SECONDS_MAX
-    while (now := client.upgrades()).unreachable and time.monotonic() < deadline:
-        time.sleep(_LOOK_SECONDS)
-    return now
+    while (upgrades := client.upgrades()).unreachable and time.monotonic() < deadline:
+        time.sleep(_POLL_SECONDS)
+    return upgrades
 
 
 def _await_announcement(client: "NodeClient") -> None:
@@ -65,7 +68,7 @@ def _await_announcement(client: "NodeClient") -> None:
     """
     deadline = time.monotonic() + _ANNOUNCE_SECONDS_MAX
     while time.monotonic() < deadline:
-        now = client.upgrades()
-        if all(each.semantics >= now.supported for each in now.members):
+        upgrades = client.upgrades()
+        if all(member.semantics >= upgrades.supported for member in upgrades.members):
             return
-        time.sleep(_LOOK_SECONDS)
+        time.sleep(_POLL_SECONDS)

@@ -18,6 +18,7 @@ from node.features.tasks.commands.verdicts import describe_verification
 from node.home.folder import Home
 from node.machine.signals import stop_on_signal
 from node.problem import Problem
+from node.text.quantities import format_count
 
 RENEW_SECONDS, FAST_RENEW_SECONDS = 1.0, 0.2
 """The time between two renewals of the offer. `FAST_RENEW_SECONDS` applies until a committee has
@@ -257,7 +258,7 @@ class _Session:
 
 
 def _describe_price(offer: Offer, takes_files: bool) -> str:
-    price = f"at least {offer.price} credits a task"
+    price = f"at least {format_count(offer.price, 'credit')} a task"
     if offer.per_second:
         price = f"{offer.per_second:g} credits a second of run time"
     rates = {"KiB": offer.price_per_kib, "whole MiB": offer.price_per_mib}

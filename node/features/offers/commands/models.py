@@ -28,6 +28,7 @@ from node.home.config_file import load_config
 from node.home.folder import Home
 from node.machine.signals import stop_on_signal
 from node.problem import Problem
+from node.text.quantities import format_count
 
 RENEW_SECONDS = 1.0
 
@@ -53,8 +54,8 @@ def _describe_offer(request: ModelOfferRequest, left_out: tuple[str, ...]) -> li
     prices = f"{request.price_out} out, {request.get_price_cached()} cached"
     return [
         ("offered", ", ".join(model.name for model in request.models)),
-        ("price", f"{request.price_in} credits a million tokens in, {prices}"),
-        ("at once", f"{request.jobs} calls"),
+        ("price", f"{format_count(request.price_in, 'credit')} a million tokens in, {prices}"),
+        ("at once", format_count(request.jobs, "call")),
         ("buyers", ", ".join(request.buyers or ["all"])),
         *(("left out", note) for note in left_out),
     ]

@@ -10,7 +10,7 @@ from collections.abc import Collection, Mapping
 from node.commands.common import hint, make_printable
 from node.folders.delivery import CHANGED_HERE, CODE, UNKNOWN, YOURS, Report
 from node.folders.scanning import RESULTS
-from node.schemas.needs import format_count
+from node.text.quantities import format_count
 from node.text.terminal import TerminalFilter
 from protocols.programs.manifest import Kind
 from protocols.programs.messages import STDERR, STDOUT

@@ -31,7 +31,7 @@ from node.features.programs.schemas import CommandBid
 from node.folders.delivery import CHANGED_HERE, Report
 from node.folders.scanning import FileChanged
 from node.problem import Problem
-from node.schemas.needs import format_count
+from node.text.quantities import format_count
 from protocols.programs.manifest import Entry, Kind, list_parents
 from protocols.programs.messages import BATCH_BYTES, STDERR, STDOUT
 

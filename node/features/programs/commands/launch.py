@@ -10,6 +10,7 @@ from contextlib import suppress
 from typing import Any
 
 from econode.pool.termination import start_thread
+from node.commands.accounts import match_accounts
 from node.commands.common import make_printable, shorten
 from node.commands.naming import find_peer
 from node.commands.sharing_words import format_peer_name
@@ -31,8 +32,8 @@ from node.features.sharing.routes import TRUSTED
 from node.folders.delivery import Delivery
 from node.folders.scanning import IGNORE_FILE, SECRET, Project, Scan
 from node.problem import Problem
-from node.schemas.needs import format_count, format_memory_size
-from node.text.quantities import Unclear
+from node.schemas.needs import format_memory_size
+from node.text.quantities import format_count
 from protocols.programs.manifest import Kind, count_bytes, list_parents
 from protocols.programs.messages import Done, Order, Probe
 
@@ -117,10 +118,10 @@ class Launch:
     def _ask_bids(self) -> list[CommandBid]:
         if (partner := self.options.on) is None:
             return list(self.link.call(routes.BIDS).bids)
-        with suppress(Unclear):  # a name that a peer claims will do, since the user is shown who
-            partner = find_peer(partner)
+        partner = find_peer(partner)
         is_peer_id = partner.startswith("12D3KooW") and len(partner) == 52
         bids = self.link.call(routes.BIDS, seller=partner if is_peer_id else None).bids
+        # A name that a peer claims will do, since the user is shown who runs the command.
         matches = [bid for bid in bids if _matches_name(bid, partner)]
         if len(matches) != 1:
             sellers = ", ".join(format_peer_name(bid.peer, bid.name) for bid in bids) or "none"
@@ -234,10 +235,8 @@ def _guess_mistake(program: str) -> str:
 
 
 def _matches_name(bid: CommandBid, text: str) -> bool:
-    part = text.strip("…. ")
-    matches_peer_id = len(part) >= 6 and (bid.peer.startswith(part) or bid.peer.endswith(part))
-    name = (bid.name or "").lstrip("~").casefold()
-    return matches_peer_id or (name != "" and name == text.lstrip("~").casefold())
+    name = (bid.name or "").removeprefix("~")
+    return bool(match_accounts(text, {bid.peer: name}))
 
 
 def _ask_yes_no(question: str) -> bool:

@@ -18,7 +18,7 @@ from node.features.programs.commands.remote import RemoteCommand
 from node.features.programs.schemas import CommandBid
 from node.folders.scanning import FileChanged
 from node.problem import Problem
-from node.schemas.needs import format_count
+from node.text.quantities import format_count
 from protocols.programs.messages import BATCH_BYTES, STDOUT, Done, Input, Interrupt, Order
 
 _BID_SECONDS = 2.0

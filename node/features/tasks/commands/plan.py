@@ -33,6 +33,7 @@ from node.features.tasks.commands.verdicts import (
     read_placement,
 )
 from node.text.amounts import format_range
+from node.text.quantities import format_count
 
 if TYPE_CHECKING:
     from node.features.forecasts.schemas import JobForecast
@@ -115,8 +116,11 @@ def _render(plan: "TaskPlan") -> list[str]:
         ("check fee", "none" if plan.check_fee is None else f"{plan.check_fee} for each check"),
         ("expected total", _describe_total(plan)),
         *_describe_forecast(plan.forecast, plan.count),
-        ("escrow", f"{plan.escrow} credits, {plan.fees} more as fees; the rest comes back"),
-        ("bids lock", f"{plan.deposit} credits each"),
+        (
+            "escrow",
+            f"{format_count(plan.escrow, 'credit')}, {plan.fees} more as fees; the rest comes back",
+        ),
+        ("bids lock", f"{format_count(plan.deposit, 'credit')} each"),
         ("operations", f"{operations}, by all together"),
         ("messages", f"{plan.messages_min} at least; {plan.messages_per_batch} for each batch"),
         ("waves", plan.waves),
@@ -144,7 +148,10 @@ def _describe_forecast(forecast: "JobForecast", count: int) -> list[tuple[str, s
     if forecast.ended > 0:
         lines.append(f"{forecast.failed} of the last {forecast.ended} failed")
     if forecast.credits and count > 1:
-        lines.append(forecast.shortfall or f"the job costs at least {forecast.credits} credits")
+        lines.append(
+            forecast.shortfall
+            or f"the job costs at least {format_count(forecast.credits, 'credit')}"
+        )
     return [("" if number else "forecast", line) for number, line in enumerate(lines)]
 
 
@@ -153,7 +160,9 @@ def _describe_choice(plan: "TaskPlan", choice: "ChecksChoice") -> tuple[str, str
     if choice.obstacle:
         return name, f"refused now: {choice.obstacle.replace('_', ' ')}"
     runs = f"{choice.runs_ppm / 1_000_000:.2g} further runs and {choice.batches} batches"
-    costs = f"{choice.fees} credits of check fees in all; for each task up to {runs}"
+    costs = (
+        f"{format_count(choice.fees, 'credit')} of check fees in all; for each task up to {runs}"
+    )
     marker = "(chosen) " if choice.checks == plan.checks else ""
     return name, f"{marker}{choice.promise}; {costs}"
 
@@ -185,8 +194,11 @@ def _describe_total(plan: "TaskPlan") -> str:
     }
     total = " to ".join(map(str, sorted(totals)))
     if plan.kind == "draw":
-        return f"{total} credits with fees"
-    return f"{total} credits with checks and fees; excellent results get a bonus beyond that"
+        return f"{format_count(total, 'credit')} with fees"
+    return (
+        f"{format_count(total, 'credit')} with checks and fees; excellent results"
+        " get a bonus beyond that"
+    )
 
 
 def _describe_votes(plan: "TaskPlan") -> list[tuple[str, Any]]:
@@ -198,7 +210,10 @@ def _describe_votes(plan: "TaskPlan") -> list[tuple[str, Any]]:
         *(("why" if number == 0 else "", line) for number, line in enumerate(plan.why)),
         ("expected price", f"{plan.price} each"),
         ("expected total", _describe_total(plan)),
-        ("escrow", f"{plan.escrow} credits, {plan.fees} more as fees; the rest comes back"),
+        (
+            "escrow",
+            f"{format_count(plan.escrow, 'credit')}, {plan.fees} more as fees; the rest comes back",
+        ),
         ("deadline", f"{plan.duration_ms // 1000} s; {plan.shortest_ms / 1000:g} s at least"),
     ]
 

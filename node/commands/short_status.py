@@ -1,0 +1,178 @@
+"""The short form of `econode status`, for a terminal: the machines, running jobs and credits."""
+
+from collections.abc import Sequence
+
+from node.client.client import NodeClient
+from node.commands.common import shorten
+from node.commands.sharing_words import describe_state, format_peer_name
+from node.features.jobs import routes as job_routes
+from node.features.jobs.schemas import JobShown
+from node.features.partners import routes
+from node.features.partners.schemas import Pool, PoolMachine
+from node.problem import Problem
+from node.schemas.service import Status
+from node.text.quantities import format_count
+
+_MACHINES_SHOWN = 6
+_JOBS_SHOWN = 3
+_NAMES_SHOWN = 3
+_TEXT_CHARS = 60
+_FUNCTIONS = "Python functions"
+
+Rows = list[tuple[str, str]]
+"""Labels and their texts."""
+
+
+def fetch_work(client: NodeClient) -> tuple[Pool, Sequence[JobShown]] | None:
+    """The pool and the running jobs; None if the node runs a release that does not list them."""
+    try:
+        pool = client.call(routes.POOL)
+    except Problem as problem:
+        if problem.status != 404:
+            raise
+        return None
+    return pool, client.call(job_routes.LIST, state="running").jobs
+
+
+def list_short_rows(state: Status, pool: Pool, jobs: Sequence[JobShown]) -> Rows:
+    """The rows between the one on trading and the warnings. Their number is bounded."""
+    rows = _list_calls(state, pool)
+    rows += list_machines(pool, _MACHINES_SHOWN)
+    if pool.count == 1:
+        rows.append(("partners", "none yet: econode invite"))
+    if state.sharing:
+        rows.append(describe_state(state.sharing))
+    rows += list_jobs(jobs, _JOBS_SHOWN)
+    if state.own and state.own.buying and not jobs:
+        rows.append(("tasks", f"{state.own.buying} open: econode task list"))
+    return [*rows, ("credits", _describe_credits(state))]
+
+
+def list_machines(pool: Pool, limit: int) -> Rows:
+    """A row for each of the first `limit` machines, and one that sums up the others."""
+    machines = sorted(pool.machines, key=_rank)
+    names = [_name_machine(machine) for machine in machines[:limit]]
+    width = max(map(len, names))
+    lines = [
+        f"{name:<{width}}  {_describe_machine(machine)}"
+        for name, machine in zip(names, machines, strict=False)
+    ]
+    if pool.count > len(lines):
+        online = [machine for machine in machines[limit:] if machine.online]
+        cores = sum(machine.cores for machine in online if machine.offers)
+        summary = f"; {len(online)} online, with {format_count(cores, 'core')}" if online else ""
+        lines.append(f"and {pool.count - len(lines)} more{summary}")
+    return _label_first("machines", lines)
+
+
+def _rank(machine: PoolMachine) -> tuple[bool, bool, bool, bool, int]:
+    """Order this machine first, then those of most use to its owner."""
+    return (
+        machine.relation != "this",
+        not machine.online,
+        not machine.offers,
+        machine.relation != "own",
+        -machine.cores,
+    )
+
+
+def _name_machine(machine: PoolMachine) -> str:
+    name = format_peer_name(machine.peer_id, machine.name)
+    return name + {"this": " (this one)", "own": " (yours)", "partner": ""}[machine.relation]
+
+
+def _describe_machine(machine: PoolMachine) -> str:
+    if not machine.online:
+        parts = ["offline"]
+    elif machine.offers or machine.relation == "this":
+        parts = [_describe_hardware(machine), *_describe_offers(machine)]
+    else:
+        parts = ["online, shares nothing now"]
+    if machine.relation != "this":  # the row on sharing has this machine's obstacle
+        parts.append(_cut(machine.obstacle))
+    if machine.link == "relayed":
+        parts.append("through a relay")
+    if machine.blocked:
+        parts.append("blocked")
+    return "; ".join(filter(None, parts)) or "online"
+
+
+def _describe_hardware(machine: PoolMachine) -> str:
+    parts = []
+    if machine.cores:
+        load = f" ({machine.busy_cores} busy)" if machine.busy_cores else ""
+        parts.append(format_count(machine.cores, "core") + load)
+    if machine.memory_bytes:
+        parts.append(f"{round(machine.memory_bytes / (1 << 30), 1):g} GiB")
+    if machine.gpus:
+        parts.append(format_count(machine.gpus, "GPU"))
+    return ", ".join(parts)
+
+
+def _describe_offers(machine: PoolMachine) -> list[str]:
+    """The models, and what the machine offers if that is not the usual: any code."""
+    if machine.offers and _FUNCTIONS not in machine.offers:
+        return [f"only {_join_first(machine.offers)}"]
+    noun = "model" if len(machine.models) == 1 else "models"
+    return [f"{noun} {_join_first(machine.models)}"] if machine.models else []
+
+
+def list_jobs(jobs: Sequence[JobShown], limit: int) -> Rows:
+    lines = [_describe_job(job) for job in jobs[:limit]]
+    if len(jobs) > limit:
+        lines.append("and more: econode job list")
+    return _label_first("jobs", lines or ["none running"])
+
+
+def _describe_job(job: JobShown) -> str:
+    text = f"{shorten(job.id)}  {_cut(job.name) or job.kind}"
+    if job.command is None:
+        total = "" if job.total is None else f" of {job.total}"
+        text += f": {job.done}{total} done"
+    if job.failed:
+        text += f", {job.failed} failed"
+    return f"{text}; {job.waits}" if job.waits else text
+
+
+def _list_calls(state: Status, pool: Pool) -> Rows:
+    """Say who works while the committee is unreachable, and which runs are in trouble."""
+    if state.prepaid is None:
+        return []
+    names = {machine.peer_id: machine.name for machine in pool.machines}
+    sellers = state.prepaid.outlook or ()
+    runs = state.prepaid.runs
+    groups = (
+        ("calls", "still work with", [seller.peer for seller in sellers if not seller.obstacle]),
+        ("calls", "do not work with", [seller.peer for seller in sellers if seller.obstacle]),
+        ("runs", "are frozen at", [seller.peer for seller in runs if seller.frozen]),
+        ("runs", "are out of reach at", [seller.peer for seller in runs if not seller.connected]),
+    )
+    rows = []
+    for label, text, peers in groups:
+        if peers:
+            peer_names = [format_peer_name(peer, names.get(peer)) for peer in peers]
+            rows.append((label, f"{text} {_join_first(peer_names)}"))
+    return rows
+
+
+def _describe_credits(state: Status) -> str:
+    if state.own is None:
+        return "unknown"
+    amounts = {"bonded": state.own.bonded, "set aside for work": state.own.held}
+    if state.prepaid:
+        amounts |= {"owed by you": state.prepaid.owes, "owed to you": state.prepaid.is_owed}
+    others = [f"{amount:,} {label}" for label, amount in amounts.items() if amount]
+    return ", ".join([f"{state.own.free:,} free", *others])
+
+
+def _label_first(label: str, lines: list[str]) -> Rows:
+    return [("" if index else label, line) for index, line in enumerate(lines)]
+
+
+def _join_first(names: Sequence[str]) -> str:
+    text = ", ".join(names[:_NAMES_SHOWN])
+    return f"{text} and {len(names) - _NAMES_SHOWN} more" if len(names) > _NAMES_SHOWN else text
+
+
+def _cut(text: str) -> str:
+    return text if len(text) <= _TEXT_CHARS else f"{text[:_TEXT_CHARS]}…"

@@ -1,0 +1,94 @@
+"""On a terminal `econode status` is short, and hides no trouble."""
+
+from contextlib import nullcontext
+from types import SimpleNamespace
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+
+from node.commands import network
+from node.commands.prepaid import list_call_rows
+from node.features.jobs.schemas import JobPage, JobShown
+from node.features.partners.routes import POOL
+from node.features.partners.schemas import Pool, PoolMachine
+from node.problem import Problem
+from node.schemas.service import OwnTrade, PartnerList, Prepaid, SellerOutlook, Status, Trading
+
+BOB = PoolMachine(
+    "b" * 52, "bob", "partner", True, ("Python functions",), ("qwen",), 32, 64 << 30, 1, 12, 20
+)
+MACHINES = (
+    replace(BOB, name="ann", relation="this"),
+    *48 * [replace(BOB, name=None, cores=2)],
+    BOB,
+)
+
+
+def make(struct, **values):
+    """A struct whose other required fields are empty."""
+    fields = [field for field in msgspec.structs.fields(struct) if field.required]
+    return struct(
+        **{field.name: 0 if field.type in (int, float) else "" for field in fields} | values
+    )
+
+
+@pytest.fixture
+def status(monkeypatch, capsys, tmp_path):
+    def run(*, is_terminal=True, shows_all=False, is_old=False, **fields):
+        usual = {"trading": Trading(True), "partners": PartnerList((), 49, ())}
+        state = make(Status, own=OwnTrade(5_000, 0, 0, (), 0, 0, 0), **usual | fields)
+        job = make(JobShown, id="3f9a", name="render", done=3, total=9)
+
+        def call(route, **query):
+            if is_old:
+                raise Problem("not-found", "no such route", status=404)
+            return Pool(MACHINES, 50) if route is POOL else JobPage(20 * (job,))
+
+        client = SimpleNamespace(status=lambda: state, call=call)
+        monkeypatch.setattr(network, "open_client", lambda *_: nullcontext(client))
+        monkeypatch.setattr("sys.stdout.isatty", lambda: is_terminal)
+        network.status(home=tmp_path, shows_all=shows_all)
+        return [" ".join(line.split()) for line in capsys.readouterr().out.splitlines()]
+
+    return run
+
+
+def test_fifty_machines_and_twenty_jobs_fit_on_a_screen(status):
+    lines = status()
+    assert len(lines) == 14
+    assert lines[2] == "bob 32 cores (12 busy), 64 GiB, 1 GPU; model qwen"
+    assert "and 44 more; 44 online, with 88 cores" in lines
+    assert "jobs 3f9a render: 3 of 9 done" in lines
+    assert "credits 5,000 free" in lines
+    assert sum("GPU" in line for line in status(shows_all=True)) == 50
+
+
+def test_every_trouble_is_shown_once(status):
+    lines = status(
+        trading=Trading(False, "members-away", "it is off", "start it"),
+        alarms=("it is off; start it", "the disk is full"),
+        warnings=("a fine",),
+        frozen_borders=("work",),
+    )
+    assert lines[:2] == ["trading STOPPED: it is off", "to do start it"]
+    assert lines[-4:-1] == [
+        "warning a fine",
+        "ALARM the disk is full",
+        "ALARM frozen: the bridge to work",
+    ]
+
+
+@pytest.mark.parametrize("case", [{"is_terminal": False}, {"shows_all": True}, {"is_old": True}])
+def test_the_details_stay_available(status, case):
+    assert "state root abc" not in status(state_root="abc")
+    assert "state root abc" in status(state_root="abc", **case)
+
+
+def test_free_work_is_not_described_as_prepaid():
+    sellers = (SellerOutlook("a", 0, 0, 2, None, "", True), SellerOutlook("b", 1, 0, 2, None, ""))
+    rows = list_call_rows(Prepaid(0, 0, None, True, sellers), {"a": "ann", "b": "bob"})
+    assert [text for _, text in rows] == [
+        "work with ann, for free",
+        "work with bob, for 1 credit prepaid and 0 on account",
+    ]
