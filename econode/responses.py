@@ -723,7 +723,8 @@ class SellerOutlook(TypedDict):
     """One seller's availability to this node while the committee is unreachable.
 
     It works for `prepaid` credits and `on_account` more, which keep all its `slots` busy for
-    `seconds` if it sells run time. If it does nothing now, `obstacle` says why."""
+    `seconds` if it sells run time. If it does nothing now, `obstacle` says why. It is `free` if it
+    charges this node nothing."""
 
     peer: str
     prepaid: int
@@ -731,6 +732,7 @@ class SellerOutlook(TypedDict):
     slots: int
     seconds: int | None
     obstacle: str
+    free: bool
 
 
 class RunsAt(TypedDict):

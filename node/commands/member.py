@@ -231,7 +231,7 @@ def join(
             pairs = [("takes effect", f"at {tell_clock(result.fact['due_ms'])}, unless vetoed")]
     pairs += [("bonded", result.fact["bond"])] if replaces is None else [("in place of", replaces)]
     show(result, json, lambda: render_pairs(pairs))
-    hint("see `econode member list`; `econode status` shows the role", json)
+    hint("see `econode member list`; `econode status --all` shows the role", json)
 
 
 @app.command("leave")

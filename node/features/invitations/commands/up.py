@@ -260,7 +260,8 @@ def _print_invitation(issued: "InvitationLine", address: str, outside: str | Non
 
     hint(
         f"send this command to one partner, as you would a password; it carries"
-        f" {format_count(issued.invitation.credits, 'credit')} until {tell_day(issued.invitation.expires_ms)}:",
+        f" {format_count(issued.invitation.credits, 'credit')}"
+        f" until {tell_day(issued.invitation.expires_ms)}:",
         False,
     )
     typer.echo(f"\neconode join {issued.line}\n")

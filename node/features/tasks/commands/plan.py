@@ -194,11 +194,8 @@ def _describe_total(plan: "TaskPlan") -> str:
     }
     total = " to ".join(map(str, sorted(totals)))
     if plan.kind == "draw":
-        return f"{format_count(total, 'credit')} with fees"
-    return (
-        f"{format_count(total, 'credit')} with checks and fees; excellent results"
-        " get a bonus beyond that"
-    )
+        return f"{total} credits with fees"
+    return f"{total} credits with checks and fees; excellent results get a bonus beyond that"
 
 
 def _describe_votes(plan: "TaskPlan") -> list[tuple[str, Any]]:
