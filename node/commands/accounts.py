@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from functools import cache
 
 from node.commands.asking import ask_yes, is_attended
-from node.commands.common import hint
+from node.commands.hints import hint
 from node.commands.naming import get_noted_home
 from node.home.names import CLAIMED_NAMES_FILE, fold_name, read_names
 from node.problem import Problem
@@ -47,6 +47,12 @@ def read_claims(peers: Iterable[str] = ()) -> dict[str, str]:
     return unnamed | read_names(home, CLAIMED_NAMES_FILE)
 
 
+def list_candidates(text: str) -> Claims:
+    """The accounts that `text` could mean. The node is asked only for what looks like an id."""
+    may_be_id = any(_ID_PART.fullmatch(word) for word in text.split())
+    return read_claims(_fetch_accounts() if may_be_id else ())
+
+
 def find_account(text: str, claims: Claims) -> str | None:
     """The one account that fits `text`, or None. Raises Problem if several do."""
     matches = sorted(match_accounts(text, claims))
@@ -66,8 +72,7 @@ def resolve_confirmed(text: str) -> str:
 
     A plain word that fits no account, such as `all`, is returned. Raises Unclear and Problem.
     """
-    may_be_id = any(_ID_PART.fullmatch(word) for word in text.split())
-    claims = read_claims(_fetch_accounts() if may_be_id else ())
+    claims = list_candidates(text)
     if peer := find_account(text, claims):
         confirm_account(text, peer, claims[peer])
         return peer

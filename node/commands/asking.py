@@ -8,7 +8,7 @@ from typing import Annotated
 
 import typer
 
-from node.commands.common import hint
+from node.commands.hints import hint
 
 YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask on a terminal.")]
 _RESTART_SECONDS_MAX = 30.0

@@ -16,10 +16,12 @@ import typer
 from econode.legacy import find_former
 from node.commands.empty import CheckedGroup
 from node.commands.group import Group
+from node.commands.hints import hint as hint
+from node.commands.hints import make_printable as make_printable
 from node.commands.naming import describe_peers, name_peers
 from node.commands.reading import App, read_id, read_peers
 from node.commands.reading import parse_duration as parse_duration
-from node.text.json_text import can_be_seen, escape_json
+from node.text.json_text import escape_json
 from node.text.shell import render_command, repeat_command
 
 if TYPE_CHECKING:  # these take long to import, and `econode --help` needs none of them
@@ -133,14 +135,6 @@ def show_bytes(document: dict[str, Any], data: bytes, output: Path | None, as_js
         sys.stdout.buffer.flush()
 
 
-def hint(text: str, as_json: bool) -> None:
-    """Print a hint for the user on standard error, unless the output is JSON."""
-    if not as_json:
-        from node.commands.copying import complete_commands
-
-        typer.echo(make_printable(complete_commands(text)), err=True)
-
-
 def read_newest(
     newest: Callable[..., Any],
     by_id: Callable[..., Any],
@@ -180,11 +174,6 @@ def hint_check(verb: str, file: Path, home: Path | None, as_json: bool) -> None:
     if not as_json:
         command = render_command(verb, file, "--genesis", open_home(home).genesis_path)
         typer.echo(f"check it anywhere: {command}", err=True)
-
-
-def make_printable(text: str) -> str:
-    """Replace unprintable characters with `?`: names and errors may come from any peer."""
-    return "".join(char if can_be_seen(char) else "?" for char in text)
 
 
 def render_pairs(pairs: Sequence[tuple[str, Any]]) -> list[str]:

@@ -43,6 +43,7 @@ several nodes, so it survives the loss of one.
 
 def _read_account(value: str) -> str:
     """Like `read_peer`, but leave the owner's names to the node: cells can hold such names, too."""
+    from node.commands.accounts import list_candidates, match_accounts
     from node.home.names import is_name
     from protocols.economy.cells.rules import NAMES
 
@@ -50,6 +51,8 @@ def _read_account(value: str) -> str:
     if text in ("self", NOBODY) or find_peer(text) != text:
         return text
     if is_name(text):
+        if not match_accounts(text, list_candidates(text)):
+            return text
         with open_client(get_noted_home().path) as client:
             if any(cell.name == NAMES + text for cell in client.cells.list().cells):
                 return text
