@@ -14,8 +14,8 @@ from devnet.sim.bare import make_batch
 from devnet.sim.market.parties.plan import CREATED_MS, make_private
 from identity import schema
 from identity.keys import PrivateKey, compute_peer_id
-from node.features.invitations.commands.invite import choose_credits
 from node.home import credits
+from node.home.credits import choose_credits
 from protocols.agents import returns
 from protocols.calls import accounts
 from protocols.calls.rates import MICRO

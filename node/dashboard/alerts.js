@@ -1,5 +1,6 @@
 // What the owner should know now, derived from what the page knows; each leads to where more is said.
 
+import { capabilityTitle } from "./capabilities.js";
 import { foreign, shortPeer, time } from "./dom.js";
 
 const CERTIFICATE_LAG_MAX = 64;
@@ -37,7 +38,7 @@ export function listAlerts(store) {
   }
   const halts = store.markets.filter((item) => item.halted_until_ms > status.agreed_time_ms + SETTLED_LAG_MS);
   for (const item of halts) {
-    found.push(warn(["The market of ", foreign(item.name ?? item.capability.slice(0, 8)),
+    found.push(warn(["The market of ", foreign(capabilityTitle(item.name) ?? item.capability.slice(0, 8)),
       ` is halted until ${time(item.halted_until_ms)}: its price moved too far. Its tasks wait.`],
     `market/${item.capability}`));
   }

@@ -46,7 +46,7 @@ function headers(more) {
 }
 
 async function request(path, options) {
-  const response = await fetch(`.${path}`, { ...options, headers: headers(options?.headers) }).catch(() => {
+  const response = await fetch(`.${path}`, { ...options, cache: "no-store", headers: headers(options?.headers) }).catch(() => {
     throw new Error("the node does not answer");
   });
   if (!response.ok) {
@@ -72,6 +72,10 @@ export async function getBytes(path, query) {
   return new Uint8Array(await (await request(`${path}?${text}`)).arrayBuffer());
 }
 
+export function makeIdempotencyKey() {
+  return Array.from(crypto.getRandomValues(new Uint32Array(4)), (part) => part.toString(16)).join("-");
+}
+
 /** With the same `key` it is done once, however often it is sent. */
 export async function post(path, query, body, key = null) {
   const text = new URLSearchParams(query).toString();
@@ -82,6 +86,10 @@ export async function post(path, query, body, key = null) {
 export async function put(path, query, body) {
   const text = new URLSearchParams(query).toString();
   return (await request(`${path}?${text}`, { method: "PUT", body })).json();
+}
+
+export async function remove(path) {
+  return (await request(path, { method: "DELETE" })).json();
 }
 
 /**

@@ -43,6 +43,11 @@ export function foreignList(texts, separator = ", ") {
   return texts.map((text, index) => [index ? separator : "", foreign(text)]);
 }
 
+/** A text of several lines, as an element for each. */
+export function lines(text) {
+  return text.replaceAll("\t", "    ").trimEnd().split(/\r?\n/).map((line) => h("div", {}, line || h("br")));
+}
+
 export function panel(title, ...children) {
   return h("section", { class: "panel" }, h("h2", {}, title), ...children);
 }
@@ -174,7 +179,7 @@ const UNITS = [[86_400_000, "days"], [3_600_000, "h"], [60_000, "min"], [1000, "
 
 const STATES = { running: "busy", open: "busy", stopped: "warn", settled: "good", done: "good", sold: "good", accepted: "good", failed: "bad", byzantine: "bad",
   poor: "warn", stopping: "warn", excellent: "good", satisfactory: "good", met: "good", missed: "bad", halted: "warn", banned: "bad",
-  punished: "good", seen: "warn", ordered: "warn", sealed: "" };
+  punished: "good", seen: "warn", ordered: "warn", sealed: "", online: "good", offline: "soft", blocked: "bad", used: "good" };
 
 export function state(text) {
   return text ? h("span", { class: `tag ${STATES[text] ?? ""}` }, text) : null;

@@ -16,6 +16,7 @@ import { consensus } from "./view_consensus.js";
 import { evidence, evidenceDetail } from "./view_evidence.js";
 import { market, marketDetail, variableDetail } from "./view_market.js";
 import { memory, spaceDetail } from "./view_memory.js";
+import { invite } from "./view_invite.js";
 import { jobDetail, jobs } from "./view_jobs.js";
 import { entryDetail, network } from "./view_network.js";
 import { overview } from "./view_overview.js";
@@ -25,11 +26,11 @@ const CORE = [["", "Overview", overview], ["jobs", "Jobs", jobs], ["tasks", "Tas
   ["memory", "Memory", memory], ["accounts", "Accounts", accounts], ["network", "Network", network]];
 const EXTRAS = [["market", "Market", market], ["actors", "Actors", actors], ["polls", "Polls", polls],
   ["consensus", "Consensus", consensus], ["evidence", "Evidence", evidence]];
-const NAV = [...CORE, ...EXTRAS];
+const VIEWS = [...CORE, ...EXTRAS, ["invite", "Invite somebody", invite]];
 const DETAILS = { job: jobDetail, task: taskDetail, auction: auctionDetail, account: accountDetail, market: marketDetail,
   variable: variableDetail, evidence: evidenceDetail, entry: entryDetail, space: spaceDetail, find: findView };
 const PARENTS = { job: "jobs", task: "tasks", auction: "market", account: "accounts", variable: "market",
-  entry: "network", space: "memory" };
+  entry: "network", space: "memory", invite: "" };
 
 const content = document.getElementById("content");
 const nav = document.getElementById("nav");
@@ -52,7 +53,7 @@ function route() {
 }
 
 function chooseView(name, argument) {
-  const [, , view] = NAV.find(([path]) => path === name) ?? [];
+  const [, , view] = VIEWS.find(([path]) => path === name) ?? [];
   return (argument ? DETAILS[name] ?? view : view) ?? (() => missing());
 }
 

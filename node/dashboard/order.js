@@ -1,7 +1,9 @@
 // Having a task done: its input and budget, then the plan with its price, and only then the payment.
 
-import { post, put } from "./api.js";
-import { credits, figures, foreign, h, panel, redraw, words } from "./dom.js";
+import { attempt } from "./actions.js";
+import { makeIdempotencyKey, post, put } from "./api.js";
+import { isFunctions, versionedTitle } from "./capabilities.js";
+import { credits, figures, foreign, h, lines, panel, redraw, words } from "./dom.js";
 import { encodeProgram, EXAMPLE_SCRIPT, isScript } from "./scripts.js";
 
 const SEAL_BYTES = 76; // what sealing adds to an input
@@ -12,6 +14,10 @@ const CHECKS = { exact: "others run it again, and must get the same bytes", judg
 export function orderPanel(store) {
   const title = "Submit a task";
   if (!store.capabilities.length) return panel(title, h("p", { class: "soft" }, "No agent offers anything now."));
+  if (!listOrderable(store).length) {
+    return panel(title, h("p", { class: "soft" }, "The machines offer nothing that this form can send. Run a command with ",
+      h("code", {}, "econode exec"), ", and Python functions with ", h("code", {}, "econode.Executor"), "."));
+  }
   const plan = h("div", { role: "status", "data-keep": true });
   const chosen = findCapability(store, document.querySelector("[name=capability]")?.value);
   let wanted = null;
@@ -26,8 +32,8 @@ export function orderPanel(store) {
     wanted = null;
     plan.replaceChildren();
   } },
-  h("label", {}, "What ", h("select", { name: "capability", onchange: redraw }, store.capabilities.map((item) =>
-    h("option", { value: item.id, "data-key": item.id }, `${item.name} ${item.version}`)))),
+  h("label", {}, "What ", h("select", { name: "capability", onchange: redraw }, listOrderable(store).map((item) =>
+    h("option", { value: item.id, "data-key": item.id }, versionedTitle(item))))),
   describe(chosen),
   h("label", { class: "input" }, isScript(chosen.name) ? "Python script " : "Input ",
     h("textarea", { name: "text", rows: 4, spellcheck: "false", placeholder: findExample(chosen) })),
@@ -41,8 +47,12 @@ export function orderPanel(store) {
   return panel(title, form, plan);
 }
 
+function listOrderable(store) {
+  return store.capabilities.filter((item) => !isFunctions(item.name));
+}
+
 function findCapability(store, id) {
-  return store.capabilities.find((item) => item.id === id) ?? store.capabilities[0];
+  return store.capabilities.find((item) => item.id === id) ?? listOrderable(store)[0];
 }
 
 /** An input to begin with: of a specification, what follows "Example:" on its line. */
@@ -52,7 +62,6 @@ function findExample({ name, specification }) {
 
 /** What the seller says that the capability does, and how a program orders it. */
 function describe(item) {
-  const lines = (text) => text.replaceAll("\t", "    ").trimEnd().split(/\r?\n/).map((line) => h("div", {}, line || h("br")));
   const name = /^\w[\w.-]*$/.test(item.name) ? item.name : item.id;
   const fill = ({ target: { form } }) => {
     form.elements.text.value = findExample(item);
@@ -70,7 +79,7 @@ function describe(item) {
 
 /** What the form says, under a key of its own: however often it is sent, it is paid once. */
 function readOrder({ elements: { capability, text, file, sealed, budget, seconds } }) {
-  const key = Array.from(crypto.getRandomValues(new Uint32Array(4)), (part) => part.toString(16)).join("-");
+  const key = makeIdempotencyKey();
   return { key, capability: capability.value, input: file.files[0] ?? text.value, sealed: sealed.checked,
     budget: Number(budget.value) || null, duration_ms: Number(seconds.value) * 1000 || null };
 }
@@ -100,16 +109,4 @@ async function describePlan(store, order) {
     ? h("p", { class: "bad" }, `It would be refused now: ${plan.obstacles.map(words).join(", ")}.`)
     : h("p", { class: "actions" }, h("button", { type: "button",
       onclick: (event) => attempt(event.target, said, start) }, "Pay and start")), said];
-}
-
-/** Do what a button is for, once at a time; `place` says why it could not be done. */
-export async function attempt(button, place, action) {
-  button.disabled = true;
-  try {
-    await action();
-  } catch (error) {
-    place.replaceChildren(h("span", { class: "bad" }, foreign(error.message), " ",
-      foreign(error.problem?.remedy)));
-  }
-  button.disabled = false;
 }

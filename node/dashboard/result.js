@@ -2,7 +2,7 @@
 
 import { getBytes, post } from "./api.js";
 import { credits, h, inCommittee, redraw, saver, told, wide } from "./dom.js";
-import { attempt } from "./order.js";
+import { attempt } from "./actions.js";
 import { describeRun } from "./scripts.js";
 
 const SHOWN_BYTES_MAX = 16 * 1024;

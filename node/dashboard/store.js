@@ -2,6 +2,7 @@
 // newest entries into what changes over time.
 
 import { get, follow, Refused } from "./api.js";
+import { versionedTitle } from "./capabilities.js";
 import { setNames } from "./dom.js";
 
 const PAGE = 64;
@@ -12,6 +13,7 @@ const PAGE_ITEMS = 100;
 const REFRESH_MS = 1000;
 const POLL_MS = 5000;
 const FRESH_MS = 1500;
+const RIGHTS = ["read", "trade", "operate", "owner"];
 
 /** `get` for what needs the whole log. A light node refuses that, and the page shows `none`. */
 function getWhole(path, query, none) {
@@ -90,6 +92,11 @@ export class Store extends EventTarget {
     return { committee, status: { ...this.status, committee: id }, nameCapability: (each) => this.nameCapability(each) };
   }
 
+  /** Whether the page's token has this right. That only chooses the buttons to show: the node checks each request. */
+  may(right) {
+    return RIGHTS.indexOf(this.right) >= RIGHTS.indexOf(right);
+  }
+
   /** "live", or why there is no news. */
   get state() {
     return this.trouble || this.link;
@@ -124,14 +131,14 @@ export class Store extends EventTarget {
     const at = { committee: this.committee };
     const page = { ...at, limit: PAGE_ITEMS };
     const [status, members, peers, stake, reputation, tasks, auctions, capabilities, markets, halts,
-      variables, evidence, committees, names] = await Promise.all([
+      variables, evidence, committees, access, names] = await Promise.all([
       get("/v1/status", at), get("/v1/members", at), get("/v1/peers"), get("/v1/stake", at),
       getWhole("/v1/reputation", at, { scores: [] }), get("/v1/history/tasks", page),
       getWhole("/v1/history/auctions", page, { auctions: [], counts: {} }),
       get("/v1/capabilities", at), get("/v1/market/prices", at),
       getWhole("/v1/market/halts", page, { halts: [] }),
       getWhole("/v1/variables", at, { variables: [] }),
-      getWhole("/v1/evidence", {}, { evidence: [] }), get("/v1/committees"),
+      getWhole("/v1/evidence", {}, { evidence: [] }), get("/v1/committees"), get("/v1/access"),
       get("/v1/names").catch((error) => { // the status warns of a damaged file
         if (error.status === 409) return { chosen: {}, heard: {} };
         throw error;
@@ -144,8 +151,8 @@ export class Store extends EventTarget {
       tasks: tasks.tasks, taskCounts: tasks.counts, auctions: auctions.auctions,
       auctionCounts: auctions.counts, capabilities: capabilities.capabilities, markets: markets.prices,
       halts: halts.halts, variables: variables.variables, evidence: evidence.evidence,
-      committees: committees.committees });
-    for (const item of this.capabilities) this.names.set(item.id, `${item.name} ${item.version}`);
+      committees: committees.committees, right: access.right });
+    for (const item of this.capabilities) this.names.set(item.id, versionedTitle(item));
     const view = this.views.at(-1);
     if (!view || view.view !== status.view || view.epoch !== status.epoch) {
       this.views.push({ view: status.view, epoch: status.epoch, primary: status.primary,

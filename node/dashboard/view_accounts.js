@@ -5,7 +5,7 @@ import { lineChart } from "./charts.js";
 import { account, credits, download, entry, figures, foreign, foreignList, getNames, h, link, panel, score,
   shortPeer, state, table, time, wide, words } from "./dom.js";
 import { about } from "./facts.js";
-import { attempt } from "./order.js";
+import { attempt } from "./actions.js";
 import { entryProof } from "./proof.js";
 
 const PAGE = 20;

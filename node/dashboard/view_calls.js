@@ -1,6 +1,7 @@
 // Calls: this node's tabs, and what it has measured of their sellers.
 
 import { get } from "./api.js";
+import { capabilityTitle } from "./capabilities.js";
 import { account, credits, foreign, h, table, wide } from "./dom.js";
 
 export async function calls() {
@@ -15,7 +16,7 @@ export async function calls() {
         ["under way", (row) => credits(row.under_way), true],
       ], tabs, "none: the first call opens one", (row) => `${row.role}/${row.peer}`)),
       wide("Sellers", table("One row for each seller that this node has asked", [
-        ["name", (row) => foreign(row.name)], ["seller", (row) => account(row.peer)], ["price", price],
+        ["name", (row) => foreign(capabilityTitle(row.name))], ["seller", (row) => account(row.peer)], ["price", price],
         ["first byte", (row) => (row.first_byte_ms ? `${row.first_byte_ms.toFixed(0)} ms` : null), true],
         ["note", (row) => foreign(row.note)],
       ], sellers, "none yet", (row) => `${row.name}/${row.peer}`)))];

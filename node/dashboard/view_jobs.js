@@ -1,44 +1,62 @@
 // This node's jobs, and one with a timeline of its tasks and direct calls over the machines.
 
+import { actionButton } from "./actions.js";
 import { get, post } from "./api.js";
+import { BackgroundReader } from "./background.js";
+import { capabilityTitle } from "./capabilities.js";
 import { key } from "./charts.js";
-import { account, credits, duration, figures, foreign, h, link, panel, s, state, table, task, time, told } from "./dom.js";
-import { attempt } from "./order.js";
+import { account, credits, duration, figures, foreign, h, lines, link, panel, s, state, table, task, time, told } from "./dom.js";
+import { reveal } from "./text.js";
 
 const PAGE = 50;
 const TASKS_DRAWN = 1000;
 const [LANE_WIDTH, ROW_HEIGHT, ROWS_MAX, LANES_MAX] = [1000, 10, 12, 40];
 const OWN = "own machine";
 const KINDS = { open: "busy", settled: "good", failed: "bad", cancelled: "soft" };
+const MACHINES_NAMED = 3;
+const logReader = new BackgroundReader();
 
 export async function jobs(store, cursor = "") {
   const page = await get("/v1/jobs", { limit: PAGE, cursor: cursor || null });
-  return [h("h1", {}, "Jobs"), panel("The last 30 days", jobTable(page.jobs),
+  return [h("h1", {}, "Jobs"), panel("The last 30 days", jobTable(store, page.jobs),
     page.next ? h("p", {}, link(`jobs/${page.next}`, "older")) : null)];
 }
 
-export function jobTable(rows) {
+export function jobTable(store, rows) {
   return table("Jobs, newest first", [
-    ["job", (row) => h("a", { href: `#/job/${row.id}` }, foreign(row.name || row.id.slice(0, 8)))],
-    ["state", (row) => [state(row.state), " ", why(row)]], ["done", progress], ["time left", timeLeft],
+    ["job", (row) => h("a", { href: `#/job/${row.id}` }, foreign(jobTitle(row)))],
+    ["state", (row) => [state(row.state), " ", why(row)]], ["on", nameMachines], ["done", progress], ["time left", timeLeft],
     ["paid", (row) => credits(row.paid), true], ["begun", (row) => time(row.created_ms)],
-  ], rows, "None yet. Each map, Executor, graph and econode task submit is a job.", (row) => row.id);
+    ["", (row) => h("span", { class: "row-actions" }, row.command ? link(`job/${row.id}`, "log") : null, cancelButton(store, row, "Cancel"))],
+  ], rows, "None yet. Each econode exec, Executor, map and graph is a job.", (row) => row.id);
 }
 
-function why({ failed, reason, state: now }) {
-  if (!failed && now !== "failed") return null;
-  return h("span", { class: "bad why" }, failed ? `${credits(failed)} failed ` : null, told(reason));
+function jobTitle({ name, id }) {
+  return capabilityTitle(name) || id.slice(0, 8);
 }
 
-function progress({ done, failed, total, state: now }) {
+function nameMachines({ command, machines }) {
+  const sellers = command ? [command.seller] : machines.map((machine) => machine.seller);
+  if (sellers.length > MACHINES_NAMED) return `${sellers.length} machines`;
+  return sellers.length ? sellers.map((seller, index) => [index ? ", " : "", account(seller) ?? OWN]) : null;
+}
+
+function why({ command, failed, reason, state: now }) {
+  if ((!failed && now !== "failed") || (command && now === "cancelled")) return null;
+  return h("span", { class: "bad why" }, failed && !command ? `${credits(failed)} failed ` : null, told(reason));
+}
+
+function progress({ command, done, failed, total, state: now }) {
+  if (command) return null;
   if (total === null) return credits(done);
   return [now === "running" ? [h("progress", { value: done + failed, max: total || 1, "aria-label": "progress" }), " "] : null,
     `${credits(done)} of ${credits(total)}`];
 }
 
-function timeLeft({ state: now, left_ms, waits }) {
+function timeLeft({ command, state: now, left_ms, waits }) {
   if (now !== "running") return null;
   if (waits) return h("span", { class: "warn" }, "it waits");
+  if (command) return null;
   return left_ms === null ? "not known yet" : `about ${duration(Math.max(left_ms, 10_000))}`;
 }
 
@@ -48,18 +66,20 @@ export async function jobDetail(store, id) {
   const { tasks } = await get(`/v1/jobs/${job.id}/tasks`, { limit: TASKS_DRAWN, cursor: skipped });
   const failed = tasks.filter((each) => each.state === "failed").reverse();
   const bars = [...tasks, ...job.machines.flatMap(listSpans)];
-  return [h("h1", {}, "Job ", foreign(job.name || job.id.slice(0, 8))),
+  return [h("h1", {}, "Job ", foreign(jobTitle(job))),
     panel("Progress", figures([
-      ["state", state(job.state)], ["done", progress(job)], ["failed", credits(job.failed)], ["time left", timeLeft(job)],
-      ["paid", credits(job.paid)], ["held", credits(job.held)], ["budget", credits(job.budget)],
-      ["tasks", credits(job.tasks)], ["begun", time(job.created_ms)],
+      ["state", state(job.state)],
+      ...(job.command ? [["on", account(job.command.seller)], ["exit code", job.command.exit_code]]
+        : [["done", progress(job)], ["failed", credits(job.failed)], ["time left", timeLeft(job)], ["tasks", credits(job.tasks)]]),
+      ["paid", credits(job.paid)], ["held", credits(job.held)], ["budget", credits(job.budget)], ["begun", time(job.created_ms)],
     ]), job.reason ? h("p", { class: "bad" }, "The last failure: ", told(job.reason)) : null,
     job.waits ? h("p", { class: "warn" }, "It does not get on: ", told(job.waits)) : null,
-    ["running", "stopped"].includes(job.state) ? canceller(store, job) : null),
-    ...(job.command ? [panel("Log", await commandLog(job))] : []),
-    panel("Timeline", bars.length ? timeline(bars, job.open_tasks ? Date.now() : 0) : h("p", { class: "soft" }, "no task yet"),
+    job.notes.map((note) => h("p", { class: "soft" }, told(note))),
+    h("p", { class: "actions", "data-key": "cancel" }, cancelButton(store, job, "Cancel the job"))),
+    ...(job.command ? [panel("Log", commandLog(store, job))] : []),
+    panel("Timeline", bars.length ? timeline(bars, job.open_tasks ? Date.now() : 0) : h("p", { class: "soft" }, "nothing yet"),
       skipped ? h("p", { class: "soft" }, `The newest ${credits(tasks.length)} of ${credits(job.tasks)} tasks.`) : null),
-    ...(job.machines.length ? [panel("Calls without a task", table("By machine", [
+    ...(job.machines.length ? [panel("Machines", table("Direct calls, by machine", [
       ["machine", (row) => account(row.seller) ?? OWN], ["calls", (row) => credits(row.calls), true],
       ["run time", (row) => duration(row.run_ms), true], ["paid", (row) => row.paid.toFixed(2), true],
     ], job.machines, "none", (row) => row.seller ?? OWN))] : []),
@@ -69,13 +89,17 @@ export async function jobDetail(store, id) {
     ], failed, "none", (row) => row.id))] : [])];
 }
 
-async function commandLog(job) {
-  try {
-    const { text, phase } = await get(`/v1/jobs/${job.id}/log`);
-    return text ? h("pre", {}, text) : h("p", { class: "soft" }, told(phase || "no output so far"));
-  } catch (error) {
-    return h("p", { class: "warn" }, "The log is at the seller: ", told(error.message));
-  }
+function commandLog(store, job) {
+  if (!store.may("trade")) return h("p", { class: "soft" }, "A read-only token cannot read a command's output.");
+  const { response: log, error } = logReader.read(`/v1/jobs/${job.id}/log`);
+  if (job.state === "running") store.refreshSoon();
+  const withoutText = job.state === "running" ? "No output so far." : "No output.";
+  // A carriage return begins its line again, as progress bars expect.
+  const text = log?.text.split("\n").map((line) => line.split("\r").findLast(Boolean) ?? "").join("\n");
+  return [text ? h("pre", { class: "command log", tabindex: 0, role: "region", "aria-label": "Log" }, h("div", {}, lines(text))) : null,
+    log && !text ? h("p", { class: "soft" }, told(log.phase || withoutText)) : null,
+    error ? h("p", { class: "warn" }, "The log cannot be fetched from ", account(job.command.seller), ": ", told(error.message)) : null,
+    log || error ? null : h("p", { class: "soft" }, "Asking the machine…")];
 }
 
 /** The times at which a machine ran calls without a task, in the shape of tasks. */
@@ -83,12 +107,14 @@ function listSpans({ seller, spans }) {
   return spans.map(([began_ms, ended_ms]) => ({ seller: seller ?? OWN, opened_ms: began_ms, ended_ms, state: "settled", items: 0 }));
 }
 
-function canceller(store, job) {
-  const said = h("span", { role: "status" });
-  const cancel = (event) => confirm("Cancel this job? Tasks that have begun cost a share of their price.") &&
-    attempt(event.target, said, () => post(`/v1/jobs/${job.id}/cancel`, {}).then(() => store.refresh()));
-  return h("p", { class: "actions", "data-keep": true, "data-key": job.id },
-    h("button", { type: "button", onclick: cancel }, "Cancel the job"), said);
+function cancelButton(store, job, label) {
+  if (!store.may("trade") || !["running", "stopped"].includes(job.state)) return null;
+  const cancel = async () => {
+    await post(`/v1/jobs/${job.id}/cancel`, {});
+    await store.refresh();
+  };
+  const question = `Cancel the job “${reveal(jobTitle(job))}”? You pay for the work done so far.`;
+  return actionButton(label, cancel, { subject: job.id, question });
 }
 
 /** A lane for each seller, and a bar for each task from its award to its end. Open ones last until `now_ms`. */
@@ -118,11 +144,11 @@ function lane(bars) {
     ends[row] = bar.to;
     const kind = bar.state === "open" && !bar.seller ? "faint" : KINDS[bar.state];
     return s("rect", { class: kind, x: bar.from, y: row * ROW_HEIGHT, width: Math.max(2, bar.to - bar.from),
-      height: ROW_HEIGHT - 1 }, s("title", {}, bar.id ? `task ${bar.id.slice(0, 8)}: ${credits(bar.items)} inputs, ${bar.state}` : "calls without a task"));
+      height: ROW_HEIGHT - 1 }, s("title", {}, bar.id ? `task ${bar.id.slice(0, 8)}: ${credits(bar.items)} inputs, ${bar.state}` : "direct calls"));
   });
   const items = bars.reduce((sum, bar) => sum + bar.items, 0);
   const tasks = bars.filter((bar) => bar.id).length;
   const height = ends.length * ROW_HEIGHT;
   return s("svg", { class: "lane", viewBox: `0 0 ${LANE_WIDTH} ${height}`, preserveAspectRatio: "none", role: "img",
-    style: `height: ${height}px`, "aria-label": tasks ? `${credits(items)} inputs in ${credits(tasks)} tasks` : "calls without a task" }, drawn);
+    style: `height: ${height}px`, "aria-label": tasks ? `${credits(items)} inputs in ${credits(tasks)} tasks` : "direct calls" }, drawn);
 }

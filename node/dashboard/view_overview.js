@@ -1,9 +1,11 @@
-// The front page, for the node's owner: what needs attention, credits, what is sold, and jobs.
+// The front page, for the node's owner: what needs attention, the machines, jobs, credits, and what is sold.
 
 import { listAlerts } from "./alerts.js";
 import { get } from "./api.js";
+import { capabilityTitle } from "./capabilities.js";
 import { key } from "./charts.js";
-import { account, credits, duration, figures, foreign, foreignList, getNames, h, link, panel, table, time, told, wide } from "./dom.js";
+import { account, credits, duration, figures, foreign, getNames, h, link, panel, table, time, told, wide } from "./dom.js";
+import { machinesPanel } from "./machines.js";
 import { jobTable } from "./view_jobs.js";
 
 const HOUR_MS = 3_600_000;
@@ -23,10 +25,10 @@ export async function overview(store) {
     h("p", { class: "soft" }, "This node is ", link(`account/${me}`, getNames().chosen[me] ?? "not named yet"),
       ", in the network ", foreign(store.status.network), "."),
     h("div", { class: "grid" }, wide("Attention", concerns(store, own, jobs, polls)),
+      machinesPanel(store),
+      wide("Your jobs", jobTable(store, shown), jobs.length > shown.length ? h("p", {}, link("jobs", "all jobs")) : null),
       panel("Credits", money(own)), panel("What you sell", selling(own, store.status)),
-      store.status.partners ? wide("Partners", partners(store.status.partners)) : null,
-      wide("Who ran what", usage(uses, next)),
-      wide("Your jobs", jobTable(shown), jobs.length > shown.length ? h("p", {}, link("jobs", "all jobs")) : null))];
+      wide("Who ran what", usage(uses, next)))];
 }
 
 function concerns(store, own, jobs, polls) {
@@ -47,31 +49,40 @@ function concerns(store, own, jobs, polls) {
       `job/${job.id}`, "see the job")),
     ...recent(isLeft).map((job) => item("warn", "A job has stopped:", [foreign(job.name),
       `, whose program ended with ${credits(job.done)} of ${credits(job.total)} results.`], `job/${job.id}`, "see the job")),
-    ...own.answers.map((each) => item("warn", "Your answer is awaited:", ["a result of ", foreign(each.task.capability),
+    ...own.answers.map((each) => item("warn", "Your answer is awaited:", ["a result of ", foreign(capabilityTitle(each.task.capability)),
       ` costs ${credits(each.task.price)}, and nobody else checks it.`], about(each), "pay or reject it")),
     ...rest(own.awaiting, own.answers, "warn", "wait for your answer", "delivered"),
     ...polls.filter((poll) => poll.state === "open" && poll.own_weight && !poll.ballot).map((poll) =>
       item("warn", "A poll waits for your vote:", [foreign(poll.question), ` It ends in ${duration(Math.max(0, poll.ends_ms - Date.now()))}: `,
         h("code", {}, `econode poll vote ${poll.id.slice(0, 12)} OPTION`)], "polls", "see the options")),
     ...failures.map((each) => item("bad", `A task failed at ${time(each.task.ended_ms)}:`,
-      [foreign(each.task.capability), ", ", told(each.task.reason)], about(each), "details")),
+      [foreign(capabilityTitle(each.task.capability)), ", ", told(each.task.reason)], about(each), "details")),
     ...rest(own.failed, failures, "bad", "failed within the last day", "failed"),
-    ...recent((job) => job.failed && !failures.some(({ task }) => job.reason && task.reason.startsWith(job.reason)))
-      .map((job) => item("bad", "Inputs failed:", [`${credits(job.failed)} in the job `, foreign(job.name),
-        job.reason ? [". The last: ", told(job.reason)] : ". The program that ran it was told why."], `job/${job.id}`, "details"))];
+    ...recent((job) => job.failed && job.state !== "cancelled")
+      .filter((job) => !failures.some(({ task }) => job.reason && task.reason.startsWith(job.reason)))
+      .map((job) => item("bad", ...describeFailure(job), `job/${job.id}`, "details"))];
   return items.length ? h("ul", { class: "plain concerns" }, items) : h("p", { class: "good" }, "Nothing needs your attention.");
 }
 
+/** The title and the text of the concern about a job with failures. */
+function describeFailure({ kind, total, failed, name, reason }) {
+  if (kind === "exec" && total === 1) return ["A command failed:", [foreign(name), reason ? [", ", told(reason)] : null]];
+  return ["Inputs failed:", [`${credits(failed)} in the job `, foreign(name),
+    reason ? [". The last: ", told(reason)] : ". The program that ran it was told why."]];
+}
+
 function money(own) {
-  const sum = (name, from, to = Infinity) => own.periods.reduce((total, each) =>
-    total + (each.start_ms >= from && each.start_ms < to ? each[name] : 0), 0);
+  const unclaimed = { start_ms: Date.now(), earned: own.unclaimed_earned, spent: own.unclaimed_spent };
+  const sum = (name, from, to = Infinity) => [...own.periods, unclaimed].reduce((total, each) =>
+    total + (each.start_ms >= from && each.start_ms < to ? each[name] ?? 0 : 0), 0);
   const today = new Date().setHours(0, 0, 0, 0);
   const lasts = own.lasts_ms === null ? "no end in sight" : own.lasts_ms > YEAR_MS ? "over a year" : `about ${duration(own.lasts_ms)}`;
   const week = [...BARS.map(([, name]) => name), "received", "sent"].filter((name) => sum(name, 0));
   return [figures([["free", credits(own.free)], ["lasts", lasts], ["earned today", credits(sum("earned", today))],
     ["spent today", credits(sum("spent", today))],
     ...(sum("fined", today) ? [["fined today", h("span", { class: "bad" }, credits(sum("fined", today)))]] : [])]),
-  hours(sum), h("p", { class: "soft" }, `Besides, ${credits(own.bonded)} are bonded and ${credits(own.held)} held for open tasks and tabs, or as deposits. `,
+  hours(sum), h("p", { class: "soft" }, `Besides, ${credits(own.bonded)} are your deposit, and ${credits(own.held)} are set aside for work. `,
+    unclaimed.earned ? `Of your earnings, ${credits(unclaimed.earned)} are still to be paid out. ` : null,
     week.length ? `In seven days: ${week.map((name) => `${credits(sum(name, 0))} ${name}`).join(", ")}. ` : null,
     "How long credits last assumes that each day costs what the last 24 hours did."),
   own.counting ? h("p", { class: "warn" }, "The node is still counting, so these sums are too low.") : null,
@@ -92,15 +103,6 @@ function hours(sum) {
         (amount ? h("i", { class: BARS[at][0], style: `height: max(2px, ${(100 * amount) / most}%)` }) : null))))),
     h("div", { class: "axis" }, h("span", {}, "24 h ago"), h("span", {}, `up to ${credits(most)} an hour`), h("span", {}, "now")),
     key(BARS));
-}
-
-function partners({ partners: shown, count }) {
-  return [table("The other nodes", [
-    ["partner", (row) => account(row.peer_id)],
-    ["state", (row) => `${row.online ? "online" : "offline"}${row.blocked ? ", blocked" : ""}`],
-    ["offers", (row) => (row.offers.length ? foreignList(row.offers) : "nothing")],
-  ], shown, "none yet", (row) => row.peer_id),
-  count > shown.length ? h("p", {}, link("accounts", `all ${credits(count)}`)) : null];
 }
 
 function usage(uses, next) {
@@ -125,6 +127,18 @@ function selling(own, { own: trade, sharing }) {
     ["offer", (row) => foreign(row.name)], ["tasks now", (row) => credits(row.tasks), true],
     ["workers busy", (row) => `${Math.min(row.runs, row.workers)} of ${row.workers}`, true],
     ["a run takes", (row) => duration(row.run_ms), true],
-  ], own.selling), h("p", { class: "soft" }, `Tasks of others that it checks now: ${credits(trade.checking)}. `,
+  ], mergeByTitle(own.selling)), h("p", { class: "soft" }, `Tasks of others that it checks now: ${credits(trade.checking)}. `,
     link("calls", "Calls and models"))];
+}
+
+/** One row for the offers that differ only in how their results are checked. They share their workers. */
+function mergeByTitle(offers) {
+  const rows = new Map();
+  for (const offer of offers) {
+    const name = capabilityTitle(offer.name);
+    const key = name === offer.name ? offer : name; // a model and a capability may have the same name
+    const twin = rows.get(key);
+    rows.set(key, { ...offer, name, tasks: offer.tasks + (twin?.tasks ?? 0), run_ms: offer.run_ms ?? twin?.run_ms });
+  }
+  return [...rows.values()];
 }

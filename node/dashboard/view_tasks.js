@@ -1,6 +1,7 @@
 // Tasks: how they flow, all of them page by page, and one with its bids, its way and its proof.
 
 import { get, getBytes } from "./api.js";
+import { capabilityTitle } from "./capabilities.js";
 import { account, credits, duration, entry, figures, h, inCommittee, link, panel, state, table, task, time,
   told, wide } from "./dom.js";
 import { timeline } from "./facts.js";
@@ -48,7 +49,7 @@ export async function tasks(store, stage = "", cursor = "") {
   return [h("h1", {}, "Tasks"), orderPanel(store), panel("By state", taskFlow(store)), panel("Tasks",
     known ? h("p", {}, link("tasks", "show all")) : null, table(caption, [
       ["task", (row) => task(row.id)], ["state", (row) => [state(row.state), " ", waiting(row)]],
-      ["capability", (row) => [row.capability, " ", packing(row)]], ["buyer", (row) => account(row.requester)],
+      ["capability", (row) => [capabilityTitle(row.capability), " ", packing(row)]], ["buyer", (row) => account(row.requester)],
       ["seller", (row) => account(row.executor)], ["budget", (row) => credits(row.budget), true],
       ["price", (row) => credits(row.price), true], ["grade", (row) => state(row.grade)],
       ["opened", (row) => time(row.opened_ms)],
@@ -81,7 +82,7 @@ export async function taskDetail(shown, id, named = "") {
   const name = `${found.id.slice(0, 8)}.proof`;
   return [h("h1", {}, "Task ", h("code", {}, found.id.slice(0, 16))), h("div", { class: "grid" },
     resultPanel(store, found), panel("Details", figures([
-      ["state", state(found.state)], ["capability", found.capability],
+      ["state", state(found.state)], ["capability", capabilityTitle(found.capability)],
       ["buyer", account(found.requester)], ["seller", account(found.executor)],
       ["checkers", found.verifiers.length ? found.verifiers.flatMap((peer) => [account(peer), " "]) : null],
       ...(found.items ? [["items", credits(found.items)]] : []),

@@ -22,6 +22,8 @@ POOL_INVITED = 5_000_000
 POOL_RETURN_PPM = 20_000
 """The share of its surplus that a seller in such a network returns each day. A steady buyer is then
 short of 50 days' spending, which POOL_INVITED covers for a third of 32 cores."""
+SPENDABLE = 500
+"""The least that a usual invitation carries beyond a seller's deposit."""
 GIVEN_PARTS = 3
 """By default an invitation carries at most 1/GIVEN_PARTS of the inviter's free credits."""
 
@@ -42,3 +44,19 @@ def choose_return_ppm(genesis: "Genesis") -> int:
 def limit_invitation(usual: int, free: int) -> int:
     """The credits of a default invitation from an account with `free` credits."""
     return max(1, min(usual, free // GIVEN_PARTS))
+
+
+def choose_credits(genesis: "Genesis") -> int:
+    """An invitation's usual gift: POOL_INVITED in a new network of `econode up`, and elsewhere the
+    minimum bond that a seller needs, plus credits to spend.
+
+    The amount to spend is SPENDABLE. In networks founded with version 5 of the rules or later, it
+    is a share of the founder's initial credits if that is more.
+    """
+    from protocols.named_rules import get_rules
+
+    if has_pool_defaults(genesis):
+        return POOL_INVITED
+    is_new = get_rules(genesis.semantics or 0).check_fees
+    share = min(genesis.members[0].free // INVITED_PART, INVITED_MAX) if is_new else 0
+    return genesis.parameters.bond_min + max(SPENDABLE, share)

@@ -185,6 +185,7 @@ class SharingState(Answer, frozen=True):
     memory_bytes: int
     hours: str
     on_battery: bool
+    paused: bool = False
 
 
 class Partner(Answer, frozen=True):

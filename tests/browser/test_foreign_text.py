@@ -22,6 +22,8 @@ FOREIGN = frozenset(
         "committee_name",
         "lots",
         "alarms",
+        "offers",
+        "obstacle",
         "frozen_borders",
     ]
 )

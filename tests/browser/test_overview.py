@@ -115,7 +115,7 @@ def test_how_long_will_my_job_take(network, own, open_page):
             row = page.get_by_role("region", name="Jobs, newest first").locator("tbody tr").first
             row.get_by_text("9 of 10").wait_for()
             assert re.search(r"running.*about \d+ s", row.inner_text(), re.DOTALL)
-            shoot(page, "owner", whole=False)  # docs/dashboard.png
+            shoot(page, "owner", whole=False)
             tab_to(page, "thumbnails")
             page.locator(".lane rect.busy").wait_for()
             assert page.locator(".lane rect.good").count() == 9
@@ -159,7 +159,7 @@ def test_a_job_that_waits_or_whose_function_raised_says_so(own, open_page):
     page.get_by_placeholder("Find an id").fill("means")
     page.keyboard.press("Enter")
     page.get_by_role("heading", name="Job means").wait_for()
-    page.get_by_role("img", name="calls without a task").wait_for()
+    page.get_by_role("img", name="direct calls").wait_for()
     page.locator("tbody tr", has_text="own machine").get_by_text("8", exact=True).wait_for()
 
 
@@ -228,7 +228,7 @@ def test_the_form_shows_a_specification_with_its_example(open_page):
 def test_a_script_is_typed_as_a_script(open_page, tmp_path):
     page = open_page()
     show(page, "Tasks")
-    page.get_by_label("What").select_option(label=f"python {BUILT_IN['python'].version}")
+    page.get_by_label("What").select_option(label=f"Python scripts {BUILT_IN['python'].version}")
     page.get_by_label("Python script").wait_for()
     page.get_by_role("button", name="Fill in an example").click()
     assert page.get_by_label("Python script").input_value().startswith("print(sum(")

@@ -5,10 +5,9 @@ import stat
 import pytest
 
 from identity.keys import PrivateKey, compute_peer_id
-from node.features.invitations.commands.invite import choose_credits
 from node.home.built_in import FILE_STATS, add_offers, list_new_offers, price_offers
 from node.home.config_file import load_config
-from node.home.credits import FOUNDER_BOND, FOUNDER_FREE
+from node.home.credits import FOUNDER_BOND, FOUNDER_FREE, choose_credits
 from node.home.folder import Home
 from node.problem import Problem
 from protocols.genesis import Genesis, Member

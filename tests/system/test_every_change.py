@@ -148,6 +148,7 @@ def write_together(w: Walk) -> None:
     w.ask("DELETE /v1/documents", b"", lambda: -count(), name=name)
     w.ask("PUT /v1/memory/model")
     w.ask("PUT /v1/sharing")
+    w.ask("PUT /v1/sharing/pause", {"paused": False})
 
 
 def remember(w: Walk) -> None:

@@ -1,4 +1,6 @@
-"""The response of the owner's overview of credits, offers and tasks."""
+"""The responses for the owner's overview of credits, offers and tasks."""
+
+from typing import Literal
 
 from node.schemas.answer import Answer
 from node.schemas.service import Task
@@ -51,6 +53,12 @@ class Overview(Answer, frozen=True):
 
     `failed` tasks of this node have failed within the last day, and `awaiting` ones wait for the
     owner to pay or reject their results. `failures` and `answers` are the first five of each.
+
+    `unclaimed_earned` and `unclaimed_spent` are the credits for direct work (functions, commands
+    and models) that buyers have signed for. They move into `periods` when their seller claims them.
+
+    `invitation_credits` is the default gift of an invitation now. `invitation_seat` says whether
+    an invitation can carry this node's consent to a seat.
     """
 
     free: int
@@ -65,3 +73,13 @@ class Overview(Answer, frozen=True):
     failures: tuple[Concern, ...]
     awaiting: int
     answers: tuple[Concern, ...]
+    unclaimed_earned: int = 0
+    unclaimed_spent: int = 0
+    invitation_credits: int = 0
+    invitation_seat: bool = False
+
+
+class Access(Answer, frozen=True):
+    """The right of the request's token. Each right includes those before it."""
+
+    right: Literal["read", "trade", "operate", "owner"]

@@ -8,13 +8,17 @@ from collections.abc import Awaitable, Callable, Iterator
 
 import trio
 
+from node.features.calls.totals import Totals
 from node.features.jobs.service import Jobs
 from node.features.models.shelf import Shelf
 from node.features.overview.schemas import Concern, Overview, Sold
 from node.features.overview.takings import Takings
 from node.features.overview.tally import compute_lasting_ms, join_periods
+from node.features.seats.book import SeatBook
+from node.home.credits import choose_credits, limit_invitation
 from node.place import NodeContext, Place
 from node.schemas.service import Task
+from protocols.economy.tabs.rules import compute_due
 
 _COUNTING_SECONDS = 1.0
 _TASKS_SHOWN_MAX = 5
@@ -40,6 +44,8 @@ class Overviews:
             for reader in readers:
                 await reader.read()
         periods = join_periods(reader.tally for reader in readers)
+        unclaimed = self._count_unclaimed()
+        main_free = self._node.main.chain.state.stake.get(self._me, "free")
         free, bonded, locked, escrow = (
             sum(place.chain.state.stake.get(self._me, bucket) for place in places)
             for bucket in ("free", "bonded", "locked", "escrow")
@@ -64,7 +70,24 @@ class Overviews:
             failures=await _describe_first(failed, describe),
             awaiting=len(awaiting),
             answers=await _describe_first(awaiting, describe),
+            unclaimed_earned=unclaimed["earned"],
+            unclaimed_spent=unclaimed["spent"],
+            invitation_credits=limit_invitation(choose_credits(self._node.genesis), main_free),
+            invitation_seat=self._node.services[SeatBook].may_consent(),
         )
+
+    def _count_unclaimed(self) -> Counter[str]:
+        """The credits that this node would have "earned" and "spent" if all its tabs were claimed
+        now. A seller lets small amounts wait for hours, since each claim costs a fee.
+        """
+        totals = self._node.services[Totals]
+        unclaimed = Counter[str]()
+        for tab in self._node.main.chain.state.books.tabs.list_of(self._me):
+            terms = totals.make_terms(tab.buyer, tab.seller, tab.number)
+            if statement := totals.get(terms):
+                category = "earned" if tab.seller == self._me else "spent"
+                unclaimed[category] += compute_due(tab, terms.read(statement).amount)
+        return unclaimed
 
     def _list_awaiting(self, place: Place) -> Iterator[_RankedTask]:
         """Yield the tasks whose results wait for the owner to accept or reject them. Tasks of a

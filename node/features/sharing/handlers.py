@@ -1,23 +1,31 @@
-"""The HTTP handler that applies changed settings for sharing this machine."""
+"""HTTP handlers of the settings for sharing this machine."""
 
-from fastapi import Response
+from fastapi import Request, Response
 
 from node.agents.offers import Offers
-from node.api.bodies import answer
+from node.api.bodies import answer, parse
 from node.api.handlers.base import Handlers, handles
 from node.features.sharing import routes
+from node.features.sharing.schemas import PauseOrder
 from node.features.sharing.service import Sharing
 from node.schemas.service import Trusted
 
 
 class SharingHandlers(Handlers):
-    """Handles the HTTP request that reloads the settings for sharing."""
+    """Handles the HTTP requests about sharing this machine."""
 
     @handles(routes.RELOAD)
     async def _reload(self) -> Response:
         """Apply what `econode share` has changed in config.toml."""
         sharing = self._node.services[Sharing]
         await sharing.reload()
+        return answer(sharing.describe())
+
+    @handles(routes.PAUSE)
+    async def _pause(self, request: Request) -> Response:
+        """Pause or resume all that this node sells, as `econode share pause` and `resume` do."""
+        sharing = self._node.services[Sharing]
+        await sharing.set_pause(parse(await request.body(), PauseOrder))
         return answer(sharing.describe())
 
     @handles(routes.TRUSTED)

@@ -1,9 +1,13 @@
-"""The route of the local API that applies changed settings for sharing this machine."""
+"""Routes of the local API for sharing this machine."""
 
+from node.features.sharing.schemas import PauseOrder
 from node.routes.route import Route
 from node.schemas.service import SharingState, Trusted
 
 TRUSTED = Route("GET", "/v1/trusted", Trusted, right="read")
 RELOAD = Route(
     "PUT", "/v1/sharing", SharingState, right="owner", repeat="harmless", problems=(409,)
+)
+PAUSE = Route(
+    "PUT", "/v1/sharing/pause", SharingState, right="owner", repeat="harmless", body=PauseOrder
 )

@@ -14,13 +14,17 @@ def find_absence(settings: Sharing, now: datetime, is_on_battery: bool) -> str:
     """Return the reason why this machine sells no work at the local time `now`, such as "paused",
     or an empty string if it may sell.
     """
-    if settings.paused and not settings.resume_at:
-        return "paused"
-    if settings.paused and now.timestamp() < settings.resume_at:
+    if is_paused(settings, now):
+        if not settings.resume_at:
+            return "paused"
         return f"paused until {tell_clock(1_000 * settings.resume_at)}"
     if settings.hours and not _is_within(settings.hours, now.strftime("%H:%M")):
         return f"outside the hours {settings.hours}"
     return "on battery" if is_on_battery and not settings.on_battery else ""
+
+
+def is_paused(settings: Sharing, now: datetime) -> bool:
+    return settings.paused and (not settings.resume_at or now.timestamp() < settings.resume_at)
 
 
 def _is_within(hours: str, clock: str) -> bool:

@@ -2,6 +2,7 @@
 accounts) to the running node."""
 
 import logging
+import time
 from datetime import datetime
 
 import trio
@@ -13,14 +14,17 @@ from node.features.machines.book import MachineBook
 from node.features.machines.rights import apply_roster
 from node.features.pythons.service import OtherPythons
 from node.features.sharing.blocking import Blocking
-from node.features.sharing.schedule import find_absence, read_on_battery
+from node.features.sharing.schedule import find_absence, is_paused, read_on_battery
+from node.features.sharing.schemas import PauseOrder
 from node.home.config import Config
+from node.home.config_edits import set_keys
 from node.home.config_file import load_config
 from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.native.fitness import check_fitness
 from node.native.promise import TARGET
 from node.place import NodeContext
+from node.problem import Problem
 from node.schemas.service import SharingState
 from node.work.limits import count_workers
 
@@ -97,7 +101,23 @@ class Sharing:
             or (total_bytes // 2 if is_idle else total_bytes),
             hours=settings.sharing.hours,
             on_battery=settings.sharing.on_battery,
+            paused=is_paused(settings.sharing, datetime.now()),
         )
+
+    async def set_pause(self, order: PauseOrder) -> None:
+        """Store a pause or its end in config.toml, and apply it. Raises Problem."""
+        if order.duration_ms and not order.paused:
+            detail = f"expected no duration for resuming, got {order.duration_ms} ms"
+            raise Problem("invalid-request", detail, where="duration_ms", remedy="leave it out")
+        resume_at = round(time.time() + order.duration_ms / 1_000) if order.duration_ms else 0
+        changes = {("sharing", "paused"): order.paused, ("sharing", "resume_at"): resume_at}
+        # If the client hangs up, the file and the running node must still agree.
+        with trio.CancelScope(shield=True):
+            async with self._turn:
+                await trio.to_thread.run_sync(set_keys, self._node.home.config_path, changes)
+                sharing = replace(self._settings.sharing, paused=order.paused, resume_at=resume_at)
+                self._settings = replace(self._settings, sharing=sharing)
+        await self._follow_schedule()
 
     async def reload(self) -> None:
         """Apply config.toml's settings for sharing. Raises Problem."""

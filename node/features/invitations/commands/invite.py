@@ -26,10 +26,8 @@ from node.features.invitations.commands.mine import (
     finish_inviting,
 )
 from node.home.credits import (
-    INVITED_MAX,
-    INVITED_PART,
-    POOL_INVITED,
-    has_pool_defaults,
+    SPENDABLE,
+    choose_credits,
     limit_invitation,
 )
 from node.machine.local_time import tell_day
@@ -38,10 +36,8 @@ from node.text.quantities import format_count
 if TYPE_CHECKING:
     from node.client.client import NodeClient
     from node.features.invitations.schemas import Invitation, InvitationLine
-    from protocols.genesis import Genesis
 
 CREDITS_MAX = (1 << 63) - 1
-SPENDABLE = 500
 SEAT_NOTICE = (
     "the invitation carries your consent to one seat in the committee, if that machine stays on;"
     " for one without: econode invite --no-seat"
@@ -179,22 +175,6 @@ def _make_light(issued: "InvitationLine") -> "InvitationLine":
     from protocols.invitation import read_line, write_line
 
     return replace(issued, line=write_line(replace(read_line(issued.line), light=True)))
-
-
-def choose_credits(genesis: "Genesis") -> int:
-    """The default of `--credits`: POOL_INVITED in a new network of `econode up`, and elsewhere the
-    minimum bond that a seller needs, plus credits to spend.
-
-    The amount to spend is SPENDABLE. In networks founded with version 5 of the rules or later, it
-    is a share of the founder's initial credits if that is more.
-    """
-    from protocols.named_rules import get_rules
-
-    if has_pool_defaults(genesis):
-        return POOL_INVITED
-    is_new = get_rules(genesis.semantics or 0).check_fees
-    share = min(genesis.members[0].free // INVITED_PART, INVITED_MAX) if is_new else 0
-    return genesis.parameters.bond_min + max(SPENDABLE, share)
 
 
 @app.command("list")

@@ -1,0 +1,186 @@
+"""The front page on a pair that `up` and `join` have made: machines, logs, the owner's buttons."""
+
+import math
+import time
+import venv
+from contextlib import closing
+from types import SimpleNamespace
+
+import pytest
+
+import econode
+from devnet.bench.jobs.lab import Lab
+from node.home.config_file import load_config
+from node.home.folder import Home
+from protocols.invitation import read_line
+from tests.browser.conftest import require_browser
+from tests.browser.pages import PHONE, VIEWS, go, read_figure, shoot, show
+from tests.browser.test_usable import CONTRAST, NAMELESS
+from tests.containers.conftest import _require_bubblewrap  # noqa: F401
+from tests.features.programs.test_on_nodes import User
+from tests.waiting import wait_until
+
+TRAINING = r"printf '<b>epoch %s\n' 1 2; sleep 999"
+
+
+@pytest.fixture(scope="module")
+def lab(tmp_path_factory):
+    require_browser()
+    size = {"ECONODE_AGENT_WORKERS": "4", "ECONODE_AGENT_CORES": "4"}
+    with closing(Lab(tmp_path_factory.mktemp("pair"), ["buyer", "seller"], size)) as lab:
+        lab.pair()
+        venv.create(lab.folder / "environment", symlinks=True)
+        yield lab
+
+
+@pytest.fixture(scope="module")
+def network(lab):
+    return SimpleNamespace(nodes=[SimpleNamespace(home=Home(lab.folder / "buyer"))])
+
+
+@pytest.fixture
+def buyer(lab):
+    with lab.connect("buyer") as node:
+        yield node
+
+
+@pytest.fixture
+def command(lab, buyer, tmp_path):
+    """The job of a command that runs on three of the seller's cores."""
+    job = User(lab, tmp_path).sh(TRAINING, "--detach", "--cores", "3")[0].strip()
+    yield job
+    buyer.jobs.cancel(job)
+
+
+def find_button(page, name):
+    return page.get_by_role("button", name=name, exact=True)
+
+
+def list_open_invitations(node):
+    invitations = node.ask("GET", "/v1/invitations")["invitations"]
+    return [each for each in invitations if each["state"] == "open"]
+
+
+def revoke(page):
+    page.once("dialog", lambda dialog: dialog.accept())
+    find_button(page, "Revoke").click()
+    find_button(page, "Revoke").wait_for(state="detached")
+
+
+def test_the_owner_watches_cancels_pauses_and_invites(buyer, command, open_page):
+    page = open_page()
+    page.get_by_text("3 of 4 cores").wait_for()
+    assert "native" not in page.inner_text("main")
+    shoot(page, "pool")
+
+    page.get_by_role("link", name="log", exact=True).first.click()
+    log = page.get_by_role("region", name="Log")
+    log.get_by_text("epoch 2").wait_for()
+    assert log.inner_text() == "<b>epoch 1\n<b>epoch 2"
+    show(page, "Overview")
+    page.once("dialog", lambda dialog: dialog.accept())
+    find_button(page, "Cancel").click()
+    page.locator(".tag", has_text="cancelled").first.wait_for()
+
+    find_button(page, "Pause sharing").dblclick()
+    page.get_by_text("sharing is paused").wait_for()
+    find_button(page, "Resume sharing").click()
+    find_button(page, "Pause sharing").wait_for()
+
+    page.get_by_role("link", name="Invite somebody").click()
+    find_button(page, "Pay and invite").dblclick()
+    line = page.locator("#secret .command").inner_text().removeprefix("econode join ")
+    assert read_line(line).credits == 5_000_000
+    assert len(list_open_invitations(buyer)) == 1
+    revoke(page)
+    assert line not in page.content()
+
+
+@pytest.mark.full
+def test_an_invitation_is_paid_once_although_its_response_is_lost(buyer, open_page):
+    def garble(route):
+        route.fulfill(response=route.fetch(), body="")
+
+    page = open_page(PHONE, permissions=["clipboard-read", "clipboard-write"])
+    go(page, "invite")
+    page.route(lambda url: url.endswith("/v1/invitations?"), garble, times=1)
+    find_button(page, "Pay and invite").click()
+    page.locator("form .bad").wait_for()
+    find_button(page, "Pay and invite").click()
+    find_button(page, "Copy").click()
+    page.get_by_text("Copied.").wait_for()
+    copied = page.evaluate("navigator.clipboard.readText()")
+    assert len(list_open_invitations(buyer)) == 1
+    assert page.evaluate(NAMELESS) == page.evaluate(CONTRAST) == []
+    assert page.evaluate("document.documentElement.scrollWidth") <= PHONE["width"]
+    show(page, "Overview")
+    go(page, "invite")
+    assert "econode1-" not in page.content()
+    find_button(page, "Show").click()
+    assert page.inner_text("#secret .command") == copied
+    revoke(page)
+
+
+@pytest.mark.full
+def test_a_read_only_token_only_watches(buyer, command, open_page):
+    token = buyer.ask("POST", "/v1/tokens", body={"name": "wall", "may": "read"})["secret"]
+    page = open_page()
+    base = page.url.partition("#")[0]
+    page.goto("about:blank")
+    page.goto(f"{base}#token={token}")
+    page.get_by_text("3 of 4 cores").wait_for()
+    for route in ("", "invite", f"job/{command}"):
+        go(page, route)
+        assert page.locator("main button, main .button, .log").count() == 0
+    for method, path in (
+        ("PUT", "sharing/pause"),
+        ("POST", "invitations"),
+        ("GET", "invitations"),
+        ("POST", f"jobs/{command}/cancel"),
+    ):
+        headers = {"authorization": f"Bearer {token}"}
+        assert page.request.fetch(f"{base}v1/{path}", method=method, headers=headers).status == 403
+
+
+@pytest.mark.full
+def test_a_pause_is_stored_and_the_command_line_ends_it(lab, buyer, open_page):
+    page = open_page()
+    find_button(page, "Pause for an hour").click()
+    page.get_by_text("sharing is paused until").wait_for()
+    assert load_config(lab.folder / "buyer/config.toml").sharing.resume_at > time.time()
+    with pytest.raises(Exception, match="expected no duration"):
+        buyer.ask("PUT", "/v1/sharing/pause", body={"paused": False, "duration_ms": 5_000})
+    lab.type("buyer", "share", "resume")
+    find_button(page, "Pause sharing").wait_for()
+
+
+@pytest.mark.full
+def test_a_log_that_does_not_come_holds_up_nothing(command, open_page):
+    page = open_page()
+    page.route("**/log", lambda route: None)
+    go(page, f"job/{command}")
+    page.get_by_text("Asking the machine").wait_for()
+    find_button(page, "Cancel the job").wait_for()
+
+
+@pytest.mark.full
+def test_direct_work_is_earned_before_it_is_claimed(lab, buyer, open_page, tmp_path):
+    User(lab, tmp_path).sh("sleep 3")
+    with econode.Executor(node=buyer, local=0) as executor:
+        assert list(executor.map(abs, [-1, -2])) == [1, 2]
+    page = open_page()
+    for name in VIEWS:
+        show(page, name)
+        assert "native" not in page.locator("main").text_content(), name
+    page.goto(Home(lab.folder / "seller").find_dashboard())
+    page.get_by_text("still to be paid out").wait_for()
+    with lab.connect("seller") as seller:
+
+        def is_counted():
+            (tab,) = seller.ask("GET", "/v1/tabs")["tabs"]
+            unclaimed = math.ceil(tab["total"]) - tab["paid"]
+            claimed = sum(period["earned"] for period in seller.owner.overview()["periods"])
+            is_spent = buyer.owner.overview()["unclaimed_spent"] == unclaimed
+            return is_spent and int(read_figure(page, "earned today")) == claimed + unclaimed
+
+        wait_until(is_counted, "the earnings on the page")
