@@ -531,7 +531,13 @@ class Overview(TypedDict):
     entries before `whole_since_ms`, if that is set.
 
     `failed` tasks of this node have failed within the last day, and `awaiting` ones wait for the
-    owner to pay or reject their results. `failures` and `answers` are the first five of each."""
+    owner to pay or reject their results. `failures` and `answers` are the first five of each.
+
+    `unclaimed_earned` and `unclaimed_spent` are the credits for direct work (functions, commands
+    and models) that buyers have signed for. They move into `periods` when their seller claims them.
+
+    `invitation_credits` is the default gift of an invitation now. `invitation_seat` says whether an
+    invitation can carry this node's consent to a seat."""
 
     free: int
     bonded: int
@@ -545,6 +551,10 @@ class Overview(TypedDict):
     failures: list[Concern]
     awaiting: int
     answers: list[Concern]
+    unclaimed_earned: int
+    unclaimed_spent: int
+    invitation_credits: int
+    invitation_seat: bool
 
 
 class OwnBallot(TypedDict):
