@@ -17,3 +17,9 @@ export function isFunctions(name) {
 export function versionedTitle({ name, version }) {
   return `${capabilityTitle(name)} ${version}${name === "native-accepted" ? ", checked by the buyer" : ""}`;
 }
+
+/** A message of the node, with plain words where it has `native@3.11-x86_64-3` or the like. */
+export function retitle(message) {
+  return message.replace(/\bnative(?:-accepted)?@(\d+\.\d+)-(\w+)(?:-\d+)?/g, `${FUNCTIONS} ($1, $2)`)
+    .replace(/\bnative-accepted\b/g, FUNCTIONS);
+}

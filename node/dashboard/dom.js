@@ -1,5 +1,6 @@
 // Elements, numbers and names as the page writes them. Text is only ever set as text.
 
+import { retitle } from "./capabilities.js";
 import { reveal, runsLeft } from "./text.js";
 
 const COLUMNS_ON_PHONE = 5;
@@ -125,9 +126,9 @@ export function shortPeer(peer) {
   return names.chosen[peer] ?? `${names.heard[peer] ? `~${names.heard[peer]} ` : ""}…${peer.slice(-6)}`;
 }
 
-/** A text of the node, such as the reason of a failure, with names for its PeerIds. */
+/** A text of the node, such as the reason of a failure, with names for its PeerIds and capabilities. */
 export function told(text) {
-  return foreign(text?.replace(/\b12D3KooW\w{44}\b/g, shortPeer));
+  return foreign(text && retitle(text).replace(/\b12D3KooW\w{44}\b/g, shortPeer));
 }
 
 export function account(peer) {

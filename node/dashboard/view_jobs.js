@@ -43,7 +43,7 @@ function nameMachines({ command, machines }) {
 
 function why({ command, failed, reason, state: now }) {
   if ((!failed && now !== "failed") || (command && now === "cancelled")) return null;
-  return h("span", { class: "bad why" }, failed && !command ? `${credits(failed)} failed ` : null, told(reason));
+  return h("span", { class: "bad why" }, failed && !command ? `${credits(failed)} failed${reason ? ": " : ""}` : null, told(reason));
 }
 
 function progress({ command, done, failed, total, state: now }) {
