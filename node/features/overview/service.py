@@ -11,7 +11,7 @@ import trio
 from node.features.calls.totals import Totals
 from node.features.jobs.service import Jobs
 from node.features.models.shelf import Shelf
-from node.features.overview.schemas import Concern, Overview, Sold
+from node.features.overview.schemas import Concern, Overview, Period, Sold
 from node.features.overview.takings import Takings
 from node.features.overview.tally import compute_lasting_ms, join_periods
 from node.features.seats.book import SeatBook
@@ -44,7 +44,8 @@ class Overviews:
             for reader in readers:
                 await reader.read()
         periods = join_periods(reader.tally for reader in readers)
-        unclaimed = self._count_unclaimed()
+        now_ms = self._node.main.estimate_agreed_ms()
+        unclaimed = Period(now_ms, **self._count_unclaimed())
         main_free = self._node.main.chain.state.stake.get(self._me, "free")
         free, bonded, locked, escrow = (
             sum(place.chain.state.stake.get(self._me, bucket) for place in places)
@@ -61,7 +62,7 @@ class Overviews:
             free=free,
             bonded=bonded,
             held=locked + escrow,
-            lasts_ms=compute_lasting_ms(free, periods, self._node.main.estimate_agreed_ms()),
+            lasts_ms=compute_lasting_ms(free, (*periods, unclaimed), now_ms),
             periods=periods,
             counting=counting.cancelled_caught,
             whole_since_ms=max(filter(None, gaps), default=None),
@@ -70,8 +71,8 @@ class Overviews:
             failures=await _describe_first(failed, describe),
             awaiting=len(awaiting),
             answers=await _describe_first(awaiting, describe),
-            unclaimed_earned=unclaimed["earned"],
-            unclaimed_spent=unclaimed["spent"],
+            unclaimed_earned=unclaimed.earned,
+            unclaimed_spent=unclaimed.spent,
             invitation_credits=limit_invitation(choose_credits(self._node.genesis), main_free),
             invitation_seat=self._node.services[SeatBook].may_consent(),
         )

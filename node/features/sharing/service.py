@@ -113,7 +113,7 @@ class Sharing:
         changes = {("sharing", "paused"): order.paused, ("sharing", "resume_at"): resume_at}
         # If the client hangs up, the file and the running node must still agree.
         with trio.CancelScope(shield=True):
-            async with self._turn:
+            async with self._lock:
                 await trio.to_thread.run_sync(set_keys, self._node.home.config_path, changes)
                 sharing = replace(self._settings.sharing, paused=order.paused, resume_at=resume_at)
                 self._settings = replace(self._settings, sharing=sharing)
