@@ -105,7 +105,7 @@ install() {
     trap 'rm -rf "$release" "$copy"' EXIT
     trap 'exit 130' INT TERM HUP
     copy_source "$copy"
-    export ECONODE_VENV="$release"
+    export ECONODE_VENV="$release" PYTHON_DOWNLOADS="$top/python"
     unset PYTHONPATH
     sh "$copy/requirements/install.sh" run
     # shellcheck disable=SC2086 # one argument for each extra

@@ -133,7 +133,7 @@ class Rules(Generic[T]):
     corrected_time: T = _V8
     """A quorum of members can set back an agreed time that is far ahead of their clocks."""
     bounded_agreement: T = _V8
-    """A voter never earns more than its price, even if the others skip questions."""
+    """A voter's answers to questions that all others skipped do not change its pay."""
     successors: T = _V8
     """A genesis may take over the bonds and cells of a network that has lost its quorum."""
 

@@ -3,13 +3,14 @@
 #
 # PYTHON names the interpreter, and rules out a download. The download is made by the release of uv
 # that uv.sha256 pins, which in turn pins the hash of each Python. For mirrors, set uv's own
-# variables: UV_INSTALLER_GITHUB_BASE_URL and UV_PYTHON_INSTALL_MIRROR.
+# variables: UV_INSTALLER_GITHUB_BASE_URL and UV_PYTHON_INSTALL_MIRROR. PYTHON_DOWNLOADS names the
+# folder to download into.
 set -eu
 
 DOWNLOADED_VERSION=3.13
 REMEDY="Install Python 3.11 to 3.14 with venv, and name it: export PYTHON=/path/to/python3"
 pins=$(dirname "$0")/uv.sha256
-downloads=$HOME/.local/share/econode/python
+downloads=${PYTHON_DOWNLOADS:-$PWD/.python}
 
 fail() {
     echo "setup: $1. $REMEDY" >&2

@@ -32,6 +32,7 @@ class Machine:
         self.environment = {"HOME": str(folder), "PATH": str(self.bin)}
         self.environment["UV_INSTALLER_GITHUB_BASE_URL"] = (folder / "mirror").as_uri()
         self.top = folder / ".local/share/econode"
+        self.environment["PYTHON_DOWNLOADS"] = str(self.top / "python")
         script = (ROOT / "requirements/python.sh").read_text()
         (folder / "python.sh").write_text(script.replace("VERSION=3.13", f"VERSION={PYTHON}"))
         shutil.copy(ROOT / "requirements/uv.sha256", folder)

@@ -26,7 +26,7 @@ INDEX_FILES = sorted(
         *("**/Dockerfile*", "**/*.yml", "**/*.yaml", "**/*.sh"),
     )
     for path in ROOT.glob(pattern)
-    if path.is_file() and ".venv" not in path.parts
+    if path.is_file() and {".venv", ".python"}.isdisjoint(path.parts)
 )
 
 

@@ -91,9 +91,9 @@ class _Watch:
     meter: HeldTime | None
     read_memory_bytes: Callable[[], int]
     frozen_before_s: float
+    affinity: Affinity
     counted_s: float = 0.0
     began_s: float = field(default_factory=trio.current_time)
-    affinity: Affinity = field(default_factory=Affinity)
     displaced_since_s: float | None = None
     """Since when the owner's programs have needed every core; None while they do not."""
 
@@ -110,15 +110,11 @@ class _Watch:
             return False
         return trio.current_time() - self.displaced_since_s > STARVED_SECONDS
 
-    def follow(self, throttle: Throttle | None) -> None:
-        """Leave the owner's cores, and freeze if no core is left. None undoes both."""
-        if self.meter is None:
-            return
-        if throttle is None:
-            self.affinity.restore(self.meter.list_thread_ids())
-        else:
-            self.affinity.follow(throttle, self.meter.list_thread_ids())
-        is_displaced = throttle is not None and throttle.is_machine_full
+    def end_throttling(self) -> None:
+        self.affinity.restore()
+        self.set_displaced(False)
+
+    def set_displaced(self, is_displaced: bool) -> None:
         if not is_displaced:
             self.displaced_since_s = None
         elif self.displaced_since_s is None:
@@ -166,11 +162,10 @@ class Guests:
         whole = read_memory_bytes()
         cpus = sorted(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else []
         is_narrowed = is_idle and 0 < settings.agent.cores < len(cpus)
-        if is_narrowed:
-            cpus = cpus[-settings.agent.cores :]
-        self.priority = Priority(is_idle, tuple(cpus) if is_narrowed else ())
+        shared_cpus = cpus[-settings.agent.cores :] if is_narrowed else cpus
+        self.priority = Priority(is_idle, tuple(shared_cpus) if is_narrowed else ())
         needs_throttle = is_idle and STAT.exists() and not yields_to_all_programs()
-        self._throttle = Throttle(cpus) if needs_throttle else None
+        self._throttle = Throttle(cpus, shared_cpus) if needs_throttle else None
         self._memory_bytes_max = settings.agent.memory_bytes or (whole // 2 if is_idle else 0)
         self._reserve_bytes = whole // RESERVE_PART
         self._slots.total_tokens = self._workers = count_workers(settings)
@@ -241,7 +236,8 @@ class Guests:
         else:  # the owner has asked for no protection
             yield
             return
-        watch = _Watch(visit, meter, read_memory_bytes, visit.frozen_s)
+        affinity = Affinity(lambda: meter.list_thread_ids() if meter else [])
+        watch = _Watch(visit, meter, read_memory_bytes, visit.frozen_s, affinity)
         self._watches.append(watch)
         self._watching.set()
         try:
@@ -249,7 +245,7 @@ class Guests:
         finally:
             self._watches.remove(watch)
             watch.count_held_time()
-            watch.follow(None)
+            watch.end_throttling()
             self._ended_calls_cpu_s += watch.cpu_s
 
     async def run(self) -> None:
@@ -272,12 +268,18 @@ class Guests:
                 self._watching = self._watching if self._watches else trio.Event()
 
     def _leave_owners_cores(self) -> None:
-        if self._throttle is not None:
-            running_cpu_s = sum(watch.cpu_s for watch in self._watches)
-            self._throttle.measure_if_due(self._ended_calls_cpu_s + running_cpu_s)
-        for watch in self._watches:
-            if self._is_guest(watch.visit.context):
-                watch.follow(self._throttle)
+        if self._throttle is None:  # the owner may just have chosen the normal priority
+            for watch in self._watches:
+                watch.end_throttling()
+            return
+        running_cpu_s = sum(watch.cpu_s for watch in self._watches)
+        self._throttle.measure_if_due(self._ended_calls_cpu_s + running_cpu_s)
+        metered = [watch for watch in self._watches if watch.meter is not None]
+        guests = [watch for watch in metered if self._is_guest(watch.visit.context)]
+        usual_sets = [watch.affinity.read_usual_cpus() for watch in guests]
+        for watch, cpus in zip(guests, self._throttle.assign_cpus(usual_sets), strict=True):
+            watch.affinity.move_to(cpus)
+            watch.set_displaced(self._throttle.is_machine_full)
             if watch.is_long_displaced() and not watch.visit.is_worth_keeping:
                 self._end(watch.visit, _KEEPS_BUSY)
 

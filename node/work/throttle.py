@@ -5,7 +5,8 @@ See docs/adr/0114-guests-leave-the-owners-cores.md.
 
 import os
 import time
-from collections.abc import Collection, Iterable
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 
 from node.machine.owner_load import CpuTimes, list_owners_cpus, read_cpu_times
@@ -16,10 +17,11 @@ _STALE_SECONDS = 5.0
 
 
 class Throttle:
-    """Decides which of the shared `cpus` are left for guests."""
+    """Decides which of the machine's `cpus` are left for guests, who usually have `shared_cpus`."""
 
-    def __init__(self, cpus: Collection[int]) -> None:
+    def __init__(self, cpus: Collection[int], shared_cpus: Collection[int]) -> None:
         self._cpus = frozenset(cpus)
+        self._shared_cpus = frozenset(shared_cpus)
         self._owners_cpus: list[int] = []
         self._last_times: CpuTimes | None = None
 
@@ -39,39 +41,52 @@ class Throttle:
         else:
             self._owners_cpus = list_owners_cpus(before, after, self._cpus)
 
-    def choose_cpus(self, usual: frozenset[int]) -> frozenset[int]:
-        """The cores for a run that usually has `usual`. Free cores replace the owner's.
+    def assign_cpus(self, usual_sets: Sequence[frozenset[int]]) -> list[frozenset[int]]:
+        """The cores for each run, given its usual ones. The least used replace the owner's."""
+        available = self._list_available()
+        runs_by_cpu = Counter(cpu for usual in usual_sets for cpu in usual)
+        assigned = []
+        for usual in usual_sets:
+            kept = usual.difference(self._owners_cpus)
+            others = [cpu for cpu in available if cpu not in kept]
+            others.sort(key=lambda cpu: runs_by_cpu[cpu])
+            replacements = others[: len(usual) - len(kept)]
+            runs_by_cpu.update(replacements)
+            assigned.append(kept.union(replacements))
+        return assigned
 
-        On a full machine it is the least busy core, since Linux demands at least one.
-        """
-        if usual.isdisjoint(self._owners_cpus):
-            return usual
-        free = self._cpus.difference(self._owners_cpus) or {self._owners_cpus[-1]}
-        preferred = sorted(free, key=lambda cpu: (cpu not in usual, cpu))
-        return frozenset(preferred[: len(usual)])
+    def _list_available(self) -> list[int]:
+        if self.is_machine_full:
+            return self._owners_cpus[-1:]  # the least busy core, since Linux demands at least one
+        free = self._cpus.difference(self._owners_cpus)
+        shared_first = sorted(free, key=lambda cpu: (cpu not in self._shared_cpus, cpu))
+        return shared_first[: len(self._shared_cpus)]
 
 
 class Affinity:
-    """Moves the threads of one run among the cores, and back."""
+    """Moves the threads of one run among the cores. `list_threads` lists parents first."""
 
-    def __init__(self) -> None:
+    def __init__(self, list_threads: Callable[[], list[int]]) -> None:
+        self._list_threads = list_threads
         self._usual: frozenset[int] = frozenset()
         self._is_moved = False
 
-    def follow(self, throttle: Throttle, threads: list[int]) -> None:
-        """`threads` lists parents first. A container pins only its innermost processes."""
+    def read_usual_cpus(self) -> frozenset[int]:
+        """The cores that the run has while it is not moved."""
+        threads = self._list_threads()
         if threads and not self._is_moved:
             with suppress(ProcessLookupError):
+                # A container pins only its innermost processes.
                 self._usual = frozenset(os.sched_getaffinity(threads[-1]))
-        cpus = throttle.choose_cpus(self._usual)
+        return self._usual
+
+    def move_to(self, cpus: frozenset[int]) -> None:
         if cpus != self._usual or self._is_moved:
-            _pin(threads, cpus)
+            _pin(self._list_threads(), cpus)
         self._is_moved = cpus != self._usual
 
-    def restore(self, threads: list[int]) -> None:
-        if self._is_moved:
-            _pin(threads, self._usual)
-        self._is_moved = False
+    def restore(self) -> None:
+        self.move_to(self._usual)
 
 
 def _pin(threads: Iterable[int], cpus: frozenset[int]) -> None:

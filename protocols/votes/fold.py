@@ -196,12 +196,10 @@ def _compute_agreed(
     for party in range(parties):
         mine = [cast[party][0] for cast in casts]
         others = [reference[party] for reference in references]
-        share = _compare(mine, others, tolerance)
-        if is_bounded and share > PPM:
-            # Answers to questions that the others skipped have inflated the agreement by chance.
+        if is_bounded:
+            # Answers to questions that the others skipped would inflate the agreement by chance.
             mine = [None if other is None else own for own, other in zip(mine, others, strict=True)]
-            share = _compare(mine, others, tolerance)
-        shares.append(share)
+        shares.append(_compare(mine, others, tolerance))
     return tuple(shares)
 
 

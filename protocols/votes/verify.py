@@ -53,6 +53,9 @@ def _check(task: TaskOpened, opened: dict[bytes, bytes], counted: AnswersCounted
     except InvalidAnswers as error:
         raise InvalidCount(f"answers that nobody could open: {error}") from None
     count = count_votes(terms, votes)
+    if count.agreed_ppm != tuple(seat.agreed_ppm for seat in counted.seats):
+        # The facts do not name their version of the rules, so the earlier count is valid too.
+        count = count_votes(terms, votes, is_bounded=False)
     price = task.budget // terms.seats_max
     if write_text(terms.form, count.answers) != counted.result:
         raise InvalidCount("another result follows from these answers")

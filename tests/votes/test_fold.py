@@ -84,6 +84,8 @@ def test_skipped_questions_earn_nobody_more_than_the_price():
     rows = [(1,) + (0,) * 15, half, half]
     votes = [Vote(bytes([party]) * 32, PPM, row) for party, row in enumerate(rows)]
     assert count_votes(terms, votes).agreed_ppm == (0, 0, 0)
+    alternating = (0, 1) * 4 + (None,) * 8
+    assert cast(terms, (1, 0) * 8, alternating, alternating).agreed_ppm[0] == 0
     assert count_votes(terms, votes, is_bounded=False).agreed_ppm == (1_142_857, 0, 0)
 
 

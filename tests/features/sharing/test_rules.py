@@ -161,8 +161,8 @@ def machine(monkeypatch):
     monkeypatch.setattr(guests, "read_available_bytes", lambda: found.available)
     meter = SimpleNamespace(read_s=lambda _: 1.0, cpu_s=0.0, list_thread_ids=list)
     monkeypatch.setattr(guests, "HeldTime", lambda *_: meter)
-    found.throttle = MagicMock(is_machine_full=False, choose_cpus=lambda usual: usual)
-    monkeypatch.setattr(guests, "Throttle", lambda _: found.throttle)
+    found.throttle = MagicMock(is_machine_full=False, assign_cpus=lambda usual: usual)
+    monkeypatch.setattr(guests, "Throttle", lambda *_: found.throttle)
     monkeypatch.setattr(guests, "yields_to_all_programs", lambda: False)
     found.guests = Guests(found.slots)
     found.guests.owner = b"owner"

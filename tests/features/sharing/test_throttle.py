@@ -20,7 +20,7 @@ from node.work.throttle import Affinity, Throttle
         pytest.param([0.9, 0.9], [0.1, 0.1], 0, 2, [], id="system calls of guests"),
         pytest.param([0.6, 0], [0.4, 1], 0.6, 1.4, [], id="the node itself"),
         pytest.param([0, 0], [1, 1], 0, 0, [], id="an installation of packages"),
-        pytest.param([0, 0, 1], [1, 1, 0], 0, 2, [], id="a core that is not shared"),
+        pytest.param([0, 0, 1], [1, 1, 0], 0, 2, [], id="a core that the node may not use"),
     ],
 )
 def test_only_the_owners_programs_claim_cores(normal, nice, node_s, guests_s, expected):
@@ -38,9 +38,9 @@ def test_the_kernels_counts_are_read(tmp_path, monkeypatch):
 
 @pytest.fixture
 def make_throttle(monkeypatch):
-    def make(cpus, owners_cpus):
+    def make(cpus, owners_cpus, shared=None):
         monkeypatch.setattr(throttle, "list_owners_cpus", lambda *_: owners_cpus)
-        made = Throttle(cpus)
+        made = Throttle(cpus, shared or cpus)
         made.measure_if_due(0)
         made.measure_if_due(0)
         return made
@@ -52,22 +52,30 @@ def make_throttle(monkeypatch):
 def test_a_big_machine_keeps_working_beside_its_owner(make_throttle):
     big = make_throttle(range(32), [5])
     assert not big.is_machine_full
-    assert big.choose_cpus(frozenset(range(32))) == set(range(32)) - {5}
-    assert big.choose_cpus(frozenset({4, 5})) == {0, 4}
+    assert big.assign_cpus([frozenset(range(32))]) == [set(range(32)) - {5}]
+    assert big.assign_cpus([frozenset({4, 5})]) == [{0, 4}]
     full = make_throttle(range(2), [1, 0])
-    assert (full.is_machine_full, full.choose_cpus(frozenset({0, 1}))) == (True, {0})
+    assert (full.is_machine_full, full.assign_cpus([frozenset({0, 1})])) == (True, [{0}])
 
 
-def test_a_process_leaves_the_owners_core_and_returns(make_throttle):
+def test_moved_runs_spread_over_the_free_cores(make_throttle):
+    usual = [frozenset({cpu}) for cpu in (4, 5, 6, 0)]
+    assert make_throttle(range(8), [4, 5, 6]).assign_cpus(usual) == [{1}, {2}, {3}, {0}]
+
+
+def test_the_only_shared_core_is_exchanged_for_one_other(make_throttle):
+    narrowed = make_throttle(range(16), [15], shared=[15])
+    assert not narrowed.is_machine_full
+    assert narrowed.assign_cpus([frozenset({15})] * 2) == [{0}, {0}]
+
+
+def test_a_process_leaves_its_cores_and_returns():
     cpus = os.sched_getaffinity(0)
-    busy = make_throttle(cpus, [min(cpus)])
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as process:
-        affinity = Affinity()
-        for _ in range(2):
-            affinity.follow(busy, [process.pid])
-            assert os.sched_getaffinity(process.pid) == (cpus - {min(cpus)} or cpus)
-        affinity.follow(make_throttle(cpus, []), [process.pid])
-        assert os.sched_getaffinity(process.pid) == cpus
-        affinity.follow(busy, [process.pid])
-        affinity.restore([process.pid])
+        affinity = Affinity(lambda: [process.pid])
+        for cpu in cpus:
+            assert affinity.read_usual_cpus() == cpus
+            affinity.move_to(frozenset({cpu}))
+            assert os.sched_getaffinity(process.pid) == {cpu}
+        affinity.restore()
         assert os.sched_getaffinity(process.pid) == cpus
