@@ -63,7 +63,9 @@ LIST_ALWAYS = 16
 the fingerprints of subranges.
 """
 REPLY_BYTES_MAX = ENTRY_BYTES_MAX
+"""The size at which a response with entries takes no more of them."""
 ANSWER_BYTES_MAX = 64 * 1024
+"""The size at which a response with ranges takes no more of them."""
 PEER_BYTES_TICK_MAX = 8 * 1024 * 1024
 """The most bytes sent to one peer between two ticks. Its further requests are dropped."""
 STACK_MAX = 4_096
@@ -164,7 +166,9 @@ class AntiEntropy:
         self._salt_counter = 0
         self._peers: dict[bytes, _Peer] = {}
         self._strangers = _Peer(0)
+        """One state that all peers without a slot share."""
         self._open: dict[bytes, tuple[bytes, int]] = {}
+        """For each author with an unanswered want, the peer that was asked and the tick."""
         self._ticks = 0
         self._waiting: dict[bytes, int] = {}
         """Peers that wait for a slot, longest first, each with the tick of its last request."""
@@ -301,8 +305,9 @@ class AntiEntropy:
         elif not state.is_busy():
             ours = self._replica.get_weight()
             theirs = message.weight
-            is_lighter = ours < theirs or (ours == theirs and root < message.root)
-            if self._ticks >= state.again + (0 if is_lighter else PATIENCE_TICKS):
+            holds_less = ours < theirs or (ours == theirs and root < message.root)
+            delay_ticks = 0 if holds_less else PATIENCE_TICKS
+            if self._ticks >= state.again + delay_ticks:
                 self._start_descent(state)
         return [*sends, *self._advance(peer, state)]
 
@@ -313,7 +318,7 @@ class AntiEntropy:
         state.pause = 0 if state.has_delivered else min(2 * state.pause + 1, PAUSE_TICKS_MAX)
         state.again = self._ticks + state.pause
         state.has_delivered = False
-        state.stack, state.salt = [""], self._make_salt()
+        state.stack, state.salt = [""], self._make_salt()  # the empty prefix covers all authors
 
     def _handle_ranges(self, peer: bytes, state: _Peer, message: LogRanges) -> Sends:
         asked = set(state.asked)
@@ -379,9 +384,8 @@ class AntiEntropy:
         """
         count = self._replica.get_count(line.author)
         fork = self._replica.get_fork(line.author)
-        generations_ahead = find_generation(line.count, line.fork) - self._replica.get_generation(
-            line.author
-        )
+        peer_generation = find_generation(line.count, line.fork)
+        generations_ahead = peer_generation - self._replica.get_generation(line.author)
         if generations_ahead:
             return (count, _UNCONDITIONAL) if generations_ahead > 0 else None
         if conflict is not None:
@@ -395,8 +399,8 @@ class AntiEntropy:
     def _advance(self, peer: bytes, state: _Peer) -> Sends:
         """Ask for the next entries and the next ranges, as far as the bounds allow."""
         sends: Sends = []
-        has_capacity = 2 * state.open <= state.open_wants_max
-        if state.pulls and has_capacity and (wants := self._pick_wants(peer, state)):
+        is_half_empty = 2 * state.open <= state.open_wants_max
+        if state.pulls and is_half_empty and (wants := self._pick_wants(peer, state)):
             sends.append((peer, LogWant(tuple(wants))))
         if state.stack and not state.asked and len(state.pulls) < PULLS_PAUSE:
             state.asked = state.stack[-RANGES_MAX:]

@@ -1,6 +1,7 @@
 """Reputation for direct work, computed from the summaries that buyers publish in their own logs.
 
-Masses and scores are those of `reputation.py`, but no committee orders them. A buyer's newest
+Masses (weighted sums of good and of bad ratings) and scores are those of `reputation.py`, but no
+committee orders them. Direct work is bought from a seller without an auction. A buyer's newest
 summary replaces its earlier ones, so the scores do not depend on the order in which logs arrive.
 
 Nobody can verify a summary. So the mass that a buyer (a rater) gives a seller is limited by its

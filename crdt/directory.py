@@ -169,8 +169,8 @@ class Directory:
                 places.add(Place(item.namespace, item.key))
         begin = read_begin(entry)
         if begin is not None:
-            had_card, dropped = _forget(author, begin)
-            card_changed = card_changed or had_card
+            card_dropped, dropped = _forget(author, begin)
+            card_changed = card_changed or card_dropped
             places = places | dropped
         return Touched(header.author, card_changed, frozenset(places))
 
@@ -311,8 +311,8 @@ def _apply_item(author: _Author, item: AnyItem, header: log.Header) -> None:
 
 def _forget(author: _Author, position: int) -> tuple[bool, set[Place]]:
     """Drop the items before `position`. Returns whether the card was dropped, and which values."""
-    had_card = author.offer is not None and author.offer.position < position
-    if had_card:
+    card_dropped = author.offer is not None and author.offer.position < position
+    if card_dropped:
         author.offer = None
     author.receipts = [
         (written_at, receipt) for written_at, receipt in author.receipts if written_at >= position
@@ -325,7 +325,7 @@ def _forget(author: _Author, position: int) -> tuple[bool, set[Place]]:
     }
     for place in places:
         _remove(author, place)
-    return had_card, places
+    return card_dropped, places
 
 
 def _remove(author: _Author, place: Place) -> None:

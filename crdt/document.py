@@ -130,20 +130,20 @@ class Document:
 
     def apply_data(self, author: bytes, namespace: str, key: str, value: bytes | None) -> None:
         """Show the author's value under a key; None removes it."""
-        owner = (author.hex(), namespace)
+        namespace_path = (author.hex(), namespace)
         shown: bytes | str | None = value
         if value is not None and len(value) > VALUE_BYTES_SHOWN_MAX:
             shown = str(len(value))
-        known = self._data.get(owner, {})
+        known = self._data.get(namespace_path, {})
         if known.get(key) == shown:
             return
         with self._doc.transaction():
             if shown is None:
-                self._remove_data(owner, key)
+                self._remove_data(namespace_path, key)
             else:
-                known = self._data.setdefault(owner, known)
+                known = self._data.setdefault(namespace_path, known)
                 known[key] = shown
-                self._get_data_map(owner)[key] = shown
+                self._get_data_map(namespace_path)[key] = shown
 
     def list_data(self) -> list[tuple[bytes, str, str]]:
         """Author, namespace and key of each value shown, ascending."""
@@ -219,12 +219,12 @@ class Document:
         """Write those fields of a row whose values have changed, in the given order. The row is
         created if it is new.
         """
-        slot = (root, key)
-        row = self._rows.get(slot)
+        row_key = (root, key)
+        row = self._rows.get(row_key)
         if row is None:
-            row = self._rows[slot] = Map()
+            row = self._rows[row_key] = Map()
             self._roots[root][key] = row
-        known = self._values.setdefault(slot, {})
+        known = self._values.setdefault(row_key, {})
         for name, value in fields.items():
             if known.get(name) != value:
                 known[name] = value
@@ -239,16 +239,20 @@ class Document:
             parent[path[-1]] = data_map
         return data_map
 
-    def _remove_data(self, owner: tuple[str, str], key: str) -> None:
+    def _remove_data(self, namespace_path: tuple[str, str], key: str) -> None:
         """Remove a key of application data, and its namespace's and author's maps if they become
         empty.
         """
-        del self._data[owner][key]
-        del self._data_maps[owner][key]
-        if self._data[owner]:
+        del self._data[namespace_path][key]
+        del self._data_maps[namespace_path][key]
+        if self._data[namespace_path]:
             return
-        author, namespace = owner
-        del self._data[owner], self._data_maps[owner], self._data_maps[(author,)][namespace]
+        author, namespace = namespace_path
+        del (
+            self._data[namespace_path],
+            self._data_maps[namespace_path],
+            self._data_maps[(author,)][namespace],
+        )
         if not len(self._data_maps[(author,)]):
             del self._data_maps[(author,)], self._roots["data"][author]
 

@@ -26,6 +26,7 @@ ENTRIES_MAX = 256
 RANGES_MAX = 64
 SALT_BYTES = 16
 SHORTS_BYTES = 128
+"""The size of `Range.shorts`: sixteen short fingerprints of 8 bytes."""
 
 Prefix = Annotated[str, msgspec.Meta(max_length=PLACE_DIGITS, pattern="^[0-9a-f]*$")]
 Salt = Annotated[bytes, msgspec.Meta(min_length=SALT_BYTES, max_length=SALT_BYTES)]

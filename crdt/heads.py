@@ -94,8 +94,8 @@ class Prover:
         if voters is None:
             raise InvalidCertificate(f"committee {committee.hex()} is not known at epoch {epoch}")
         head = schema.decode(certificate.payload, log.Head, size_max=HEAD_BYTES_MAX)
-        is_later = voters.last is not None and head.position > voters.last
-        if head.position < voters.first or is_later:
+        is_after_epoch = voters.last is not None and head.position > voters.last
+        if head.position < voters.first or is_after_epoch:
             raise InvalidCertificate(f"position {head.position} is not of epoch {epoch}")
         certificate.check(voters.members, voters.quorum)
         return head

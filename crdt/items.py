@@ -85,6 +85,7 @@ def decode_item(data: bytes) -> AnyItem:
 
 
 _BEGIN_PREFIX = encode_item(Begin(0))[:-1]
+"""The first bytes of every encoded `Begin`: all but the position."""
 
 
 def read_begin(entry: Entry) -> int | None:

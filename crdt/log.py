@@ -24,6 +24,8 @@ ITEMS_MAX = 65_536
 ITEM_BYTES_MAX = 1 << 20
 HEADERS_CACHED_MAX = 64
 GENESIS_PREVIOUS = bytes(32)
+_LEAF_PREFIX = b"\x00"
+_NODE_PREFIX = b"\x01"
 
 HEAD_KIND = "head"
 """The kind of the statement that proves a head."""
@@ -77,7 +79,7 @@ def append(
 def hash_pairs(level: list[bytes]) -> list[bytes]:
     """The next level of a Merkle tree. A last hash without a sibling moves up unchanged."""
     paired = [
-        hashlib.sha256(b"\x01" + level[i] + level[i + 1]).digest()
+        hashlib.sha256(_NODE_PREFIX + level[i] + level[i + 1]).digest()
         for i in range(0, len(level) - 1, 2)
     ]
     unpaired = level[2 * len(paired) :]
@@ -86,7 +88,7 @@ def hash_pairs(level: list[bytes]) -> list[bytes]:
 
 def compute_root(items: Sequence[bytes]) -> bytes:
     """Merkle tree hash (RFC 6962 section 2.1) of `items`."""
-    level = [hashlib.sha256(b"\x00" + item).digest() for item in items]
+    level = [hashlib.sha256(_LEAF_PREFIX + item).digest() for item in items]
     if not level:
         return hashlib.sha256(b"").digest()
     while len(level) > 1:
@@ -101,7 +103,7 @@ def compute_path(items: Sequence[bytes], index: int) -> tuple[bytes, ...]:
 
 def compute_paths(items: Sequence[bytes], indexes: Sequence[int]) -> list[tuple[bytes, ...]]:
     """The audit path of each of `indexes`; the tree is hashed once."""
-    level = [hashlib.sha256(b"\x00" + item).digest() for item in items]
+    level = [hashlib.sha256(_LEAF_PREFIX + item).digest() for item in items]
     paths: list[list[bytes]] = [[] for _ in indexes]
     height = 0
     while len(level) > 1:
@@ -118,7 +120,7 @@ def verify_path(item: bytes, index: int, count: int, path: Sequence[bytes], root
     """True when `path` proves `item` at `index` among `count` items under `root`."""
     if not 0 <= index < count:
         return False
-    node = hashlib.sha256(b"\x00" + item).digest()
+    node = hashlib.sha256(_LEAF_PREFIX + item).digest()
     width = count
     rest = list(path)
     while width > 1:
@@ -128,7 +130,7 @@ def verify_path(item: bytes, index: int, count: int, path: Sequence[bytes], root
                 return False
             sibling = rest.pop(0)
             pair = sibling + node if index % 2 else node + sibling
-            node = hashlib.sha256(b"\x01" + pair).digest()
+            node = hashlib.sha256(_NODE_PREFIX + pair).digest()
         index = index // 2
         width = (width + 1) // 2
     return not rest and node == root

@@ -87,11 +87,11 @@ class OwnLog:
         self._folded_count = count
         return self._directory.follow(self._replica, change)
 
-    def lacks_entries(self, peer_count: int) -> bool:
-        """Whether to fetch, before writing, from a peer whose copy has `peer_count` entries."""
+    def lacks_entries(self, remote_length: int) -> bool:
+        """Whether to fetch, before writing, from a peer whose copy has `remote_length` entries."""
         if self._items_before_fork is not None:
-            return find_generation(peer_count) > self._replica.get_generation(self._me)
-        return peer_count > self._replica.get_count(self._me)
+            return find_generation(remote_length) > self._replica.get_generation(self._me)
+        return remote_length > self._replica.get_count(self._me)
 
     def append(self, items: Sequence[bytes], now_ms: int) -> int:
         """Sign the next entry, and return its position. Raises ReplicaFull."""
@@ -113,14 +113,17 @@ class OwnLog:
         for entry_items in others:
             self.append(entry_items, now_ms)
 
-    def may_renew(self, timer_ms: int) -> bool:
-        """Whether another renewal is within RENEWALS_MAX. `timer_ms` is a monotonic time."""
-        return len(self._renewed_ms) < RENEWALS_MAX or timer_ms >= self._renewed_ms[0] + RENEWALS_MS
+    def may_renew(self, monotonic_ms: int) -> bool:
+        """Whether another renewal is within RENEWALS_MAX. `monotonic_ms` is a monotonic time."""
+        return (
+            len(self._renewed_ms) < RENEWALS_MAX
+            or monotonic_ms >= self._renewed_ms[0] + RENEWALS_MS
+        )
 
-    def renew(self, now_ms: int, timer_ms: int) -> None:
+    def renew(self, now_ms: int, monotonic_ms: int) -> None:
         """Restart the log in its next generation. Raises ReplicaFull."""
         self.restart((self._replica.get_generation(self._me) + 1) * GENERATION_POSITIONS, now_ms)
-        self._renewed_ms.append(timer_ms)
+        self._renewed_ms.append(monotonic_ms)
 
     def release(self, position: int) -> list[LogEntries]:
         """Note that the entries up to `position` are on disk, and return their announcements."""
@@ -135,11 +138,11 @@ class OwnLog:
         """An outgoing message without the signatures of entries that are not on disk yet."""
         if not (self.unstored and isinstance(message, LogEntries) and message.author == self._me):
             return message
-        end = self.unstored[0].entry.header.position
-        if message.begin is not None and message.begin.entry.header.position >= end:
+        first_unstored = self.unstored[0].entry.header.position
+        if message.begin is not None and message.begin.entry.header.position >= first_unstored:
             return LogEntries(self._me, message.count, ())
         stored = tuple(
-            carried for carried in message.entries if carried.entry.header.position < end
+            carried for carried in message.entries if carried.entry.header.position < first_unstored
         )
         return replace(message, entries=stored, fork=None)
 

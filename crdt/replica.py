@@ -61,6 +61,7 @@ FORK_WEIGHT = 1 << 32
 entries that the fork cuts off, so the total still grows.
 """
 FORK_WEIGHT_POSITIONS = 1 << 30
+"""Only this many positions of a generation affect a log's weight."""
 GENERATION_POSITIONS = 1 << 32
 _GENERATION_WEIGHT = 2 * FORK_WEIGHT
 _WEIGHED_GENERATIONS = 1 << 12
@@ -147,8 +148,8 @@ class _AuthorLog:
         generation = find_generation(position)
         if generation < self.generation or position < self.start or is_reserved(position):
             return True
-        is_cut = self.fork is not None and position >= self.fork.position
-        return is_cut and generation == self.generation
+        is_past_fork = self.fork is not None and position >= self.fork.position
+        return is_past_fork and generation == self.generation
 
     @property
     def chain_bytes(self) -> int:
@@ -227,10 +228,10 @@ class _AuthorLog:
             weight += FORK_WEIGHT - 2 * min(offset, FORK_WEIGHT_POSITIONS)
         return weight
 
-    def digest(self, key: bytes) -> bytes:
+    def digest(self, author_id: bytes) -> bytes:
         tip = self.hashes[-1] if self.hashes else log.GENESIS_PREVIOUS
         fork = self.fork.position if self.fork else None
-        return hashlib.sha256(cbor.encode([key, fork, self.count, tip])).digest()
+        return hashlib.sha256(cbor.encode([author_id, fork, self.count, tip])).digest()
 
 
 class Replica:
@@ -329,8 +330,8 @@ class Replica:
             if former is None or find_generation(former.position) < generation:
                 author.former_fork = fork
             return Change()
-        is_cut = author.fork is not None and author.fork.position <= fork.position
-        if is_cut and generation == author.generation:
+        is_past_fork = author.fork is not None and author.fork.position <= fork.position
+        if is_past_fork and generation == author.generation:
             return Change()
         self._admit(fork.author, author)
         return self._freeze(author, fork)
@@ -343,8 +344,8 @@ class Replica:
         """The tree of fingerprints over ranges of authors, brought up to date. The caller must not
         change it.
         """
-        for key in self._changed:
-            self._ranges.put(key, self._authors[key].digest(key))
+        for author_id in self._changed:
+            self._ranges.put(author_id, self._authors[author_id].digest(author_id))
         self._changed.clear()
         return self._ranges
 
@@ -367,7 +368,9 @@ class Replica:
 
     def get_authors(self) -> list[bytes]:
         """Every author with an entry or a fork proof, ascending."""
-        return sorted(key for key, author in self._authors.items() if author.chain or author.fork)
+        return sorted(
+            author_id for author_id, author in self._authors.items() if author.chain or author.fork
+        )
 
     def get_count(self, author: bytes) -> int:
         """The position of the author's next entry: the length of its log, discarded entries
@@ -441,8 +444,8 @@ class Replica:
     def heads(self) -> dict[bytes, tuple[int, bytes]]:
         """Count of entries and head hash of each author that has entries, ascending."""
         return {
-            key: (author.count, author.hashes[-1])
-            for key, author in sorted(self._authors.items())
+            author_id: (author.count, author.hashes[-1])
+            for author_id, author in sorted(self._authors.items())
             if author.chain
         }
 
@@ -484,11 +487,11 @@ class Replica:
             raise InvalidSchema("the items are not those under the root")
         self._prover.check(head, proven.proof)
 
-    def _admit(self, key: bytes, author: _AuthorLog) -> None:
-        if key not in self._authors:
-            if len(self._authors) >= AUTHORS_MAX and key not in self.preferred:
+    def _admit(self, author_id: bytes, author: _AuthorLog) -> None:
+        if author_id not in self._authors:
+            if len(self._authors) >= AUTHORS_MAX and author_id not in self.preferred:
                 raise ReplicaFull(f"{AUTHORS_MAX} authors are here")
-            self._authors[key] = author
+            self._authors[author_id] = author
 
     def _insert(self, author: _AuthorLog, proven: ProvenEntry, digest: bytes) -> Change:
         header = proven.entry.header
@@ -517,7 +520,7 @@ class Replica:
         begin = author.find_begin(proven.entry)
         return self._has_capacity(proven.entry.header.author, author, proven.count_bytes(), begin)
 
-    def _has_capacity(self, key: bytes, author: _AuthorLog, size: int, begin: int) -> bool:
+    def _has_capacity(self, author_id: bytes, author: _AuthorLog, size: int, begin: int) -> bool:
         """Whether an entry of `size` bytes fits, once the entries before `begin` are discarded.
 
         An entry that discards more than it adds always fits, so a full log can be shortened.
@@ -529,18 +532,18 @@ class Replica:
         log_bytes = author.chain_bytes + added
         if author.count - begin >= LOG_ENTRIES_MAX or log_bytes > LOG_BYTES_MAX:
             return False
-        bytes_max = REPLICA_BYTES_MAX + (PREFERRED_BYTES_MAX if key in self.preferred else 0)
+        bytes_max = REPLICA_BYTES_MAX + (PREFERRED_BYTES_MAX if author_id in self.preferred else 0)
         return log_bytes <= LOG_BYTES_RESERVED or self._bytes + added <= bytes_max
 
     @contextmanager
-    def _updating_totals(self, key: bytes, author: _AuthorLog) -> Iterator[None]:
+    def _updating_totals(self, author_id: bytes, author: _AuthorLog) -> Iterator[None]:
         """Update the replica's total weight and size around a change to `author`'s chain."""
         weight = author.weigh()
         size = author.chain_bytes
         yield
         self._weight += author.weigh() - weight
         self._bytes += author.chain_bytes - size
-        self._changed.add(key)
+        self._changed.add(author_id)
 
     def _link(self, author: _AuthorLog, proven: ProvenEntry, digest: bytes) -> None:
         with self._updating_totals(proven.entry.header.author, author):

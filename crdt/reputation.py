@@ -38,8 +38,11 @@ from identity.schema import U63_MAX, Digest, Key
 PPM = 1_000_000
 FOUNDER_GOOD = 4 * PPM
 PRIOR = PPM
+"""A mass added to each score's denominator, so that a few ratings cannot give a high score."""
 GOOD: dict[Grade, int] = {"excellent": PPM, "satisfactory": PPM // 2}
+"""The good mass of a rating, by grade."""
 BAD_POOR = PPM
+"""The bad mass of a rating with the grade "poor"."""
 BAD_OFFENCE = 10 * PPM
 """The bad mass of a proven lie. It outweighs the good mass with which a founder begins."""
 RATINGS_MAX = 32

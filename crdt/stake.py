@@ -76,7 +76,9 @@ class StakeView:
 
     def list_bucket_balances(self, accounts: Iterable[bytes], bucket: Bucket) -> list[int]:
         """Returns each account's credits in the bucket, in the order of `accounts`."""
-        return list(map(self._balances.get, zip(accounts, repeat(bucket)), repeat(0)))
+        keys = zip(accounts, repeat(bucket))
+        defaults = repeat(0)
+        return list(map(self._balances.get, keys, defaults))
 
     def restore(
         self, balances: Iterable[tuple[bytes, Bucket, int]], accounts: Iterable[bytes]

@@ -150,6 +150,7 @@ _NO_AGREEMENT: dict[str, Any] = {
     "scores": b"",
     "score": None,
 }
+"""The fields of a row that are reset when a new round begins."""
 
 
 def fold_task(row: TaskRow | None, fact: Fact, time_ms: int) -> TaskRow | None:

@@ -164,7 +164,7 @@ class Actor:
         Args:
             method: The method that was passed to `set_timer`.
         """
-        self._turn.set_timer(method.__name__, None, False, ())
+        self._turn.set_timer(method.__name__, None, False, ())  # a delay of None cancels
 
     def publish(self, topic: str, *arguments: Any) -> None:
         """Send a message to all actors that subscribe to one of this actor's topics.
@@ -197,7 +197,7 @@ class Actor:
             topic: The topic's name.
             wildcard: The value that was passed to `subscribe`. Default: False.
         """
-        self._turn.subscribe(address, topic, None, wildcard)
+        self._turn.subscribe(address, topic, None, wildcard)  # a method of None unsubscribes
 
     @staticmethod
     def migrate(state: dict[str, Any]) -> dict[str, Any]:

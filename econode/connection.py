@@ -74,7 +74,9 @@ class Connection(Node):
             finish(self._caller.close())
 
     def __await__(self) -> Generator[Any, None, AsyncNode]:
-        return AsyncNode((yield from self._open(Waiting(self._make_tls_context())).__await__()))
+        async_transport = Waiting(self._make_tls_context())
+        caller = yield from self._open(async_transport).__await__()
+        return AsyncNode(caller)
 
     async def __aenter__(self) -> AsyncNode:
         self._block_callers.append(await self._open(Waiting(self._make_tls_context())))
@@ -124,4 +126,4 @@ def connect_anew(node: Node | None) -> Connection:
     if connection is not None and not isinstance(connection, Connection):
         type_name = type(connection).__name__
         raise TypeError(f"expected `econode.connect()` as `node`, without `await`, got {type_name}")
-    return (connection or Connection(None, None, None, None)).copy()
+    return (connection or Connection(home=None, url=None, token=None, committee=None)).copy()

@@ -94,6 +94,7 @@ class TaskFailed(Error):
     """
 
     def __init__(self, task: str, detail: str, code: str = "other") -> None:
+        # Shorten the id's 64 digits, but keep a suffix that names one input of a pack.
         super().__init__("task-failed", detail, where=task and f"task {task[:16]}{task[64:]}")
         self.task = task
         self.code = code

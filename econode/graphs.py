@@ -226,7 +226,7 @@ async def put_files(caller: Caller, named: Iterable[Named]) -> dict[str, list[di
     for file in named:
         try:
             if file.is_apart:
-                content = encode_with_files([await upload(caller, file.path, False)], b"")
+                content = encode_with_files([await upload(caller, file.path, sealed=False)], b"")
             elif file.path.stat().st_size > INPUT_BYTES_MAX:
                 detail = f"{str(file.path)!r} has more than the {INPUT_BYTES_MAX} bytes of an input"
                 remedy = "split it, or set as_files = true for a command with files"

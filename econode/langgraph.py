@@ -99,7 +99,7 @@ class EconodeStore(BaseStore):
         return None
 
     def _put(self, ops: list[PutOp]) -> None:
-        last = {_join((*op.namespace, op.key)): op for op in ops}
+        last_op_by_key = {_join((*op.namespace, op.key)): op for op in ops}
         self._memory.remember_all(
             {
                 "key": key,
@@ -107,10 +107,10 @@ class EconodeStore(BaseStore):
                 "text": _choose_text(op),
                 "expires": None if op.ttl is None else round((time.time() + op.ttl * 60) * 1000),
             }
-            for key, op in last.items()
+            for key, op in last_op_by_key.items()
             if op.value is not None
         )
-        self._memory.forget(keys=[key for key, op in last.items() if op.value is None])
+        self._memory.forget(keys=[key for key, op in last_op_by_key.items() if op.value is None])
 
     def _search(self, op: SearchOp) -> list[SearchItem]:
         items = map(NoteItem, self._list_candidates(op))
@@ -134,9 +134,9 @@ class EconodeStore(BaseStore):
             for trusted in (True, False)
         )
         # A query skips notes that are no longer valid.
-        ended_ms = 1000 * time.time() if op.query else 0
+        validity_cutoff_ms = 1000 * time.time() if op.query else 0
         for note in chain(hits, chain.from_iterable(rest)):
-            if note.valid_until_ms is not None and note.valid_until_ms < ended_ms:
+            if note.valid_until_ms is not None and note.valid_until_ms < validity_cutoff_ms:
                 continue
             if (note.key or note.id) not in seen and self._is_preferred(note):
                 seen.add(note.key or note.id)

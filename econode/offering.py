@@ -148,7 +148,11 @@ class Capability(Generic[P, R]):
             raise Error("cannot-serve", detail, remedy=remedy)
         host = Host(run, jobs=self._terms["jobs"])
         host.start()
-        with closing(host), _copying_errors(), Connection(home, None, None, "main") as node:
+        with (
+            closing(host),
+            _copying_errors(),
+            Connection(home, url=None, token=None, committee="main") as node,
+        ):
             offer = self._renew(node, host)
             # Keep the node's choice of how results are verified, so that it does not choose
             # differently after a restart.
@@ -161,16 +165,16 @@ class Capability(Generic[P, R]):
             while offer.get("on_trial"):
                 threading.Event().wait(TRIAL_S)
                 offer = self._renew(node, host)
-            ending = threading.Event()
-            renewing = threading.Thread(
-                target=self._keep_offered, args=(home, host, ending), daemon=True
+            stop_renewing = threading.Event()
+            renewal_thread = threading.Thread(
+                target=self._keep_offered, args=(home, host, stop_renewing), daemon=True
             )
-            renewing.start()
+            renewal_thread.start()
             try:
                 yield offer
             finally:
-                ending.set()
-                renewing.join()
+                stop_renewing.set()
+                renewal_thread.join()
                 self._withdraw(node)
 
     def _renew(self, node: Node, host: Host) -> dict[str, Any]:
@@ -184,11 +188,11 @@ class Capability(Generic[P, R]):
         return offer
 
     def _keep_offered(
-        self, home: str | os.PathLike[str] | None, host: Host, ending: threading.Event
+        self, home: str | os.PathLike[str] | None, host: Host, stop_renewing: threading.Event
     ) -> None:
-        while not ending.wait(RENEW_S):
+        while not stop_renewing.wait(RENEW_S):
             # The node may be down.
-            with suppress(Error), Connection(home, None, None, "main") as node:
+            with suppress(Error), Connection(home, url=None, token=None, committee="main") as node:
                 self._renew(node, host)
 
     def _withdraw(self, node: Node) -> None:

@@ -165,7 +165,8 @@ class OpenTask:
         self.checks = found.get("checks", default_checks)  # older nodes name none
         self.note_outvoted(found.get("outvoted", ()))
         self.is_disputed = failure_codes.read_code(found) == failure_codes.NOT_REPRODUCIBLE
-        self.is_answered &= found["state"] == "delivered"
+        if found["state"] != "delivered":
+            self.is_answered = False
         if found["verification"] == "votes" and found["score"] is not None:
             self.sure_ppm = _PPM_PER_PERCENT * found["score"]
 
@@ -221,11 +222,11 @@ class OpenTask:
         if len(self.inputs) > 1 and self.state == "failed" and not self.is_disputed:
             return [], list(self.inputs)
         outcome: Result | TaskFailed
-        is_unjudged = (
+        needs_accept = (
             self.is_from_earlier_attempt and self.checks == "accepted" and not self.is_answered
         )
         try:
-            if accept and is_unjudged and self.state == "settled":
+            if accept and needs_accept and self.state == "settled":
                 await self._apply_accept(caller, accept)
             if len(self.inputs) > 1 and self.is_disputed:
                 return await self._unpack_disputed(caller)

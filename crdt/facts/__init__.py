@@ -467,8 +467,9 @@ class Snapshot(Fact, frozen=True, tag="snapshot"):
 
     def covers(self, agent: bytes) -> bool:
         """Whether this part of the snapshot holds the agent's score, if the agent has one."""
-        is_beyond = self.next_agent and agent >= self.next_agent
-        return (self.first_agent or b"") <= agent and not is_beyond
+        if self.next_agent and agent >= self.next_agent:
+            return False
+        return not self.first_agent or self.first_agent <= agent
 
 
 AnyFact = (

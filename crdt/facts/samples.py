@@ -36,8 +36,10 @@ def encode_item_set(numbers: Iterable[int]) -> bytes:
     """The shortest `ItemSet` of these numbers."""
     bits = bytearray()
     for number in numbers:
-        bits.extend(bytes(max(0, number // 8 + 1 - len(bits))))
-        bits[number // 8] |= 1 << number % 8
+        byte_index, bit_index = divmod(number, 8)
+        missing_bytes = max(0, byte_index + 1 - len(bits))
+        bits.extend(bytes(missing_bytes))
+        bits[byte_index] |= 1 << bit_index
     return bytes(bits)
 
 

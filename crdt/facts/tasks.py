@@ -55,7 +55,7 @@ Tolerance = Annotated[int, msgspec.Meta(ge=0, le=TOLERANCE_ONE)]
 """By how much the numbers in two results may differ, relative to their size, in units of 10^-15."""
 Way = Verification | Literal["tolerance"]
 """How results are checked: a `Verification`, or "tolerance" for comparison within a tolerance. A
-seller can take a task only if its offer has the same way as the task.
+seller can take a task only if its offer has the same method as the task.
 """
 
 

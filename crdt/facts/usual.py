@@ -35,6 +35,7 @@ def encode_paid(fact: Paid) -> bytes:
 
 
 def _encode_move(move: Move) -> bytes:
+    """Encode a move as a CBOR array of five elements, whose header is 0x85."""
     return b"\x85%b%b%b%b%b" % (
         encode_bytes(move.source),
         _ENCODED_BUCKETS[move.source_bucket],

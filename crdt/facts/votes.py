@@ -19,6 +19,7 @@ SEATS_MIN = 3
 SEATS_MAX = 15
 QUESTIONS_MAX = 256
 SURE_PPM = 700_000
+"""The default share of the voters' weight that the winning answers need to end the vote."""
 OPTIONS_MAX = 64
 ANSWERS_BYTES_MAX = 512
 """The size limit of one voter's answers to all questions (`protocols/votes/answers.py`)."""

@@ -68,9 +68,9 @@ async def ask_for(
     """Run a task, letting the node choose how to auction and verify it. If the task fails, ask the
     node for one more attempt."""
     params, body = _make_request(caller, capability, wishes)
-    sealed = {"sealed": "true"} if body.pop("sealed", False) else None
+    blob_params = {"sealed": "true"} if body.pop("sealed", False) else None
     read = read_questions if wishes.get("questions", 1) > 1 else read_input
-    stored = await caller.ask_json("PUT", "/v1/blobs", sealed, content=read(data))
+    stored = await caller.ask_json("PUT", "/v1/blobs", blob_params, content=read(data))
     body["input"] = stored["digest"]
     submitted = await caller.ask_json("POST", "/v1/ask", params, body=body, key=key)
     try:
@@ -102,5 +102,5 @@ def _make_request(
     """Return the query parameters and the JSON body for `/v1/ask` or `/v1/ask/plan`."""
     body: dict[str, Any] = {"capability": capability, **wishes}
     body |= name_limits(body.pop("budget", None), body.pop("seconds", None))
-    connected = None if caller.committee == "main" else caller.committee
-    return {"committee": body.pop("committee", connected)}, body
+    default_committee = None if caller.committee == "main" else caller.committee
+    return {"committee": body.pop("committee", default_committee)}, body

@@ -122,7 +122,7 @@ class Barrier:
         if self._id not in state.waiting:
             state.waiting.append(self._id)
         if len(state.waiting) == state.parties:
-            state = _Round(state.parties, [], 0, fence)
+            state = _Round(state.parties, waiting=[], fence=0, passed=fence)
         if revision := await self._cell.swap(stored["revision"], state.render()):
             self._fencing_token = fence or revision
 
@@ -139,11 +139,11 @@ class Barrier:
 
     def _parse(self, stored: Any) -> _Round:
         if not stored["revision"]:
-            return _Round(self._parties, [], 0, 0)
+            return _Round(self._parties, waiting=[], fence=0, passed=0)
         with suppress(ValueError, RecursionError):
             match json.loads(stored["text"] or ""):
                 case {"waiting": [], "passed": int(passed)}:
-                    return _Round(self._parties, [], 0, passed)
+                    return _Round(self._parties, waiting=[], fence=0, passed=passed)
                 case {
                     "parties": int(parties),
                     "waiting": [*waiting],

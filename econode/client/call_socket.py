@@ -87,12 +87,12 @@ class CallSocket:
         except httpcore.NetworkError as error:
             raise httpx.ReadError(str(error)) from error
 
-    async def _receive(self, wait_s: float) -> tuple[int, bytes, dict[str, str]]:
+    async def _receive(self, timeout_s: float) -> tuple[int, bytes, dict[str, str]]:
         frame = bytearray()
 
         async def fill(size: int) -> None:
             while len(frame) < size:
-                if not (chunk := await self.read(wait_s)):
+                if not (chunk := await self.read(timeout_s)):
                     raise httpx.ReadError("the connection was closed")
                 frame.extend(chunk)
 

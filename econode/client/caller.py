@@ -29,7 +29,9 @@ from econode.errors import Error, NoAnswer, NotRunning, Refused, read_refusal
 PATIENCE_S = 60.0
 """Seconds for which a request is retried while the node is down, busy or still processing it."""
 REPEAT_S = 0.2
+"""Seconds between two attempts."""
 NO_STREAM = "too-many-streams"
+"""The type of the refusal when the API token has too many open event streams."""
 _MUTATING_METHODS = frozenset({"POST", "PUT", "DELETE"})
 _EARLY_REFUSAL_STATUSES = frozenset({401, 403, 421})
 """Statuses with which the node may refuse a request before it reads the idempotency key. If a retry
@@ -99,7 +101,7 @@ class Caller:
         if method in _MUTATING_METHODS:
             headers["idempotency-key"] = key or uuid.uuid4().hex
         started_at = time.monotonic()
-        lost: NoAnswer | None = None
+        lost_response: NoAnswer | None = None
         while True:
             try:
                 request = await self._build_request(
@@ -111,8 +113,8 @@ class Caller:
                 raise _read_failure(request, answer)
             except (NotRunning, NoAnswer, Refused) as failure:
                 if isinstance(failure, NoAnswer):
-                    lost = failure
-                await self._wait_before_retry(failure, started_at, lost)
+                    lost_response = failure
+                await self._wait_before_retry(failure, started_at, lost_response)
 
     async def ask_json(
         self,
@@ -200,24 +202,26 @@ class Caller:
         await self._transport.sleep(REPEAT_S)
 
     async def _wait_before_retry(
-        self, failure: Error, started_at: float, lost: NoAnswer | None = None
+        self, failure: Error, started_at: float, lost_response: NoAnswer | None = None
     ) -> None:
         """Sleep before the next attempt, or raise `failure` if a retry is useless or time is up.
 
-        If an earlier attempt may have taken effect, raises that attempt's `lost` error instead.
+        If an earlier attempt may have taken effect, raises its error, `lost_response`, instead.
         """
         match failure:
             case Refused(status=429) | NoAnswer(is_late=True):
                 timeout_s = PATIENCE_S
             case Refused(status=status) if status != 503:
-                is_unread = status in _EARLY_REFUSAL_STATUSES or failure.type == "unexpected-answer"
-                raise lost if lost and is_unread else failure
+                is_early_refusal = (
+                    status in _EARLY_REFUSAL_STATUSES or failure.type == "unexpected-answer"
+                )
+                raise lost_response if lost_response and is_early_refusal else failure
             case _:
                 timeout_s = self._retry_timeout_s
         if isinstance(failure, NotRunning):
             self._address = None
         if time.monotonic() - started_at > timeout_s:
-            raise lost or failure
+            raise lost_response or failure
         await self._transport.sleep(REPEAT_S)
 
     async def _build_request(

@@ -22,9 +22,10 @@ async def follow_data(
         async with aclosing(caller.read_stream("/v1/data/events", params)) as events:
             async for _, _, data in events:
                 event = json.loads(data)
-                slot = (event["peer_id"], event.get("key") or params["key"])
-                missing.pop(slot, None)
-                changes = missing if event["ready"] else {slot: event["value"]}
+                peer_and_key = (event["peer_id"], event.get("key") or params["key"])
+                missing.pop(peer_and_key, None)
+                # `ready` ends the current values: those still missing were removed meanwhile.
+                changes = missing if event["ready"] else {peer_and_key: event["value"]}
                 for (peer, key), value in changes.items():
                     if last_values.pop((peer, key), None) != value:
                         yield {"peer_id": peer, "key": key, "value": value}

@@ -114,7 +114,8 @@ files = Namespace(AsyncFiles)
 async def upload(
     caller: Caller, path: str | PathLike[str], sealed: bool, tell: ProgressCallback | None = None
 ) -> NamedFile:
-    """Copy a file to the node, unless the node has this version of it. Raises OSError."""
+    """Copy a file to the node, unless the node has this version of it. `tell` gets the progress.
+    Raises OSError."""
     name = check_name(Path(path).name)
     file_stat = os.stat(path)
     if not stat.S_ISREG(file_stat.st_mode):
@@ -127,9 +128,8 @@ async def upload(
         plan = await caller.ask_json("POST", "/v1/files/uploads", params, body=body)
         if plan["file"] is not None:
             return _name(plan["file"], name)
-        params["mark"] = (
-            version_digest if time.time_ns() - file_stat.st_ctime_ns > _SETTLED_NS else None
-        )
+        age_ns = time.time_ns() - file_stat.st_ctime_ns
+        params["mark"] = version_digest if age_ns > _SETTLED_NS else None
     content = Upload(partial(_read_pieces, Path(path), file_stat, tell), file_stat.st_size)
     answer = await caller.send("PUT", _CONTENT_PATH, params, content=content)
     return _name(json.loads(answer.content), name)

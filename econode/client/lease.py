@@ -70,7 +70,8 @@ class Lease:
     @property
     def pause_s(self) -> float:
         """The seconds until the lease's next renewal is due."""
-        return max(0.0, self.left_s - self._seconds * (SAFE_PART - 1 / RENEWALS))
+        left_at_renewal_s = self._seconds * (SAFE_PART - 1 / RENEWALS)
+        return max(0.0, self.left_s - left_at_renewal_s)
 
     async def take(self, wait: float | None) -> None:
         """Wait until the lease is free, then acquire it.

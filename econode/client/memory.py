@@ -379,6 +379,7 @@ class AsyncMemory:
         ids: list[str] = []
         confirmed = copies
         for batch in _split_into_batches(items):
+            # Once one batch got too few copies, do not wait for those of the others.
             body = {field: batch, "copies": copies if confirmed >= copies else 0}
             response = await self._caller.ask_json(
                 "POST", f"/v1/memory/{path}", {"space": self._space}, body=body

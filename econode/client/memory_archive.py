@@ -21,6 +21,7 @@ from econode.errors import Error
 from econode.node import BlockingMemory
 
 _TYPE = "note"
+_UTF8_BOM = b"\xef\xbb\xbf"
 _CONTENT_TEXT_FIELDS = ("text", "key", "thread", "speaker", "source")
 _TEXT_FIELDS = ("id", *_CONTENT_TEXT_FIELDS)
 _TIME_FIELDS = ("valid_from", "valid_until", "expires")
@@ -40,17 +41,20 @@ def render_archive(memory: BlockingMemory) -> tuple[str, int]:
     return "".join(f"{line}\n" for line in lines), len(live)
 
 
-def _sort_topologically(live: list[Note], known: dict[str, Note]) -> Iterator[Note]:
+def _sort_topologically(live: list[Note], notes_by_id: dict[str, Note]) -> Iterator[Note]:
     """Yield the live notes and their earlier versions, each after the notes that it refers to."""
     to_export = {note.id for note in live}
     waiting = list(live)
     # Keep only ancestors of live notes: an import would make any other old version live.
     while waiting:
         earlier = [
-            known[id_] for id_ in waiting.pop().replaces if id_ in known and id_ not in to_export
+            notes_by_id[id_]
+            for id_ in waiting.pop().replaces
+            if id_ in notes_by_id and id_ not in to_export
         ]
         to_export.update(note.id for note in earlier)
         waiting += earlier
+    # Depth-first. The flag says that the note's references have been visited.
     stack = [(note, False) for note in reversed(live)]
     while stack:
         note, is_ready = stack.pop()
@@ -61,7 +65,7 @@ def _sort_topologically(live: list[Note], known: dict[str, Note]) -> Iterator[No
             referenced = (*note.replaces, *(to for _, to in note.links))
             stack += [
                 (note, True),
-                *((known[id_], False) for id_ in referenced if id_ in to_export),
+                *((notes_by_id[id_], False) for id_ in referenced if id_ in to_export),
             ]
 
 
@@ -69,7 +73,7 @@ def is_archive(path: Path) -> bool:
     """Whether a file's first line is that of an exported note."""
     try:
         with path.open("rb") as file:
-            return file.read(64).removeprefix(b"\xef\xbb\xbf").startswith(b'{"type": "note"')
+            return file.read(64).removeprefix(_UTF8_BOM).startswith(b'{"type": "note"')
     except OSError:  # e.g. a folder; reading it again later reports real errors
         return False
 
@@ -87,16 +91,16 @@ def import_archive(
     for note in sorted((*memory.notes(replaced=True), *live), key=lambda note: -note.written_ms):
         ids_by_content.setdefault(_make_content_key(asdict(note)), []).append(note.id)
     existing_ids = {id_ for equal_ids in ids_by_content.values() for id_ in equal_ids}
-    ids: dict[str, str] = {}
+    note_id_by_record: dict[str, str] = {}
     for id_, record in records.items():
         if equal_ids := ids_by_content.get(_make_content_key(record)):
-            ids[id_] = equal_ids.pop()
+            note_id_by_record[id_] = equal_ids.pop()
     # Skip the notes that the space already has, and their earlier versions. An earlier version that
     # was erased would be written as a new note, and replace the current one under its key.
-    known = _include_earlier_versions(records, ids)
-    new = [record for id_, record in records.items() if id_ not in known]
+    skipped_ids = _include_earlier_versions(records, note_id_by_record)
+    new = [record for id_, record in records.items() if id_ not in skipped_ids]
     keys = {record["key"] for record in new} - {None}
-    matched = set(ids.values())
+    matched = set(note_id_by_record.values())
     if conflicting := next(
         (note for note in live if note.key in keys and note.id not in matched), None
     ):
@@ -106,15 +110,15 @@ def import_archive(
     for record in new:
         referenced = (*record["replaces"], *(to for _, to in record["links"]))
         if any(id_ in batch for id_ in referenced):
-            _flush_batch(memory, batch, ids)
+            _flush_batch(memory, batch, note_id_by_record)
         batch[record["id"]] = record
-    _flush_batch(memory, batch, ids)
-    written = set(ids.values())
+    _flush_batch(memory, batch, note_id_by_record)
+    written = set(note_id_by_record.values())
     current = [record for record in new if not record.get("replaced")]
-    _restore_displaced(memory, current, ids, tell)
-    memory.useful(ids[record["id"]] for record in current if record.get("useful"))
-    count = len(written.union(ids.values()) - existing_ids)
-    return Imported(count, len(records) - count, 0)
+    _restore_displaced(memory, current, note_id_by_record, tell)
+    memory.useful(note_id_by_record[record["id"]] for record in current if record.get("useful"))
+    written_count = len(written.union(note_id_by_record.values()) - existing_ids)
+    return Imported(written_count, len(records) - written_count, 0)
 
 
 def _read_current(path: Path, now_ms: int) -> dict[str, _Record]:

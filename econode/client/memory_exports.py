@@ -19,6 +19,7 @@ from econode.client.notes import IMPORTED_TAG, Note
 _FILE_NAME_BYTES_MAX = 200
 _UNSAFE_IN_NAMES = re.compile(r'[\x00-\x1f\x7f\\:*?"<>|]|^\.')
 _PARAGRAPH_START = re.compile(r"(\A|\n[ \t]*\n)(?=[ \t]*\S)")
+"""Matches the start of the text, or a blank line, if text follows."""
 
 
 def _group_threads(notes: Iterable[Note]) -> dict[str, list[Note]]:
@@ -69,9 +70,8 @@ def render_markdown(notes: Iterable[Note], own: str) -> dict[PurePosixPath, str]
     No path leaves the folder, and notes by authors other than `own` are quoted.
     """
     files: dict[PurePosixPath, str] = {}
-    used_paths: dict[
-        str, int
-    ] = {}  # each used path, with the last number added to a duplicate of it
+    # Each used path, with the last number added to a duplicate of it.
+    used_paths: dict[str, int] = {}
     for thread, thread_notes in _group_threads(notes).items():
         *folders, name = [_make_file_name(part) for part in thread.split("/")]
         folders = [f"{folder}_" if folder.lower().endswith(".md") else folder for folder in folders]

@@ -169,7 +169,7 @@ def _is_imported(note: Note) -> bool:
     note's `source` ends with a digest of its text, which a correction no longer matches. Notes that
     the first release of Econode imported lack that digest.
     """
-    words = (note.source or "").split()
+    words = (note.source or "").split()  # "import ORIGIN_DIGEST TEXT_DIGEST"
     is_unchanged = words[:1] == ["import"] and words[2:] in ([], [_short_digest(note.text)])
     return IMPORTED_TAG in note.tags and (is_unchanged or not note.replaces)
 
@@ -260,7 +260,8 @@ def _split_long_text(text: str) -> Iterator[str]:
     """Split a text into pieces that fit into a note, preferably at a line's end or a space."""
     while len(text[: _TEXT_BYTES_MAX + 1].encode()) > _TEXT_BYTES_MAX:
         head = text[:_TEXT_BYTES_MAX].encode()[:_TEXT_BYTES_MAX].decode(errors="ignore")
-        end = head.rfind("\n") + 1 or head.rfind(" ") + 1 or len(head)
+        separator = "\n" if "\n" in head else " "
+        end = head.rindex(separator) + 1 if separator in head else len(head)
         if text[:end].strip():
             yield text[:end].rstrip("\n")
         text = text[end:]
@@ -331,18 +332,18 @@ def list_records(path: Path, bytes_max: int | None = FILE_BYTES_MAX) -> Iterator
     """
     text = _read_text(path, bytes_max)
     decoder = json.JSONDecoder()
-    start = 0
+    previous_end = 0
     line = 1
-    gap = re.compile(r"[\s\ufeff\x1a]*")
-    while (begin := gap.match(text, start).end()) < len(text):  # type: ignore[union-attr]
-        line += text.count("\n", start, begin)
+    gap = re.compile(r"[\s\ufeff\x1a]*")  # whitespace, byte order marks, DOS's end of file
+    while (record_start := gap.match(text, previous_end).end()) < len(text):  # type: ignore[union-attr]
+        line += text.count("\n", previous_end, record_start)
         where = f"{path}, line {line}"
         try:
-            value, start = decoder.raw_decode(text, begin)
+            value, previous_end = decoder.raw_decode(text, record_start)
         except (ValueError, RecursionError) as error:
             detail = f"expected JSON of an MCP memory server, or a .md file: {error}"
             raise _make_file_error(where, detail) from None
-        line += text.count("\n", begin, start)
+        line += text.count("\n", record_start, previous_end)
         if isinstance(value, dict) and isinstance(value.get("entities"), list):
             relations = value.get("relations") or []
             for kind, records in (("entity", value["entities"]), ("relation", relations)):

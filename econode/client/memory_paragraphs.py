@@ -15,6 +15,7 @@ from decimal import Decimal
 from econode.client.notes import Note
 
 _KEY = re.compile(r".*#(-?\d{1,9}(?:\.\d{1,18})?)", re.DOTALL)
+"""Captures the paragraph's number in a key, such as `2.5` in `wiki/plans.md#2.5`."""
 _DECIMALS_MAX = 18
 Match = tuple[Decimal, Note | None]
 """A paragraph's number, and its note if it has one."""
@@ -45,20 +46,25 @@ def match_paragraphs(
     }
     taken = {number for number, _ in matches.values()}
     taken |= {number for note in corrected if (number := read_number(note.key)) is not None}
-    free = sorted(
+    reusable = sorted(
         {number for unmatched in notes_by_text.values() for number, _ in unmatched} - taken
     )
-    taken.update(free)
+    taken.update(reusable)
     anchors = _find_longest_ascending(
         {position: number for position, (number, _) in matches.items()}
     )
-    for first, last in zip([-1, *anchors], [*anchors, len(texts)], strict=True):
-        low, _ = matches.get(first, (None, None))
-        high, _ = matches.get(last, (None, None))
-        new_positions = [position for position in range(first + 1, last) if position not in matches]
-        start = 0 if low is None else bisect_left(free, low)
-        end = len(free) if high is None else bisect_left(free, high)
-        numbers = free[start : min(end, start + len(new_positions))]
+    # Number the new paragraphs in each gap between two paragraphs that have kept their order.
+    for anchor_before, anchor_after in zip([-1, *anchors], [*anchors, len(texts)], strict=True):
+        low, _ = matches.get(anchor_before, (None, None))
+        high, _ = matches.get(anchor_after, (None, None))
+        new_positions = [
+            position
+            for position in range(anchor_before + 1, anchor_after)
+            if position not in matches
+        ]
+        start = 0 if low is None else bisect_left(reusable, low)
+        end = len(reusable) if high is None else bisect_left(reusable, high)
+        numbers = reusable[start : min(end, start + len(new_positions))]
         lower_bound = numbers[-1] if numbers else low
         numbers += _make_numbers(lower_bound, high, len(new_positions) - len(numbers), taken)
         taken.update(numbers)

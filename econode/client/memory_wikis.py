@@ -15,14 +15,19 @@ from urllib.parse import unquote
 
 SUFFIXES = (".md", ".markdown")
 _WIKI_LINK = re.compile(r"\[\[([^\[\]|#\n]+?)\\?(?:[|#][^\[\]\n]*)?\]\]")
+"""Captures `page` in `[[page]]`, `[[page|label]]` and `[[page#heading]]`."""
 _PAGE_LINK = re.compile(r"\]\(<?([^()<>#:\n]{1,400}\.md)(?:#[^()\n]*)?>?\)")
+"""Captures `page.md` in `[label](page.md#heading)`."""
 _CODE = re.compile(r"`[^`\n]*`")
 _FENCE = re.compile(r"\s*(`{3,}(?!.*`)|~{3,})")
 _HEADING = re.compile(r" {0,3}(#{1,6})\s")
 _FRONT_MATTER = re.compile(r"---[ \t]*\n(.*?)\n---[ \t]*(?:\n|\Z)", re.DOTALL)
 _FIELD = re.compile(r"^([A-Za-z]+):(.*(?:\n *- .*)*)", re.MULTILINE)
+"""A field of front matter: `name: value`, with any `- item` lines below it."""
 _PROPERTY = re.compile(r"^(?:- )?([A-Za-z]+)::(.*)", re.MULTILINE)
+"""A Logseq property: `name:: value`."""
 _LOGSEQ_HIDDEN = re.compile(r"^[ \t{]*:hidden\s*\[([^\]]*)\]", re.MULTILINE)
+"""The setting `:hidden ["/archive"]` in Logseq's config.edn."""
 _HIDDEN_FOLDERS = ("logseq/bak/", "logseq/version-files/", "node_modules/")
 
 
@@ -33,8 +38,8 @@ def list_pages(folder: Path) -> tuple[list[Path], list[str]]:
     ignored = _list_ignored(folder)
     for file in sorted(folder.rglob("*")):
         if file.suffix.lower() in SUFFIXES and file.is_file():
-            if reason := _find_hidden_prefix(file.relative_to(folder).as_posix(), ignored):
-                skipped[reason] = None
+            if hidden_prefix := _find_hidden_prefix(file.relative_to(folder).as_posix(), ignored):
+                skipped[hidden_prefix] = None
             else:
                 pages.append(file)
     return pages, list(skipped)
@@ -42,7 +47,7 @@ def list_pages(folder: Path) -> tuple[list[Path], list[str]]:
 
 def _find_hidden_prefix(name: str, ignored: list[str]) -> str | None:
     """The prefix of a file's path that makes it hidden, or None."""
-    if match := re.match(r"(?:[^/]*/)*?\.[^/]*/?", name):
+    if match := re.match(r"(?:[^/]*/)*?\.[^/]*/?", name):  # up to the first dotfile: `a/.git/`
         return match[0]
     for part in _HIDDEN_FOLDERS:
         if (offset := f"/{name}".find(f"/{part}")) >= 0:

@@ -15,6 +15,7 @@ from econode.client.transport import finish
 from econode.errors import LeaseLost
 
 DONE = "done under fence "
+"""The start of the "done" marker. The fencing token of the program that did the job follows."""
 
 
 class _AlreadyDone(Exception):
@@ -42,7 +43,7 @@ class Once(Lease):
         # If the lease expires while the marker is being sent, set it anyway unless another program
         # has begun the job.
         if was_held:
-            for expected in (self.fence, 0):
+            for expected in (self.fence, 0):  # revision 0: the cell no longer exists
                 if await self._cell.swap(expected, marker):
                     return
         raise LeaseLost(self.name, "the lease expired before the job was marked as done")

@@ -97,10 +97,9 @@ class AsyncPolls:
         Returns:
             Up to 100 open polls, and the last 100 that have ended.
         """
-        response: Sequence[responses.Poll] = (await self._caller.ask_json("GET", "/v1/polls"))[
-            "polls"
-        ]
-        return response
+        response = await self._caller.ask_json("GET", "/v1/polls")
+        listed: Sequence[responses.Poll] = response["polls"]
+        return listed
 
     async def delegate(self, account: str | None) -> None:
         """Have another account's ballot count for this node wherever it casts none.

@@ -28,7 +28,8 @@ def unlogged() -> Iterator[None]:
 
 def _is_wanted(record: logging.LogRecord) -> bool:
     library = logging.getLogger(record.name.partition(".")[0])
-    return not _IS_OURS.get() or logging.NOTSET < library.level <= record.levelno
+    is_explicitly_enabled = logging.NOTSET < library.level <= record.levelno
+    return not _IS_OURS.get() or is_explicitly_enabled
 
 
 for _name in ("httpx", "httpcore.connection", "httpcore.http11"):

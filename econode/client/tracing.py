@@ -13,6 +13,7 @@ from econode.errors import TaskFailed
 from econode.work import Done, Input
 
 WorkOff = Callable[[Iterable[Input]], AsyncGenerator[Done, None]]
+"""A function that runs a task for each input, and yields the outcomes."""
 
 
 @contextmanager
@@ -75,6 +76,7 @@ def _link(api: Any, span: Any, task: str) -> None:
     """
     span.set_attribute("econode.task", task)
     flags = api.TraceFlags(api.TraceFlags.SAMPLED)
-    ids = int(task[:32], 16), int(task[32:48], 16)
+    trace_id = int(task[:32], 16)
+    span_id = int(task[32:48], 16)
     with suppress(AttributeError):  # OpenTelemetry before 1.23 adds no links to a span
-        span.add_link(api.SpanContext(*ids, is_remote=True, trace_flags=flags))
+        span.add_link(api.SpanContext(trace_id, span_id, is_remote=True, trace_flags=flags))

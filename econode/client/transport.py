@@ -180,7 +180,9 @@ class _Sockets:
         Raises httpx.TransportError.
         """
         data = request.content
-        key = request.headers.get("idempotency-key", "\n")
+        key = request.headers.get("idempotency-key")
+        if key is None:
+            return None
         is_short = isinstance(data, bytes) and len(data) <= INPUT_BYTES_MAX
         if request.params.get("by") != "call" or not is_short or not key.isprintable():
             return None
@@ -236,12 +238,13 @@ class Waiting:
         with _translate_errors(request):
             if socket_answer := await self._sockets.ask(request):
                 return socket_answer
-            answer = await self._pools.choose(request).request(**_to_httpx_arguments(request, True))
+            client = self._pools.choose(request)
+            answer = await client.request(**_to_httpx_arguments(request, is_async=True))
             return Answer(answer.status_code, answer.content, answer.headers)
 
     async def stream(self, request: Request) -> AsyncGenerator[bytes | Answer, None]:
         with _translate_errors(request):
-            async with self._pools.choose(request, True).stream(
+            async with self._pools.choose(request, is_stream=True).stream(
                 **_to_httpx_arguments(request)
             ) as answer:
                 if answer.status_code >= 400:
@@ -285,7 +288,7 @@ class Blocking:
             return Answer(answer.status_code, answer.content, answer.headers)
 
     async def stream(self, request: Request) -> AsyncGenerator[bytes | Answer, None]:
-        client = self._pools.choose(request, True)
+        client = self._pools.choose(request, is_stream=True)
         with _translate_errors(request), client.stream(**_to_httpx_arguments(request)) as answer:
             if answer.status_code >= 400:
                 yield Answer(answer.status_code, answer.read(), answer.headers)
@@ -295,7 +298,7 @@ class Blocking:
 
     def upgrade(self, request: Request) -> Upgraded | Answer:
         """Ask for a WebSocket. Returns the server's response if it refuses."""
-        client = self._pools.choose(request, True)
+        client = self._pools.choose(request, is_stream=True)
         with _translate_errors(request):
             answer = client.send(client.build_request(**_to_httpx_arguments(request)), stream=True)
             if answer.status_code != 101:
@@ -313,7 +316,7 @@ class Blocking:
 
 
 async def _connect_async(pools: _Pools[httpx.AsyncClient], request: Request) -> CallSocket | None:
-    client = pools.choose(request, True)
+    client = pools.choose(request, is_stream=True)
     answer = await client.send(client.build_request(**_to_httpx_arguments(request)), stream=True)
     if answer.status_code != 101:
         await answer.aclose()
@@ -324,7 +327,7 @@ async def _connect_async(pools: _Pools[httpx.AsyncClient], request: Request) -> 
 
 
 async def _connect_blocking(pools: _Pools[httpx.Client], request: Request) -> CallSocket | None:
-    client = pools.choose(request, True)
+    client = pools.choose(request, is_stream=True)
     answer = client.send(client.build_request(**_to_httpx_arguments(request)), stream=True)
     if answer.status_code != 101:
         answer.close()

@@ -61,16 +61,16 @@ def find_dropped(original: Any, typed: Any, *, counting: bool = False) -> str | 
     return None
 
 
-def _find_dropped_item(original: list[Any], typed: Any, counting: bool) -> str | None:
+def _find_dropped_item(original: list[Any], typed: Any, counts_duplicates: bool) -> str | None:
     items = list(typed) if isinstance(typed, list | tuple | set | frozenset) else []
     is_set = isinstance(typed, set | frozenset)
-    if len(items) < len(original) and (counting or not is_set):
+    if len(items) < len(original) and (counts_duplicates or not is_set):
         return "[]"
     for index, value in enumerate(original):
         path = None
         # A set has no order, so any of its items may be the converted one.
         for item in items if is_set else [items[index]]:
-            if (path := find_dropped(value, item, counting=counting)) is None:
+            if (path := find_dropped(value, item, counting=counts_duplicates)) is None:
                 break
         if path:
             return f"[]{path}"

@@ -42,7 +42,7 @@ class Entry(NamedTuple):
     size: int
     changed_ns: int
     ctime_ns: int = 0
-    """Tells the buyer of a change that kept the size and the time. It is not sent."""
+    """The inode's change time, which reveals edits that keep the size and mtime. It is not sent."""
 
 
 FOLDER = Entry(-1, 0)
@@ -100,6 +100,7 @@ def decode_listing(data: bytes) -> Listing:
     """Decode and validate an untrusted listing. Raises InvalidFileList."""
     if not data.startswith(LABEL) or len(data) > LISTING_BYTES_MAX:
         raise InvalidFileList(f"expected {LABEL!r} and at most {LISTING_BYTES_MAX} bytes")
+    # A cheap bound on the number of rows and values, before the JSON is parsed.
     if data.count(b"],") > 2 * ENTRIES_MAX or data.count(b",") > 8 * ENTRIES_MAX:
         raise InvalidFileList(f"expected at most {ENTRIES_MAX} entries in a listing")
     try:

@@ -46,6 +46,7 @@ _STATES: Mapping[str, a2a.TaskState] = {
     "cancelled": a2a.TASK_STATE_CANCELED,
 }
 _ID = re.compile(r"([0-9a-f]{64})\.([A-Za-z0-9_-]+)")
+"""An A2A task id: the node's task id, a dot, and the context in URL-safe base64."""
 
 
 class Order(BaseModel, extra="forbid"):

@@ -390,7 +390,7 @@ def _read_page_size(params: a2a.ListTasksRequest) -> int:
 
 def _read_cursor(page_token: str) -> tuple[int, int]:
     if not page_token:
-        return 1 << 62, 0
+        return 1 << 62, 0  # a time later than any task's, for the first page
     if not re.fullmatch(r"[0-9]{1,18}\.[0-9]{1,18}", page_token):
         raise InvalidParamsError(
             f"expected a nextPageToken from this agent as pageToken, got {page_token[:100]!r}"

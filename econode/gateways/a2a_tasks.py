@@ -49,13 +49,13 @@ class TaskBook:
     def add(self, token: str, task: str, context: str, now_ms: int) -> None:
         """Record which API token submitted a task. A task that is already recorded is left
         unchanged."""
-        holder = _digest(token)
+        token_hash = _digest(token)
         with self._db:
             last_number_query = "SELECT coalesce(max(number), 0) FROM tasks WHERE holder = ?"
-            number = self._db.execute(last_number_query, (holder,)).fetchone()[0] + 1
-            row = (holder, task, number, context, "opened", now_ms)
+            number = self._db.execute(last_number_query, (token_hash,)).fetchone()[0] + 1
+            row = (token_hash, task, number, context, "opened", now_ms)
             self._db.execute("INSERT OR IGNORE INTO tasks VALUES (?, ?, ?, ?, ?, ?)", row)
-            expired = (holder, number - TASKS_MAX)
+            expired = (token_hash, number - TASKS_MAX)
             self._db.execute("DELETE FROM tasks WHERE holder = ? AND number <= ?", expired)
 
     def has(self, token: str, task: str) -> bool:

@@ -201,7 +201,7 @@ class MemoryTools:
         times = _read_times(since, before)
         newest = list[Note]()
         if times["before"] is None:  # or notes with a future date would always come first
-            times["before"] = _CLOCK_SKEW
+            times["before"] = _CLOCK_SKEW  # a timedelta counts from now
         async with (
             self._connect() as node,
             aclosing(node.memory(space).notes(tags=tags, newest=True, **times)) as notes,

@@ -214,7 +214,7 @@ class Tools:
         status = await node.task(task)
         if status["state"] not in (*FINAL_STATES, "delivered"):
             known = (status["id"], status["executor"] or "", status["price"] or 0)
-            return Outcome(*known, None, None, checked=False, done=False)
+            return Outcome(*known, text=None, base64=None, checked=False, done=False)
         outcome = _to_outcome(await node.wait(task))
         self._calls.record_returned(outcome.task)
         return outcome
@@ -331,7 +331,9 @@ async def _report_progress(node: AsyncNode, task: str, context: Context | None) 
 
 
 def _to_outcome(result: Result) -> Outcome:
-    outcome = Outcome(result.task, result.executor, result.price, None, None, result.checked)
+    outcome = Outcome(
+        result.task, result.executor, result.price, text=None, base64=None, checked=result.checked
+    )
     try:
         outcome.text = result.decode()
     except UnicodeDecodeError:

@@ -78,7 +78,8 @@ class McpTool:
             raise make_timeout_failure(self._seconds_max) from None
         except (ConnectionClosedError, SessionNotFoundError) as error:
             self._disconnect(client)
-            raise RunFailed("unreachable", f"the MCP server disconnected: {error}", True) from None
+            detail = f"the MCP server disconnected: {error}"
+            raise RunFailed("unreachable", detail, True) from None  # True: transient
         except MCPError as error:
             raise RunFailed("crashed", str(error)) from None
 
@@ -95,7 +96,7 @@ class McpTool:
                 # Any failure of the server's start, the network or the protocol.
                 except Exception as error:
                     detail = f"no MCP server answers at {self._server!r}: {_describe_error(error)}"
-                    raise RunFailed("unreachable", detail, True) from None
+                    raise RunFailed("unreachable", detail, True) from None  # True: transient
             return self._client
 
     def _disconnect(self, lost: Client | None) -> None:

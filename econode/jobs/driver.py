@@ -52,11 +52,8 @@ async def drive(
         while follower.tasks or (feeder.has_more and not submit_error):
             parcels = None
             try:
-                if (
-                    feeder.has_more
-                    and not submit_error
-                    and (capacity := await feeder.find_capacity())
-                ):
+                may_submit = feeder.has_more and not submit_error
+                if may_submit and (capacity := await feeder.find_capacity()):
                     parcels = await feeder.advance(capacity)
             except Error as error:
                 submit_error = error
@@ -81,6 +78,7 @@ async def drive(
 def _follow(feeder: Feeder[Any], follower: Follower, parcel: Parcel[Any]) -> None:
     if followed := follower.tasks.get(parcel.task):  # a resumed job found more inputs of this pack
         pairs = zip(followed.inputs, parcel.inputs, strict=True)
+        # A negative number marks a placeholder, which must not replace a known input.
         followed.inputs = [old if new.number < 0 else new for old, new in pairs]
         return
     open_task = OpenTask(parcel.task, parcel.inputs, parcel.size_bytes)

@@ -48,6 +48,7 @@ tasks. Up to `TASKS_PER_REQUEST` such inputs get one task each instead."""
 _MARKS_PER_REQUEST = 32_768
 _POLL_S = 0.05
 _SINGLE_BYTES = REQUEST_BYTES_MAX // TASKS_PER_REQUEST
+"""The size assumed for the input of an adopted task that is no pack, since it is not read."""
 _PLAN_PATH = "/v1/tasks/plan"
 _PLANNED_MAX = 100_000
 T = TypeVar("T")
@@ -185,25 +186,26 @@ class Feeder(Generic[T]):
         """Queue inputs again whose shared task (a pack) was refused or gave them no result. They go
         into smaller tasks, before any new input."""
         inputs = [item for item in inputs if item.number >= 0]
-        size = 1 if len(inputs) <= TASKS_PER_REQUEST else -(-len(inputs) // RETRY_PARTS)
+        part_size = -(-len(inputs) // RETRY_PARTS)  # rounded up
+        size = 1 if len(inputs) <= TASKS_PER_REQUEST else part_size
         self._requeued += (inputs[start : start + size] for start in range(0, len(inputs), size))
 
-    async def find_capacity(self, left: int | None = None) -> Capacity | None:
+    async def find_capacity(self, inputs_left: int | None = None) -> Capacity | None:
         """Ask the scheduler how many tasks may be opened now. If the scheduler needs the node's
         advice on pack sizes, fetch that first.
 
-        `left` is the number of inputs without a task.
+        `inputs_left` is the number of inputs without a task.
         """
         if self._leftover_capacity:
             return self._leftover_capacity
         scheduler = self.scheduler
-        left = max(0, self._total - self.count) if self._total else left
+        inputs_left = max(0, self._total - self.count) if self._total else inputs_left
         scheduler.credits = self._record.credits if self._record else None
         wants_advice = scheduler.wants_advice()
         while wants_advice:
             params = {
                 "like": ",".join(scheduler.timing_samples),
-                "left": left,
+                "left": inputs_left,
                 **(self._params or {}),
             }
             try:
@@ -263,7 +265,8 @@ class Feeder(Generic[T]):
         ):
             parcel.task, parcel.position = task, response["position"]
             parcel.committee = "" if committee in (None, "main") else committee
-            reserved = sum(response.get("reserved", ())[index : index + 1])
+            reservations = response.get("reserved", ())
+            reserved = reservations[index] if index < len(reservations) else 0
             sizes = len(parcel.inputs), parcel.size_bytes
             self.scheduler.note_opened(task, *sizes, parcel.committee, reserved)
         for note in response.get("notes", ()):

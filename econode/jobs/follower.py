@@ -74,7 +74,8 @@ class Follower:
                     return open_task
             if (event := await anext(self._events, None)) is None:
                 age_s = time.monotonic() - self._began_s
-                await self._caller.sleep(min(POLL_S + age_s / 20, POLL_S_MAX))
+                backoff_s = age_s / 20  # a long job is polled less often
+                await self._caller.sleep(min(POLL_S + backoff_s, POLL_S_MAX))
                 self._on_fact(None)
                 self._to_poll += list(self.tasks.values())
                 continue
@@ -139,7 +140,7 @@ class Follower:
         caller = self._caller
         starts = self._start_positions
         cursors = dict[str, str]()
-        if starts.keys() == {""}:
+        if starts.keys() == {""}:  # only the connected committee: one stream is enough
             params: dict[str, Any] = {
                 "topic": "entries" if self._wants_all_facts else "tasks",
                 "from": starts[""] + 1,

@@ -122,23 +122,25 @@ def choose_capacity(pace: Pace, load: Load, advice: Advice | None) -> Capacity |
     if pace.depth is not None:
         slots = max(pace.first, int(pace.depth * (slots or _UNKNOWN_SLOTS)))
     items_max = _NO_BOUND if pace.ahead is None else pace.ahead
-    packs = slots
+    target_pack_count = slots
     is_growing = pace.is_lazy and pace.ahead is None
     if is_growing:
         items_max = max(AHEAD, GROWTH * load.ended)
-        packs = slots // _EARLY_SHARE
+        target_pack_count = slots // _EARLY_SHARE
         if advice.run_us:
-            packs = min(packs, max(_EARLY_PACKS_MIN, items_max * advice.run_us // _EARLY_RUN_US))
+            target_pack_count = min(
+                target_pack_count, max(_EARLY_PACKS_MIN, items_max * advice.run_us // _EARLY_RUN_US)
+            )
     ideal_size = min(advice.items, load.affordable)
-    pack_size = min(ideal_size, items_max // max(1, packs))
+    pack_size = min(ideal_size, items_max // max(1, target_pack_count))
     if pack_size < PACK_ITEMS_MIN:
         pack_size = 1
         count = _count_singles(pace, load, advice._replace(slots=slots))
-    elif is_growing and pack_size < ideal_size and load.tasks > packs // 2:
+    elif is_growing and pack_size < ideal_size and load.tasks > target_pack_count // 2:
         return None  # wait: once the open tasks end, far larger packs may be allowed
     else:
         count = min(slots - load.tasks, (items_max - load.items) // pack_size)
-        worthwhile_count = packs // 2 if is_growing else packs // 4
+        worthwhile_count = target_pack_count // 2 if is_growing else target_pack_count // 4
         if count < worthwhile_count:
             count = 0
     if count > 0 or not load.tasks:

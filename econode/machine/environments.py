@@ -43,6 +43,7 @@ _VERSION = re.compile(
     r"(?=.{1,100}$)([0-9]+!)?[0-9]+(\.[0-9]+)*((a|b|rc)[0-9]+)?(\.post[0-9]+)?(\.dev[0-9]+)?"
     r"(\+[a-z0-9]+(\.[a-z0-9]+)*)?"
 )
+"""A normalised version (PEP 440), such as `2.1.0rc1+cpu`."""
 _HASH = re.compile(r"[0-9a-f]{64}")
 _PYTHON = re.compile(r"3\.[0-9]{1,2}")
 _MACHINE = re.compile(r"[a-z0-9_]{1,16}")
@@ -50,6 +51,7 @@ _HASH_OPTION = re.compile(r"\s+--hash[= ]\s*sha256:([0-9a-f]{64})(?!\S)")
 _INCLUDE = re.compile(r"(?:-r\s*|--requirement[=\s]\s*)(.+)")
 _ARCHIVES = (".whl", ".zip", ".tar", ".gz", ".tgz", ".bz2", ".xz", ".egg", ".txt", ".toml")
 _HEADER = re.compile(r"(?m)^# /// script$\s(?P<content>(^#(| .*)$\s)+?)^# ///$")
+"""A script's comment block from `# /// script` to `# ///` (PEP 723)."""
 _NAME_PACKAGE_REMEDY = "name a package of the index that has wheels, such as pandas or pandas>=3"
 _TORCH_BUILD = re.compile(r"torch(?:vision|audio)? [^+]+\+(cpu|xpu|cu[0-9]+|rocm[0-9.]+)")
 _NO_WHEEL = re.compile(
@@ -177,7 +179,7 @@ def make_lock(
         entries = _resolve(command, environment, lines, releases, without, machine)
     packages = tuple(_make_package(entry, wanted) for entry in entries)
     data = Lock(package_index.PYTHON, machine, packages).encode()
-    decode_lock(data)
+    decode_lock(data)  # raises if sellers would refuse the lock
     if path.is_absolute():
         with suppress(OSError):  # without a cache the next request asks the index again
             _write_cache(path, data)
@@ -437,7 +439,8 @@ def read_script_header(source: str) -> list[str]:
         pythons = SpecifierSet(str(header.get("requires-python", "")))
     except (ValueError, RecursionError) as error:
         raise refuse(f"the block is invalid: {error}") from None
-    if not any(f"{package_index.PYTHON}.{patch}" in pythons for patch in range(40)):
+    patch_releases = (f"{package_index.PYTHON}.{patch}" for patch in range(40))
+    if not any(release in pythons for release in patch_releases):
         detail = f"the script requires Python {pythons}, and this is {package_index.PYTHON}"
         raise refuse(detail, "run Econode with such a Python, or change requires-python")
     dependencies = header.get("dependencies", [])

@@ -246,10 +246,12 @@ class Layout:
 
     def is_buyer_file(self, file_stat: os.stat_result) -> bool:
         """Whether `file_stat` is an entry that the layout created, and has not grown since."""
-        _, size = self._created_by_inode.get(file_stat.st_ino, ("", -1))
+        if (created := self._created_by_inode.get(file_stat.st_ino)) is None:
+            return False
+        _, size = created
         if size is not None:
             return file_stat.st_size <= size
-        return stat.S_ISDIR(file_stat.st_mode) or file_stat.st_blocks <= 1
+        return stat.S_ISDIR(file_stat.st_mode) or file_stat.st_blocks <= 1  # still sparse
 
     def close(self) -> None:
         with self._lock:

@@ -63,7 +63,7 @@ class FolderWatch:
         return {
             self._prefixes[watch_id] + name
             for watch_id, mask, name in events
-            if name and mask != OPENS | _IS_FOLDER
+            if name and mask != OPENS | _IS_FOLDER  # merely opening a subfolder does not count
         }
 
     def discard_events(self) -> None:

@@ -150,11 +150,15 @@ class Program(Workload):
     missed: set[str] = field(default_factory=set)
     """The offered files that a call has opened before their content was sent."""
     first_missed: tuple[str, ...] = ()
+    """The first few files of `missed`. A check on this machine gets them."""
     common: tuple[str, ...] = ()
     """The first few files that were missed twice. All further calls get them."""
     read_last: frozenset[str] = frozenset()
+    """The offered files that the latest call has read."""
     read_twice: frozenset[str] = frozenset()
+    """The offered files that both of the latest two calls have read."""
     needs_single_files: bool = False
+    """Whether a seller has ignored a bundle, so that files must be sent one by one."""
     absent_modules: set[str] = field(default_factory=set)
     """Optional modules that this machine lacks too. Each reply lists them again."""
     packages: Packages | None = None

@@ -90,11 +90,11 @@ class Dispatcher:
         """Add a call. `follow` gets its future once it is accepted. Raises RuntimeError."""
         run_uninterrupted(self._submit, Submitted(call.program, call, has_more, stage), follow)
 
-    def _submit(self, event: Submitted, follow: Callable[[CallFuture], None]) -> None:
+    def _submit(self, event: Submitted, on_accepted: Callable[[CallFuture], None]) -> None:
         call = cast(Call, event.item)
         with self.changed:
             self.check_open()
-            follow(call.future)
+            on_accepted(call.future)
             call.future.on_cancel = MethodType(self._note_cancelled, call)
             self.submissions += 1
             actions = self._handle(event)

@@ -1,4 +1,4 @@
-"""Words the scheduler's findings on a job: why partners were idle, and how much was checked."""
+"""Explains to the user why a job's partners (sellers) were idle, and how much was checked."""
 
 from collections import defaultdict
 

@@ -35,7 +35,12 @@ class _LargeValue:
 
 
 class ArgumentPacker:
-    """Pickles the arguments of one function's calls. `seen` also remembers steady large parts."""
+    """Pickles the arguments of one function's calls.
+
+    `seen` caches shared values by object id. With `is_steady`, arguments cannot change between
+    calls, so their large parts are cached there too. With `is_chunked`, the only argument is a
+    list of several calls' arguments.
+    """
 
     def __init__(self, packer: Packer, seen: Seen, *, is_chunked: bool, is_steady: bool) -> None:
         self._is_steady = is_steady
@@ -48,7 +53,7 @@ class ArgumentPacker:
 
     def pack(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Pickled:
         if all(map(_is_small_and_plain, chain(args, kwargs.values()))):
-            data = pickle.dumps((args, kwargs), 5)
+            data = pickle.dumps((args, kwargs), protocol=5)
             if len(data) < LARGE_BYTES and not self._packer.secrets.find(data):
                 return Pickled(data)
         pickled = self._pack_large(args, kwargs)

@@ -35,7 +35,7 @@ class Secrets:
                     self._names.setdefault(os.fsencode(secret), name)
 
     def compute_digest(self) -> bytes:
-        """Changes with the secrets, and is too short to reveal them."""
+        """A digest of the secrets, to notice changes. It is too short to reveal them."""
         return hashlib.sha256(b"\0".join(sorted(self._names))).digest()[:3]
 
     def find(self, data: bytes) -> str:

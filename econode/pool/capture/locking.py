@@ -72,7 +72,8 @@ class Locker:
             for package in sorted(differing)
             if package in installed
         ]
-        if self._runs_locally and differing & packages and not differing & self._required_names:
+        differs_unrequested = differing & packages and not differing & self._required_names
+        if self._runs_locally and differs_unrequested:
             self._warn(
                 f"{name} runs on this machine alone: workers would get {', '.join(mismatches)}"
             )

@@ -23,6 +23,7 @@ class _Package:
 
     def __init__(self, path: str) -> None:
         self.path = path
+        # An egg-info may itself be the metadata file. The first of repeated fields counts.
         head = self._read("METADATA", 4096) or self._read("PKG-INFO", 4096) or self._read("", 4096)
         fields = dict(reversed(re.findall(r"\n(Name|Version): *(\S+)", f"\n{head}")))
         stem = os.path.basename(path).rpartition(".")[0]
@@ -81,7 +82,8 @@ class _Folder:
         packages = self.by_top_level_name.get(first.partition(".")[0], [])
         # No package owns the path: it is the user's, unless it is an installer's file.
         if not packages:
-            return _is_site(self.path) and (first[:1] in "_." or first.endswith(_METADATA_SUFFIXES))
+            is_installer_file = first[:1] in "_." or first.endswith(_METADATA_SUFFIXES)
+            return _is_site(self.path) and is_installer_file
         if all(package.is_own for package in packages):
             return first.startswith("__editable__")
         return not any(package.is_own and package.has(relative) for package in packages)

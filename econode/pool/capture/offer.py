@@ -199,7 +199,8 @@ def note_missing(call: Call, names: Collection[str]) -> str:
     ignored = {name for name in known & reads.sent if name_content(name) not in input_names}
     program.needs_single_files |= bool(ignored)
     reads.missed |= ignored
-    exceeds_file_limit = program.needs_single_files and len(reads.missed) > FILES_MAX - 3
+    content_slots = FILES_MAX - 3  # the lock, the function and the listing take one each
+    exceeds_file_limit = program.needs_single_files and len(reads.missed) > content_slots
     if (new or ignored) and not exceeds_file_limit:
         if reads.misses > (MISSES_MAX if program.runs_here else MISSES_REMOTE_ONLY_MAX):
             return "opens too many files one by one; pass their paths as arguments"

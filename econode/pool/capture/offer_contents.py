@@ -20,7 +20,7 @@ _READ_BYTES = 1 << 20
 Version = tuple[str, Entry]
 """One version of a file: its relative path, with its size and times."""
 Group = frozenset[Version]
-"""The files that travel as one."""
+"""The files of one upload: a single file, or a bundle."""
 
 
 class Contents:
@@ -45,7 +45,7 @@ class Contents:
         return self._sendable.get(version, False)
 
     def group(self, files: Mapping[str, Entry], count_max: int) -> list[Group]:
-        """Divide files into at most `count_max` groups, with as few new bytes as is easy."""
+        """Divide files into at most `count_max` groups, reusing uploaded groups where possible."""
         ungrouped = set(files.items())
         groups = []
         earlier = {

@@ -28,7 +28,9 @@ _BACKUP_ENDING = re.compile(
     r"([-_. ](bak|backup|bkp|old|orig|save|copy|tmp|swp|gz)\d*|[-.~]\d+| \(\d+\)|[~#])$",
     re.IGNORECASE,
 )
+"""The end of a backup's name, such as `.bak`, `.1` or `~`."""
 _COPY_MARK = re.compile(r"^#|( \(\d+\)|( -)? copy( \d+)?)(?=\.)", re.IGNORECASE)
+"""The part of a name that marks a copy, as in `key (2).json` or `key - Copy.json`."""
 _SKIPPED_FOLDERS = ("__pycache__", "node_modules", "econode-results")
 ENVIRONMENT_MARKS = ("pyvenv.cfg", "conda-meta", "node.key")
 """A folder that has one of these entries is a Python environment or a node's data directory."""

@@ -45,14 +45,16 @@ class PackageFiles:
         self._too_large: set[str] = set()
 
     def find(self, sources: Mapping[str, Source]) -> PackageData:
-        tops = {
+        top_level_names = {
             name.partition(".")[0]
             for name, source in sources.items()
             if _uses_data_files(source.text)
         }
         # Skip namespace packages: a folder without `__init__.py` is usually just a folder of the
         # project that happens to hold a module.
-        packages = (sources[top] for top in sorted(tops & sources.keys()) if sources[top].path)
+        packages = (
+            sources[top] for top in sorted(top_level_names & sources.keys()) if sources[top].path
+        )
         folders = (folder for package in packages for folder in package.folders or ())
         listed = {folder: files for folder in folders if (files := self._list(folder))}
         return PackageData(

@@ -22,7 +22,7 @@ from econode.machine.cache_folder import find_cache
 from econode.pool.capture import modules
 
 ADDITIONS_MAX = 16
-"""How often packages are added to one function's lock. Each time costs the calls under way."""
+"""The most attempts to extend one function's lock. Each wastes the calls that are under way."""
 _PROBE_SECONDS = 60
 _PROBE = """
 import json, os, sys
@@ -68,7 +68,7 @@ class Packages:
         self._lock = threading.RLock()
 
     def prepare(self) -> StoredLock:
-        """Return the lock for a call that leaves now. Raises Error."""
+        """Return the lock for a call that is about to be sent to a seller. Raises Error."""
         with self._lock:
             if self._unprobed:
                 versions = tuple(modules.list_versions().items())

@@ -205,7 +205,18 @@ class Programs:
         named = list_named(constants) if constants else []
         mentioned = find_mentioned(constants) if constants else {}
         bound = _BoundFunction(
-            identity, name, parcel, reach, settings, context, digest, own, named, mentioned, {}, {}
+            identity,
+            name,
+            parcel,
+            reach,
+            settings,
+            context,
+            digest,
+            own,
+            named,
+            mentioned,
+            data={},
+            templates={},
         )
         self._store.pin(shared._path for _, shared in seen.values())
         self._store.pin(reach.needs.paths.values())
@@ -277,13 +288,14 @@ class Programs:
         kwargs: dict[str, Any],
     ) -> Call:
         pickled_args = self._pack(arguments.pack, args, kwargs)
-        is_plain = pickled_args.needs_only_modules and not (
-            bound.own and bound.own.code.is_single_use
+        is_single_use = bound.own and bound.own.code.is_single_use
+        can_share_template = pickled_args.needs_only_modules and not is_single_use
+        template = (
+            bound.templates.get(frozenset(pickled_args.modules)) if can_share_template else None
         )
-        template = bound.templates.get(frozenset(pickled_args.modules)) if is_plain else None
         if template is None:
             template = self._make_template(bound, seen, (args, kwargs), pickled_args)
-            if is_plain:
+            if can_share_template:
                 bound.templates[frozenset(pickled_args.modules)] = template
         seed = self._seeds.randbytes(SEED_BYTES)
         number = self._count(bound) if template.has_generators else 0
@@ -302,7 +314,7 @@ class Programs:
             own_paths=template.own_paths,
         )
         if template.own is not None:
-            own_arguments = pickled_args.data if is_plain else template.own.arguments
+            own_arguments = pickled_args.data if can_share_template else template.own.arguments
             call.own = template.own._replace(arguments=own_arguments, seed=seed, number=number)
         if self._options.seeks_files:
             call.reads.named = (*list_named([args, kwargs]), *bound.named)
@@ -328,7 +340,7 @@ class Programs:
             if bound.reach.variables.get(key) != variable
         )
         new_classes = tuple(name for name in classes if name not in bound.parcel.classes)
-        if len(paths) > FILES_MAX - 2:
+        if len(paths) > FILES_MAX - 2:  # the lock and the function are files too
             detail = f"expected at most {FILES_MAX - 2} shared files in a call, got {len(paths)}"
             raise Error("too-many-files", detail, remedy="share an archive of them")
         own = None
@@ -426,13 +438,15 @@ class Programs:
         options = self._options
         sources = dict(sorted(reach.sources.items()))
         resolved = self._locker.lock(bound.name, packages, reach.needs.obstacle)
-        lock, locked, is_installed, wheelless = resolved
+        lock, locked_packages, is_installed, wheelless = resolved
         carried = (
-            pack_files(data, sources, wheelless, self._packer.secrets) if locked else Carried()
+            pack_files(data, sources, wheelless, self._packer.secrets)
+            if locked_packages
+            else Carried()
         )
         installed = [name for name in sorted(reach.needs.modules) if modules.name_packages([name])]
         imports = [name for name in installed if name in sys.modules]
-        if "numpy" in locked:
+        if "numpy" in locked_packages:
             imports.append("numpy.random")
         parts = bound.parcel, bound.settings, sources, tuple(own_modules), tuple(imports)
         process = self._pack_initializer().data, options.pool.calls_max, carried
@@ -452,13 +466,13 @@ class Programs:
             runs_here=runs_here,
             is_installed=is_installed,
         )
-        if not locked:
+        if not locked_packages:
             program.reads_here = True
             program.home_reason = (
                 f"cannot travel: {reach.needs.obstacle or 'partners lack its packages'}"
             )
-        if locked and is_installed:
-            first = StoredLock(lock_file, lock_path, locked | wheelless)
+        if locked_packages and is_installed:
+            first = StoredLock(lock_file, lock_path, locked_packages | wheelless)
             program.packages = Packages(
                 first, installed, partial(self._extend_lock, resolved, packages)
             )

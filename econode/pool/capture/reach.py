@@ -159,7 +159,7 @@ class Reach:
                 continue
             self.sources[name] = source
             package = parent if source.folders is None else name
-            waiting += [parent, *sources.list_imports(code, package, False)]
+            waiting += [parent, *sources.list_imports(code, package, into_functions=False)]
             if name not in sys.modules:  # an imported module's functions are followed one by one
                 self._read_code(code, name)
 
@@ -252,6 +252,7 @@ class Reach:
         """A hook through which a subclass sees each variable's pickle."""
 
     def _is_renewed(self, pickled: Pickled) -> bool:
+        """Whether a worker must reset this variable for each call."""
         return pickled.has_generators or pickled.has_main
 
 

@@ -58,6 +58,7 @@ _PREFIXED = re.compile(b"|".join(map(re.escape, _PREFIXES.split())))
 _FORMATTED = re.compile(rb"(?<![+/])(?:%b)" % b"|".join(_FORMATS))
 _ID_REPEATS = 100
 _WORD_MASK = b"".join(b"w" if re.match(rb"[\w.~-]", bytes([x])) else b" " for x in range(256))
+"""A translation table that turns a token's characters into `w`, and all others into spaces."""
 _LONG_WORD = re.compile(b"w" * 20 + b"w*")
 
 _KEY_MARKS = (
@@ -92,6 +93,7 @@ _ASSIGNS = (
     rb"(?::=|=>|[:=]|value=|</name>\s{0,40}+<value>|>(?=[^<>\s]{4,200}+</)))"
     rb"[ \t]{0,40}+(?P<quote>[bru]?[\"'])?+"
 )
+"""The text between a setting's name and its value, such as ` = "`, `": "` or XML's `>`."""
 _PASSWORD = rb"(?P<value>(?(quote)[^\n\"']{4,200}+|[^\s\"'<;]{4,200}+))"
 _TOKEN = rb"(?P<value>[\w.~+/=:!@#$%^*-]{16,200}+)(?![(\[])"
 _PASSWORD_SETTINGS = tuple(
@@ -122,8 +124,10 @@ _PLACEHOLDER = re.compile(
     rb"|^[a-z_. :-]*(?:pass|pwd|secret|token|key)[a-z_. :-]*$",
     re.IGNORECASE,
 )
+"""A stand-in for a secret, such as `changeme`, `<password>` or `${TOKEN}`."""
 _SAMPLE = re.compile(rb"example|xxxxx", re.IGNORECASE)
 _EXPRESSION = re.compile(rb"[(\[]|[,):]$|^[A-Za-z_]+(?:[._][A-Za-z_]\w*)$|^(?:[A-Za-z_]+\.){2}")
+"""Code instead of a literal, such as `getpass()` or `config.value`."""
 _CASE_OR_DIGIT_CHANGE = re.compile(rb"[a-z](?=[A-Z\d])|[A-Z](?=\d|[A-Z][a-z])|\d(?=[A-Za-z])")
 _UNBROKEN_RUN = re.compile(rb"[^_.:-]{11}")
 _DOTTED_NAME = re.compile(rb"[a-z_]\w{0,15}(?:\.[A-Za-z_]\w{0,23})+:?")
@@ -139,7 +143,7 @@ def recode(content: bytes) -> bytes:
         encoding = "utf-32"
     elif content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
         encoding = "utf-16"
-    elif re.match(rb"\0?(?:[\t-~]\0){8}", content):
+    elif re.match(rb"\0?(?:[\t-~]\0){8}", content):  # ASCII in UTF-16, without a mark
         encoding = "utf-16-le" if content[0] else "utf-16-be"
     else:
         return content.removeprefix(codecs.BOM_UTF8)
@@ -180,7 +184,8 @@ def _looks_random(value: bytes) -> bool:
         return False
     if value.isalnum() and (value.islower() or (len(value) >= 32 and changes >= 8)):
         return True
-    return len(_READABLE.sub(b"", value)) > 0.4 * len(value)
+    bytes_outside_words = len(_READABLE.sub(b"", value))
+    return bytes_outside_words > 0.4 * len(value)
 
 
 def _has_provider_token(text: bytes) -> bool:

@@ -23,7 +23,7 @@ _NAMED_HANDLES = {
     "multiprocessing.shared_memory.SharedMemory",
     "multiprocessing.shared_memory.ShareableList",
 }
-"""Their pickles reconnect by a name, on the same machine."""
+"""The handles whose pickles reconnect to the original by its name, on the same machine."""
 _OTHER_HANDLES = {
     "multiprocessing.connection.Connection",
     "multiprocessing.queues.Queue",

@@ -100,9 +100,10 @@ def _compile(path: str | None, folders: tuple[str, ...] | None, _stamp: object) 
 def _walk(code: CodeType, *, into_functions: bool = True) -> Iterator[CodeType]:
     yield code
     for constant in code.co_consts:
-        if isinstance(constant, CodeType) and (
-            into_functions or not constant.co_flags & CO_OPTIMIZED
-        ):
+        if not isinstance(constant, CodeType):
+            continue
+        is_function = constant.co_flags & CO_OPTIMIZED  # class bodies lack this flag
+        if into_functions or not is_function:
             yield from _walk(constant, into_functions=into_functions)
 
 
@@ -135,7 +136,8 @@ def list_imports(code: CodeType, package: str, into_functions: bool = True) -> t
             imports += (
                 constant for constant in texts if all(map(str.isidentifier, constant.split(".")))
             )
-        if dis.opmap["IMPORT_NAME"] not in block.co_code[::2]:
+        opcodes = block.co_code[::2]
+        if dis.opmap["IMPORT_NAME"] not in opcodes:
             continue
         instructions = [op for op in dis.get_instructions(block) if op.opname != "EXTENDED_ARG"]
         for index, instruction in islice(enumerate(instructions), 2, None):

@@ -35,7 +35,7 @@ class Store:
         self._paths: weakref.WeakValueDictionary[bytes, Path] = weakref.WeakValueDictionary()
         self._pinned: set[Path] = set()
         self._recent: deque[Path] = deque(maxlen=_RECENT_FILES)
-        """So that a value which is submitted again and again is written only once."""
+        """Keeps the latest files alive, so that a value submitted repeatedly is written once."""
         self._uploaded: dict[bytes, tuple[NamedFile, Path | None]] = {}
         """The node's name for each file, and the copy with replaced names if one was needed."""
         self._writing = threading.Lock()
@@ -69,7 +69,7 @@ class Store:
 
     def upload(self, file: NamedFile, path: Path) -> tuple[NamedFile, Path]:
         """Return a file as sellers get it, and a local copy of that. Raises Error or OSError."""
-        if _make_key(file) not in self._paths:  # the node has named it
+        if _make_key(file) not in self._paths:  # already uploaded, under the node's name
             return file, path
         uploaded, copy = self._upload(_make_key(file))
         return uploaded, copy or path

@@ -33,6 +33,8 @@ from econode.runtime.output import Event
 EXIT_SECONDS_MAX = 30.0
 """How long an exiting process may take for its threads and exit handlers."""
 _FINAL_REPLIES = ("done", "short", "broken", "abandoned")
+"""The replies that end a call: it has a result, ran out of a resource, its initializer failed, or
+it was interrupted."""
 
 Listen = Callable[[Event], None]
 
@@ -186,9 +188,13 @@ class OwnWorker:
         own = call.own._replace(shared=call.own.shared | copies)
         if seeks_writes:
             own = own._replace(seeks_writes=True)
-        is_known = self._pool_process.requests and call.context is self._context
+        worker_has_context = self._pool_process.requests and call.context is self._context
         self._context = call.context
-        request = own, None if is_known else call.context, _list_protected(call, own.shared)
+        request = (
+            own,
+            None if worker_has_context else call.context,
+            _list_protected(call, own.shared),
+        )
         try:
             return Outcome(*self._ask(self._pool_process, call, request, listen or self._listen))
         finally:
@@ -207,6 +213,7 @@ class OwnWorker:
 
         Each file that the call returns is moved to `make_path(name)`. The call's printed output is
         dropped. Raises FunctionFailed in the same cases as `run`. `Check` explains `skew_at_s`.
+        With `is_study`, the call gets every file that any call of its function has missed.
         """
         reads = call.reads
         for name in reads.sent:
@@ -214,9 +221,10 @@ class OwnWorker:
                 raise FunctionFailed(f"{name} has changed since it was sent")
         input_files, arguments = decode_with_files(reads.bare or call.data)
         paths = {**call.paths, **{file: copy.get() for file, copy in call.copies.items()}}
+        # The input's files are the lock, the function, and then the shared files.
         links = {str(locate(file)): str(paths[file]) for file in input_files[2:]}
         code = input_files[1] if reads.is_uploaded else call.program.code
-        is_known = self._check_process.requests and reads.listed is self._listed
+        worker_has_listing = self._check_process.requests and reads.listed is self._listed
         self._listed = reads.listed
         # The seller's process may have read these files for an earlier call. Copying all of them
         # is worth it only before a seller is blamed.
@@ -227,7 +235,7 @@ class OwnWorker:
             arguments,
             links,
             _list_protected(call, links),
-            None if is_known else reads.listed,
+            None if worker_has_listing else reads.listed,
             reads.sent.union(earlier),
             call.context._replace(variables=call.context.variables | self._profile),
             self._folder,

@@ -62,10 +62,8 @@ class InheritedState:
             for name in names
             if _is_script_definition(script_globals.get(name))
         }
-        self.definitions, self.names = (
-            definitions,
-            {id(value): name for name, value in definitions.items()},
-        )
+        self.definitions = definitions
+        self.names = {id(value): name for name, value in definitions.items()}
         parts = (
             value
             for kind in definitions.values()
@@ -109,10 +107,10 @@ class OwnPacker(Packer):
     """Pickles values for local workers. `store` saves bytes under a name, on this machine."""
 
     def __init__(
-        self, store: Callable[[bytes, str], tuple[NamedFile, Path]], heritage: InheritedState
+        self, store: Callable[[bytes, str], tuple[NamedFile, Path]], inherited: InheritedState
     ) -> None:
         super().__init__(store)
-        self.heritage = heritage
+        self.heritage = inherited
 
     def _list_picklers(self) -> tuple[type[Pickler], ...]:
         return _OwnPickler, _OwnOrderingPickler
@@ -225,7 +223,8 @@ class OwnReach(Reach):
         }
 
     def _visit(self, place: Place, value: Any) -> None:
-        if place[0] == MAIN and len(place) == 2 and self._heritage.find(value):
+        is_script_global = place[0] == MAIN and len(place) == 2
+        if is_script_global and self._heritage.find(value):
             self._note_variable(place, value)  # the program may rebind this name later
         super()._visit(place, value)
 
