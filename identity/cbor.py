@@ -46,7 +46,7 @@ def _refuse_tag(*_: Any) -> Any:
 
 _REFUSE_TAGS = dict.fromkeys(_KNOWN_TAGS, _refuse_tag)
 _REFUSE_TAGS_WIDE = {tag: _refuse_tag for tag in _KNOWN_TAGS if tag != 2}
-"""Tag 2 is a positive integer beyond 64 bits."""
+"""Like `_REFUSE_TAGS`, but allows tag 2: a positive integer beyond 64 bits."""
 
 
 def encode(value: Any) -> bytes:
@@ -180,7 +180,7 @@ def _compute_item_size(head: int) -> int:
     """
     major = head >> 5
     additional_info = head & 31
-    if major in (2, 3):
+    if major in (2, 3):  # a byte string or a text string
         return 1 + additional_info if additional_info < 24 else 0
     argument_bytes = 1 << (additional_info - 24) if 24 <= additional_info < 28 else 0
     return 1 + argument_bytes
@@ -211,7 +211,7 @@ def has_more_items(data: bytes, items_max: int) -> bool:
                 offset += 2 + data[offset + 1]
             elif sizes[head]:
                 offset += sizes[head]
-            else:
+            else:  # a string whose length is in the next 1, 2, 4 or 8 bytes
                 start = offset + 1 + (1 << (head & 3))
                 offset = start + int.from_bytes(data[offset + 1 : start])
     except IndexError:

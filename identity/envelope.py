@@ -115,9 +115,10 @@ def _parse_fast(data: bytes) -> Statement | None:
     kind_head, kind, committee, epoch, cose_head, signer, payload_head = match.groups()
     end = len(data) - _SIGNATURE_ITEM_BYTES
     payload = data[match.end() : end]
+    cose_start = match.end(5)  # the group of `cose_head`
     if (
         _read_size(kind_head) != len(kind)
-        or _read_size(cose_head) != len(data) - match.end(5)
+        or _read_size(cose_head) != len(data) - cose_start
         or _read_size(payload_head) != end - match.end()
         or data[end : end + 2] != _SIGNATURE_HEAD
     ):
@@ -127,6 +128,7 @@ def _parse_fast(data: bytes) -> Statement | None:
 
 
 def _read_size(head: bytes) -> int:
+    """The length in a CBOR string's head: in the bytes after the first, or in its low five bits."""
     return int.from_bytes(head[1:]) or head[0] & 31
 
 

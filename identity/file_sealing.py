@@ -39,9 +39,9 @@ def make_head(secret: bytes, digest: bytes) -> tuple[bytes, bytes]:
     """Compute the head and the key for encrypting a file of the owner of `secret`. `digest` is the
     SHA-256 of the file's content.
     """
-    start = sealing.LABEL + hmac.digest(secret, LABEL + digest, "sha256")
-    start = start.ljust(sealing.HEAD_BYTES, b"\0")
-    return make_result_head(sealing.derive_key(secret, start), start, digest)
+    blob_head = sealing.LABEL + hmac.digest(secret, LABEL + digest, "sha256")
+    blob_head = blob_head.ljust(sealing.HEAD_BYTES, b"\0")
+    return make_result_head(sealing.derive_key(secret, blob_head), blob_head, digest)
 
 
 def make_result_head(key: bytes, blob: bytes, digest: bytes) -> tuple[bytes, bytes]:
@@ -101,11 +101,11 @@ def join_keys(keys: Mapping[bytes, bytes], data: bytes) -> bytes:
 def split_keys(data: bytes) -> tuple[dict[bytes, bytes], bytes]:
     """Undo `join_keys`. Any other bytes are an input without keys."""
     start = len(KEYS_LABEL) + 1
-    step = 2 * _KEY_BYTES
-    end = start + step * int.from_bytes(data[start - 1 : start])
+    pair_bytes = 2 * _KEY_BYTES
+    end = start + pair_bytes * int.from_bytes(data[start - 1 : start])
     if not data.startswith(KEYS_LABEL) or not start < end <= len(data):
         return {}, data
-    pairs = (data[offset : offset + step] for offset in range(start, end, step))
+    pairs = (data[offset : offset + pair_bytes] for offset in range(start, end, pair_bytes))
     return {pair[:_KEY_BYTES]: pair[_KEY_BYTES:] for pair in pairs}, data[end:]
 
 

@@ -17,6 +17,7 @@ from identity import cbor
 from identity.errors import InvalidSchema
 
 EXPLAINED_ITEMS_MAX = 100
+"""Data that fails its schema is also checked for determinism, up to this many CBOR items."""
 U63_MAX = (1 << 63) - 1
 
 U63 = Annotated[int, msgspec.Meta(ge=0, le=U63_MAX)]
@@ -108,7 +109,7 @@ def _find_shape(kind: type[msgspec.Struct]) -> _Shape | None:
     optional = tuple(field.encode_name for field in info.fields if field not in always)
     if config.omit_defaults or (optional and config.array_like):
         return None
-    if not all(_holds_only(field.type, True) for field in info.fields):
+    if not all(_holds_only(field.type, with_structs=True) for field in info.fields):
         return None
     content: dict[str, Any] = {}
     if config.tag_field is not None:
@@ -116,7 +117,11 @@ def _find_shape(kind: type[msgspec.Struct]) -> _Shape | None:
     content |= dict.fromkeys(kind.__struct_encode_fields__)
     if not config.array_like:
         content = {key: content[key] for key in cbor.order_keys(content)}
-    nested = (field.encode_name for field in info.fields if not _holds_only(field.type, False))
+    nested = (
+        field.encode_name
+        for field in info.fields
+        if not _holds_only(field.type, with_structs=False)
+    )
     return _Shape(content, tuple(nested), config.array_like, optional)
 
 

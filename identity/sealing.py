@@ -66,7 +66,7 @@ def derive_key(secret: bytes, blob: bytes) -> bytes:
 
 def unseal(key: bytes, blob: bytes) -> bytes:
     """The content of a sealed blob. Raises InvalidSeal."""
-    _get_seed(blob)
+    _get_seed(blob)  # validates the header
     nonce = blob[HEAD_BYTES - _NONCE_BYTES : HEAD_BYTES]
     try:
         return ChaCha20Poly1305(key).decrypt(nonce, blob[HEAD_BYTES:], None)
@@ -76,9 +76,8 @@ def unseal(key: bytes, blob: bytes) -> bytes:
 
 def box_key(reader: bytes, key: bytes) -> bytes:
     """Encrypt `key` so that only the account `reader` can open it."""
-    return SealedBox(BoxKey(nacl.bindings.crypto_sign_ed25519_pk_to_curve25519(reader))).encrypt(
-        key
-    )
+    box_public_key = BoxKey(nacl.bindings.crypto_sign_ed25519_pk_to_curve25519(reader))
+    return SealedBox(box_public_key).encrypt(key)
 
 
 def open_box(reader: PrivateKey, box: bytes) -> bytes:

@@ -405,14 +405,14 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         Functions of one module share their globals after loading, even if they come in different
         pickles.
         """
-        make, (code, basics, *others), (state, slots), *rest = self._dynamic_function_reduce(
+        make, (code, base_globals, *others), (state, slots), *rest = self._dynamic_function_reduce(
             function
         )
         self.inherited.append(state)
         function_globals = function.__globals__
         names = sources.list_names(code)
-        is_real = getattr(sys.modules.get(module), "__dict__", None) is function_globals
-        self._notes.codes[code] = module if is_real else ""
+        has_module_globals = getattr(sys.modules.get(module), "__dict__", None) is function_globals
+        self._notes.codes[code] = module if has_module_globals else ""
         self._stand_in_defaults(slots)
         copies = slots["__globals__"]
         if names & {"globals", "eval", "exec", "query"}:
@@ -430,10 +430,14 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         copies = slots["__globals__"] = {
             key: self._stand_in(value) for key, value in copies.items()
         }
-        if module == "__main__" or (is_real and self._packer.is_own(module)):
-            basics = Later(own_modules.get_globals, module, basics) if is_real else basics
+        if module == "__main__" or (has_module_globals and self._packer.is_own(module)):
+            base_globals = (
+                Later(own_modules.get_globals, module, base_globals)
+                if has_module_globals
+                else base_globals
+            )
             slots["__globals__"] = Later(own_modules.choose_globals, module, copies)
-        return make, (code, basics, *others), (state, slots), *rest
+        return make, (code, base_globals, *others), (state, slots), *rest
 
     def _stand_in_defaults(self, slots: dict[str, Any]) -> None:
         self.inherited.append(slots["__closure__"])
@@ -562,6 +566,7 @@ def _find_singleton(value: Any, packer: Packer) -> Place | None:
         and getattr(value, "__dict__", None) == {}
         and not packer.is_own(module)
     ):
+        # `Later` serves as a sample of a plain class, without slots or C fields.
         is_empty = type(value).__basicsize__ <= Later.__basicsize__
         return next(iter(_find_variables_holding([module], value)), None) if is_empty else None
     return None

@@ -60,7 +60,7 @@ class PoolExecutor(Executor):
             raise ValueError("Pool not running")
 
     def accept(self, order: Order) -> Order:
-        """Register an order, which must then be fed. Raises ValueError."""
+        """Register work, which must then be passed to `feed`. Raises ValueError once closed."""
         with self.monitor.changed:
             self.check_running()
             self._orders.add(order)
@@ -155,7 +155,7 @@ class PoolExecutor(Executor):
     def close(self) -> None:
         with self.monitor.changed:
             self.is_running = False
-        self._actions.put(lambda: None)
+        self._actions.put(lambda: None)  # wakes the result loop
 
     def abandon(self) -> None:
         """Close the pool from a finalizer, which must take no lock."""

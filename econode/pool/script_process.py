@@ -67,11 +67,12 @@ def run_main(source: str, path: Path, streams: tuple[Path, Path, Path]) -> int:
 def _redirect(paths: tuple[Path, Path, Path]) -> Iterator[None]:
     saved = [(os.dup(number), getattr(sys, name)) for number, name in enumerate(_STREAM_NAMES)]
     for number, (name, path) in enumerate(zip(_STREAM_NAMES, paths, strict=True)):
-        with path.open("ab" if number else "rb") as file:
+        is_output = name != "stdin"
+        with path.open("ab" if is_output else "rb") as file:
             os.dup2(file.fileno(), number)
-        raw = io.FileIO(number, "w" if number else "r", closefd=False)
+        raw = io.FileIO(number, "w" if is_output else "r", closefd=False)
         raw.name = f"<{name}>"
-        buffer: Any = io.BufferedWriter(raw) if number else io.BufferedReader(raw)
+        buffer: Any = io.BufferedWriter(raw) if is_output else io.BufferedReader(raw)
         errors = "backslashreplace" if name == "stderr" else "surrogateescape"
         stream = io.TextIOWrapper(buffer, "utf-8", errors, "\n", line_buffering=name == "stderr")
         vars(stream)["mode"] = raw.mode[0]
@@ -97,6 +98,7 @@ def _execute(source: str, name: str, main: ModuleType) -> int:
         return 1
     except BaseException as error:  # handle it as Python does at the top level
         raise_shortage(error)
+        # Drop this function's frame from the traceback.
         frames = error.__traceback__ = error.__traceback__ and error.__traceback__.tb_next
         try:
             sys.excepthook(type(error), error, frames)
@@ -128,8 +130,8 @@ def _release_globals(folder: Path) -> None:
     preserved_types = (
         ModuleType,
         type,
-        type(_close),
-        type(len),
+        type(_close),  # functions
+        type(len),  # built-in functions
         str,
         bytes,
         int,

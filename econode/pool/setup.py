@@ -130,7 +130,7 @@ def count_own_workers(needs: Mapping[str, Any] | None) -> int:
 
 def _estimate_bytes(size: int | str) -> int:
     """Parse a size such as "4GB". GB count as GiB here, which errs towards fewer workers."""
-    number = str(size).lower().rstrip("kmgtibyes ")
+    number = str(size).lower().rstrip("kmgtibyes ")  # the letters of units: "kib", "bytes", ...
     unit = str(size).lower()[len(number) :].strip()[:1]
     amount = float(number.replace(",", "").replace(" ", ""))
     return int(amount * 1_024 ** _UNIT_EXPONENTS.get(unit, 0))

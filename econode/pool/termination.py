@@ -102,11 +102,9 @@ def _wait_for_all() -> None:
         raise
 
 
-def _handle_signal(number: int, _: object) -> None:
-    if (
-        signal.getsignal(number) is not _handle_signal
-    ):  # the program's own handler has chained to this one
-        return
+def _handle_signal(signal_number: int, _: object) -> None:
+    if signal.getsignal(signal_number) is not _handle_signal:
+        return  # the program's own handler has chained to this one
     with suppress(RuntimeError):  # no thread can start once Python is exiting
         thread = threading.Thread(target=_stop_all, daemon=True)
         _stop_threads.append(thread)
@@ -116,15 +114,15 @@ def _handle_signal(number: int, _: object) -> None:
         # again.
         if thread.is_alive() and len(_stop_threads) < _ATTEMPTS:
             threading.Timer(
-                _RETRY_SECONDS, signal.pthread_kill, (threading.get_ident(), number)
+                _RETRY_SECONDS, signal.pthread_kill, (threading.get_ident(), signal_number)
             ).start()
             return
-        until_s = time.monotonic() + _CLOSE_SECONDS
-        while _open and time.monotonic() < until_s:
+        deadline_s = time.monotonic() + _CLOSE_SECONDS
+        while _open and time.monotonic() < deadline_s:
             time.sleep(_RETRY_SECONDS)
-    signal.signal(number, signal.SIG_DFL)
-    signal.raise_signal(number)
-    os._exit(128 + number)  # a container's first process survives the signal
+    signal.signal(signal_number, signal.SIG_DFL)
+    signal.raise_signal(signal_number)
+    os._exit(128 + signal_number)  # a container's first process survives the signal
 
 
 def _forget_in_child() -> None:

@@ -15,6 +15,7 @@ _WORDS_MAX = 256
 _WORD_CHARS_MAX = 1_024
 _SHELLS = ("sh", "bash", "dash", "zsh")
 _SHELL_WORD = re.compile(r"""'([^']*)'|"([^"]*)"|([^\s|;&()<>`'"]+)""")
+"""Matches a single-quoted, double-quoted or bare word of a shell's command line."""
 _VARIABLE = re.compile(r"\$\{?([A-Za-z_]\w*)")
 _WILDCARD = re.compile(r"[*?\[]")
 _PROGRAM = re.compile(r"[A-Za-z][\w.+-]*")

@@ -47,7 +47,7 @@ class Failures:
         self._pid = 0
         self._failures: dict[Failure, None] = {}
         self._imports: dict[Failure, None] = {}
-        """Failed imports count for all later calls, since libraries remember them."""
+        """The failed imports. They count for all later calls, since libraries remember them."""
         self._ignored_paths: set[str] = set()
 
     def install(self, pipe: int) -> None:

@@ -158,9 +158,8 @@ class Function:
                 return function.run(arguments)
             attach = Attachments()
             (positional, keywords) = pickle.loads(arguments)
-            return values.encode(
-                (RETURNED, function(*positional, **keywords)), attach
-            ), attach.files
+            body = values.encode((RETURNED, function(*positional, **keywords)), attach)
+            return body, attach.files
         except BaseException as error:  # whatever the buyer's code raises is its result
             return values.encode(describe_failure(error)), []
 

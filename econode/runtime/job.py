@@ -55,7 +55,7 @@ class _Process:
     job: "Job | None" = None
     calls: int = 0
     script: ScriptState | None = None
-    """None while each call gets new copies of the script's parts."""
+    """The functions and globals of the buyer's script that persist between calls, if any do."""
     folder: str = "."
     """The folder that the initializer changed into, relative to a call's working folder."""
 
@@ -127,9 +127,8 @@ class Job(Runner):
                 head = values.describe(describe_failure(error))
                 notes["error"] = replies.describe_error(error, classes)
                 attach.clear()
-            if background_counts == _count_handlers_and_threads() and not (
-                self.initializer or _PROCESS.script
-            ):
+            has_background_work = background_counts != _count_handlers_and_threads()
+            if not (has_background_work or self.initializer or _PROCESS.script):
                 for namespace in MODULES.namespaces.values():  # closes files, and frees memory
                     namespace.clear()
                 folder.invalidate()

@@ -183,7 +183,8 @@ class OwnModules:
     def _can_apply(self, variable: Variable) -> bool:
         """Whether the variable can be applied without importing the modules again: either all its
         places already hold this value, or none of them was written yet."""
-        return {*map(self._applied.get, variable.places)} in ({None}, {variable.data})
+        applied = {self._applied.get(place) for place in variable.places}
+        return applied in ({None}, {variable.data})
 
     def forget(self) -> None:
         self._applied.clear()
@@ -239,11 +240,8 @@ def choose_globals(name: str, copies: dict[str, Any]) -> dict[str, Any]:
     has set are not overwritten.
     """
     initialized = MODULES.initializer_globals if name == "__main__" else None
-    copies = (
-        {key: value for key, value in copies.items() if key not in initialized}
-        if initialized
-        else copies
-    )
+    if initialized:
+        copies = {key: value for key, value in copies.items() if key not in initialized}
     return {} if name in MODULES.sources else copies
 
 
@@ -304,6 +302,7 @@ def _digest_data(value: Any) -> bytes | None:
 
 
 def is_same(one: Any, other: Any) -> bool:
+    """Whether two values are one object, or have the same type and equal pickles."""
     if one is other or one is _ABSENT or type(one) is not type(other):
         return one is other
     import cloudpickle

@@ -106,10 +106,11 @@ def describe_error(error: BaseException, classes: Collection[str]) -> tuple[str,
     base: Any = next(
         ancestor for ancestor in type(error).__mro__ if ancestor.__module__ == "builtins"
     )
-    _, arguments, *attributes = base.__reduce__(error)
+    _, arguments, *optional_state = base.__reduce__(error)
     if isinstance(error, OSError):
         arguments = tuple(os.fspath(arg) if isinstance(arg, PurePath) else arg for arg in arguments)
-    for parts in ((arguments, dict(*attributes)), (arguments, {})):
+    attributes = dict(optional_state[0]) if optional_state else {}
+    for parts in ((arguments, attributes), (arguments, {})):
         with suppress(values.Unsendable):
             if len(content := values.encode(parts, None, classes)) <= TEXT_CHARS_MAX:
                 return name_class(type(error)), content

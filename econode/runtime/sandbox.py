@@ -30,7 +30,7 @@ class SandboxFacts:
     """The port of the proxy on a container's loopback, if the seller grants the network."""
     buyers_folder: str = ""
     list_touched: Callable[[], Mapping[str, Sequence[int] | None]] | None = None
-    """Asks for `Layout.list_touched`, if the working folder holds files of the buyer."""
+    """Asks the node which paths the call has touched; None if the folder has no buyer's files."""
     redirect: Callable[[str], str] = str
     """In a check on the buyer's machine: where the file for an absolute path was written."""
 

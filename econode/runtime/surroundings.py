@@ -55,6 +55,8 @@ _CHANGE_EVENTS = {"os.remove": 1, "os.rename": 2, "os.truncate": 1, "os.chmod": 
 _ATTRIBUTE_EVENTS = ("os.chmod", "os.utime")
 _NETWORK_EVENTS = ("socket.__new__", "socket.getaddrinfo", "socket.connect", "socket.sendto")
 _UNIX_FAMILY = 1
+_NO_DIR_FD = (-1, None)
+"""The values of an audit event's last argument if the function got no `dir_fd`."""
 _COMMAND_EVENTS = ("subprocess.Popen", "os.system")
 _LIST_EVENTS = ("os.listdir", "os.scandir")
 _TEMPFILE_EVENTS = ("tempfile.mkstemp", "tempfile.mkdtemp")
@@ -267,13 +269,14 @@ class Surroundings:
             self._look(self._on_event, event, args)
 
     def _look(self, handler: Callable[..., None], *args: Any) -> None:
-        if self._folder and not getattr(self._thread_state, "is_set", False):
-            self._thread_state.is_set = True
+        """Call `handler` if a call is being watched, and this thread is in no handler already."""
+        if self._folder and not getattr(self._thread_state, "is_in_handler", False):
+            self._thread_state.is_in_handler = True
             try:
                 if not (self._is_loading and _is_for_an_import("")):
                     handler(*args)
             finally:
-                self._thread_state.is_set = False
+                self._thread_state.is_in_handler = False
 
     def _note(self, kind: str, name: str) -> None:
         self._thread_state.has_noted = True
@@ -360,11 +363,11 @@ class Surroundings:
         elif event == "os.system":
             self._on_command(["sh", "-c", args[0]])
         elif event == "os.mkdir":
-            if args[-1] in (-1, None) and not os.path.isdir(args[0]):
+            if args[-1] in _NO_DIR_FD and not os.path.isdir(args[0]):
                 self._on_path(args[0], WRITE)
         elif event in _CHANGE_EVENTS:
             # Paths that are relative to a folder's descriptor are not noted.
-            has_paths = event == "os.truncate" or args[-1] in (-1, None)
+            has_paths = event == "os.truncate" or args[-1] in _NO_DIR_FD
             for path in args[: _CHANGE_EVENTS[event]] if has_paths else ():
                 self._on_path(path, READ)
                 self._on_path(path, WRITE)
@@ -406,9 +409,10 @@ class Surroundings:
             FAILURES.ignore_path(path)
 
     def _on_path(self, raw_path: Any, kind: str) -> None:
-        if not isinstance(raw_path, str | bytes | os.PathLike) or "\0" in (
-            text := os.fsdecode(raw_path)
-        ):
+        if not isinstance(raw_path, str | bytes | os.PathLike):
+            return
+        text = os.fsdecode(raw_path)
+        if "\0" in text:
             return
         path = os.path.abspath(text)
         home = self._home
@@ -463,7 +467,7 @@ class Surroundings:
 
     def _is_user_data(self, path: str, is_direct: bool) -> bool:
         """Whether a path holds the user's data: not a temporary file, or one of a library's own."""
-        is_temporary = f"{path}/" == self._temporary != self._folder
+        is_temporary = f"{path}/" == self._temporary and self._temporary != self._folder
         if is_temporary or not self._temporary_names.isdisjoint(path.split("/")):
             return False
         if "-packages/" in path or (self._home and not is_direct and not self._home.is_own(path)):

@@ -26,11 +26,11 @@ _FOLDER: Stamp = ()
 _IGNORED = frozenset({SHARED_FOLDER, "__pycache__"})
 _DESCRIPTORS_MAX = 256
 _LEFT_OPEN: dict[int, bool] = {}
-"""The inodes of earlier calls, while one of them stays open. Their names may be gone by now."""
+"""By inode, whether an earlier call changed the file. Kept while one is open for writing."""
 
 
 class WorkingFolder:
-    """Create it before a call, and use it afterwards. The folder may hold files from the buyer."""
+    """Tracks a call's changes to its folder, which may hold the buyer's files. Create it first."""
 
     def __init__(self) -> None:
         self.path = Path.cwd()

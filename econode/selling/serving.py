@@ -187,10 +187,12 @@ class Host:
         self._server.server_close()
 
     def is_node(self, authorization: str) -> bool:
+        """Whether an `Authorization` header holds this server's secret."""
         expected = "Basic " + b64encode(f"{USER}:{self.secret}".encode()).decode()
         return hmac.compare_digest(authorization.encode(), expected.encode())
 
     def find(self, path: str) -> Run | None:
+        """Return the function that is served at a URL path, or None."""
         return self._runs.get(path)
 
     def open_control(self, task: str) -> Control:

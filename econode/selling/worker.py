@@ -359,7 +359,7 @@ def _call_batch(
     stops after a call that leaves files behind, so that the node can remove them before the next.
     """
     replies = bytearray()
-    until_s = time.monotonic() + BATCH_SECONDS
+    deadline_s = time.monotonic() + BATCH_SECONDS
     # Reset the folder's mtime, which a new file then changes. That is far cheaper to test than a
     # listing.
     with contextlib.suppress(OSError):
@@ -368,7 +368,7 @@ def _call_batch(
         os.chdir(folder)
         status, payload = run(item)
         replies += REPLY.pack(status, len(payload)) + payload
-        is_over = len(replies) > BATCH_BYTES or time.monotonic() > until_s
+        is_over = len(replies) > BATCH_BYTES or time.monotonic() > deadline_s
         if is_over or status not in (STATUS_OUTPUT, STATUS_REJECTED):
             break
         if os.stat(folder).st_mtime and os.listdir(folder):

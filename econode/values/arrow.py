@@ -62,59 +62,59 @@ def _check_metadata(metadata: dict[bytes, bytes] | None) -> dict[bytes, bytes] |
 # --- writing -------------------------------------------------------------------------------------
 
 
-def describe_arrow(value: Any, describe: Describe) -> Tree:
+def describe_arrow(value: Any, to_tree: Describe) -> Tree:
     """Return the tree of a value from pyarrow, or None if the format does not support its class."""
     try:
-        return _describe(value, describe)
+        return _describe(value, to_tree)
     except MemoryError:
         raise
     except (_arrow().ArrowException, ImportError) as error:
         raise refuse(f"this Arrow value ({error})") from None
 
 
-def _describe(value: Any, describe: Describe) -> Tree:
+def _describe(value: Any, to_tree: Describe) -> Tree:
     arrow = _arrow()
     kind = type(value)
     if isinstance(value, arrow.DataType):
-        return _describe_type(value, describe)
+        return _describe_type(value, to_tree)
     if kind is arrow.Field:
         parts = value.name, value.type, value.nullable, _check_metadata(value.metadata)
-        return ["arrow_field", *map(describe, parts)]
+        return ["arrow_field", *map(to_tree, parts)]
     if kind is arrow.Schema:
-        return ["arrow_schema", *map(describe, (_check_metadata(value.metadata), *value))]
+        return ["arrow_schema", *map(to_tree, (_check_metadata(value.metadata), *value))]
     if kind in (arrow.Table, arrow.RecordBatch) and (value.num_columns or not value.num_rows):
-        return ["arrow_table", kind is arrow.Table, *map(describe, (value.schema, *value.columns))]
+        return ["arrow_table", kind is arrow.Table, *map(to_tree, (value.schema, *value.columns))]
     if kind is arrow.ChunkedArray:
         joined = arrow.concat_arrays(value.chunks) if value.chunks else arrow.nulls(0, value.type)
-        return ["arrow_chunks", describe(joined)]
+        return ["arrow_chunks", to_tree(joined)]
     if isinstance(value, arrow.Scalar):
-        return ["arrow_scalar", describe(arrow.repeat(value, 1))]
+        return ["arrow_scalar", to_tree(arrow.repeat(value, 1))]
     if isinstance(value, arrow.Array):
-        return _describe_array(value, describe)
+        return _describe_array(value, to_tree)
     return None
 
 
-def _describe_type(kind: Any, describe: Describe) -> Tree:
+def _describe_type(kind: Any, to_tree: Describe) -> Tree:
     name = type(kind).__name__
     if name == "StructType":
-        return ["arrow_struct", *map(describe, kind)]
+        return ["arrow_struct", *map(to_tree, kind)]
     if name in _FACTORIES and abs(getattr(kind, "scale", 0)) <= _SCALE_MAX:
         _, *attributes = _FACTORIES[name]
-        return ["arrow_type", name, *(describe(getattr(kind, attr)) for attr in attributes)]
+        return ["arrow_type", name, *(to_tree(getattr(kind, attr)) for attr in attributes)]
     if str(kind) in _ALIASES:
         return ["arrow_type", str(kind)]
     raise refuse(f"an Arrow array of {kind}", "cast it to another type")
 
 
-def _describe_array(array: Any, describe: Describe) -> Tree:
-    kind = describe(array.type)
+def _describe_array(array: Any, to_tree: Describe) -> Tree:
+    kind = to_tree(array.type)
     array.validate(full=True)
     if isinstance(array, _arrow().DictionaryArray):
-        return ["arrow_dictionary", kind, describe(array.indices), describe(array.dictionary)]
+        return ["arrow_dictionary", kind, to_tree(array.indices), to_tree(array.dictionary)]
     array = array if len(array) else _arrow().nulls(0, array.type)
     valid = array.is_valid().to_numpy(zero_copy_only=False)
     buffers, children = _split(array, valid)
-    parts = map(describe, ((_pack_bits(valid), *buffers), *children))
+    parts = map(to_tree, ((_pack_bits(valid), *buffers), *children))
     return ["arrow_array", kind, len(array), *parts]
 
 
@@ -132,9 +132,8 @@ def _split(array: Any, valid: Any) -> tuple[list[Any], list[Any]]:
         buffer = array.buffers()[index] or b""
         return numpy.frombuffer(buffer, dtype, first + count)[first:]
 
-    if offset_dtype := _TEXT_OFFSET_DTYPES.get(str(kind)) or _LIST_OFFSET_DTYPES.get(
-        type(kind).__name__
-    ):
+    text_offset_dtype = _TEXT_OFFSET_DTYPES.get(str(kind))
+    if offset_dtype := text_offset_dtype or _LIST_OFFSET_DTYPES.get(type(kind).__name__):
         offsets = read_buffer(1, offset_dtype, array.offset, rows + 1)
         sizes = numpy.diff(offsets)
         first = int(offsets[0])
@@ -168,6 +167,7 @@ def _build_type(name: str, *parts: Any) -> Any:
     if name in _ALIASES:
         return arrow.type_for_alias(name)
     factory, *attributes = _FACTORIES[name]
+    # An attribute's last word gives its class: `value_field` is a field. The others are ints.
     kinds = {"field": arrow.Field, "type": arrow.DataType, "unit": str, "tz": str | None}
     for attribute, part in zip(attributes, parts, strict=True):
         if not isinstance(part, kinds.get(attribute.rpartition("_")[2], int)):
@@ -225,9 +225,11 @@ def _build_dictionary(kind: Any, *parts: Any) -> Any:
 
 def _build_table(is_table: bool, schema: Any, *columns: Any) -> Any:
     arrow = _arrow()
-    kind, part = (arrow.Table, arrow.ChunkedArray) if is_table else (arrow.RecordBatch, arrow.Array)
-    _check_types(columns, part, expect(schema, arrow.Schema).types)
-    return _validate(kind.from_arrays(list(columns), schema=schema))
+    table_class, column_class = (
+        (arrow.Table, arrow.ChunkedArray) if is_table else (arrow.RecordBatch, arrow.Array)
+    )
+    _check_types(columns, column_class, expect(schema, arrow.Schema).types)
+    return _validate(table_class.from_arrays(list(columns), schema=schema))
 
 
 ARROW_KINDS: dict[str, Callable[..., Any]] = {

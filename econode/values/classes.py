@@ -38,7 +38,7 @@ def is_simple(kind: type) -> bool:
         if base in _EMPTY_BASES or (base is tuple and hasattr(kind, "_fields")):
             continue
         hooks = _HOOKS.intersection(vars(base))
-        if tuple in base.__bases__ and "_make" in vars(base):
+        if tuple in base.__bases__ and "_make" in vars(base):  # made by `namedtuple`
             hooks -= {"__new__", "__getnewargs__"}
         if any(getattr(vars(base)[hook], "__name__", "") not in _GENERATED_HOOKS for hook in hooks):
             return False
@@ -78,9 +78,9 @@ def may_set(kind: type, name: object) -> bool:
         return True
     if dataclasses.is_dataclass(kind) and name in kind.__dataclass_fields__:
         return not callable(class_attribute)
-    return not (callable(class_attribute) or hasattr(class_attribute, "__get__")) or hasattr(
-        class_attribute, "__set__"
-    )
+    is_method_like = callable(class_attribute) or hasattr(class_attribute, "__get__")
+    # An instance's attribute cannot hide a descriptor with `__set__`, such as a property.
+    return not is_method_like or hasattr(class_attribute, "__set__")
 
 
 def _find_class_attribute(kind: type, name: str) -> Any:

@@ -23,8 +23,9 @@ DTYPE = re.compile(
     r"\|b1|\|[iu]1|<[iu][248]|<f[248]|<c(8|16)|(<U|\|S)[1-9][0-9]{0,6}"
     r"|<[Mm]8(\[[0-9]{0,6}(Y|M|W|D|h|m|s|ms|us|ns)\])?"
 )
-"""The types of the numpy arrays that travel as buffers."""
+"""The types of the numpy arrays that travel as buffers, such as "<f8", "<U12" or "<M8[ns]"."""
 FREQUENCY = re.compile(r"-?[0-9]{0,9}[A-Za-z]{1,5}(-[0-9A-Z]{1,4})?")
+"""Matches the name of a pandas frequency, such as "15min" or "W-SUN"."""
 FACTOR_BITS_MAX = 1 << 17
 """The most bits of the integers in fractions and ranges, since division takes quadratic time."""
 FACTORIES = {

@@ -10,45 +10,45 @@ from typing import Any
 from econode.values.tree import DTYPE, Describe, Tree, refuse, write_tree
 
 
-def describe_numpy(value: Any, describe: Describe) -> Tree:
+def describe_numpy(value: Any, to_tree: Describe) -> Tree:
     """Return the tree of a value from numpy, or None if the format does not support its class."""
     numpy = sys.modules["numpy"]
     kind = type(value)
     if kind is numpy.ndarray:
-        return _describe_with_layout(value, describe)
+        return _describe_with_layout(value, to_tree)
     if kind in (numpy.str_, numpy.bytes_):
-        return ["text_scalar", describe(str.__str__(value) if kind is numpy.str_ else value[:])]
+        return ["text_scalar", to_tree(str.__str__(value) if kind is numpy.str_ else value[:])]
     if kind is numpy.void:
-        return ["record", describe_array(numpy.asarray(value), describe)]
+        return ["record", describe_array(numpy.asarray(value), to_tree)]
     if isinstance(value, numpy.generic) and not isinstance(value, numpy.void):
-        return ["scalar", *describe_array(numpy.asarray(value), describe)[1:]]
+        return ["scalar", *describe_array(numpy.asarray(value), to_tree)[1:]]
     if isinstance(value, numpy.dtype) and (empty := numpy.empty(0, value)).dtype == value:
-        return ["dtype", describe_array(empty, describe)]
+        return ["dtype", describe_array(empty, to_tree)]
     if kind in (numpy.matrix, numpy.recarray):
-        return [kind.__name__, _describe_with_layout(numpy.asarray(value), describe)]
+        return [kind.__name__, _describe_with_layout(numpy.asarray(value), to_tree)]
     if value is numpy.ma.masked:
         return ["masked_constant"]
     if kind is numpy.ma.MaskedArray and value.baseclass is numpy.ndarray:
         mask = None if value.mask is numpy.ma.nomask else numpy.asarray(value.mask)
         with_defaults = kind(value.data)
-        fill = describe(value.fill_value)
-        default_fill = describe(with_defaults.fill_value)
+        fill = to_tree(value.fill_value)
+        default_fill = to_tree(with_defaults.fill_value)
         return [
             "masked",
-            _describe_with_layout(value.data, describe),
-            None if mask is None else describe_array(mask, describe),
+            _describe_with_layout(value.data, to_tree),
+            None if mask is None else describe_array(mask, to_tree),
             None if write_tree(fill) == write_tree(default_fill) else fill,
             bool(value.hardmask),
         ]
     return None
 
 
-def _describe_with_layout(array: Any, describe: Describe) -> Tree:
-    tree = describe_array(array, describe)
-    return ["fortran", tree] if array.flags.fnc else tree
+def _describe_with_layout(array: Any, to_tree: Describe) -> Tree:
+    tree = describe_array(array, to_tree)
+    return ["fortran", tree] if array.flags.fnc else tree  # fnc: Fortran order, and not C order
 
 
-def describe_array(array: Any, describe: Describe) -> Tree:
+def describe_array(array: Any, to_tree: Describe) -> Tree:
     """Return the tree of an array's type, shape and items. Raises Unsendable."""
     numpy = sys.modules["numpy"]
     dtype = array.dtype
@@ -56,7 +56,7 @@ def describe_array(array: Any, describe: Describe) -> Tree:
     if dtype.metadata:
         raise refuse("an array whose type has metadata")
     if dtype.kind == "O" or (dtype.kind == "T" and dtype == numpy.dtype("T")):
-        tree = ["objects", shape, *map(describe, array.ravel().tolist())]
+        tree = ["objects", shape, *map(to_tree, array.ravel().tolist())]
         return tree if dtype.kind == "O" else ["texts", tree]
     if dtype.names and dtype.itemsize:
         is_aligned = dtype.isalignedstruct
@@ -64,7 +64,7 @@ def describe_array(array: Any, describe: Describe) -> Tree:
             fields = (
                 part
                 for name in dtype.names
-                for part in (name, describe_array(array[name], describe))
+                for part in (name, describe_array(array[name], to_tree))
             )
             return ["records", shape, ["dict", *fields], is_aligned]
     elif DTYPE.fullmatch(little_endian := dtype.str.replace(">", "<")):

@@ -13,15 +13,15 @@ from econode.values.tree import FREQUENCY, Describe, Tree, are_levels_bounded, r
 from econode.values.writing_numpy import describe_array
 
 
-def describe_pandas(value: Any, describe: Describe) -> Tree:
+def describe_pandas(value: Any, to_tree: Describe) -> Tree:
     """Return the tree of a value from pandas, or None if the format does not support its class."""
-    return _Writer(describe).describe(value)
+    return _Writer(to_tree).describe(value)
 
 
 class _Writer:
-    def __init__(self, describe: Describe) -> None:
+    def __init__(self, to_tree: Describe) -> None:
         self._pandas = sys.modules["pandas"]
-        self._describe = describe
+        self._describe = to_tree
 
     def _node(self, kind: str, *parts: Any) -> Tree:
         return [kind, *map(self._describe, parts)]
@@ -91,7 +91,7 @@ class _Writer:
         parse = self._pandas.tseries.frequencies.to_offset
         with suppress(ValueError):  # an unknown name, or one that the reader would refuse
             if FREQUENCY.fullmatch(name) and parse(name) == index.freq:
-                type(index)(index, freq=None, copy=True).freq = name
+                type(index)(index, freq=None, copy=True).freq = name  # a trial of the reader's step
                 return name
         raise refuse(f"an index with the frequency {index.freq}", "set its freq to None")
 

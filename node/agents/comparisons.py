@@ -108,19 +108,19 @@ class Comparer:
         The verdict reveals one of the checker's results. If that result is not identical to the
         seller's, its bytes are also pushed to members, so that others can compare them.
         """
-        numbers = self._task.checking.list_run(self._task, salt)
-        if not numbers:
+        rerun_items = self._task.checking.list_run(self._task, salt)
+        if not rerun_items:
             return Finding()
         unequal = [
             index
-            for index, number in enumerate(numbers)
+            for index, number in enumerate(rerun_items)
             if is_contradiction(leaves[index], claimed_leaves[number])
         ]
         differing = await trio.to_thread.run_sync(
             lambda: [
                 index
                 for index in unequal
-                if not self._is_close(claimed[numbers[index]], own[index])
+                if not self._is_close(claimed[rerun_items[index]], own[index])
             ]
         )
         index = choose_shown(self._task, salt, differing)
@@ -131,7 +131,7 @@ class Comparer:
             return Finding(tuple(differing), index)
         await self._push_to_members(output)
         agreeing_checker = (
-            await self._find_agreeing_checker(numbers[index], own[index]) if differing else None
+            await self._find_agreeing_checker(rerun_items[index], own[index]) if differing else None
         )
         return Finding(tuple(differing), index, len(output), agreeing_checker)
 

@@ -67,6 +67,7 @@ class OwnPool:
         self._lock = threading.RLock()
         self._packer = OwnPacker(store, self.heritage)
         self._start_method = ""
+        """The start method of `multiprocessing`; empty if workers start as new interpreters."""
         self._start: Callable[[], starters.Child] | None = None
         self._template: starters.Template | None = None
         self._versions: list[object] = []

@@ -38,4 +38,4 @@ def _list_parents() -> Iterator[tuple[int, int]]:
     for name in filter(str.isdecimal, os.listdir("/proc")):
         with suppress(OSError, IndexError):  # the process has ended
             fields = Path("/proc", name, "stat").read_bytes().rpartition(b")")[2].split()
-            yield int(name), int(fields[1])
+            yield int(name), int(fields[1])  # the file reads "PID (COMMAND) STATE PARENT_PID ..."

@@ -1,4 +1,4 @@
-"""Keeps a check's writes by absolute paths out of the program's folder.
+"""Redirects absolute paths in the program's folder to a copy while a call is rerun as a check.
 
 A seller's container has its copy of the folder at the program's path. A check on this machine has
 its copy elsewhere, so Python's functions for files are redirected. Compiled code and programs
@@ -91,7 +91,10 @@ def _has_writing_mode(file: object, mode: str = "r", *_: object, **__: object) -
 
 
 def _may_write_through(path: Any, flags: int = 0, *_: object, **__: object) -> bool:
-    """An open folder counts: `shutil.rmtree` deletes through its descriptor."""
+    """Whether this `os.open` call allows writes.
+
+    Opening a folder counts, since `shutil.rmtree` deletes through its descriptor.
+    """
     return bool(flags & (os.O_WRONLY | os.O_RDWR)) or _is_folder(path)
 
 

@@ -21,7 +21,7 @@ from econode.pool.termination import start_thread
 from econode.runtime.output import Event
 
 _GRACE_SECONDS = 1.0
-"""A needless run may reach this age. Stopping it costs a process, and all its imports."""
+"""The least age at which an unneeded run is stopped. Stopping it costs a process restart."""
 _UNWIND_SECONDS = 5.0
 """How long a stopped call may take for its `finally` blocks, before it is killed."""
 
@@ -35,14 +35,14 @@ class _Running:
 
 def _is_authoritative(run: Run) -> bool:
     """Whether no seller's result replaces this run's, so that its prints can be shown at once."""
-    is_drawn = run.check is not None and not run.check.is_spare
-    return run.is_alone or (is_drawn and not run.is_imitation)
+    is_required_check = run.check is not None and not run.check.is_spare
+    return run.is_alone or (is_required_check and not run.is_imitation)
 
 
 class OwnRuns:
     """Starts and stops runs on the local `workers`.
 
-    `supply` gives a call the files with which it is sent, which its check must see too.
+    `supply` attaches a call's input files, so that its check sees the same files as its seller.
     """
 
     def __init__(
@@ -55,7 +55,7 @@ class OwnRuns:
         self._tolerance = tolerance
         self._workers = workers
         self._idle = list(workers)
-        """A stack, so that few checks need few processes."""
+        """The idle workers. The last used is reused first, so that few processes are started."""
         self._endings = endings
         self._dispatcher = endings.dispatcher
         self._supply = supply
@@ -135,7 +135,7 @@ class OwnRuns:
         self._dispatcher.tell(RunEnded(run, outcome))
 
     def _run(
-        self, run: Run, worker: OwnWorker, listen: Callable[[Event], None] | None
+        self, run: Run, worker: OwnWorker, on_output: Callable[[Event], None] | None
     ) -> Outcome | BaseException | None:
         call = cast(Call, run.item)
         try:
@@ -151,7 +151,7 @@ class OwnRuns:
             if run.check is not None:
                 with suppress(Error, OSError):  # then the call is not sent, and needs no check
                     self._supply(call)
-            outcome = worker.run(call, listen, seeks_writes=run.check is not None)
+            outcome = worker.run(call, on_output, seeks_writes=run.check is not None)
             return replace(outcome, ended_ns=time.time_ns())
         except Interrupted:
             if self._is_killed and run.is_imitation:

@@ -12,7 +12,7 @@ _LEAD_SECONDS = 100.0
 _FIRST_JUMP_SECONDS = 2.2
 _LEAST_JUMP_SECONDS = 0.011
 _JUMPS = 2_000
-"""The jumps shrink and then end, about half a minute in all, so that few timeouts expire."""
+"""How many readings of a clock jump ahead. The jumps total about 30 s, so few timeouts expire."""
 
 
 class _Clock:

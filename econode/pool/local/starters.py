@@ -35,6 +35,7 @@ Work = Callable[[Any], None]
 _INHERITED_STREAMS: list[Any] = []
 """The inherited streams, kept alive because collecting one would close its descriptor."""
 _POLL_SECONDS = 0.002
+_POLL_SECONDS_MAX = 32 * _POLL_SECONDS
 _LOST_EXIT_CODE = -signal.SIGKILL
 """The exit code that is reported for a worker whose template process has been killed."""
 
@@ -48,11 +49,11 @@ class Child(NamedTuple):
     pid: int
 
     def wait(self, seconds: float) -> int | None:
-        until_s = time.monotonic() + seconds
+        deadline_s = time.monotonic() + seconds
         pause_s = _POLL_SECONDS
-        while (code := self.poll()) is None and time.monotonic() < until_s:
+        while (code := self.poll()) is None and time.monotonic() < deadline_s:
             time.sleep(pause_s)
-            pause_s = min(2 * pause_s, 32 * _POLL_SECONDS)
+            pause_s = min(2 * pause_s, _POLL_SECONDS_MAX)
         return code
 
 

@@ -22,7 +22,10 @@ _SEARCH_NS_MIN = 100_000_000
 
 
 class UnseenWrites:
-    """Make one before a call. `count_sent` gives the bytes that the worker has sent the program."""
+    """Detects a call's file writes that bypass Python. Create it just before the call.
+
+    `count_sent` returns the number of bytes that the worker has sent to the program.
+    """
 
     def __init__(self, count_sent: Callable[[], int]) -> None:
         self._count_sent = count_sent

@@ -166,11 +166,11 @@ class Direct:
 
     # --- runs of an earlier program ---------------------------------------------------------------
 
-    def adopt(self, call: Call, placed: InputLocation) -> bool:
+    def adopt(self, call: Call, location: InputLocation) -> bool:
         """Wait for the run that an earlier program began. Returns False if it opened a task."""
-        if not placed.task.startswith(_RUN_PREFIX):
+        if not location.task.startswith(_RUN_PREFIX):
             return False
-        seller, _, run_id = placed.task.removeprefix(_RUN_PREFIX).partition("-")
+        seller, _, run_id = location.task.removeprefix(_RUN_PREFIX).partition("-")
         self._record.order["name"] = self._record.order["name"] or call.program.name
         terms = RUN_TERMS.pack(bytes.fromhex(run_id), 0, True)
         request = Request(seller, 0, terms, b"", partial(self._end_adopted, call, seller))
@@ -241,13 +241,13 @@ class Direct:
     def _send_request(self, progress: PackProgress) -> None:
         pack, *limits_s = progress.action
         seller = pack.account.seller
-        allowance_ms, patience_ms, least_ms = map(_to_ms, limits_s)
+        allowance_ms, timeout_ms, least_ms = map(_to_ms, limits_s)
         if progress.billed_s:
             allowance_ms = max(
                 ALLOWANCE_MS_MIN, min(allowance_ms, self._count_remaining_ms(progress))
             )
-            patience_ms = max(patience_ms, _to_ms(progress.billed_s))
-        head = Head(allowance_ms, patience_ms, len(progress.calls), *self.partners.needs)
+            timeout_ms = max(timeout_ms, _to_ms(progress.billed_s))
+        head = Head(allowance_ms, timeout_ms, len(progress.calls), *self.partners.needs)
         data = encode_input(
             head, [self._offer.make_input(call, seller.peer) for call in progress.calls]
         )

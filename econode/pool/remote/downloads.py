@@ -25,14 +25,17 @@ from econode.pool.termination import start_thread
 
 THREADS_PER_SELLER = 8
 """The most results of one seller whose files are downloaded at the same time."""
-WAIT_SECONDS, BYTES_PER_SECOND_MIN = 120.0, 10_000
+WAIT_SECONDS = 120.0
+BYTES_PER_SECOND_MIN = 10_000
 """A seller counts as withholding a file if the download takes longer than `WAIT_SECONDS` plus the
 time that its size needs at `BYTES_PER_SECOND_MIN`. For a direct call, only the time counts in
 which the seller is reachable and this machine is awake."""
-OUTAGE_SECONDS, SOLE_OUTAGE_SECONDS = 180.0, 7 * 86_400.0
-"""How long to wait for an unreachable seller: if another machine can repeat its calls, and if none
-can."""
-_POLL_SECONDS, _FAILED_POLL_SECONDS = 5.0, 300.0
+OUTAGE_SECONDS = 180.0
+"""How long to wait for an unreachable seller if another machine can repeat its calls."""
+SOLE_OUTAGE_SECONDS = 7 * 86_400.0
+"""How long to wait for an unreachable seller if no other machine can repeat its calls."""
+_POLL_SECONDS = 5.0
+_FAILED_POLL_SECONDS = 300.0
 """The most time that one request to the node counts for, if it succeeds and if it fails. During a
 longer one, this machine has slept."""
 AWAY_SECONDS_MAX = 3_600.0
@@ -109,7 +112,7 @@ class Downloads:
     ) -> bool:
         """Download a file, and append its local path to `paths`. Returns False if it is no longer
         needed."""
-        earlier_paths = len(paths)
+        path_count_before = len(paths)
         waited_s = node_outage_s = 0.0
         seller_outage_s = self._outage_s.get(result.executor, 0.0)
         while is_needed():
@@ -118,7 +121,7 @@ class Downloads:
                 is_complete, is_unreachable = self._poll(result, file)
                 if is_complete:
                     self._outage_s.pop(result.executor, None)
-                    if len(paths) == earlier_paths:
+                    if len(paths) == path_count_before:
                         paths.append(self._endings.make_path(file.name))
                     Node(self._caller).files.get(file, paths[-1], task=result.task or None)
                     return True

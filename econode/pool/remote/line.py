@@ -98,7 +98,7 @@ class Line:
                 self._write(FRAME.pack(CANCEL, number, 0))
 
     def close(self) -> None:
-        """Hang up. The node then cancels the packs under way, except those to keep."""
+        """Close the socket. The node cancels running packs, unless their terms say to keep them."""
         with self._lock:
             if self.is_open:
                 with suppress(OSError):

@@ -46,6 +46,7 @@ _TEMPORARY_CODES = (
 _NO_SELLER_TYPES = ("unknown-capability", "not-offered")
 _NO_OFFER_TYPES = (*_NO_SELLER_TYPES, "not-served")
 _VERSION = re.compile(r"(3\.[0-9]+)-(\w+)-([0-9]+)")
+"""Matches a version such as "3.12-x86_64-2": Python, architecture and capability number."""
 _MACHINES = ("x86_64", "aarch64")
 """The architectures for which a sandbox exists. Offers that name another one are ignored."""
 _START_NODE_REMEDY = (
@@ -237,16 +238,16 @@ class Market:
                 )
         return cores
 
-    async def choose(self, shunned: Sequence[str] = ()) -> PurchaseMethod:
+    async def choose(self, banned: Sequence[str] = ()) -> PurchaseMethod:
         """Return the `PurchaseMethod` (capability and terms) in which to buy tasks now. Raises
         Error.
 
-        `shunned` sellers are used only as a last resort, and then every result is checked.
+        `banned` sellers are used only as a last resort, and then every result is checked.
         """
         if not self.is_trading and (blocker := await self._find_trading_blocker()):
             raise blocker
         try:
-            method = await self._choose_without(shunned)
+            method = await self._choose_without(banned)
         except (NoAnswer, NotRunning):
             raise
         except Error as error:
@@ -280,15 +281,15 @@ class Market:
         kind = COMMITTEE_AWAY if trading["code"] in _TEMPORARY_CODES else "cannot-run"
         return Error(kind, trading["reason"], remedy=trading["remedy"])
 
-    async def _choose_without(self, shunned: Sequence[str]) -> PurchaseMethod:
+    async def _choose_without(self, banned: Sequence[str]) -> PurchaseMethod:
         terms = self._terms.copy()
-        terms["avoid"] = list(dict.fromkeys([*terms.get("avoid", ()), *shunned]))
+        terms["avoid"] = list(dict.fromkeys([*terms.get("avoid", ()), *banned]))
         absence = None
         try:
-            if not shunned or len(terms["avoid"]) <= _AVOIDED_MAX:
+            if not banned or len(terms["avoid"]) <= _AVOIDED_MAX:
                 return await self._choose(terms)
         except Error as error:
-            if not shunned or is_away(error):
+            if not banned or is_away(error):
                 raise
             absence = error if error.type == NO_SELLER else None
         try:
@@ -296,9 +297,7 @@ class Market:
         except Error as error:
             if is_away(error):
                 raise
-            detail = (
-                f"no seller is left beside {_format_sellers([*shunned])}, which failed this job"
-            )
+            detail = f"no seller is left beside {_format_sellers([*banned])}, which failed this job"
             remedy = "a new Executor tries again"
             raise absence or Error("cannot-run", detail, remedy=remedy) from None
 
@@ -326,24 +325,24 @@ class Market:
         try:
             plan = await self._ask_plan(capability, terms)
         except Refused as refused:
-            if refused.type not in (
-                _NO_OFFER_TYPES if self.machine in self._asked_for_python else _NO_SELLER_TYPES
-            ):
+            awaits_python = self.machine in self._asked_for_python
+            expected_types = _NO_OFFER_TYPES if awaits_python else _NO_SELLER_TYPES
+            if refused.type not in expected_types:
                 raise
             raise self._explain_no_seller(refused.status, refused.type) from None
         if plan["bidders"]:  # if these sellers leave later, the download of Python is not the cause
             self._asked_for_python.pop(self.machine, None)
         absent = plan.get("absent", ())  # older nodes list no absent sellers
-        sellers = len(plan["bidders"]) - len(absent)
-        if not sellers and (absent or plan["asks"]):  # a paused seller is no bidder
+        seller_count = len(plan["bidders"]) - len(absent)
+        if not seller_count and (absent or plan["asks"]):  # a paused seller is no bidder
             raise Error(NO_SELLER, "no seller's machine is connected", remedy=_START_NODE_REMEDY)
-        if not plan["obstacles"] and sellers:
-            if name == CAPABILITY and sellers < 2:
+        if not plan["obstacles"] and seller_count:
+            if name == CAPABILITY and seller_count < 2:
                 raise NeedsSecondSeller(NO_SELLER, _LONE_SELLER_DETAIL, remedy=_START_NODE_REMEDY)
             # Exclude absent sellers, since each auction would wait for their bids.
             avoid = [*terms.get("avoid", ())]
             avoid += absent[: max(0, _AVOIDED_MAX - len(avoid))]
-            cores = plan.get("cores") or sellers  # older nodes report no cores
+            cores = plan.get("cores") or seller_count  # older nodes report no cores
             return PurchaseMethod(capability, {**terms, "avoid": avoid}, cores, plan["fees"])
         if not plan["bidders"]:
             raise self._explain_no_seller(409, "not-offered")

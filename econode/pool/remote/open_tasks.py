@@ -119,9 +119,9 @@ class OpenTasks:
         """Poll every task: the node was unreachable, and their events may have been missed."""
         self._to_poll.update(self._open)
 
-    def adopt(self, call: Call, placed: InputLocation) -> None:
+    def adopt(self, call: Call, location: InputLocation) -> None:
         """Follow the task that an earlier program opened for the call."""
-        task, number, count = placed
+        task, number, count = location
         if task not in self._open:
             opened = OpenTask(task, [Item(index, b"", b"") for index in range(count)])
             self._open[task] = _TrackedTask(opened, None, needs_checker=False)
@@ -205,10 +205,10 @@ class OpenTasks:
             if status["state"] not in FINAL_STATES:
                 # Cancelling fails while a task's result awaits a check. If the task has since gone
                 # back to auction (a new round), allow another attempt to cancel it.
-                if opened.state in _CANCELLABLE and tracked.cancel_attempts <= min(
-                    status["round"], _CANCEL_RETRIES_MAX
-                ):
-                    tracked.is_cancelled = False
+                if opened.state in _CANCELLABLE:
+                    retries_allowed = min(status["round"], _CANCEL_RETRIES_MAX)
+                    if tracked.cancel_attempts <= retries_allowed:
+                        tracked.is_cancelled = False
                 return
             paid = status["paid"]
             finished, unfinished = (

@@ -31,7 +31,9 @@ class Partners:
         self.missing: dict[str, str] = {}
         """The sellers that took direct calls earlier in this job but take none now, each with the
         node's explanation."""
-        self.has_available = self.is_listed = False
+        self.has_available = False
+        self.is_listed = False
+        """Whether the node has ever returned a list of sellers."""
         self.needs = (0, 0)
         """The cores and the bytes of memory that each call needs."""
 

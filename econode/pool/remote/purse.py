@@ -13,6 +13,8 @@ from econode.formats.direct_packs import MICRO
 
 
 class Purse:
+    """The credits that one Executor has spent, and has reserved for its open tasks."""
+
     def __init__(self) -> None:
         self.spent = self._billed_millionths = 0
         self._reserved: dict[str, int] = {}

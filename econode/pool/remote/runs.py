@@ -20,6 +20,7 @@ class Request:
 
     seller: str
     least_ms: int
+    """The shortest allowance of run time with which the pack may start."""
     terms: bytes
     data: bytes
     on_ending: OnEnding

@@ -61,18 +61,18 @@ class Sellers:
     def invalidate(self) -> None:
         self._cached = None
 
-    async def refresh(self, shunned: Sequence[str]) -> PurchaseMethod | Error:
+    async def refresh(self, banned: Sequence[str]) -> PurchaseMethod | Error:
         """Return the way to buy, querying the node if the cached one is stale.
 
         Raises Error while the node is unreachable.
         """
-        if len(shunned) > self._shunned_count:
+        if len(banned) > self._shunned_count:
             self._cached = None
-            self._shunned_count = len(shunned)
+            self._shunned_count = len(banned)
         began_s = time.monotonic()
         if self._cached is None or began_s >= self._next_refresh_s:
             try:
-                self._cached = await self._market.choose(shunned)
+                self._cached = await self._market.choose(banned)
             except Error as error:
                 if is_away(error):
                     raise

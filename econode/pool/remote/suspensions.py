@@ -44,18 +44,17 @@ class PackProgress:
         """If the last call that ran is suspended, make it the first of `calls`, and return the file
         that it waits for and its answer."""
         run_count = len(answers) - answers.count(None)
-        name = find_awaited_file(answers[run_count - 1])
-        if (
-            not name
-            or any(answers[run_count:])
-            or (self.calls[run_count - 1], name) in self._awaited
-        ):
+        last_run = run_count - 1
+        name = find_awaited_file(answers[last_run])
+        if not name or any(answers[run_count:]):
             return None
-        self._answers += answers[: run_count - 1]
+        if (self.calls[last_run], name) in self._awaited:  # the call has asked for it before
+            return None
+        self._answers += answers[:last_run]
         is_late = time.monotonic() > self._began_s + _PACK_SECONDS_MAX
-        self.calls = self.calls[run_count - 1 : run_count if is_late else None]
+        self.calls = self.calls[last_run:run_count] if is_late else self.calls[last_run:]
         self._awaited.add((self.calls[0], name))
-        return name, answers[run_count - 1]
+        return name, answers[last_run]
 
     def end(self, last_answers: list[CallResponse] | Failed) -> PackEnded:
         """The event for the whole pack, given the answers to the current request."""

@@ -7,7 +7,7 @@ thread does all of this, and the buyer's own worker processes never wait for tha
 A task is a unit of work that the network auctions to a seller; it holds one or more calls. A
 `PurchaseMethod` is the capability (kind of task) and the terms with which tasks are opened.
 `Intake` passes the tasks' results on to the calls' futures. A lone seller has no second seller to
-check it. A shunned seller gave a wrong result or withheld its files.
+check it. A banned seller gave a wrong result or withheld its files.
 """
 
 import threading
@@ -149,7 +149,7 @@ class Network:
         self._market = market
         self._sellers = Sellers(market)
         self._other_sellers: tuple[list[str], Sellers | None] = [], None
-        """A cache: the sellers that get direct calls or are shunned, and the market without
+        """A cache: the sellers that get direct calls or are banned, and the market without
         them."""
         self._traffic = traffic
         self._record = record
@@ -165,13 +165,13 @@ class Network:
     def warn_working_alone(self, error: Error) -> None:
         self._warn(f"this machine works alone for now: {error}", "alone")
 
-    def adopt(self, call: Call, placed: InputLocation) -> None:
+    def adopt(self, call: Call, location: InputLocation) -> None:
         """Follow the task that an earlier run of the user's program opened for the call. Called
         from another thread."""
-        if self._direct.adopt(call, placed):
+        if self._direct.adopt(call, location):
             return
         with self._dispatcher.changed:
-            self._adopted.append((call, placed))
+            self._adopted.append((call, location))
             self._dispatcher.changed.notify_all()
 
     def detach(self) -> None:
@@ -309,7 +309,9 @@ class Network:
             self._has_ended.wait(_POLL_SECONDS / 2)  # waking for each call would slow direct calls
             return
         with dispatcher.changed:
-            is_ending = self._has_ended.is_set() and not (had_ended and (tasks or direct.is_busy))
+            is_ending = self._has_ended.is_set()
+            if is_ending and had_ended and (tasks or direct.is_busy):
+                is_ending = False  # the end is not new, and cancellations are still under way
             if not (tasks.watcher.has_updates or self._adopted or is_ending):
                 dispatcher.changed.wait(
                     _POLL_SECONDS if dispatcher.submissions == submissions else _POLL_SECONDS / 10

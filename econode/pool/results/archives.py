@@ -19,7 +19,7 @@ HEADER_BYTES_MAX = 8_192
 _BLOCK_BYTES = 1 << 20
 _TAR_MAGIC_OFFSET = 257
 _EXECUTE_BITS = 0o6100
-"""The bits of a mode that let a file run. The others depend on a machine's umask."""
+"""The setuid, setgid and owner-execute bits. Other mode bits depend on a machine's umask."""
 _DECOMPRESSORS: dict[bytes, Callable[[IO[bytes]], Any]] = {
     b"\x1f\x8b": gzip.open,
     b"BZh": bz2.open,
@@ -31,7 +31,7 @@ _Entries = Iterator[tuple[str, IO[bytes]]]
 
 
 class Member(NamedTuple):
-    """`title` holds the archive's format, and the member's name and type."""
+    """An unpacked member: a text with its archive's format, its name and type, and its path."""
 
     title: str
     path: Path
@@ -55,8 +55,8 @@ def unpack(blob: Blob, folder: Path, bytes_max: int) -> list[Member] | None:
     members: list[Member] = []
     try:
         with open_blob(blob) as file:
-            for title, stream in _read_entries(file):
-                members.append(Member(title, folder / str(len(members))))
+            for metadata, stream in _read_entries(file):
+                members.append(Member(metadata, folder / str(len(members))))
                 bytes_max -= _copy(stream, members[-1].path, bytes_max)
                 if bytes_max < 0 or len(members) > MEMBERS_MAX:
                     return None
@@ -94,13 +94,13 @@ def _read_zip(file: IO[bytes]) -> _Entries:
                 raise ValueError(f"expected deflate, got the method {entry.compress_type}")
             mode = entry.external_attr >> 16
             file_type = mode >> 12
-            title = ("zip", entry.filename, file_type, mode & _EXECUTE_BITS)
-            yield repr(title), archive.open(entry)
+            metadata = ("zip", entry.filename, file_type, mode & _EXECUTE_BITS)
+            yield repr(metadata), archive.open(entry)
 
 
 def _read_tar(file: IO[bytes]) -> _Entries:
     with tarfile.open(fileobj=file, mode="r:", tarinfo=_TarHeader) as archive:
         for entry in archive:
-            title = ("tar", entry.name, entry.type, entry.linkname, entry.mode & _EXECUTE_BITS)
+            metadata = ("tar", entry.name, entry.type, entry.linkname, entry.mode & _EXECUTE_BITS)
             stream = archive.extractfile(entry) if entry.isreg() else None
-            yield repr(title), stream or io.BytesIO()
+            yield repr(metadata), stream or io.BytesIO()

@@ -94,10 +94,10 @@ class Cache:
                 return Outcome(body, files, checks, task, executor or "")
         return None
 
-    def note_placed(self, call: Call, placed: InputLocation) -> None:
+    def note_placed(self, call: Call, location: InputLocation) -> None:
         """Record the task that was opened for the call, in case this program ends first."""
         with self._warning_on_failure():
-            self._write_row(call, self._checks, placed, (None, None, None))
+            self._write_row(call, self._checks, location, (None, None, None))
 
     def store(self, call: Call, outcome: Outcome) -> None:
         """Record a call's outcome, with copies of its files."""
@@ -140,9 +140,9 @@ class Cache:
                 warn(f"{warning}; a further run may pay again")
 
     def _write_row(
-        self, call: Call, checks: str, placed: InputLocation, result: tuple[object, ...]
+        self, call: Call, checks: str, location: InputLocation, result: tuple[object, ...]
     ) -> None:
-        row = (call.key, checks, self._tolerance, int(time.time()), *placed, *result)
+        row = (call.key, checks, self._tolerance, int(time.time()), *location, *result)
         self._execute("INSERT OR REPLACE INTO calls VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", *row)
 
     def _locate(self, key: bytes, number: int, name: str) -> Path:

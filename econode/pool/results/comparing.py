@@ -46,7 +46,10 @@ class Comparer:
         """Functions that only sellers run, and whose written files need no further study."""
 
     def judge(self, call: Call, theirs: Outcome, runs: Sequence[Run]) -> Verdict:
-        """Raises NotReproducible if the results differ, or the error of a run that has failed."""
+        """Return the verdict on a seller's outcome, given this machine's `runs` of the call.
+
+        Raises NotReproducible if the results differ, or the error of a run that has failed.
+        """
         if self._review.may_differ(call, read_result(call, theirs)):
             return Verdict.INCONCLUSIVE
         own = _find_outcome([run for run in runs if not run.is_imitation])
@@ -97,16 +100,15 @@ class Comparer:
         for (name, _), path in zip(notes.attached, theirs.files, strict=True):
             if compare_files(call.program, files, files | {name: path}):
                 return _RETURNED_FILES_DIFFER
-        if len(notes.left) + len(_list_written_in_place(call, imitated, theirs)) != len(
-            their_notes.left
-        ):
+        own_file_count = len(notes.left) + len(_list_written_in_place(call, imitated, theirs))
+        if own_file_count != len(their_notes.left):
             return f"{len(their_notes.left)} written files against {len(notes.left)}"
         return ""
 
     def _handle_unexplained(
         self, call: Call, own: Outcome | None, imitated: Outcome, theirs: Outcome
     ) -> None:
-        """Act on the differences that a study has not explained."""
+        """Act on the differences that remain after a study (two local runs, see `variation.py`)."""
         program = call.program
         if program.keeps_history:
             self._review.mark_machine_dependent(

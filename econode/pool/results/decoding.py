@@ -105,7 +105,9 @@ def _read_result(call: Call, outcome: Outcome, is_trusted: bool) -> Reply:
             remedy = "or let this machine run such calls, or name partners in `trust`"
             return Reply(None, TypeError(f"{reason}; {remedy}"), notes, reason)
         case (str(kind), str(), str(), str(), str(), *raw_notes) if kind == RAISED:
-            name, base, message, lines = (clean(text[:TEXT_CHARS_MAX]) for text in result[1:5])
+            name, base, message, traceback_text = (
+                clean(text[:TEXT_CHARS_MAX]) for text in result[1:5]
+            )
             notes = read_notes(*raw_notes[:1])
             raised: BaseException | None = _restore_exception(call, name, message, *notes.error)
             if is_trusted and outcome.checks == OWN and notes.raised:
@@ -117,7 +119,7 @@ def _read_result(call: Call, outcome: Outcome, is_trusted: bool) -> Reply:
                     raised = unpickled if is_intact else raised
             is_imitated = raised is None
             raised = _make_substitute_exception(name, base, message) if raised is None else raised
-            raised = _attach_traceback(raised, lines, call.program.sources, outcome)
+            raised = _attach_traceback(raised, traceback_text, call.program.sources, outcome)
             return Reply(None, raised, notes, raised=name, is_imitated=is_imitated)
     return _make_unreadable_reply(outcome, "expected a returned value or an exception")
 
@@ -134,6 +136,7 @@ def _unpickle(call: Call, outcome: Outcome, data: bytes) -> Any:
 
 def _describe_origin(outcome: Outcome) -> str:
     if task := outcome.task:
+        # Shorten the id's 64 hex digits, and keep any suffix.
         return f"in task {task[:16]}{task[64:]}"
     if outcome.executor:
         return f"on worker {outcome.executor}"
@@ -199,7 +202,7 @@ def _make_substitute_exception(name: str, base: str, message: str) -> Exception:
 
 
 def _attach_traceback(
-    error: BaseException, lines: str, sources: Collection[Source], outcome: Outcome
+    error: BaseException, traceback_text: str, sources: Collection[Source], outcome: Outcome
 ) -> BaseException:
     def add_source(frame: re.Match[str]) -> str:
         number = int(frame[2])
@@ -219,6 +222,8 @@ def _attach_traceback(
             error.add_note(hint)
     origin = _describe_origin(outcome)
     BaseException.__setattr__(
-        error, "__cause__", RemoteTraceback(f"{origin}\n{_FRAME.sub(add_source, lines).rstrip()}")
+        error,
+        "__cause__",
+        RemoteTraceback(f"{origin}\n{_FRAME.sub(add_source, traceback_text).rstrip()}"),
     )
     return error

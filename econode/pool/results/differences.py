@@ -28,7 +28,7 @@ UNPACKED_BYTES_MAX = 256 << 20
 _BLOCK_BYTES = 1 << 20
 _ITEM_CODES: dict[str, Literal["B", "H", "I", "Q"]] = {"1": "B", "2": "H", "4": "I", "8": "Q"}
 _SEPARATORS = re.compile(rb"""((?!(?<=-\d\d) \d\d:)[\s,;"'<>=|()\[\]{}]+)""")
-"""The space between a date and its time separates nothing, since they change together."""
+"""Matches whitespace and punctuation between words, except the space in "2026-01-31 12:00"."""
 _DIGIT = re.compile(rb"\d")
 _SCALARS = ("int", "str", "complex", "decimal", "fraction", "uuid", "scalar", "numbers")
 _TIMES = ("datetime", "date", "time", "timedelta", "timestamp", "duration")
@@ -75,7 +75,7 @@ class Differ:
         try:
             match read_tree(first), read_tree(second):
                 case ["tuple", "returned", ours, *_], ["tuple", "returned", theirs, *_]:
-                    yield from self._compare_trees(("value",), ours, theirs, True)
+                    yield from self._compare_trees(("value",), ours, theirs, is_data=True)
                 case ours, theirs if text := compare_trees(ours, theirs, self._tolerance):
                     yield Difference((), text)
         except (RecursionError, struct.error) as error:
@@ -91,7 +91,7 @@ class Differ:
         for index, name in enumerate(sorted(first)):
             # Each call has names of its own.
             address = ("file", len(first), index, PurePath(name).suffix)
-            for differing in self._compare_blobs(address, first[name], second[name], True):
+            for differing in self._compare_blobs(address, first[name], second[name], is_data=True):
                 self.has_opaque_file |= differing == address
                 yield Difference(differing, f"the file {name[:200]!r} differs")
 
@@ -153,7 +153,7 @@ class Differ:
                 return
             for index, (our, their) in enumerate(zip(ours, theirs, strict=True)):
                 inner = (*address, ("member", len(ours), index))
-                for differing in self._compare_blobs(inner, our.path, their.path, True):
+                for differing in self._compare_blobs(inner, our.path, their.path, is_data=True):
                     self.has_opaque_file |= differing == inner and len(ours) == 1
                     yield differing
 
@@ -185,6 +185,7 @@ def _split_columns(array: Tree) -> Tree:
     """Split an array along its last axis. Returns None if it is too wide, or holds no numbers."""
     match array:
         case [_, str(dtype), ["tuple", *_, int(width)], memoryview() as data]:
+            # A dtype such as "<f8" gives the byte order, the kind and the item's size.
             code = _ITEM_CODES.get(dtype[2:]) if dtype[1:2] in "biuf" else None
             if code and 0 < width <= ROW_ITEMS_MAX and not len(data) % struct.calcsize(code):
                 columns = (data.cast(code)[index::width].tobytes() for index in range(width))

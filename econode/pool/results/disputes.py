@@ -28,6 +28,7 @@ from econode.runtime.replies import INLINE_BYTES_MAX
 CheckerOutputs = Mapping[Call, Mapping[str, bytes]]
 """For each disputed call of a direct pack, the outputs that its checkers gave, by PeerId."""
 _Studies = dict[Call, tuple[Outcome, bool]]
+"""For each call that ran twice here: the first outcome, and whether the stable parts agreed."""
 
 
 class Disputes:

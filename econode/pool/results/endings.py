@@ -58,7 +58,7 @@ class Endings:
         dispatcher.on(Distrust, self._distrust)
         self.checks = Counter[str]()
         self._delivery_lock = threading.Lock()
-        """Two calls that change one file must not both find it unchanged."""
+        """Serializes saving files, lest two calls that change one file both find it unchanged."""
 
     def make_path(self, name: str) -> Path:
         """Return a path for a downloaded file, in a new folder of its own."""
@@ -136,7 +136,8 @@ class Endings:
         with self.dispatcher.changed:
             call.future.checks = outcome.checks
             self.checks[outcome.checks] += 1
-            call.program.used_results += outcome.checks != OWN
+            if outcome.checks != OWN:
+                call.program.used_results += 1
         return reply
 
     def _deliver_files(self, call: Call, outcome: Outcome, reply: Reply) -> list[Path] | None:
@@ -154,7 +155,7 @@ class Endings:
                 return None
 
         def may_stop() -> bool:
-            """A run that has begun the same files, or changes existing ones, must go on."""
+            """Whether the local run may stop: not if it began these files, or changes old ones."""
             names = (file for file in list_written(outcome, reply.notes) if not file.endswith("/"))
             exists = any(os.path.lexists(os.path.join(call.context.folder, file)) for file in names)
             return not (exists or reply.notes.removed or self._arrivals.find_refusal(*delivery))

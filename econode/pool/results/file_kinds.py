@@ -33,7 +33,7 @@ _DATA = _match_suffixes("""
     fa fasta fastq fq [sb]am bai vcf bed gff3? gtf pdb cif sdf mol2? smi xyz dcd xtc
 """)
 _DATA_BELOW_TOP = _match_suffixes("json ya?ml toml md xml")
-"""Tools read their settings and instructions from such files at the top of a project."""
+"""Suffixes that count as data only in subfolders: at a project's top they may configure tools."""
 _CODE_SUFFIX = _match_suffixes(r"""
     py[cdiowxz]? pxd pth ipy ipynb r [rq]md jl m rb gemspec rake p[lm] php lua tcl el vim
     [cm]?[jt]sx? vue svelte wasm rs go [ch](c|h|pp|xx)? cu f(90|95)? java kts? scala sbt groovy

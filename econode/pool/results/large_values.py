@@ -1,4 +1,4 @@
-"""Puts back into its reply a value that was too large for it, and came as the reply's last file."""
+"""Restores a call's return value that was too large to send inline, and arrived as a file."""
 
 import os
 from dataclasses import replace
@@ -11,6 +11,7 @@ from econode.values import InvalidValue
 from econode.values.tree import LABEL, read_tree, write_tree
 
 _TEXT_START = len(LABEL) + 4
+"""The offset of an encoded value's JSON text, which follows the label and a 4-byte length."""
 _STORED_PREFIX = f'["tuple","{STORED}",'.encode()
 _BYTE_COST, _TEXT_BYTE_COST = 4, 32
 """The memory that decoding may take for each byte of a value, and for each byte of its text."""

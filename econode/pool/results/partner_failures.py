@@ -26,10 +26,10 @@ _GENERIC_REASONS = {
 
 
 class Lack(NamedTuple):
-    """Something that only the buyer's machine has. `reason` completes the function's name.
+    """A module, file or program that the buyer's machine has, and a seller's sandbox lacks.
 
-    If it `is_certain` that the call went another way, its result is never used. `packages` would
-    supply a missing module.
+    `reason` follows the function's name in a warning. If it `is_certain` that the call behaved
+    differently, its result is never used. `packages` would supply a missing module.
     """
 
     reason: str
@@ -104,7 +104,7 @@ def explain_missing(call: Call, name: str, rules: OfferRules) -> str:
 
 
 def _needs_container(call: Call, name: str) -> bool:
-    """A container at the buyer's path would have reported this path as a relative one."""
+    """Whether `name` is an absolute path in the buyer's folder, which only a container has."""
     return name.startswith(f"{call.context.folder}/")
 
 

@@ -161,8 +161,8 @@ class Review:
             self._dispatch(Returned(call, Cause.SUSPECT if is_suspect else Cause.NEEDS_HOME))
             return False
         is_lacking = reply.notes.unloaded or isinstance(reply.error, ImportError)
-        is_hopeless = is_lacking or (is_pickle_refused and not self._trusted)
-        if is_hopeless and not program.has_worked and reply.error:
+        will_always_fail = is_lacking or (is_pickle_refused and not self._trusted)
+        if will_always_fail and not program.has_worked and reply.error:
             self._fail_waiting(program, reply.error)
         has_failed_for_good = reply.error is not None and not (
             program.runs_here or program.reads_here

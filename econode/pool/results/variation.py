@@ -90,7 +90,7 @@ def find_variation(
     in_value = differ.compare_bodies(first.body, second.body)
     in_files = list(differ.compare_files(list_files(call, first), list_files(call, second)))
     parts = frozenset(difference.address for difference in chain(in_value, in_files))
-    if () in parts:
+    if () in parts:  # the empty address stands for the whole result
         return None
     is_total = bool(parts) and (differ.has_opaque_file or not differ.has_equal_data)
     # A large value travels as a file, which sellers compare without tolerance.

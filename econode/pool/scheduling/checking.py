@@ -307,7 +307,7 @@ class Checking:
         return False
 
     def _awaits_other_study(self, check: Check) -> bool:
-        """Whether a running study may make this check's needless."""
+        """Whether the check needs a study, and one of the same workload is already running."""
         if not check.needs_study:
             return False
         return any(
@@ -442,7 +442,10 @@ class Checking:
             self._release(batch, item, self._choose_label(batch) if is_checked else UNCHECKED)
 
     def _stop_buying(self, account: Account, error: BaseException | None) -> None:
-        """Two machines cannot show which of them is right, so the seller is not banned."""
+        """Stop sending a workload to sellers, after a result differed from this machine's.
+
+        Two machines cannot show which of them is right, so the seller is not banned.
+        """
         state = self._state
         workload = account.workload
         workload.error = workload.error or error

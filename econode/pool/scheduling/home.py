@@ -33,31 +33,35 @@ def start_next(state: State) -> bool:
 def _find_repeat(state: State, workload: Workload) -> Item | None:
     burst = workload.burst
     burst.idle_since_s = min(burst.idle_since_s, state.now)
-    own_s = workload.timing.own_s or workload.timing.call_s
-    if own_s is None or workload.placement is Placement.HOME:
+    local_run_s = workload.timing.own_s or workload.timing.call_s
+    if local_run_s is None or workload.placement is Placement.HOME:
         return next(reversed(workload.out))
     if state.now >= burst.repeat_s:
         # This machine may idle for the time that sellers have saved it, and a little more.
         workers = state.policy.workers
-        rounds = burst.done_remotely // workers + _DELAY_SHARE_MAX * ceil(burst.submitted / workers)
-        latest_s = burst.idle_since_s + rounds * own_s
-        next_s = inf
+        idle_rounds_allowed = burst.done_remotely // workers + _DELAY_SHARE_MAX * ceil(
+            burst.submitted / workers
+        )
+        idle_deadline_s = burst.idle_since_s + idle_rounds_allowed * local_run_s
+        next_overdue_at_s = inf
         for item in reversed(workload.out):
-            expected_s = _estimate_end(item, own_s)
-            overdue_s = max(expected_s, min(expected_s + own_s, latest_s))
-            if state.now + own_s < expected_s or state.now >= overdue_s:
+            expected_end_s = _estimate_end(item, local_run_s)
+            overdue_at_s = max(expected_end_s, min(expected_end_s + local_run_s, idle_deadline_s))
+            if state.now + local_run_s < expected_end_s or state.now >= overdue_at_s:
                 return item
-            next_s = min(next_s, overdue_s)
-        burst.repeat_s = next_s
+            next_overdue_at_s = min(next_overdue_at_s, overdue_at_s)
+        burst.repeat_s = next_overdue_at_s
     state.wake_at(burst.repeat_s)
     return None
 
 
-def _estimate_end(item: Item, own_s: float) -> float:
+def _estimate_end(item: Item, local_run_s: float) -> float:
     if item.pack is None:
-        return item.since_s + (own_s + _START_SECONDS if item.stage is Stage.IN_TASK else 0.0)
+        return item.since_s + (local_run_s + _START_SECONDS if item.stage is Stage.IN_TASK else 0.0)
     account = item.pack.account
     if account.item_s is None:
-        return item.since_s + item.pack.sending_s + _START_SECONDS + own_s * len(item.pack.items)
+        return (
+            item.since_s + item.pack.sending_s + _START_SECONDS + local_run_s * len(item.pack.items)
+        )
     delay_s = max(account.delay_s, item.pack.sending_s)
     return item.since_s + delay_s + account.item_s * len(item.pack.items)

@@ -39,9 +39,9 @@ class Variation(NamedTuple):
 
     parts: frozenset[Any] = frozenset()
     is_total: bool = False
-    """Whether too little is left to call a result checked."""
+    """Whether so much of a result varies that comparing the rest does not count as a check."""
     in_attachments: bool = False
-    """Whether files vary of which sellers' results hold only digests."""
+    """Whether returned files vary. Sellers' results hold only the digests of those files."""
 
 
 class Placement(Enum):
@@ -97,7 +97,7 @@ class Checker(Enum):
 
 @dataclass(slots=True, eq=False)
 class Burst:
-    """A workload's items since it last had none."""
+    """Statistics of a workload's current busy period, which began when it last had no items."""
 
     submitted: int = 0
     open: int = 0
@@ -131,7 +131,7 @@ class Workload:
     first_task_s: float = field(default=inf, init=False)
     no_tasks_until_s: float = field(default=0.0, init=False)
     variation: Variation = field(default=Variation(), init=False)
-    """The driver sets it in each study."""
+    """The parts of results that differ between runs. The driver updates it in each study."""
     timing: Timing = field(default_factory=Timing, init=False)
     burst: Burst = field(default_factory=Burst, init=False)
     waiting: "OrderedDict[Item, None]" = field(default_factory=OrderedDict, init=False)

@@ -44,7 +44,10 @@ class Records:
         )
 
     def is_suspect(self, seller: str) -> bool:
-        return not self.is_proven(seller) and self._records[seller][1]
+        if self.is_proven(seller):
+            return False
+        _, is_suspect = self._records[seller]
+        return is_suspect
 
     def draw(self, seller: str, items: Sequence[T], pending: int, interval_min: float) -> list[T]:
         """Choose a random sample of a seller's items to check, at most one in `interval_min`.

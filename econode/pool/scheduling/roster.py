@@ -10,9 +10,11 @@ from econode.pool.scheduling.records import Records
 from econode.pool.scheduling.state import State
 
 REFUSED_SECONDS = 30.0
-"""After the node has refused to buy in one way, that way is not tried for this long."""
+"""How long a seller or the opening of tasks is paused after the node has refused a purchase."""
 _BUSY_SECONDS = 0.5
 _CHECKS_MIN = 3
+_OVERRUN_SHARE_MIN = 0.9
+"""A seller that reports an overrun must have billed at least this share of the allowance."""
 _OUTVOTED = "it gave a wrong result"
 
 
@@ -111,7 +113,7 @@ class Roster:
             self._set_presence(seller, Presence.BUSY, "it was busy with other work", _BUSY_SECONDS)
         if Fault.UNFIT in faults:
             self.note_fault(account, faults[Fault.UNFIT])
-        elif Fault.OVERRUN in faults and ended.billed_s < 0.9 * ended.allowance_s:
+        elif Fault.OVERRUN in faults and ended.billed_s < _OVERRUN_SHARE_MIN * ended.allowance_s:
             self._exclude_and_warn(account, "stops calls before their time is up")
         elif Fault.OVERRUN in faults:
             timing.note_overrun(ended.billed_s)

@@ -20,9 +20,14 @@ LONG_SECONDS = 30.0
 _CHECK_INTERVAL_MIN = 4
 _BACKLOG_SECONDS = 0.5
 _ROUNDS_MIN = 4
-"""With fewer long items for each worker, one check on this machine would undo the gain."""
+"""The fewest long items per local worker for which a first check runs on this machine.
+
+With fewer, the check would take about as long as the sellers save.
+"""
 _STUDY_WAVES = 3
-"""A study waits for a worker, and then runs its item twice."""
+"""The duration of a study, in run times of an item: one wait for a worker, and two runs."""
+_WAIT_SHARE_MAX = 0.1
+"""The longest wait of a check at the end of a job, as a share of an item's run time."""
 
 
 class Sampling:
@@ -114,9 +119,8 @@ class Sampling:
         if checker is Checker.SELLER:
             return _CHECK_INTERVAL_MIN
         if not (slots := self._count_slots(account.workload)) or not account.seller.packs:
-            return (
-                CHECK_INTERVAL_MAX if item_s > LONG_SECONDS else _CHECK_INTERVAL_MIN
-            )  # drawn after a task
+            # The seller has no packs, so the sample is drawn from a finished task.
+            return CHECK_INTERVAL_MAX if item_s > LONG_SECONDS else _CHECK_INTERVAL_MIN
         slowness = 1.0
         if item_s >= SHORT_SECONDS:  # the first times of shorter ones are mostly a process's start
             slowness = max(1.0, (account.workload.timing.own_s or 0.0) / item_s)
@@ -136,7 +140,9 @@ class Sampling:
             return False
         if self._records.is_suspect(check.account.seller.peer):
             return False
-        return item_s >= TINY_SECONDS and waited_s > 0.1 * item_s and not workload.waiting
+        return (
+            item_s >= TINY_SECONDS and waited_s > _WAIT_SHARE_MAX * item_s and not workload.waiting
+        )
 
     def _count_slots(self, workload: Workload) -> int:
         return sum(account.seller.slots for account in self._state.list_eligible(workload))

@@ -1,4 +1,4 @@
-"""The scheduler's one entry, `handle`, with one method for each event."""
+"""Decides where a job's items run: `Scheduler.handle` turns each event into a list of actions."""
 
 from collections.abc import Callable
 from math import inf
@@ -29,7 +29,7 @@ from econode.pool.scheduling.roster import REFUSED_SECONDS, Roster
 from econode.pool.scheduling.state import State
 
 _SWEEP_SECONDS = 0.1
-"""Needless packs and idle slots are looked for this seldom, since that visits all of them."""
+"""The interval between scans for unneeded packs and idle slots. A scan visits all of them."""
 _WITH_DRIVER = (Stage.IN_TASK, Stage.RELEASED, Stage.RESERVED)
 
 
@@ -279,7 +279,9 @@ class Scheduler:
     def _apply_time_limit(self, event: events.PackEnded, answers: list[Any]) -> list[Any]:
         """Fail an item that has used up the user's time limit, instead of allowing it more time."""
         limit_s = self.state.policy.seconds_max
-        if event.allowance_s + 0.001 < limit_s or event.billed_s < 0.9 * limit_s:
+        was_allowed_less = event.allowance_s + 0.001 < limit_s  # allowances are in whole ms
+        has_stopped_early = event.billed_s < 0.9 * limit_s
+        if was_allowed_less or has_stopped_early:
             return answers
         timed_out = Failed(Fault.ITEM, f"the call took more than {limit_s:g} seconds")
         return [
@@ -322,4 +324,5 @@ class Scheduler:
                 by_workload.setdefault(item.workload, {})[item] = result
         for workload, results in by_workload.items():
             account = self.state.get_account(workload, event.peer)
-            self.checking.hold(Batch(account, event.item_s, False, event.label), results)
+            batch = Batch(account, event.item_s, is_direct=False, label=event.label)
+            self.checking.hold(batch, results)

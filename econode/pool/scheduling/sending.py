@@ -38,7 +38,8 @@ def count_spare(state: State, workload: Workload, worth_s: float) -> int:
     # The items that run now may be far longer than those that have ended.
     if (youngest := next(reversed(state.runs), None)) is not None:
         own_s = max(own_s, state.now - youngest.began_s)
-    if count * own_s < state.policy.workers * (worth_s + sending_s):
+    ends_sooner_here = count * own_s < state.policy.workers * (worth_s + sending_s)
+    if ends_sooner_here:
         state.wake_at(state.now + ALONE_SECONDS)
         return 0
     return count
@@ -127,12 +128,13 @@ def _plan_pack(state: State, workload: Workload, sendable: int) -> tuple[Account
     free_slots = sum(max(0, account.seller.slots - account.seller.packs) for account in eligible)
     # A second pack waits behind each running one while there is plenty of short work.
     has_plenty = timing.calls_max > 1 and sendable > timing.calls_max * slots
-    depth = 2 if has_plenty and not free_slots else 1
-    if not (
-        with_capacity := [
-            account for account in eligible if account.seller.packs < depth * account.seller.slots
-        ]
-    ):
+    packs_per_slot = 2 if has_plenty and not free_slots else 1
+    with_capacity = [
+        account
+        for account in eligible
+        if account.seller.packs < packs_per_slot * account.seller.slots
+    ]
+    if not with_capacity:
         return None
 
     def rank(account: Account) -> tuple[float, ...]:
@@ -145,8 +147,8 @@ def _plan_pack(state: State, workload: Workload, sendable: int) -> tuple[Account
     is_little_work = (
         sendable * (timing.call_s or 0) < timings.PACK_SECONDS and not workload.runs_here
     )
-    share = ceil(sendable / (max(1, free_slots) if is_little_work else slots))
-    return min(with_capacity, key=rank), min(timing.calls_max, share)
+    items_per_slot = ceil(sendable / (max(1, free_slots) if is_little_work else slots))
+    return min(with_capacity, key=rank), min(timing.calls_max, items_per_slot)
 
 
 def is_too_slow(state: State, account: Account) -> bool:

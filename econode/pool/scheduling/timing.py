@@ -16,11 +16,11 @@ PACK_SECONDS = 0.25
 PACK_CALLS_MAX = 4_096
 LONG_SECONDS = 60.0
 """Longer calls become auctioned tasks if all are checked, or if their seller keeps no runs."""
-FIRST_ALLOWANCE_SECONDS, ALLOWANCE_SECONDS_MIN, ALLOWANCE_FACTOR = 600.0, 30.0, 10
-"""A pack's allowance before any call was timed, and its minimum afterwards.
-
-Above the minimum, the allowance is `ALLOWANCE_FACTOR` times the longest call so far.
-"""
+FIRST_ALLOWANCE_SECONDS = 600.0
+"""A pack's allowance before any call was timed."""
+ALLOWANCE_SECONDS_MIN = 30.0
+ALLOWANCE_FACTOR = 10
+"""Above the minimum, a pack's allowance is this multiple of the longest call so far."""
 COST_FACTOR_MAX, LONE_COST_FACTOR_MAX = 3, 10
 """A seller is too expensive if its calls cost `COST_FACTOR_MAX` times the other sellers' median.
 
@@ -101,6 +101,7 @@ class Timing:
 
     def note_local_run(self, seconds: float) -> None:
         self._own_runs += 1
+        # The plain mean of the first four runs, and a moving average from then on.
         weight = max(1 / self._own_runs, 0.25)
         self.own_s = weight * seconds + (1 - weight) * (self.own_s or 0.0)
 

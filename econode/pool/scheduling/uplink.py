@@ -1,6 +1,6 @@
 """Estimates when items reach a seller, from the speed that the node has measured on its link.
 
-Files that items share never keep them at home: the seller may have these from an earlier job.
+Shared files do not count against sending an item: the seller may have them from an earlier job.
 """
 
 from econode.pool.scheduling.model import Account, Item, Pack, Seller, Workload
@@ -41,8 +41,10 @@ def reserve_link(pack: Pack) -> None:
     """Note the time that a pack which is about to be sent will spend on its seller's link."""
     account = pack.account
     item = pack.items[0]
-    own_bytes = count_own_bytes(account.workload, item)
-    pack.sending_s = estimate_wait(account.seller, own_bytes * len(pack.items), pack.sent_s)
+    exclusive_bytes = count_own_bytes(account.workload, item)
+    pack.sending_s = estimate_wait(account.seller, exclusive_bytes * len(pack.items), pack.sent_s)
     account.seller.link_free_s = pack.sent_s + pack.sending_s
     if account.item_s is None:
-        pack.sending_s += _compute_seconds(account.seller, sum(item.measure_bytes()) - own_bytes)
+        pack.sending_s += _compute_seconds(
+            account.seller, sum(item.measure_bytes()) - exclusive_bytes
+        )

@@ -39,7 +39,12 @@ def _check_edges(forward: Any, backward: Any, nodes: Any, is_multigraph: bool) -
 
 
 def _build_graph(
-    cls: type, labels: Any, nodes: Any, successors: Any, predecessors: Any, attributes: Any
+    cls: type,
+    graph_attributes: Any,
+    nodes: Any,
+    successors: Any,
+    predecessors: Any,
+    attributes: Any,
 ) -> Any:
     graph = cls()
     for data in _expect_dict(nodes).values():
@@ -50,7 +55,7 @@ def _build_graph(
     else:
         predecessors = successors
     _check_edges(successors, predecessors, nodes, graph.is_multigraph())
-    graph.graph = _expect_dict(labels)
+    graph.graph = _expect_dict(graph_attributes)
     graph._node = nodes
     graph._adj = successors
     require(not set(_STATE).intersection(_expect_dict(attributes)), "the graph's state only once")

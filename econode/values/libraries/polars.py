@@ -119,13 +119,13 @@ def _split_content(series: Any) -> tuple[Any, ...]:
     return (Numbers(dtype, array.array(code, series.fill_null(0).to_list()).tobytes()),)
 
 
-def _build_series(_: type, name: str, dtype: Any, is_valid: bytes, *content: Any) -> Any:
+def _build_series(_: type, name: str, dtype: Any, validity_mask: bytes, *content: Any) -> Any:
     polars = _polars()
     try:
         series = _build_content(expect(dtype, polars.DataType), *content)
-        require(len(series) == len(expect(is_valid, bytes)), f"{len(is_valid)} rows")
-        if 0 in is_valid:
-            mask = polars.Series([bool(flag) for flag in is_valid])
+        require(len(series) == len(expect(validity_mask, bytes)), f"{len(validity_mask)} rows")
+        if 0 in validity_mask:
+            mask = polars.Series([bool(flag) for flag in validity_mask])
             series = polars.select(polars.when(mask).then(series)).to_series()
     # Polars' panic is not a subclass of Exception.
     except polars.exceptions.PanicException as error:
@@ -147,7 +147,8 @@ def _build_content(dtype: Any, *content: Any) -> Any:
         classes = set(map(type, expect(items, list)))
         require(classes <= {_LISTED[stored], type(None)}, f"items of {stored}")
     else:
-        items = array.array(_PACKED[stored][0], expect(items, Numbers).data).tolist()
+        type_code, _ = _PACKED[stored]
+        items = array.array(type_code, expect(items, Numbers).data).tolist()
     if name == "Null":
         return polars.Series([None] * len(items))
     return polars.Series(values=items, dtype=getattr(polars, stored)).cast(dtype)

@@ -42,6 +42,7 @@ def _are_response_methods(option: Any) -> bool:
 
 
 def _is_dispatch(option: Any) -> bool:
+    """Whether `pre_dispatch` is an integer, "all", "n_jobs", or a multiple such as "2*n_jobs"."""
     return type(option) is int or bool(re.fullmatch(r"all|(\d{1,3} ?\* ?)?n_jobs", option))
 
 

@@ -86,28 +86,32 @@ def check_svm(model: Any) -> None:
     kernels = ("linear", "poly", "rbf", "sigmoid", "precomputed")
     require(expect(model.kernel, str) in kernels, f"a kernel among {kernels}")
     model.support_ = expect_indices(model.support_, expect(model.shape_fit_, tuple)[0])
-    vectors = len(model.support_)
-    model._n_support = expect_indices(model._n_support, vectors + 1)
-    classes = expect_integer(len(model._n_support), 2, 1 << 15)
+    vector_count = len(model.support_)
+    model._n_support = expect_indices(model._n_support, vector_count + 1)
+    class_count = expect_integer(len(model._n_support), 2, 1 << 15)
     if model._impl in ("c_svc", "nu_svc"):
-        require(model._n_support.sum() == vectors, f"{vectors} support vectors in all classes")
+        require(
+            model._n_support.sum() == vector_count, f"{vector_count} support vectors in all classes"
+        )
     else:
-        require(classes == 2, "two counts of support vectors")
-    pairs = classes * (classes - 1) // 2
-    expect_array(model._intercept_, "f", (pairs,))
+        require(class_count == 2, "two counts of support vectors")
+    pair_count = class_count * (class_count - 1) // 2
+    expect_array(model._intercept_, "f", (pair_count,))
     has_probability = (
         getattr(model, "_effective_probability", model.probability) or model._probA.size
     )
     for coefficients in (model._probA, model._probB):
-        expect_array(coefficients, "f", (pairs if has_probability else 0,))
-    _expect_rows(model._dual_coef_, (classes - 1, vectors))
+        expect_array(coefficients, "f", (pair_count if has_probability else 0,))
+    _expect_rows(model._dual_coef_, (class_count - 1, vector_count))
     if expect(model._sparse, bool):
         require(model.kernel != "precomputed", "dense input for a precomputed kernel")
-        require(model._dual_coef_.nnz == (classes - 1) * vectors, "each coefficient stored")
+        require(
+            model._dual_coef_.nnz == (class_count - 1) * vector_count, "each coefficient stored"
+        )
     if model.kernel == "precomputed":
         expect_integer(model.shape_fit_[0], 1)
     else:
-        _expect_rows(model.support_vectors_, (vectors, model.n_features_in_))
+        _expect_rows(model.support_vectors_, (vector_count, model.n_features_in_))
 
 
 def check_neighbours(model: Any) -> None:
@@ -154,23 +158,23 @@ def check_one_hot(model: Any) -> None:
     vars(model).update(deepcopy(vars(model)))  # no other object may change what is checked here
     count = model.n_features_in_
     require(len(expect(model.categories_, list)) == count, f"categories for {count} features")
-    groups = rare = drops = [None] * count
+    groups = infrequent_indices = drops = [None] * count
     if expect(model._infrequent_enabled, bool):
         groups = expect(model._default_to_infrequent_mappings, list)
-        rare = expect(model._infrequent_indices, list)
+        infrequent_indices = expect(model._infrequent_indices, list)
     if model._drop_idx_after_grouping is not None:
         drops = expect_array(model._drop_idx_after_grouping, "Oi", (count,))
     widths = expect(model._n_features_outs, list)
     for categories, group, indices, drop, width in zip(
-        model.categories_, groups, rare, drops, widths, strict=True
+        model.categories_, groups, infrequent_indices, drops, widths, strict=True
     ):
-        needed = _count_categories(categories)
+        expected_width = _count_categories(categories)
         if group is not None or indices is not None:
-            needed = int(expect_indices(group, needed, needed).max()) + 1
+            expected_width = int(expect_indices(group, expected_width, expected_width).max()) + 1
         if drop is not None:
-            expect_integer(drop, 0, needed - 1)
-            needed -= 1
-        expect_integer(width, needed, needed)
+            expect_integer(drop, 0, expected_width - 1)
+            expected_width -= 1
+        expect_integer(width, expected_width, expected_width)
 
 
 def _count_categories(categories: Any) -> int:
