@@ -35,6 +35,7 @@ sha256: a byte string, the SHA-256 of the input.
 _SLICE_BYTES = 1 << 18
 _LETTERS = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
 _TO_WORDS = bytes(byte | 0x20 if byte in _LETTERS else 0x20 for byte in range(256))
+"""A table for `bytes.translate`: letters become lower case, and all other bytes spaces."""
 _NON_LETTER = re.compile(rb"[^A-Za-z]")
 
 
@@ -65,10 +66,11 @@ def stats(data: bytes) -> bytes:
     """The statistics of `data` as SPECIFICATION says."""
     counts = _word_counts(data)
     top = sorted(counts.items(), key=lambda item: (-item[1], item[0]))[:TOP_WORDS_MAX]
+    has_unterminated_line = bool(data) and not data.endswith(b"\n")
     return cbor.encode(
         {
             "bytes": len(data),
-            "lines": data.count(b"\n") + (bool(data) and not data.endswith(b"\n")),
+            "lines": data.count(b"\n") + int(has_unterminated_line),
             "words": counts.total(),
             "distinct": len(counts),
             "top": [[word.decode("ascii"), count] for word, count in top],

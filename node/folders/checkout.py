@@ -25,7 +25,7 @@ _CREATE_FLAGS = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW
 
 
 def check_tree(entries: Entries) -> None:
-    """Raise InvalidSchema unless the entries form a whole folder."""
+    """Raise InvalidSchema if an entry is a deletion, or its parent folder is not listed."""
     for path, entry in entries.items():
         parent = path.rpartition(b"/")[0]
         has_parent = not parent or (parent in entries and entries[parent].kind is Kind.FOLDER)
@@ -41,7 +41,7 @@ def read_chunks(store: ChunkStore, entries: Collection[Entry]) -> Iterator[bytes
 def write_file(
     path: bytes, entry: Entry, chunks: Iterator[bytes], owner: tuple[int, int] | None
 ) -> Stamp:
-    """Create a file from the next of the `chunks`."""
+    """Create the entry's file, consuming as many of the `chunks` as it needs."""
     descriptor = os.open(path, _CREATE_FLAGS, 0o600)
     try:
         for chunk in islice(chunks, len(entry.content) // KEY_BYTES):
@@ -57,7 +57,10 @@ def write_file(
 
 
 class Checkout:
-    """`owner` is the uid and gid of the files, if not this process's. Methods raise OSError."""
+    """A command's working folder: filled from the chunk store, and scanned for changes afterwards.
+
+    `owner` is the uid and gid of the files, if not this process's. Methods raise OSError.
+    """
 
     def __init__(self, folder: Path, store: ChunkStore, owner: tuple[int, int] | None) -> None:
         self.folder = folder
@@ -68,7 +71,7 @@ class Checkout:
         self._stamps: dict[bytes, Stamp] = {}
         self.size = 0
         self.skipped = 0
-        """The paths that the last `collect` has left out, as too long or too many."""
+        """The number of paths that the last `collect` has left out, as too long or too many."""
 
     def count_missing_bytes(self, wanted: Entries) -> int:
         new = [entry for path, entry in wanted.items() if self._entries.get(path) != entry]

@@ -22,7 +22,8 @@ _KEYS_PER_QUERY = 500
 
 
 class ChunkStore:
-    """A chunk stays while a manifest names it. Thread-safe; methods raise OSError."""
+    """Stores chunks of files by key. A chunk is kept while a manifest (a folder's list of files)
+    refers to it. Thread-safe; methods raise OSError."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -70,6 +71,7 @@ class ChunkStore:
         return [chunks[key] for key in keys]
 
     def flag_lacking(self, keys: Sequence[bytes]) -> bytes:
+        """One byte for each key: 1 if its chunk is missing, else 0."""
         present = dict(self._select("key, NULL", keys))
         return bytes(key not in present for key in keys)
 
@@ -86,7 +88,7 @@ class ChunkStore:
             db.executemany("DELETE FROM chunks WHERE key = ?", ((key,) for key in keys))
 
     def read_manifest(self, recipe: bytes) -> list[Entry]:
-        """Also raises InvalidBytes."""
+        """Decode the manifest whose chunks' keys `recipe` lists. May raise InvalidBytes."""
         manifest.check_size(recipe)
         return manifest.decode_manifest(b"".join(self.get(split_keys(recipe))))
 

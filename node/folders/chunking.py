@@ -1,4 +1,4 @@
-"""Cuts content into chunks at places that depend on the content, so an insertion moves few."""
+"""Content-defined chunking (FastCDC): an insertion into a file changes only the chunks near it."""
 
 import os
 from collections.abc import Callable, Iterable, Iterator
@@ -11,7 +11,7 @@ from protocols.programs.manifest import CHUNK_BYTES_MAX, count_bytes, make_key
 from protocols.programs.messages import BATCH_BYTES
 
 CACHES = frozenset({b"__pycache__", b".pytest_cache", b".mypy_cache", b".ruff_cache"})
-"""Folders that travel in neither direction."""
+"""Cache folders, which are neither uploaded to a seller nor downloaded from it."""
 READ_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
 _CHUNK_BYTES_MIN = 8 << 10
 _CUTTER = FastCDC(32 << 10, min_size=_CHUNK_BYTES_MIN, max_size=CHUNK_BYTES_MAX)
@@ -35,7 +35,7 @@ def cut_file(descriptor: int, size: int) -> Iterator[bytes]:
 
 
 def cut_bytes(data: bytes) -> tuple[bytes, dict[bytes, bytes]]:
-    """The recipe of `data`, and its chunks by their keys."""
+    """The recipe of `data` (its chunks' keys, concatenated), and its chunks by their keys."""
     pairs = [(make_key(chunk), chunk) for chunk in _cut(BytesIO(data).read, len(data))]
     return b"".join(key for key, _ in pairs), dict(pairs)
 

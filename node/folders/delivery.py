@@ -37,6 +37,7 @@ INERT_SUFFIX = b".untrusted"
 _VERSION_CONTROL = {".git", ".hg", ".svn", ".jj"}
 _EXECUTE_BITS = 0o111
 _PLACING_LOCK = threading.Lock()
+"""Lets only one delivery at a time move files into the folder."""
 
 Download = Callable[[list[bytes]], Iterator[bytes]]
 """Yields the verified chunks of these keys, in order."""
@@ -96,7 +97,7 @@ class Delivery:
         undone = placed.keys() - {entry.path for entry in changes}
         changes = [*changes, *(base.get(path, Entry(path, Kind.DELETED)) for path in undone)]
         self._drop_aside()
-        # What is not downloaded tells the seller what is here, so only its own files count.
+        # Skipping a download reveals local content, so skip only for files that the seller knows.
         known = {entry.path for entry in changes if entry.path in base or entry.path in placed}
         pending = []
         for entry in filter(self._admit, changes):
@@ -149,7 +150,7 @@ class Delivery:
     # --- deciding ---------------------------------------------------------------------------------
 
     def _admit(self, entry: Entry) -> bool:
-        """Refuse what nobody may deliver, and no user would accept."""
+        """Record a refusal for version control files and escaping links. True for other entries."""
         if _is_version_control(entry.path):
             self._report.refused[entry.path] = "it belongs to version control"
         elif entry.kind is Kind.LINK and not self._stays_inside(entry):
@@ -180,21 +181,23 @@ class Delivery:
 
     def _differs(self, entry: Entry) -> bool:
         """Whether the local content differs. If not, update the time and mode where allowed."""
-        present = self._read_local(entry.path)
-        if present is None or _fingerprint(present) != _fingerprint(entry):
+        local_version = self._read_local(entry.path)
+        if local_version is None or _fingerprint(local_version) != _fingerprint(entry):
             return True
-        if entry.kind is Kind.FILE and (self._is_trusted or self._may_replace(present)):
+        if entry.kind is Kind.FILE and (self._is_trusted or self._may_replace(local_version)):
             path = self._project.prefix + entry.path
             modified_ns = min(entry.modified_ns, time.time_ns())
-            if modified_ns > present.modified_ns:  # `make` goes by this time
+            if modified_ns > local_version.modified_ns:  # `make` goes by this time
                 os.utime(path, ns=(modified_ns, modified_ns))
             if self._is_trusted:
-                os.chmod(path, (present.mode & ~_EXECUTE_BITS) | (entry.mode & _EXECUTE_BITS))
+                os.chmod(path, (local_version.mode & ~_EXECUTE_BITS) | (entry.mode & _EXECUTE_BITS))
         return False
 
-    def _may_replace(self, present: Entry) -> bool:
-        is_delivered = self._history.get("delivered", present.path) == _fingerprint(present)
-        return is_delivered or (present.path + b"/").startswith(self._outputs)
+    def _may_replace(self, local_version: Entry) -> bool:
+        is_delivered = self._history.get("delivered", local_version.path) == _fingerprint(
+            local_version
+        )
+        return is_delivered or (local_version.path + b"/").startswith(self._outputs)
 
     def _find_obstacle(self, entry: Entry) -> str:
         target = self._project.prefix + entry.path
@@ -211,16 +214,19 @@ class Delivery:
         """Why a change must be set aside; empty if it is applied."""
         if obstacle := self._find_obstacle(entry):
             return obstacle
-        present = self._read_local(entry.path)
-        if present is None or _fingerprint(present) not in expected:
+        local_version = self._read_local(entry.path)
+        if local_version is None or _fingerprint(local_version) not in expected:
             return CHANGED_HERE
         if self._is_trusted:
             return ""
         kind = self._classify(entry, staged)
-        if FileKind.CODE in (kind, self._classify(present, self._project.prefix + entry.path)):
+        if FileKind.CODE in (
+            kind,
+            self._classify(local_version, self._project.prefix + entry.path),
+        ):
             return CODE
-        if present.kind is not Kind.DELETED:
-            return "" if self._may_replace(present) else YOURS
+        if local_version.kind is not Kind.DELETED:
+            return "" if self._may_replace(local_version) else YOURS
         if kind is FileKind.DATA or entry.path.startswith(self._outputs):
             return ""
         return UNKNOWN
@@ -247,10 +253,10 @@ class Delivery:
             detail = f"the command's files need {size:,} bytes, and the disk has {free:,} free"
             raise Problem("no-room", detail, where=self._project.folder)
         os.mkdir(self._staging, 0o700)
-        present = filter(
+        local_version = filter(
             None, (self._read_local(file.path) for file in files if file.path in known)
         )
-        local = LocalChunks(self._project, present)
+        local = LocalChunks(self._project, local_version)
         keys = manifest.split_keys(recipe)
         remote = download([key for key in keys if key not in local.locations])
 
@@ -286,7 +292,8 @@ class Delivery:
                 expected = {_fingerprint(base.get(entry.path)), placed.get(entry.path)}
                 if reason := self._find_objection(entry, source, expected):
                     path = self._set_aside(entry, source, reason)
-                    if not (self._part and reason == CHANGED_HERE):  # it would undo other runs
+                    would_undo_other_runs = self._part and reason == CHANGED_HERE
+                    if not would_undo_other_runs:
                         aside[path] = msgspec.msgpack.encode(entry)
                 else:
                     self._apply(entry, source, may_execute=self._is_trusted)
@@ -336,7 +343,7 @@ class Delivery:
             return path
         if not self._is_trusted and self._classify(entry, source) is FileKind.CODE:
             folder, name = os.path.split(path)  # tools such as pytest search all folders
-            if len(name) > 240:
+            if len(name) > 240:  # with the suffix, a file name must fit into 255 bytes
                 name = hashlib.sha256(name).hexdigest().encode()
             path = os.path.join(folder, name + INERT_SUFFIX)
         if self._is_behind_link(path):

@@ -22,7 +22,10 @@ _JOB_KEPT_SECONDS = 90 * 86_400
 
 
 class History:
-    """Bytes by topic and key. Topics that begin with "job " expire. Thread-safe; raises Problem."""
+    """A key-value store in SQLite, grouped by topic. Topics that begin with "job " expire.
+
+    Thread-safe; methods raise Problem.
+    """
 
     def __init__(self, folder: str) -> None:
         name = hashlib.sha256(os.fsencode(folder)).hexdigest()[:32]

@@ -69,7 +69,7 @@ class Project:
             self._index = msgspec.msgpack.decode(stored, type=dict[bytes, _IndexEntry])
 
     def scan(self, on_read: Callable[[int], None] = lambda _: None) -> Scan:
-        """`on_read` gets the size of each part that is read. Raises Problem."""
+        """List and hash the files to send. `on_read` gets each chunk's size. Raises Problem."""
         holds_user_home = Path.home().resolve().is_relative_to(self.folder)
         if holds_user_home or os.path.exists(self.prefix + b"node.key"):
             detail = "this folder would be sent whole, and it is or holds a home directory"
@@ -126,7 +126,8 @@ class Project:
         reason = reason or self._find_exclusion_by_kind(path, status)
         if not reason:
             entry, has_secret = self._read(path, status, on_read)
-            if not (has_secret and is_ignored is None):
+            is_included_explicitly = is_ignored is not None  # by a line with `!`
+            if is_included_explicitly or not has_secret:
                 scan.entries[path] = entry
                 return children
         scan.left[path] = reason or SECRET
@@ -163,6 +164,7 @@ class Project:
 
     @cached_property
     def _own_outputs(self) -> set[tuple[int, int]]:
+        """The device and inode of this process's standard output and standard error."""
         return {(status.st_dev, status.st_ino) for status in map(os.fstat, (1, 2))}
 
     def _find_exclusion_by_kind(self, path: bytes, status: os.stat_result) -> str:
@@ -212,8 +214,8 @@ class Project:
     def _hash(
         self, path: bytes, status: os.stat_result, on_read: Callable[[int], None]
     ) -> _IndexEntry:
-        has_fine_times = status.st_ctime_ns % _SECOND_NS
-        settled_ns = status.st_ctime_ns + (_SETTLED_NS if has_fine_times else 2 * _SECOND_NS)
+        has_subsecond_times = status.st_ctime_ns % _SECOND_NS != 0
+        settled_ns = status.st_ctime_ns + (_SETTLED_NS if has_subsecond_times else 2 * _SECOND_NS)
         is_settled = time.time_ns() > settled_ns
         recipe = bytearray()
         head = b""
@@ -251,7 +253,7 @@ class LocalChunks:
                 offset += manifest.count_bytes(key)
 
     def read(self, keys: Sequence[bytes]) -> list[bytes]:
-        """Raises FileChanged."""
+        """Read and verify the chunks with these keys. Raises FileChanged."""
         return [self._read(key, *self.locations[key]) for key in keys]
 
     def _read(self, key: bytes, path: bytes, offset: int) -> bytes:

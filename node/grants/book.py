@@ -58,9 +58,7 @@ class GrantBook:
         """The holds, by the digest of their operation."""
         self._changed: set[int] = set()
         self._changed_holds: set[HoldKey] = set()
-        """The holds that were changed or removed since the last write. `_changed` has the ids of
-        the tokens that were.
-        """
+        """The holds that were changed or removed since the last write."""
         self._write_lock = trio.Lock()
         self._writes = 0
         """The number of writes begun so far."""
@@ -259,7 +257,8 @@ class GrantBook:
             self._mark_changed(hold)
 
     async def rewind(self, cut: Cut) -> None:
-        """Make the holds of lost operations wait for the other history. Spent credits stay so."""
+        """Mark the holds of operations that the ledger has discarded as not executed, so that the
+        new history settles them. Credits that were already charged are not refunded."""
         place = cut.place
         next_nonce = place.chain.get_next_nonce(place.node.key.public)
         for holds in self.holds.values():
@@ -291,6 +290,7 @@ class GrantBook:
         self._changed_holds.add((hold.operation, hold.item))
 
     def _is_first_warning(self, grant: Grant, topic: str, since_ms: int | None = None) -> bool:
+        """Record a warning in place of the token's last on this topic. False for a repeat."""
         warning = (grant.id, topic, since_ms)
         if warning in self._logged_warnings:
             return False

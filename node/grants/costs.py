@@ -125,9 +125,11 @@ def _list_parts_beyond_fee(place: Place, body: AnyBody) -> list[Part]:  # noqa: 
             fees = (len(body.payments) - 1) * state.parameters.operation_fee
             return [Part("sum", fees + sum(payment.amount for payment in body.payments))]
         case WriteCell(value=bytes(value)):
-            former = state.books.cells.get(body.owner, body.name, state.time_ms)
-            own_deposit = former.deposit if former and former.holder == place.node.key.public else 0
-            if former and former.ends_ms and body.expected is None:
+            old_cell = state.books.cells.get(body.owner, body.name, state.time_ms)
+            own_deposit = (
+                old_cell.deposit if old_cell and old_cell.holder == place.node.key.public else 0
+            )
+            if old_cell and old_cell.ends_ms and body.expected is None:
                 own_deposit = 0  # the old value may expire first; a full deposit is then due
             subject = CellShare(body.owner, body.name, own_deposit).encode()
             return [Part("cell", max(0, compute_deposit(value) - own_deposit), subject)]
@@ -137,9 +139,9 @@ def _list_parts_beyond_fee(place: Place, body: AnyBody) -> list[Part]:  # noqa: 
         case NameWriter(may_write=True):
             return [Part("sum", RECORD_DEPOSIT)]
         case OpenPoll(terms):
-            bonded = VOTERS_MAX if place.light else len(polls.list_bonded(state.books))
+            bonded_accounts = VOTERS_MAX if place.light else len(polls.list_bonded(state.books))
             naming_fees = terms.voters // NAMED_MAX * state.parameters.operation_fee
-            poll_cost = sum(polls.compute_cost(state.books, terms.voters or bonded))
+            poll_cost = sum(polls.compute_cost(state.books, terms.voters or bonded_accounts))
             return [Part("sum", naming_fees + poll_cost)]
         case NameDelegate(bytes()):
             return [Part("sum", polls.DELEGATE_DEPOSIT)]

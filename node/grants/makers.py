@@ -27,7 +27,7 @@ async def check_tasks(place: Place, tasks: list[bytes]) -> None:
     if (asker := ASKER.get()) is None:
         return
     makers = _list_makers(asker.book, place, "task", set(tasks))
-    if not makers.keys() >= set(tasks):
+    if any(task not in makers for task in tasks):
         makers |= await _list_funders(asker.book, place)
     for task in tasks:
         check_maker(makers.get(task), f"task {task.hex()[:16]}")

@@ -104,10 +104,11 @@ class GrantStore:
                 "DELETE FROM holds WHERE operation = ? AND item = ?", deleted_holds
             )
             updated = [grant for grant in changes.grants.values() if grant]
-            columns = Grant.__struct_fields__.index("reserved")
-            self._replace("grants", [astuple(grant)[:columns] for grant in updated])
+            stored_field_count = Grant.__struct_fields__.index("reserved")
+            self._replace("grants", [astuple(grant)[:stored_field_count] for grant in updated])
+            changed_ids = [(id_,) for id_ in changes.grants]
             for table in _LISTS:
-                self._db.executemany(f"DELETE FROM {table} WHERE holder = ?", zip(changes.grants))
+                self._db.executemany(f"DELETE FROM {table} WHERE holder = ?", changed_ids)
                 self._replace(
                     table, [(grant.id, name) for grant in updated for name in getattr(grant, table)]
                 )

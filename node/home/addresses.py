@@ -15,8 +15,11 @@ PORT_MAX = 65_535
 _TCP = re.compile(
     r"/(ip4|ip6|dns|dns4|dns6)/([^/\s]{1,253})/tcp/([^/\s]+)(/ws|/wss|/tls/ws)?(?:/p2p/[^/\s]+)?"
 )
+"""Matches /dns4/node.example/tcp/443/wss. Groups: protocol, host, port, WebSocket suffix."""
 _URL = re.compile(r"(wss?)://([^/\s]+?)(:[^:/\s\]]+)?/?", re.IGNORECASE)
+"""Matches wss://node.example:8443. Groups: scheme, host, port with its colon."""
 _HOST_PORT = re.compile(r"(?:\[([^\]/\s]+)\]|([^:/\s\[\]]{1,253})):([^:/\s]+)")
+"""Matches [2001:db8::7]:4710 or node.example:4710. Groups: IPv6 host, other host, port."""
 _HOST = re.compile(r"(?!-)[\w-]{1,63}(?:\.(?!-)[\w-]{1,63})*\.?")
 _WILDCARD = re.compile(r"/ip4/0\.0\.0\.0/|/ip6/[0:]+/")
 _LOOPBACK = re.compile(r"/ip4/127\.|/ip6/::1/")
@@ -63,7 +66,7 @@ def read_websocket(address: str) -> WebAddress:
         host = ""
     if not rest or not re.fullmatch(r"[\w.:-]+", host, re.ASCII):
         raise Unclear(f"{address!r} is not the address of a WebSocket")
-    return WebAddress(kind, host, int(port), rest != ["ws"])
+    return WebAddress(kind, host, int(port), is_secure=rest != ["ws"])
 
 
 def write_tcp(host: str, port: int) -> str:

@@ -32,8 +32,8 @@ def load_rules(path: Path) -> Sequence[Rule]:
     try:
         document = tomllib.loads(text)
     except (ValueError, RecursionError) as error:
-        typeset = find_typeset(text)
-        detail = f"{error}: it holds {typeset}" if typeset else str(error)
+        typographic_char = find_typeset(text)
+        detail = f"{error}: it holds {typographic_char}" if typographic_char else str(error)
         raise _refuse(detail, str(path)) from None
     rows = document.pop("rules", None)
     if document or not isinstance(rows, list) or not rows:
@@ -45,8 +45,9 @@ def load_rules(path: Path) -> Sequence[Rule]:
             rule = msgspec.convert(row, Rule)
         except msgspec.ValidationError as error:
             raise _refuse(str(error).replace(" - at `$.", " in `"), where) from None
-        if rules.setdefault(rule.name, rule) is not rule:
+        if rule.name in rules:
             raise _refuse(f"two rules are called {rule.name!r}", where)
+        rules[rule.name] = rule
     return tuple(rules.values())
 
 

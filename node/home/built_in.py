@@ -127,10 +127,10 @@ def list_new_offers(
 
 def price_offers(offers: Iterable[Capability], home: Home) -> list[Capability]:
     """Price the offers so that a new node can win tasks under the rules of the home's network."""
-    if (
-        not home.genesis_path.exists()
-        or get_rules(home.load_genesis().semantics or 0).drawn_bidders
-    ):
+    if not home.genesis_path.exists():
+        return list(offers)
+    rules_version = home.load_genesis().semantics or 0
+    if get_rules(rules_version).drawn_bidders:  # newcomers then need no discount
         return list(offers)
     return [msgspec.structs.replace(capability, price_base=NEWCOMER_PRICE) for capability in offers]
 

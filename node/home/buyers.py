@@ -44,5 +44,5 @@ def split_buyers(options: Sequence[str]) -> tuple[str, ...]:
     if not 1 <= len(names) <= _BUYERS_MAX:
         detail = f"expected 1 to {_BUYERS_MAX} buyers, got {len(names)}"
         raise Problem("invalid-buyers", detail, where="--buyers", remedy=_REMEDY)
-    read_buyers(names, "--buyers")
+    read_buyers(names, "--buyers")  # only to validate them
     return names

@@ -241,11 +241,13 @@ def make_judge(capability: Capability, spec: CapabilitySpec) -> CapabilitySpec |
     target = capability.judge
     if target is None:
         return None
-    kind = "http" if isinstance(target, str) and target.startswith("http") else "python"
+    kind: Literal["python", "command", "http"] = "command"
+    if isinstance(target, str):
+        kind = "http" if target.startswith("http") else "python"
     return CapabilitySpec(
         name=spec.name,
         version=spec.version,
-        kind="command" if not isinstance(target, str) else kind,  # type: ignore[arg-type]
+        kind=kind,
         target=target,
         verification=spec.verification,
         answers=spec.answers,

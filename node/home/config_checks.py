@@ -159,11 +159,11 @@ def _check_resources(config: Config, locate: Place) -> None:
                 where=locate((name, "memory_bytes")),
                 remedy='give a size with its unit, such as "2 GiB"',
             )
-    served = 0
+    buyer_count = 0
     for number, item in enumerate(config.capability):
         if item.buyers is not None:
             where = locate(("capability", number, "buyers"))
-            served += len(read_buyers(item.buyers, where, served, "invalid-config") or ())
+            buyer_count += len(read_buyers(item.buyers, where, buyer_count, "invalid-config") or ())
 
 
 def _check_growth(config: Config, locate: Place) -> None:
@@ -220,7 +220,7 @@ def _check_sale(item: Sell, number: int, locate: Place) -> None:
     from crdt.facts.auctions import UNITS_MAX
 
     _check_duration(item.every, locate(("sell", number, "every")))
-    if len(item.lots) > 1 or set(item.lots[0]) & set("*?"):
+    if len(item.lots) > 1 or any(wildcard in item.lots[0] for wildcard in "*?"):
         detail = f"expected one name without wildcards, got {', '.join(item.lots)}"
         raise refuse("lots", detail, "write one [[sell]] with `every` for each lot")
     if item.units_max > UNITS_MAX:
@@ -277,6 +277,7 @@ def _check_capability(item: Capability, number: int, locate: Place) -> None:
             where=locate(("capability", number, "programs")),
             remedy="remove the key",
         )
+    # `key` and `form` follow the setting under test, for the error message.
     key = "answers"
     form = '"yes,no", "number", "text", or nothing without votes'
     try:

@@ -70,7 +70,7 @@ def set_model_server(path: Path, url: str, table: dict[str, Any] | None) -> None
 
 @contextmanager
 def _edit(path: Path) -> Iterator[Any]:
-    load_config(path)
+    load_config(path)  # raises if the file is invalid
     before = read_text(path, CONFIG_BYTES_MAX)
     document = tomlkit.parse(before)
     yield document

@@ -190,9 +190,9 @@ def _load(
         if isinstance(keys, dict)
         for key in keys
     }
-    layers = [*_read_environment(os.environ if environment is None else environment)]
-    layers += [_read_flag(flag) for flag in flags]
-    for section, key, raw, where in layers:
+    overrides = [*_read_environment(os.environ if environment is None else environment)]
+    overrides += [_read_flag(flag) for flag in flags]
+    for section, key, raw, where in overrides:
         hint = typing.get_type_hints(_get_sections()[section])[key]
         override = {section: {key: read_raw(hint, raw)}}
         _read_values(override, lambda _: where)  # noqa: B023 - called before `where` changes
@@ -275,8 +275,8 @@ def _explain_syntax(path: Path, text: str, message: str) -> Problem:
     match = re.search(r"at line (\d+)", message)
     line = text.split("\n")[int(match[1]) - 1] if match else ""
     remedy = "correct that line; strings need quotation marks"
-    if typeset := find_typeset(line):
-        message += f": the line holds {typeset}"
+    if typographic_char := find_typeset(line):
+        message += f": the line holds {typographic_char}"
         remedy = 'use plain spaces and straight quotation marks ("), with nothing around the text'
     elif re.search(r"=\s*(True|False)\b", line):
         remedy = "write true and false in lower case"
@@ -407,7 +407,7 @@ def _read_environment(environment: Mapping[str, str]) -> Iterable[tuple[str, str
         rest = name.removeprefix(ENVIRONMENT_PREFIX)
         section, _, key = rest.lower().partition("_")
         if (
-            rest == name
+            not name.startswith(ENVIRONMENT_PREFIX)
             or rest in OTHER_VARIABLES
             or _is_kubernetes_variable(rest, environment[name])
         ):

@@ -21,11 +21,12 @@ def find_lines(text: str) -> dict[Trail, int]:
             for trail in _walk(values):
                 lines.setdefault((*table, *trail), line)
             continue
-        names = list(_walk(values))[-1]
+        header_names = list(_walk(values))[-1]
         table = ()
-        for name in names:
+        for name in header_names:
             table = (*table, name)
-            if statement.lstrip().startswith("[[") and len(names) == len(_drop_numbers(table)):
+            is_last_name = len(header_names) == len(_drop_numbers(table))
+            if statement.lstrip().startswith("[[") and is_last_name:  # a new array element
                 array_lengths[table] = array_lengths.get(table, 0) + 1
             lines.setdefault(table, line)
             if table in array_lengths:

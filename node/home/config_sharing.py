@@ -5,6 +5,7 @@ from typing import Annotated, Literal
 from node.home.config_section import Meta, Section
 
 BLOCKED_MAX = 1_024
+"""The most entries in each list of this section."""
 _CLOCK = "([01][0-9]|2[0-3]):[0-5][0-9]"
 _Accounts = tuple[Annotated[str, Meta(max_length=64)], ...]
 FOLDER_NAME = r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}"

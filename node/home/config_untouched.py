@@ -28,6 +28,7 @@ def drop_untouched(values: dict[str, Any], text: str) -> None:
     """Remove the unchanged old defaults from `values`, the content of the valid TOML `text`."""
     if not any(comment in text for _, comment in _OLD_DEFAULTS.values()):
         return
+    # Padded so that `lines[n]` is the line above line n, which counts from 1.
     lines = ["", "", *(line.strip() for line in text.split("\n"))]
     numbers = find_lines(text)
     for (section, key), (value, comment) in _OLD_DEFAULTS.items():

@@ -46,7 +46,7 @@ def read_value(name: str, hint: Any, value: Any) -> Any:
         return read_address(value) if isinstance(value, str) else value
     if not isinstance(value, str):
         return value
-    if name == "network.relays":
+    if name == "network.relays":  # relays and STUN servers are only validated
         read_relay(value)
     if name == "network.stun_servers":
         read_address(value)
@@ -75,7 +75,9 @@ def _read_number(name: str, kind: type, text: str) -> int | float:
     if "_bytes" in name:
         return read_size(text)
     unit_ms = next((ms for suffix, ms in _UNITS_MS.items() if name.endswith(suffix)), 0)
-    if unit_ms and not name.endswith("_per_s") and re.search("[a-z]", text):
+    is_duration_key = unit_ms and not name.endswith("_per_s")
+    has_unit = re.search("[a-z]", text)
+    if is_duration_key and has_unit:
         value_ms = read_duration(text, 0, 1 << 62)
         if kind is int and value_ms % unit_ms:
             raise Unclear(f"{text!r} is more precise than this key can hold")

@@ -18,7 +18,8 @@ FILE_BYTES_MAX = 64 * 1024
 CONTACTS_MAX = 64
 CONTACT_ADDRESSES_MAX = 6
 REPLY_MS = 3_600_000
-"""For this long `econode join` waits after its reply, and the reply outranks signed addresses."""
+"""How long a newcomer's reply to an invitation is valid. During this time its `econode join` waits
+to be dialled, and the addresses in the reply take precedence over signed address records."""
 
 
 class KeptContact(msgspec.Struct, frozen=True, omit_defaults=True):

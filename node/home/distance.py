@@ -52,12 +52,13 @@ def find_host_distance(text: str) -> Distance:
         if host in _GLOBAL_IPV6 and "%" not in text:
             return Distance.IPV6
         return Distance.UNUSABLE
-    is_special = host.is_link_local or host.is_multicast or host.is_reserved or not host.packed[0]
+    is_in_network_zero = host.packed[0] == 0  # 0.0.0.0/8
+    is_special = host.is_link_local or host.is_multicast or host.is_reserved or is_in_network_zero
     return Distance.UNUSABLE if is_special else Distance.IPV4
 
 
 def choose_varied(addresses: Sequence[str], count: int) -> list[str]:
-    """Keep `count` addresses, in their order. The first of each distance is dropped last."""
+    """Keep `count` addresses, in their order, preferring the first one of each distance."""
     firsts = {find_distance(address): address for address in reversed(addresses)}.values()
     chosen = sorted(addresses, key=lambda address: address not in firsts)[:count]
     return [address for address in addresses if address in chosen]

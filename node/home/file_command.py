@@ -12,7 +12,9 @@ from decimal import Decimal
 VALUE_CHARS_MAX = 200
 _NAME = r"[a-z][a-z0-9_]{0,31}"
 _FILE = re.compile(rf"([\w-]+=)?\{{(input|output)\}}((?:\.(?:\w+|\{{{_NAME}\}}))*)", re.ASCII)
+"""Matches a file argument, such as `--out={output}.{format}`. Groups: option, role, extension."""
 _DECLARED = re.compile(rf"({_NAME})=([^:]*):(.+)")
+"""Matches a parameter's declaration, such as `crf=23:18..35`. Groups: name, default, rule."""
 _NUMBER = r"-?[0-9]{1,18}(?:\.[0-9]{1,9})?"
 _UNSAFE = re.compile(r"^[-+@.~]|[/\\:{}]|\.\.")
 """Matches a value that could pass for an option, a path, a URL or a placeholder."""
@@ -71,7 +73,8 @@ class FileCommand:
                 option, role, _ = file.groups(default="")
                 text = option + names.setdefault(role, role + (text or extension))
             words.append(text)
-        return words[:-1] if self.is_redirected else words, names["input"], names["output"]
+        argv = words[:-1] if self.is_redirected else words
+        return argv, names["input"], names["output"]
 
 
 def parse_command(words: Sequence[str], declared: Sequence[str]) -> FileCommand | None:

@@ -12,6 +12,7 @@ from node.home.distance import Distance, find_host_distance
 
 _IPV6_ADDRESSES = Path("/proc/thread-self/net/if_inet6")
 _DEVICES = Path("/sys/class/net")
+# The kernel's flags IFA_F_* of an IPv6 address.
 _TEMPORARY = 0x01
 _DEPRECATED = 0x20
 _TENTATIVE = 0x40
@@ -74,7 +75,7 @@ def _is_useful(host: str, device: str) -> bool:
     distance = find_host_distance(host)
     if distance is Distance.UNUSABLE or ip_address(host).is_loopback:
         return False
-    # Such a bridge leads to containers, which also reach the address on the main route.
+    # A bridge with a private address leads to containers, which also reach the main address.
     return distance > Distance.VPN or not (_DEVICES / device / "bridge").exists()
 
 

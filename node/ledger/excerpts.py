@@ -42,6 +42,7 @@ _TABLES = (
     "CREATE TABLE excerpt (key BLOB NOT NULL PRIMARY KEY, data BLOB NOT NULL) STRICT",
     "CREATE TABLE excerpt_gaps (first INTEGER NOT NULL PRIMARY KEY, last INTEGER NOT NULL) STRICT",
 )
+_BRIEF_KEY = b""
 _UPSERT_EXCERPT = "INSERT OR REPLACE INTO excerpt VALUES (?, ?)"
 
 
@@ -73,9 +74,9 @@ class ExcerptStore:
         self._tip.tasks = project_tasks(await ledger.read_tasks_open(self._committee))
         self._tip.record_hash = await ledger.read_record_hash(self._committee)
         stored = await ledger.read_excerpt()
-        if b"" not in stored:
+        if _BRIEF_KEY not in stored:
             return None
-        brief = schema.decode(stored.pop(b""), Brief, size_max=PAYLOAD_BYTES_MAX)
+        brief = schema.decode(stored.pop(_BRIEF_KEY), Brief, size_max=PAYLOAD_BYTES_MAX)
         return replace(brief, tasks=tuple(stored.items()))
 
     def put(self, update: Update, open_tasks: Sequence[TaskRow]) -> None:
@@ -96,7 +97,7 @@ class ExcerptStore:
             encoded_brief = schema.encode(replace(brief, tasks=(), gone=(), entry=None))
             rows.statements += [
                 ("DELETE FROM excerpt WHERE key = ?", [(id_,) for id_ in brief.gone]),
-                (_UPSERT_EXCERPT, [(b"", encoded_brief), *brief.tasks]),
+                (_UPSERT_EXCERPT, [(_BRIEF_KEY, encoded_brief), *brief.tasks]),
             ]
 
         fact_bytes = sum(len(fact) for entry in update.entries for fact in entry.facts)

@@ -77,9 +77,12 @@ def read_newest(
             "GROUP BY state",
             (committee, *opener_values),
         ).fetchall()
-        rows = [kind(*row[3:]) for row in raw_rows]
+        rows = [kind(*columns) for _position, _item, _committee, *columns in raw_rows]
         paid = read_paid(connection, committee, rows)
-    next_cursor = make_place(*raw_rows[-1][:2]) if len(raw_rows) == limit else None
+    next_cursor = None
+    if len(raw_rows) == limit:
+        last_position, last_item, *_ = raw_rows[-1]
+        next_cursor = make_place(last_position, last_item)
     return Newest(rows, next_cursor, dict(counts), paid)
 
 
@@ -198,7 +201,7 @@ def read_paid(
         paid[id_] += sum(
             move.amount
             for move in fact.moves
-            if move.source == payer != move.target
+            if move.source == payer and move.target != payer
             if move.source_bucket == "escrow" or isinstance(fact, KeyGiven)
         )
     income = {id_: delivered.get(id_, row.price or 0) for id_, row in sold.items()}

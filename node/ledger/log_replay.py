@@ -18,18 +18,18 @@ _DELETE_ENTRIES = "DELETE FROM log_entries WHERE author = ? AND position < ?"
 
 async def replay_log(ledger: Ledger, author: bytes, replica: Replica) -> AsyncGenerator[Change]:
     """Merge the stored log of `author` into `replica`, yielding changes. Raises ReplicaFull."""
-    expected = 0
-    begin = None
+    next_position = 0
+    compacted_start = None
     async with aclosing(_read_entries(ledger, author)) as entries:
         async for proven in entries:
-            if proven.entry.header.position == expected:
+            if proven.entry.header.position == next_position:
                 yield replica.merge(proven)
-                expected += 1
+                next_position += 1
             if read_begin(proven.entry) is not None:
-                begin = proven
-    if begin is None or begin.entry.header.position < expected:
+                compacted_start = proven
+    if compacted_start is None or compacted_start.entry.header.position < next_position:
         return
-    yield replica.merge_begin(begin)  # continue where the author's compacted log begins
+    yield replica.merge_begin(compacted_start)  # continue where the author's compacted log begins
     async with aclosing(_read_entries(ledger, author)) as entries:
         async for proven in entries:
             yield replica.merge(proven)

@@ -69,7 +69,9 @@ _VOTES_AS_JOURNAL = (
     "DROP TABLE former_rows",
 )
 
-VOTES = Schema("vote log", 3, 0, {1: VOTES_RESTORED, 2: _VOTES_AS_JOURNAL})
+VOTES = Schema(
+    "vote log", version=3, application_id=0, steps={1: VOTES_RESTORED, 2: _VOTES_AS_JOURNAL}
+)
 _CHAIN_STARTS = (
     "CREATE TABLE chain_starts (committee BLOB NOT NULL, position INTEGER NOT NULL, "
     "hash BLOB NOT NULL, PRIMARY KEY (committee, position)) STRICT"
@@ -103,9 +105,9 @@ _GRAPHS = (
 )
 LEDGER = Schema(
     "ledger",
-    6,
-    0x45434F4E,  # "ECON"
-    {
+    version=6,
+    application_id=0x45434F4E,  # "ECON"
+    steps={
         1: [
             _CHAIN_STARTS,
             *(f"DROP TRIGGER {table}_delete" for table in _PRUNABLE),

@@ -548,6 +548,7 @@ class LedgerReader:
         return await self._read_notes("want = ?", count_max)
 
     async def _read_notes(self, condition: str, count_max: int) -> list[bytes]:
+        """Open rows of the table `bids`, which also holds reports: their `want` is REPORT."""
         sql = f"SELECT data FROM bids WHERE is_open AND {condition} ORDER BY rowid LIMIT ?"
         return [row[0] for row in await self._fetch(sql, REPORT, min(count_max, READ_COUNT_MAX))]
 

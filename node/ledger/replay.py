@@ -59,7 +59,7 @@ async def replay(ledger: Ledger, path: Path, chain: Chain) -> Replayed:
         return Replayed(None)
     last_position, last_hash = last
     start = await _load_newest_snapshot(ledger, path, chain)
-    trail = Trail(chain.state.parameters.checkpoint_batches, last_position)
+    checkpoint_trail = Trail(chain.state.parameters.checkpoint_batches, last_position)
     position = chain.get_position() + 1
     while position <= last_position:
         batches = await ledger.read_batches(
@@ -69,7 +69,7 @@ async def replay(ledger: Ledger, path: Path, chain: Chain) -> Replayed:
             current_committee = chain.get_committee()
             requests = [parse_request(data, current_committee)[0] for data in batch.operations]
             chain.execute(batch.position, batch.time_ms, batch.digest, requests)
-            trail.note(chain)
+            checkpoint_trail.note(chain)
         if not batches or chain.get_position() < position:
             break
         position = chain.get_position() + 1
@@ -79,7 +79,7 @@ async def replay(ledger: Ledger, path: Path, chain: Chain) -> Replayed:
             " recorded one. Run `econode ledger verify`. If it finds that this program's rules"
             f" differ, {OTHER_RULES_REMEDY}."
         )
-    return Replayed(start, tuple(trail.passed))
+    return Replayed(start, tuple(checkpoint_trail.passed))
 
 
 async def _load_newest_snapshot(ledger: Ledger, path: Path, chain: Chain) -> StoredState | None:
@@ -90,18 +90,20 @@ async def _load_newest_snapshot(ledger: Ledger, path: Path, chain: Chain) -> Sto
     genesis = (chain.dump_state(), 0, chain.get_head())
     committee = chain.get_committee()
     for snapshot in await ledger.read_snapshots(committee.id):
-        is_unreadable = False
+        is_decoding_intact_data = False
         try:
             data = snapshot.join(await ledger.read_chunks(committee.id, snapshot.position))
             head = read_checkpoint(snapshot.certificate).head
-            is_unreadable = True  # the bytes match their hash, so a failure here is no damage
+            is_decoding_intact_data = (
+                True  # the bytes match their hash, so a failure here is no damage
+            )
             chain.load_state(data, snapshot.position, head)
-            is_unreadable = False
+            is_decoding_intact_data = False
             snapshot.check(chain.find_committee(snapshot.read_epoch()))
         except UnsupportedSemantics:
             raise
         except (InvalidBytes, LedgerError) as error:
-            if snapshot.kind == "begin" and is_unreadable:
+            if snapshot.kind == "begin" and is_decoding_intact_data:
                 raise EconodeError(
                     f"{path}: this program cannot read the snapshot of the state at"
                     f" {snapshot.position}: {error}. It matches its hash, so {OTHER_RULES_REMEDY}."

@@ -85,7 +85,8 @@ async def read_digests(
 
 async def count_ends(ledger: LedgerReader, committee: bytes) -> int:
     """The number of epoch ends (membership changes) held with certificates. Raises LedgerError."""
-    return int((await ledger._fetch(_COUNT_EPOCH_ENDS, committee))[0][0])
+    ((count,),) = await ledger._fetch(_COUNT_EPOCH_ENDS, committee)
+    return int(count)
 
 
 async def find_beginning(ledger: LedgerReader, committee: bytes, epoch: int) -> int:
@@ -96,9 +97,16 @@ async def find_beginning(ledger: LedgerReader, committee: bytes, epoch: int) -> 
         "SELECT position,"
         f" data FROM {_EPOCH_BEGAN_RECORDS} ORDER BY position DESC LIMIT 1 OFFSET ?2"
     )
-    for _, data in await ledger._fetch(query, committee, 0):
-        newest = decode_fact(data)
-        if isinstance(newest, EpochBegan):
-            for position, _ in await ledger._fetch(query, committee, max(0, newest.epoch - epoch)):
-                return int(position)
-    return -1
+    rows = await ledger._fetch(query, committee, 0)
+    if not rows:
+        return -1
+    _, data = rows[0]
+    newest = decode_fact(data)
+    if not isinstance(newest, EpochBegan):
+        return -1
+    epochs_back = max(0, newest.epoch - epoch)
+    rows = await ledger._fetch(query, committee, epochs_back)
+    if not rows:
+        return -1
+    position, _ = rows[0]
+    return int(position)

@@ -187,9 +187,8 @@ def build_snapshot(snapshot: Snapshot, retention_ms: int = 0) -> Statements:
 def _build_delete_old(committee: bytes, retention_ms: int) -> tuple[str, list[tuple[Any, ...]]]:
     if not retention_ms:
         return _DELETE_OLD_SNAPSHOTS, [(committee,)]
-    return _DELETE_OLD_SNAPSHOTS + _EXCEPT_PRUNING_POINTS, [
-        (committee, max(1, retention_ms // RETENTION_PARTS))
-    ]
+    spacing_ms = max(1, retention_ms // RETENTION_PARTS)
+    return _DELETE_OLD_SNAPSHOTS + _EXCEPT_PRUNING_POINTS, [(committee, spacing_ms)]
 
 
 def build_coming(begun: TransferBegun) -> Statements:

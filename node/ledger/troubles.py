@@ -1,4 +1,4 @@
-"""Contains failures of the node's non-essential parts, and reports them as logs and alarms.
+"""Isolates failures of the node's non-essential parts, and reports them as logs and alarms.
 
 Every node reads the same committee log, so a bug that an entry triggers would stop them all.
 Therefore a "reader" of the log or a background service that consensus does not need may fail alone:
@@ -18,6 +18,7 @@ from node.text.causes import name_cause
 logger = logging.getLogger("econode.readers")
 
 TOLD_MAX = 64
+"""Once there are this many alarms, further failures of readers are not reported."""
 RESTART_PAUSE_S = 1.0
 RESTART_PAUSE_S_MAX = 600.0
 

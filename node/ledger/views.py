@@ -96,7 +96,7 @@ class Views:
                 self._subscription = None
 
     def announce(self) -> None:
-        """Note that there may be something new to fold."""
+        """Wake the watchers, because the ledger or a peer's log may have changed."""
         self._changed.set()
 
     async def wait_updates(self, watch: "ViewWatch") -> int:

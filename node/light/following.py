@@ -98,6 +98,7 @@ class Following:
         """
 
     def is_current(self) -> bool:
+        """Whether this node follows the members, and no whole new state waits to be applied."""
         return self._follower.is_following and not any(update.is_whole for update in self._updates)
 
     async def load(self) -> None:
@@ -379,6 +380,7 @@ class Following:
 
     def _to_transferred(self, brief: Brief) -> Transferred:
         """The event that tells listeners that the state was replaced, so that they reread it."""
+        # There is no snapshot behind this event, so the fields that describe one stay empty.
         where = (self._follower.committee.id, brief.position, b"", brief.head)
         return Transferred(*where, b"", 0, b"", b"", (), ())
 

@@ -80,7 +80,8 @@ class LightLogs(Logs):
         elif (
             isinstance(message, LogRanges) and (member_count := read_count(message, me)) is not None
         ):
-            self._reply_events.pop(peer, trio.Event()).set()
+            if peer in self._reply_events:
+                self._reply_events.pop(peer).set()
             self._note_peer_count(peer, member_count)
             if not self._get_committee().is_member(peer):
                 return

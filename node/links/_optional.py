@@ -44,8 +44,8 @@ def ignore_websockets_warnings() -> None:
 
 
 def leave_out_autotls() -> None:
-    """For a process that is only a node: it never orders TLS certificates, and the two HTTP clients
-    that libp2p loads for that slow each start. Call it before libp2p is imported."""
+    """Replace libp2p's AutoTLS modules, whose HTTP clients slow each start. A node never orders TLS
+    certificates. Call it before libp2p is imported, in a process that is only a node."""
     for name, classes in _AUTOTLS.items():
         _install_stub_module(name, classes, "is not loaded in a node")
 

@@ -55,7 +55,7 @@ class Accounts(Generic[C]):
             spare_connections = len(self._keys) - len(self._connections)
             if spare_connections >= capacity * SPARES_SHARE:
                 to_close = self._connections[key][:1]
-        elif self._is_full(capacity):
+        elif not self._try_free_slot(capacity):
             unbonded = (other for other in self._connections if not self._is_bonded(other))
             displaced = next(unbonded, None) if self._is_bonded(key) else None
             if displaced is None:
@@ -76,13 +76,13 @@ class Accounts(Generic[C]):
             if not self._connections[key]:
                 del self._connections[key]
 
-    def _is_full(self, capacity: int) -> bool:
-        """Whether the limit is reached, not counting accounts that have become members."""
+    def _try_free_slot(self, capacity: int) -> bool:
+        """At the limit, forget accounts that have become members. True if a slot is free."""
         if len(self._connections) >= capacity:
             for connection, key in tuple(self._keys.items()):
                 if self._is_reserved(key):
                     self.forget(connection)
-        return len(self._connections) >= capacity
+        return len(self._connections) < capacity
 
     def _warn(self, capacity: int) -> None:
         if self._warnings.take(trio.current_time()):

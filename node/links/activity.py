@@ -31,7 +31,8 @@ class Activity:
         self._used_at = now
 
     def update(self, now: float) -> None:
-        """Judge the frames since the last call. Call it every second or two."""
+        """Mark the connection as in use if the frames since the last call exceed the routine rate.
+        Call it every second or two."""
         if not all(self._routine_limit.take(now) for _ in range(self._frames)):
             self.wake(now)
         self._frames = 0

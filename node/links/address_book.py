@@ -115,12 +115,12 @@ class AddressBook:
         now_ms = read_clock_ms()
 
         def weigh(other: bytes) -> tuple[Standing, bool]:
-            return self._get_standing(other), abs(
-                now_ms - self._entries[other].record.time_ms
-            ) < STALE_MS
+            standing = self._get_standing(other)
+            is_fresh = abs(now_ms - self._entries[other].record.time_ms) < STALE_MS
+            return standing, is_fresh
 
         least_valuable = min(self._entries, key=weigh)
-        if weigh(least_valuable) >= (self._get_standing(peer), True):
+        if weigh(least_valuable) >= (self._get_standing(peer), True):  # a new one counts as fresh
             return False
         del self._entries[least_valuable]
         self._confirmed.pop(least_valuable, None)

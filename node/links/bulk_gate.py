@@ -9,7 +9,7 @@ _POLL_SECONDS = 0.25
 
 
 class BulkGate:
-    """Counts a stream's unwritten bytes. Senders pass in turn while there are few."""
+    """Counts a stream's unwritten bytes. Senders pass in turn while the count is low."""
 
     def __init__(self) -> None:
         self._queued_bytes = 0

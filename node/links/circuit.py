@@ -38,7 +38,7 @@ def write_circuit(relay: bytes, address: str) -> str:
 
 
 def read_relay_key(circuit: str) -> bytes:
-    """The relay of a checked address, or of an accepted circuit, which lacks the relay's host."""
+    """The relay's key in a valid `.../p2p/RELAY/p2p-circuit`, which need not name a host."""
     return parse_peer_id(circuit.split("/")[-2])
 
 

@@ -89,7 +89,10 @@ class CopyDetector:
     async def _keep_comparing(self, connections: tuple[Any, ...], scope: trio.CancelScope) -> None:
         pause_s = REPEAT_SECONDS
         with scope:
-            while (has_copy := await self._compare(connections)) is not False:
+            while True:
+                has_copy = await self._compare(connections)
+                if has_copy is False:  # None means unknown, and is retried
+                    break
                 pause_s = REPEAT_SECONDS if has_copy else 2 * pause_s
                 await trio.sleep(pause_s)
 
@@ -100,14 +103,15 @@ class CopyDetector:
         async with self._limiter:
             # A token echoes only the one before it, so each pair must pass them back and forth.
             for other in connections[:-1]:
-                for connection in (other, connections[-1]) * 2:
+                for connection in (other, connections[-1], other, connections[-1]):
                     response = await self._exchange_token(connection, token)
                     if response is None:
                         if not has_copy:
                             has_copy = None
                         break
                     token = response[:TOKEN_BYTES]
-                    if response[TOKEN_BYTES]:
+                    reports_copy = response[TOKEN_BYTES]
+                    if reports_copy:
                         has_copy = True
         return has_copy
 

@@ -13,7 +13,7 @@ HEAD_START_SECONDS = 0.25
 
 
 async def dial_any(host: Host, peer: bytes, addresses: Sequence[str]) -> Any:
-    """Return a connection to the peer, which may have called meanwhile. Raises DialError."""
+    """Return the first connection to the peer, even an inbound one. Raises DialError."""
     return await _Race(host, peer, addresses).run()
 
 
@@ -31,7 +31,8 @@ class _Race:
         untried = deque(self._addresses)
         async with trio.open_nursery() as nursery:
             while self._connection is None and len(self._errors) < len(self._addresses):
-                # Two peers that each gave up a handshake for the other's would lose both.
+                # Finish a running handshake first: if two peers each dropped their own attempt for
+                # the other's inbound connection, they would lose both.
                 if not self._handshakes:
                     self._connection = self._host.get_connection(self._peer)
                     if self._connection is not None:

@@ -66,21 +66,23 @@ class Finder:
         node = self._node
         committee = self._node.main.committee
         connected = node.transport.list_connected()
-        present = sum(key in connected or key == node.key.public for key in committee.members)
-        has_quorum = present >= committee.q
+        members_online = sum(
+            key in connected or key == node.key.public for key in committee.members
+        )
+        has_quorum = members_online >= committee.q
         node.main.seat.catch_up.guides = (
             frozenset() if has_quorum else self._choose_catch_up_peers(connected)
         )
         if has_quorum:
-            lacking = REACHABLE_WANTED - self._count_reachable()
-            candidates = self._list_candidates(with_records=True) if lacking > 0 else {}
-            self._dialler.dial(nursery, candidates, lacking)
+            missing_connections = REACHABLE_WANTED - self._count_reachable()
+            candidates = self._list_candidates(with_records=True) if missing_connections > 0 else {}
+            self._dialler.dial(nursery, candidates, missing_connections)
             return
-        lacking = REACHABLE_MAX - self._count_reachable()
-        candidates = self._list_candidates(with_records=lacking > 0)
+        missing_connections = REACHABLE_MAX - self._count_reachable()
+        candidates = self._list_candidates(with_records=missing_connections > 0)
         if not self._count_reachable():
             candidates |= self._list_last_resorts()
-        self._dialler.dial(nursery, candidates, max(lacking, 1))
+        self._dialler.dial(nursery, candidates, max(missing_connections, 1))
 
     def _count_reachable(self) -> int:
         """Count the directly connected peers that this node dialled, or that claim to be

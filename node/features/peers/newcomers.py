@@ -1,4 +1,8 @@
-"""Dials the newcomers whose replies the owner has pasted, since they cannot dial this node."""
+"""Dials the newcomers that cannot dial this node.
+
+Such a newcomer answers an invitation with a reply that holds its addresses, and this node's owner
+pastes that reply in.
+"""
 
 from node.home.contacts import REPLY_MS
 from node.machine.beat import await_beat
@@ -22,6 +26,7 @@ class Newcomers:
             await await_beat(POLL_SECONDS)
 
     def _needs_dialling(self, key: bytes) -> bool:
+        """Record whether this key's reply has led to a connection. Returns whether to dial it."""
         node = self._node
         reply = node.replies[key][0]
         if entry := node.addresses.get(reply.peer):

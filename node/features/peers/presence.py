@@ -15,6 +15,7 @@ from protocols.addresses import PRESENCE_BYTES_MAX, PRESENCE_FEATURE, PRESENT_MA
 
 POLL_SECONDS = 2.0
 _PEERS_PER_INTERVAL = 8
+"""The pause between reports grows by POLL_SECONDS for each group of this many connected peers."""
 _RESENDS_MAX = 3
 
 
@@ -45,12 +46,14 @@ class Presence:
         peers = sorted(connected)[:PRESENT_MAX]
         frame = b"".join(peers)
         for peer in peers:
-            has_changed = frame != self._sent.get(connected[peer], peer)
+            # A first report that would name only its recipient is not worth sending.
+            last_frame = self._sent.get(connected[peer], peer)
+            has_changed = frame != last_frame
             if has_changed and self._streams.send(peer, frame):
                 self._sent[connected[peer]] = frame
 
     async def _on_report(self, peer: bytes, frame: bytes) -> int:
-        read_present(frame)
+        read_present(frame)  # raises if the frame is malformed
         for connection in self._transport.list_connections(peer):
             self._received[connection] = frame
         await trio.lowlevel.checkpoint()

@@ -31,8 +31,8 @@ class RelayChoice:
                 )
 
     def _list_member_relays(self) -> set[tuple[bytes, str]]:
-        """The relays in the addresses of senior members. Members that copied from each other would
-        keep a relay in use for ever."""
+        """The relays in the addresses of the members ranked before this node: founders first, then
+        by key. Without that order, members would copy from each other and keep a relay for ever."""
         node = self._node
         founders = node.genesis.get_member_keys()
         used: set[tuple[bytes, str]] = set()
@@ -41,7 +41,7 @@ class RelayChoice:
                 break
             if entry := node.addresses.get(member):
                 used.update(filter(None, map(read_circuit, entry.addresses)))
-        # Only nodes sign address records.
+        # A standalone relay, unlike a node, has neither an account nor an address record.
         return {
             (relay, address)
             for relay, address in used

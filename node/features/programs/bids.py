@@ -69,13 +69,13 @@ class Bids:
         deadline = trio.current_time() + _RECONNECT_SECONDS
         while True:
             result = await self._ask_once(only_seller)
-            # After a move or a sleep, it is this request that shows a link to be dead.
-            is_lost = any(
+            # After a network change or a suspend, only a request reveals a dead connection.
+            has_lost_connection = any(
                 bid.obstacle == UNREACHED and parse_peer_id(bid.peer) in connected
                 for bid in result.bids
             )
             has_bid = any(not bid.obstacle for bid in result.bids)
-            if has_bid or not is_lost or trio.current_time() >= deadline:
+            if has_bid or not has_lost_connection or trio.current_time() >= deadline:
                 return result
             await trio.sleep(_RETRY_SECONDS)
 
@@ -102,6 +102,7 @@ class Bids:
         return bool(market.waiting) and (market.is_deciding or expects_reply)
 
     def find_obstacle(self, record: SellerRecord) -> str:
+        """The reason why no command can be bought from this seller; empty if there is none."""
         quote = record.quote
         rates = record.rates
         if quote is None or not self._wire.can_reach(record.seller):
@@ -112,8 +113,8 @@ class Bids:
             return record.note or "it has not quoted a price"
         if rates.per_call or rates.per_input:
             return ABOVE_POSTED
-        usual = median_low(self._read_prices().values() or [0])
-        rate_max = (RATE_FACTOR * usual + 999) // 1_000  # per millisecond, rounded up
+        median_price = median_low(self._read_prices().values() or [0])
+        rate_max = (RATE_FACTOR * median_price + 999) // 1_000  # per millisecond, rounded up
         if rates.per_output > rate_max:
             return f"it asks more than {RATE_FACTOR} times the usual price of a second"
         return ""

@@ -1,7 +1,8 @@
 """The buyer's node's part of `econode exec`: it buys runs, and passes on the other requests.
 
-The command talks to its node over a line (`node.features.functions.line`). A pack with a run's id
-is a purchase; any other is a request for the seller. The node itself follows detached commands.
+The command talks to its node over a WebSocket, the "line" (`node.features.functions.line`). A
+message (pack) with a run's id is a purchase; any other is a request for the seller. The node itself
+waits for the outcome of detached commands.
 """
 
 from urllib.parse import parse_qs
@@ -102,7 +103,7 @@ class CommandPurchases:
 
     async def _prepare(self, purchase: Purchase, job: Job) -> None:
         try:
-            (item,) = decode_input(purchase.data)[1]
+            _, (item,) = decode_input(purchase.data)
             order: Order = messages.decode(item, Order)
         except (InvalidPack, InvalidBytes, ValueError) as error:
             raise Problem("invalid-request", f"the order cannot be read: {error}") from None

@@ -17,7 +17,7 @@ from node.problem import Problem
 from protocols.programs.messages import FEATURE, MESSAGE_BYTES_MAX, read_size
 
 REQUESTS_MAX, HELD_BYTES_MAX = 1_024, 32 << 20
-"""One buyer's requests that a seller works on at once, and their size."""
+"""The limits on the number and total size of one buyer's requests in progress at a seller."""
 _HEADER = struct.Struct(">?Q32s")
 """Whether the frame is a response, the request's number, and the id of its job."""
 _ANSWER_SECONDS = 300.0
@@ -26,7 +26,8 @@ _PAUSE_SECONDS = 0.01
 
 
 class Channel:
-    """`serve` gets a buyer, its job's id and a request, and returns the response."""
+    """Both ends of the request stream. The seller's side sets the handler `serve`, which gets a
+    buyer, its job's id and a request, and returns the response."""
 
     serve: Callable[[bytes, bytes, bytes], Awaitable[bytes]]
 

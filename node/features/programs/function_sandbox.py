@@ -28,7 +28,7 @@ from node.work.limits import NO_CPU_LIMIT, Limits
 
 _MOUNT_ROOT = "/run/function"
 _NEUTRAL_PATH = f"{_MOUNT_ROOT}/work"
-"""The working folder, if the buyer's path would cover or lie in something else."""
+"""The working folder's path in the container, if the buyer's path overlaps another mount."""
 _EXIT_SECONDS = 5.0
 _SIGNAL_EXIT_BASE = 128
 
@@ -47,7 +47,10 @@ class FunctionContainers:
 
 
 class ContainedSandbox(Sandbox):
-    """`path` is untrusted. A task in `nursery` watches the container, also between calls."""
+    """Runs a function in a container. `path`, the buyer's working folder, is untrusted.
+
+    A task in `nursery` watches the container, also between calls.
+    """
 
     def __init__(
         self,
@@ -127,7 +130,7 @@ class ContainedSandbox(Sandbox):
             memory_bytes=bounds.memory_bytes,
             disk_bytes=bounds.file_bytes_max,
             limits=Limits(
-                wall_s=math.inf,  # `_look` times each call
+                wall_s=math.inf,  # `_check_usage` times each call
                 cpu_s=NO_CPU_LIMIT,
                 processes_max=bounds.processes_max,
                 files_max=bounds.files_max,

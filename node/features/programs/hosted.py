@@ -15,14 +15,14 @@ from node.machine.turn import Turn
 from protocols.programs.messages import BATCH_BYTES, LOG_HEAD, Input, Outcome, split_log
 
 INPUT_AHEAD_BYTES_MAX = 2 << 20
-"""The standard input that is taken before the command reads it, unless it is spooled."""
+"""The most unread standard input that is buffered for a command. Spooled input is exempt."""
 _FROZEN = "it is frozen at no cost: its owner needs the machine, or the credits have run out"
 _TAIL_BYTES = 64 << 10
 
 
 class Record(msgspec.Struct):
-    """`checkout` names the command's folder until its changes are collected. `mounted` are the
-    paths in it that the container has covered."""
+    """A command's stored state. `checkout` names its working folder until its changes are
+    collected. `mounted` are the paths in that folder which the container's mounts hide."""
 
     job: bytes
     path: bytes
@@ -36,8 +36,8 @@ class Record(msgspec.Struct):
 
 
 class HostedCommand:
-    """A buyer's command on this machine. `news` is set at each change that a waiting buyer should
-    see. Methods raise OSError."""
+    """A buyer's command on this machine. `changed` is set at each change that a waiting buyer
+    should see. Methods raise OSError."""
 
     def __init__(self, folder: Path, record: Record) -> None:
         self.folder = folder
@@ -94,7 +94,8 @@ class HostedCommand:
             data = os.pread(log.fileno(), BATCH_BYTES, offset)
         size = sum(LOG_HEAD.size + len(chunk) for _, chunk in split_log(data))
         # A crash may have left half a record, or zeros.
-        return data[:size], not size or len(data) < BATCH_BYTES
+        is_last = not size or len(data) < BATCH_BYTES
+        return data[:size], is_last
 
     def wants_input(self, message: Input) -> bool:
         return message.is_spooled or message.offset - self._consumed_bytes < INPUT_AHEAD_BYTES_MAX

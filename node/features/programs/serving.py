@@ -39,7 +39,9 @@ from protocols.programs.messages import (
 
 _WAIT_SECONDS = 10.0
 _ARRIVAL_SECONDS, _POLL_SECONDS = 1.0, 0.01
-"""A request may overtake its command's order, or a payment, which travel on another stream."""
+"""How long a request waits for its command's order or payment, and how often it checks. Those
+travel on another stream, so the request may overtake them."""
+_INPUT_WAIT_SECONDS = 6 * _WAIT_SECONDS
 _OFFERS_KEPT = 64
 _UNPAID = "the command's time has not been paid for"
 _to_thread = trio.to_thread.run_sync
@@ -86,9 +88,8 @@ class CommandServer:
             manifest.check_size(request.manifest)
             space.offered = (*space.offered[-_OFFERS_KEPT:], request.manifest)
             lacking, size = await _to_thread(_list_lacking, space, request.manifest)
-            await self._storage.ensure_free_bytes(
-                space, 2 * size
-            )  # stored, and then copied for the run
+            needed_bytes = 2 * size  # stored, and then copied for the run
+            await self._storage.ensure_free_bytes(space, needed_bytes)
             return lacking
 
     async def _probe(self, probe: Probe) -> str:
@@ -174,7 +175,7 @@ class CommandServer:
         return Progress(True, command.phase, log, outcome)
 
     async def _handle_input(self, space: Space, command: HostedCommand, request: Input) -> Done:
-        with trio.move_on_after(6 * _WAIT_SECONDS) as waiting:
+        with trio.move_on_after(_INPUT_WAIT_SECONDS) as waiting:
             while not (command.is_over or command.wants_input(request)):
                 await command.news.wait()
         if waiting.cancelled_caught:
@@ -189,11 +190,11 @@ def _store(space: Space, chunks: list[bytes]) -> None:
 
 
 def _list_lacking(space: Space, recipe: bytes) -> tuple[Lacking, int]:
-    """The chunks that a folder lacks, and their size."""
+    """The missing chunks, and their size: the manifest's until it is complete, then the files'."""
     keys = list(dict.fromkeys(split_keys(recipe)))
     flags = space.store.flag_lacking(keys)
-    if of_files := not any(flags):
+    if has_manifest := not any(flags):
         keys = manifest.list_keys(space.read_manifest(recipe))
         flags = space.store.flag_lacking(keys)
         space.store.note_use(recipe)
-    return Lacking(of_files, flags), count_bytes(b"".join(compress(keys, flags)))
+    return Lacking(has_manifest, flags), count_bytes(b"".join(compress(keys, flags)))

@@ -93,6 +93,7 @@ class Space:
         cached_recipe, entries = self._cached_manifest
         if recipe != cached_recipe:
             entries = self.store.read_manifest(recipe)
+            # A much smaller manifest is cheap to read again, and must not displace a large one.
             if 2 * count_bytes(recipe) >= count_bytes(cached_recipe):
                 self._cached_manifest = recipe, entries
         return entries
@@ -155,7 +156,7 @@ class Space:
             await _to_thread(folders.remove, oldest.folder)
 
     async def evict(self, unused_s: float) -> None:
-        """Delete the copies, and the folders that were not used for so long."""
+        """Delete idle checkouts and shared files, and the chunks not used for `unused_s`."""
         await self.trim_checkouts(0)
         records = [command.record for command in self.commands.values()]
         if all(record.outcome for record in records):
@@ -220,7 +221,8 @@ class CommandStorage:
         quota = self._node.config.storage.command_bytes_max
         used = {other: other.count_bytes() for other in self.spaces.values()}
         free = shutil.disk_usage(self._folder).free - _RESERVE_BYTES
-        return max(0, min(quota // 2 - used[space], quota - sum(used.values()), free))
+        buyer_quota = quota // 2
+        return max(0, min(buyer_quota - used[space], quota - sum(used.values()), free))
 
     async def clear_for_outputs(self, space: Space) -> int:
         """Delete cached files if they take most of the quota, and return the free bytes."""
@@ -251,7 +253,7 @@ class CommandStorage:
             raise OSError(0, f"it has room for {free_bytes:,} bytes, and needs {size:,}; {remedy}")
 
     async def collect(self, space: Space, command: HostedCommand) -> bytes:
-        """The recipe of a command's changes so far. Also raises InvalidBytes."""
+        """Store a command's file changes so far; return their recipe. May raise InvalidBytes."""
         record = command.record
         async with command.collecting:
             if record.outcome and record.outcome.changes is not None:

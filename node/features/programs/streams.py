@@ -13,12 +13,13 @@ from protocols.programs.messages import STDERR, STDOUT, Order
 
 _READ_BYTES = 64 << 10
 _GATHER_SECONDS = 0.005
-"""A program that prints single lines must not keep the node busy."""
+"""The pause after a small read, so that a program printing single lines cannot hog the node."""
+_SMALL_READ_BYTES = _READ_BYTES // 32
 
 
 class Streams:
-    """`inner` are the container's three descriptors. If the log outgrows `bytes_max`, or cannot be
-    written, `failure` says so and `scope` is cancelled."""
+    """The pipes or terminals behind a container's stdin, stdout and stderr. If the log outgrows
+    `bytes_max`, or cannot be written, `failure` says so and `scope` is cancelled."""
 
     def __init__(
         self, command: HostedCommand, order: Order, bytes_max: int, cleanup: ExitStack
@@ -39,15 +40,15 @@ class Streams:
             if stream == STDERR and order.is_merged:
                 self.inner.append(self.inner[STDOUT])
                 break
-            outer, inner = os.openpty() if is_terminal else os.pipe()
-            cleanup.callback(os.close, outer)
-            cleanup.callback(os.close, inner)
+            node_end, container_end = os.openpty() if is_terminal else os.pipe()
+            cleanup.callback(os.close, node_end)
+            cleanup.callback(os.close, container_end)
             if is_terminal:
-                tty.setraw(inner)
-                termios.tcsetwinsize(inner, order.size)
-            os.set_blocking(outer, False)
-            self._outputs[stream] = outer
-            self.inner.append(inner)
+                tty.setraw(container_end)
+                termios.tcsetwinsize(container_end, order.size)
+            os.set_blocking(node_end, False)
+            self._outputs[stream] = node_end
+            self.inner.append(container_end)
 
     def start(self, nursery: trio.Nursery) -> None:
         nursery.start_soon(self._forward_input)
@@ -71,7 +72,7 @@ class Streams:
     async def _forward_output(self, stream: int) -> None:
         while True:
             await trio.lowlevel.wait_readable(self._outputs[stream])
-            if self._copy_to_log(stream) < _READ_BYTES // 32:
+            if self._copy_to_log(stream) < _SMALL_READ_BYTES:
                 await trio.sleep(_GATHER_SECONDS)
 
     def _copy_to_log(self, stream: int) -> int:

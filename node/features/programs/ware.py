@@ -44,7 +44,8 @@ from protocols.programs.manifest import Entry, count_bytes
 from protocols.programs.messages import WARE, Order, Outcome
 
 SHARED_BYTES_MIN, SHARED_FILES_MAX = 64 << 20, 100
-"""Commands that are one of many get their largest common files read-only, without a copy each."""
+"""The least size and the most number of files that the commands of one `--each` share read-only,
+instead of getting a copy each."""
 _NOT_AGREED = "its owner has not agreed to run commands, and can by `econode share --commands`"
 _RETEST_SECONDS = 60.0
 _to_thread = trio.to_thread.run_sync
@@ -101,6 +102,10 @@ class CommandSales:
         find_native(node.executor.list_runners()).find_containers = self._find_containers
 
     @property
+    def _has_working_containers(self) -> bool:
+        return self._obstacle == ""
+
+    @property
     def _is_enabled(self) -> bool:
         return self._offers.sharing.commands == "on" and self._offers.has_functions()
 
@@ -116,11 +121,14 @@ class CommandSales:
                 await await_beat(1.0)
 
     async def _test_containers(self) -> None:
-        is_due = self._obstacle != "" and trio.current_time() > self._tested_at + _RETEST_SECONDS
+        is_due = (
+            not self._has_working_containers
+            and trio.current_time() > self._tested_at + _RETEST_SECONDS
+        )
         if self._is_enabled and is_due:
             self._obstacle = await fitness.find_obstacle(self._scratch)
             self._tested_at = trio.current_time()
-        if self._obstacle == "" and self._gpus is None and self._offers.sharing.gpu:
+        if self._has_working_containers and self._gpus is None and self._offers.sharing.gpu:
             self._gpus = await fitness.list_working_gpus(self._scratch)
 
     def list_warnings(self) -> list[str]:
@@ -143,7 +151,7 @@ class CommandSales:
         return FunctionContainers(grants, read_grants)
 
     def _find_function_grants(self, buyer: bytes) -> Grants | None:
-        has_containers = self._obstacle == "" and self._offers.sharing.commands == "on"
+        has_containers = self._has_working_containers and self._offers.sharing.commands == "on"
         return self._read_grants(buyer) if has_containers else None
 
     def _read_grants(self, buyer: bytes) -> Grants:
@@ -191,7 +199,7 @@ class CommandSales:
         command.turn = work.turn = turn
         command.is_paid = work.is_paid
         space.commands[work.run] = command
-        work.data = b""  # `is_paid` keeps the work for a week
+        work.data = b""  # frees memory: `is_paid` keeps `work` alive for a week
         visit = Visit(context, WARE, is_repeatable=False)
         grants = self._read_grants(work.buyer)
         return _Sale(

@@ -101,15 +101,19 @@ class OtherPythons:
         the start.
         """
         me = self._node.key.public
-        promised = set[bytes]()
+        capability_ids_in_use = set[bytes]()
         for place in self._node.places.values() if self._missing else ():
             state = place.chain.state
-            promised.update(capability.id for capability in state.get_offer(me) or ())
-            promised.update(
+            capability_ids_in_use.update(capability.id for capability in state.get_offer(me) or ())
+            capability_ids_in_use.update(
                 task.capability for task in state.books.tasks.values() if is_busy(task, me)
             )
         await self._offer(
-            [python for python in self._missing if not promised.isdisjoint(self._list_ids(python))]
+            [
+                python
+                for python in self._missing
+                if not capability_ids_in_use.isdisjoint(self._list_ids(python))
+            ]
         )
 
     def _list_ids(self, python: str) -> Iterator[bytes]:
@@ -143,9 +147,9 @@ class OtherPythons:
         for place in self._node.places.values():
             for buyer, wish in read_wishes(place):
                 if wish.capability in names and buyer != self._node.key.public:
-                    free = count_free(place, buyer)
+                    free_balance = count_free(place, buyer)
                     is_served = self._offers.serves(capability, buyer)
-                    if not find_objection(wish, price, free, is_served=is_served):
+                    if not find_objection(wish, price, free_balance, is_served=is_served):
                         buyers.setdefault(names[wish.capability], buyer)
         return buyers
 

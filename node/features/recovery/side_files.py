@@ -63,7 +63,8 @@ def list_rewinders() -> dict[str, type[Rewinder]]:
 
 
 class SideFiles:
-    """Has each file rewound. One that fails raises an alarm, and does not hold up the others."""
+    """Rewinds each file that refers to the ledger to a `Cut`: the position from which the history
+    was discarded. A file that fails raises an alarm, and does not hold up the others."""
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node

@@ -67,7 +67,7 @@ class _PeerLog:
     """How a peer's log of one committee compares with ours. Times are `trio.current_time()`."""
 
     shared: int = -1
-    """The length of the shorter of the two logs. `shared_s` is when that length last changed."""
+    """The length of the shorter of the two logs."""
     shared_s: float = 0.0
     equal: int = -1
     """The position up to which the last comparison found the logs equal."""
@@ -169,6 +169,7 @@ class Splits:
     # --- peers' messages ----------------------------------------------------------------------
 
     def _on_status(self, peer: bytes, message: CommitteeMessage) -> bool:
+        """Start a comparison if one is due. Returns whether to hide the message from consensus."""
         place = self._node.places.get(message.committee)
         status = cast(Status, message)
         if place is None or self._nursery is None:
@@ -241,6 +242,7 @@ class Splits:
         return is_stuck or lead > place.seat.catch_up.transfer_batches_min
 
     def _on_batches(self, peer: bytes, message: CommitteeMessage) -> bool:
+        """Pass a response to its comparison. Returns whether to hide it from consensus."""
         pending = self._pending_fetches.get((message.committee, peer))
         answer = cast(Batches, message)
         if pending is None:
@@ -264,7 +266,8 @@ class Splits:
             last = shared
             if split is not None and await self._must_check_split_position(place, split, status):
                 last = min(shared, split.position)
-            search = Search(0 if await self._has_head(place, status, last) else last)
+            heads_match = await self._has_head(place, status, last)
+            search = Search(0 if heads_match else last)  # 0: nothing is left to compare
             while (position := search.position) is not None:
                 answer = await self._fetch(place, peer, position)
                 search.take(answer, await self._read_own(place, position, len(answer.batches)))

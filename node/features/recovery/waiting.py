@@ -154,7 +154,7 @@ class RestoreWait:
     def _on_status(self, peer: bytes, message: CommitteeMessage) -> bool:
         assert isinstance(message, Status)
         self._record_claim(peer, message.committee, message.executed, is_light=False)
-        return False
+        return False  # not consumed: consensus gets the message, too
 
     def _record_claim(
         self, peer: bytes, committee: bytes, position: int, *, is_light: bool
@@ -245,6 +245,7 @@ class RestoreWait:
         return was_answered and has_listened and core.executed > 0
 
     def _holds_log_back(self) -> bool:
+        """Whether writes to this node's personal log must wait until the restore has ended."""
         return self._node.main.seat.core.memory.needs_end_wait()
 
     def _may_have_lost_accounts(self) -> bool:

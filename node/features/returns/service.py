@@ -1,4 +1,8 @@
-"""Counts this node's earnings by partner from the ledger, and pays the daily returns."""
+"""Counts this node's earnings by partner from the ledger, and pays the daily returns.
+
+A return is a share of this node's surplus with a buyer, paid back so that the buyer does not run
+out of credits.
+"""
 
 from typing import Annotated
 
@@ -126,8 +130,10 @@ class ReturnFlow:
         await place.flush()
         record = await self._fit_to_log(record, end)
         earned = dict(record.earned)
-        after = (record.position, U63_MAX)
-        while after[0] <= end:
+        last_position = record.position
+        last_item = U63_MAX  # all facts at that position are counted already
+        while last_position <= end:
+            after = (last_position, last_item)
             rows = await ledger.read_facts(
                 place.id, count_max=_FACTS_AT_ONCE, after=after, account=self._me
             )
@@ -136,7 +142,8 @@ class ReturnFlow:
             for row in rows:
                 if row.position <= end:
                     returns.count_work(earned, load_own_fact(row.data), self._me)
-            after = (rows[-1].position, rows[-1].item)
+            last_position = rows[-1].position
+            last_item = rows[-1].item
         is_pruned = any(last > record.position for _, last in await ledger.read_gaps(place.id))
         lacks_predecessor = (
             not (record.position or record.earned) and self._node.genesis.get_predecessor()

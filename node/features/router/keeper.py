@@ -95,8 +95,10 @@ class PortKeeper:
         try:
             address = await self._request_mapping(route)
         except RouterError as error:
-            may_hold = isinstance(error, NoAnswer) and trio.current_time() < self._lease_end
-            last_address = self._node.outside_address if may_hold else None
+            may_still_be_mapped = (
+                isinstance(error, NoAnswer) and trio.current_time() < self._lease_end
+            )
+            last_address = self._node.outside_address if may_still_be_mapped else None
             return RouterPort("failed", error.detail, error.remedy, last_address)
         self._lease_end = trio.current_time() + self._network.port_lease_s
         _, _, host, _, port = address.split("/")

@@ -56,7 +56,8 @@ class PortMapping:
             ports = [self.port]
         else:
             ports = await self._list_free_ports(router, self.port)
-        for self.port in ports:  # noted first: a stop may come before the router's answer
+        for port in ports:
+            self.port = port  # set first, so that a shutdown during the request can remove it
             try:
                 await self._add(router, self.port)
                 return f"/ip4/{host}/tcp/{self.port}"

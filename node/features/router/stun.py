@@ -1,4 +1,4 @@
-"""Asks STUN servers (RFC 8489) for this machine's outside address; aioice codes the messages."""
+"""Asks STUN servers (RFC 8489) for this machine's outside address, using aioice's codec."""
 
 import struct
 from collections.abc import Sequence
@@ -17,7 +17,7 @@ _PACKET_BYTES = 1_500
 
 
 async def ask_servers(servers: Sequence[str]) -> ExternalAddress:
-    """Return the first answer. Raises Problem."""
+    """Query the servers with staggered starts, and return the first answer. Raises Problem."""
     answers: list[ExternalAddress] = []
     causes = dict.fromkeys(servers, "no answer")
 

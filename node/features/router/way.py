@@ -12,6 +12,7 @@ from typing import NamedTuple
 _ROUTES = Path("/proc/thread-self/net/route")
 _ROUTE_COMMAND = ("/sbin/route", "-n", "get", "default")
 _UP_THROUGH_GATEWAY = 0x3
+"""The kernel's route flags RTF_UP | RTF_GATEWAY."""
 _HOME_NETWORKS = tuple(map(IPv4Network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")))
 
 

@@ -114,7 +114,7 @@ class Application:
             return False
         self._book.change(request=None)
         if (gatekeeper := self._book.find_gatekeeper()) is not None:
-            self._node.send_to(gatekeeper, AskSeat(True, committee=place.id))
+            self._node.send_to(gatekeeper, AskSeat(withdrawn=True, committee=place.id))
         me = self._node.key.public
         return not (
             place.committee.is_member(me) or me in place.chain.state.books.seating.applicants
@@ -136,10 +136,8 @@ class Application:
         a seat that it has got meanwhile.
         """
         place = self._node.main
-        if (
-            describe_trading(place).code not in ("", "no-credits")
-            or place.seat.catch_up.is_behind()
-        ):
+        is_committee_working = describe_trading(place).code in ("", "no-credits")
+        if not is_committee_working or place.seat.catch_up.is_behind():
             return
         applicant = place.chain.state.books.seating.applicants.get(self._node.key.public)
         if applicant is not None and applicant.is_volunteer:
@@ -262,6 +260,7 @@ async def _await_members(place: Place) -> None:
 
 
 def _choose_bond(place: Place, bond: int | None) -> int:
+    """Return `bond`; for None, the amount that this account lacks of a member's minimum bond."""
     state = place.chain.state
     lacking = state.parameters.member_bond_min - state.get_standing_bond(place.node.key.public)
     return max(0, lacking) if bond is None else bond

@@ -63,11 +63,11 @@ class Gate:
             requests = self._pending_requests
             self._pending_requests = {}
             self._has_requests = trio.Event()
-            unanswered = self._unannounced
+            unannounced = self._unannounced
             self._unannounced = set()
             await self._admit_invited()
             self._forget_seated()
-            for applicant in unanswered:
+            for applicant in unannounced:
                 self._add_waiting(applicant)
             for applicant, has_withdrawn in requests.items():
                 self._answer(applicant, has_withdrawn)
@@ -243,7 +243,8 @@ class Gate:
         place = self._node.main
         for invitation in self._book.seats.invitations:
             account = bytes.fromhex(invitation)
-            if place.chain.get_next_nonce(account) == 1:
+            is_unused = place.chain.get_next_nonce(account) == 1
+            if is_unused:
                 continue
             await place.flush()
             rows = await self._node.ledger.read_facts(
@@ -255,9 +256,8 @@ class Gate:
             ]
             newcomer = payees[0] if payees else self._node.key.public
             # Anybody who has the invitation can use it, so it does not overrule a refusal.
-            if newcomer != self._node.key.public and self._book.list_decisions().get(
-                newcomer, True
-            ):
+            is_refused = self._book.list_decisions().get(newcomer) is False
+            if newcomer != self._node.key.public and not is_refused:
                 self._evict_if_full()
                 self._book.record(newcomer, "admitted")
             remaining = tuple(

@@ -46,10 +46,10 @@ class Readiness:
 
     async def run(self) -> None:
         node = self._node
-        wakefulness = Wakefulness()
+        suspend_detector = Wakefulness()
         while True:
             await await_beat(REPORT_SECONDS)
-            if wakefulness.has_slept():
+            if suspend_detector.has_slept():
                 self._awake_since_ms = read_clock_ms()
             books = node.main.chain.state.books
             me = node.key.public
@@ -59,14 +59,14 @@ class Readiness:
             if me in books.seating.applicants:
                 await self._report([*books.committee.members, *candidates])
 
-    async def _report(self, relevant: list[bytes]) -> None:
+    async def _report(self, members_and_candidates: list[bytes]) -> None:
         node = self._node
         place = self._node.main
         connected = {link.peer for link in node.transport.links() if link.connected}
         report = ShowReadiness(
             position=place.chain.get_position(),
             running_ms=max(0, read_clock_ms() - self._awake_since_ms),
-            linked=tuple(key for key in relevant if key in connected)[:LINKED_MAX],
+            linked=tuple(key for key in members_and_candidates if key in connected)[:LINKED_MAX],
             committee=place.id,
         )
         for member in connected.intersection(place.committee.members):

@@ -54,10 +54,10 @@ class Steward:
         self._node.transport.features.announce(READINESS_FEATURE)
 
     async def run(self) -> None:
-        wakefulness = Wakefulness()
+        suspend_detector = Wakefulness()
         while True:
             await await_beat(POLL_SECONDS)
-            if wakefulness.has_slept():
+            if suspend_detector.has_slept():
                 self._attendance.interrupt()
             if self._book.may_consent():
                 self._look()
@@ -124,8 +124,8 @@ class Steward:
 
     @contextmanager
     def hold_seats(self) -> Iterator[None]:
-        """Vote for no further seats in the block, so that a successor is not seated beside this
-        node."""
+        """Cast no automatic votes on seats inside the `with` block, so that a successor replaces
+        this node instead of being seated beside it."""
         self._holds += 1
         try:
             yield

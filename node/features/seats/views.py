@@ -89,8 +89,10 @@ def describe_reliance(place: Place) -> service.Reliance:
     present = [key for key in place.committee.members if key in linked]
     quorum = _describe_quorum(place, present)
     bottlenecks = _describe_bottlenecks(place, present)
-    if not (quorum.peers and bottlenecks.peers):
-        return quorum if quorum.peers else bottlenecks
+    if not quorum.peers:
+        return bottlenecks
+    if not bottlenecks.peers:
+        return quorum
     peers = tuple(dict.fromkeys((*quorum.peers, *bottlenecks.peers)))
     subject = "also" if len(peers) == 1 else f"{', '.join(bottlenecks.peers)} is"
     reason = f"{quorum.reason}; {subject} {bottlenecks.reason}"

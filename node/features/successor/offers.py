@@ -1,4 +1,8 @@
-"""Makes the offer of a successor from a stopped node's ledger, and checks another owner's offer."""
+"""Makes the offer of a successor from a stopped node's ledger, and checks another owner's offer.
+
+A successor is a new network that takes over the state of one that has lost its quorum. Its offer is
+a file with the new genesis and a proof of that state.
+"""
 
 from pathlib import Path
 from typing import NamedTuple

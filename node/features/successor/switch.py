@@ -117,21 +117,24 @@ def _stage_seats(home: Home, staged: Home, genesis: Genesis) -> None:
 
 
 def _stage_debts(home: Home, staged: Home, offer: Offer, key: PrivateKey) -> None:
+    """Write the unsettled debts of direct calls, as carried over to the successor, to `staged`."""
     target = totals.TotalFile(staged.path / debts.FILE)
     write_atomic(target.path, b"", mode=PRIVATE_MODE)
     if load_config(home.config_path).network.light:
         return  # a light node cannot see what it has settled
     committee = offer.books.committee
-    owed = []
-    signed = []
+    debt_records = []
+    signed_totals = []
     # A running node drops damaged slots, too.
     for data in totals.TotalFile(home.path / debts.FILE).read().values():
         with suppress(InvalidBytes):
-            owed.append(decode_record(data, Account))
+            debt_records.append(decode_record(data, Account))
     for data in totals.TotalFile(home.path / totals.NAME).read().values():
         with suppress(InvalidBytes):
-            signed.append(read_total(data, committee.network, committee.id))
-    carried = carry_debts(offer.books, owed, signed, key, offer.genesis.make_committee())
+            signed_totals.append(read_total(data, committee.network, committee.id))
+    carried = carry_debts(
+        offer.books, debt_records, signed_totals, key, offer.genesis.make_committee()
+    )
     for slot, account in enumerate(carried):
         target.write(slot, encode_record(account))
     sync_path(target.path)

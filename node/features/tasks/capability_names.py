@@ -105,7 +105,7 @@ def list_names(state: EconomyState) -> dict[bytes, str]:
     reveal the name."""
     seller_counts = Counter((item.id, item.name) for _, items in state.offers() for item in items)
     ascending = sorted((count, id_, name) for (id_, name), count in seller_counts.items())
-    return {id_: name for _, id_, name in ascending}
+    return {id_: name for _, id_, name in ascending}  # the last, most common name wins
 
 
 def _matches(item: OfferedCapability, query: str) -> bool:
@@ -144,9 +144,10 @@ def _drop_other_pythons(
     version. The first is the Python that runs the seller's node."""
     if query not in (NATIVE.name, ACCEPTED_CAPABILITY):
         return items
-    others = [
+    versions = [
         item for item in items if item.name == query and _NATIVE_VERSION.fullmatch(item.version)
-    ][1:]
+    ]
+    others = versions[1:]
     return [item for item in items if item not in others]
 
 

@@ -74,12 +74,13 @@ def find_grade(row: TaskRow) -> str | None:
 def _name_checks(row: TaskRow) -> Checks:
     if row.spot_checks or not WAYS[row.verification].reruns:
         return cast(Checks, row.spot_checks or row.verification)
-    return "none" if row.output is not None and not row.verifiers else "all"
+    has_unchecked_output = row.output is not None and not row.verifiers
+    return "none" if has_unchecked_output else "all"
 
 
 def explain_no_result(task: Task) -> Problem:
     """Why a task has no result: its reason if it failed, else its state."""
-    name = task.id[:16] + task.id[64:]
+    name = task.id[:16] + task.id[64:]  # the short id, and an item's suffix `.NUMBER`
     reason = f"it is {task.state}"
     shown = "its progress"
     if task.state in ("failed", "cancelled"):

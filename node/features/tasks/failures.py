@@ -58,7 +58,7 @@ _POSSIBLE_RUN_FAILURE_CODES = _RUN_FAILURE_CODES | {
 """The failure codes for which it is worth looking in the log for a failed run, which may be the
 real cause.
 """
-_LIMITS = frozenset(each.name for each in fields(Limits))
+_LIMITS = frozenset(limit.name for limit in fields(Limits))
 _CORRECT_INPUT = "correct the input"
 _SEE_LOGS = "`econode task logs TASK` shows its standard error"
 _REMEDIES = {
@@ -82,7 +82,7 @@ _REMEDIES = {
 class _Cause:
     """One failed attempt at a task: the node that failed (`agent`), the attempt (`round`) and why.
 
-    `headline` describes the failure and ends with `word`, the reason recorded in the log.
+    `headline` describes the failure and ends with the one-word reason recorded in the log.
     """
 
     agent: bytes
@@ -181,9 +181,8 @@ class Failures(Woken):
         failures = await self._read_facts(row, WorkFailed)
         if not failures or code not in _POSSIBLE_RUN_FAILURE_CODES:
             return None
-        last = next(
-            (fact for fact in failures if winners.get(fact.round) == fact.party), failures[0]
-        )
+        seller_failures = (fact for fact in failures if winners.get(fact.round) == fact.party)
+        last = next(seller_failures, failures[0])
         reason = escape(last.reason)
         if code in _RUN_FAILURE_CODES and row.reason.endswith(last.reason):
             headline = escape(row.reason)
@@ -202,10 +201,10 @@ class Failures(Woken):
         if row.requester != self._place.node.key.public:
             return RunReport(), "only the requester can read them"
         key = (row.task, cause.agent, cause.round)
-        until, obstacle = self._unreachable.get(cause.agent, (0.0, ""))
+        retry_at, obstacle = self._unreachable.get(cause.agent, (0.0, ""))
         if key in self._received_reports:
             return self._received_reports[key], ""
-        if obstacle and trio.current_time() < until:
+        if obstacle and trio.current_time() < retry_at:
             return RunReport(), obstacle
         try:
             report = await self._reports.ask(self._place.id, row.task, cause.agent, U63_MAX)

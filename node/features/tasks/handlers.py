@@ -77,13 +77,13 @@ class TaskHandlers(Handlers):
         With `proof`, the response proves the latest events recorded about the task in the log.
         """
         actual_committee = await self._node.spreading.locate(committee, prefix)
-        node = self._node.at(actual_committee)
-        task = await node.task(prefix.lower())
+        task_service = self._node.at(actual_committee)
+        task = await task_service.task(prefix.lower())
         if paid:
-            task = replace(task, paid=await node.read_cost(prefix.lower()))
+            task = replace(task, paid=await task_service.read_cost(prefix.lower()))
         if proof:
             return answer(
-                await self._node.proofs.prove(node.get_id(), "task", split_id(task.id)[0])
+                await self._node.proofs.prove(task_service.get_id(), "task", split_id(task.id)[0])
             )
         return answer(
             task if actual_committee == committee else replace(task, committee=actual_committee)
@@ -97,12 +97,14 @@ class TaskHandlers(Handlers):
 
         With `proof`, the response proves the log record that names the output's SHA-256.
         """
-        node = await self._locate(committee, prefix)
+        task_service = await self._locate(committee, prefix)
         if proof:
-            task = await node.task(prefix.lower())
-            item = await node.prove_item(task.id)
-            return answer(await self._node.proofs.prove(node.get_id(), "result", task.id, item))
-        return give_bytes(await node.result(prefix.lower()))
+            task = await task_service.task(prefix.lower())
+            item = await task_service.prove_item(task.id)
+            return answer(
+                await self._node.proofs.prove(task_service.get_id(), "result", task.id, item)
+            )
+        return give_bytes(await task_service.result(prefix.lower()))
 
     @handles(routes.LOGS)
     async def _logs(
@@ -117,8 +119,8 @@ class TaskHandlers(Handlers):
         Only the requester's node may read them. To continue, pass `agent` and `offset` from the
         previous response.
         """
-        node = await self._locate(committee, prefix)
-        return answer(await node.task_log(prefix.lower(), agent, offset))
+        task_service = await self._locate(committee, prefix)
+        return answer(await task_service.task_log(prefix.lower(), agent, offset))
 
     @handles(routes.ANSWER)
     async def _answer(
@@ -127,8 +129,8 @@ class TaskHandlers(Handlers):
         """Accept a task's delivered result and pay all or part of its price. The response comes
         once the payment is settled."""
         body = parse(await request.body(), service.TaskAnswer)
-        node = await self._locate(committee, prefix)
-        return answer(await node.answer_task(prefix.lower(), body.paid_ppm))
+        task_service = await self._locate(committee, prefix)
+        return answer(await task_service.answer_task(prefix.lower(), body.paid_ppm))
 
     @handles(routes.CANCEL)
     async def _cancel(
@@ -136,8 +138,8 @@ class TaskHandlers(Handlers):
     ) -> Response:
         """Cancel a task. This is free until a node has won the task's auction, and costs a share of
         the price afterwards."""
-        node = await self._locate(committee, prefix)
-        return answer(await node.cancel_task(prefix.lower()))
+        task_service = await self._locate(committee, prefix)
+        return answer(await task_service.cancel_task(prefix.lower()))
 
     @handles(routes.HURRY)
     async def _hurry(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
@@ -156,14 +158,14 @@ class TaskHandlers(Handlers):
         self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
         """List the inputs of a finished pack (a task with many inputs) that were rejected."""
-        node = await self._locate(committee, prefix)
-        return answer(await node.list_rejections(prefix.lower()))
+        task_service = await self._locate(committee, prefix)
+        return answer(await task_service.list_rejections(prefix.lower()))
 
     @handles(routes.DISPUTE)
     async def _dispute(self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
         """Show which results of a task that failed as not reproducible have no majority."""
-        node = await self._locate(committee, prefix)
-        return answer(await node.show_dispute(prefix.lower()))
+        task_service = await self._locate(committee, prefix)
+        return answer(await task_service.show_dispute(prefix.lower()))
 
     @handles(routes.DISPUTED_RESULT)
     async def _disputed_result(
@@ -171,8 +173,8 @@ class TaskHandlers(Handlers):
     ) -> Response:
         """Download the executor's output of a task that failed as not reproducible. It may be
         wrong."""
-        node = await self._locate(committee, prefix)
-        return give_bytes(await node.fetch_disputed(prefix.lower()))
+        task_service = await self._locate(committee, prefix)
+        return give_bytes(await task_service.fetch_disputed(prefix.lower()))
 
     @handles(routes.ITEMS)
     async def _items(self, prefix: Prefix, committee: CommitteeName = MAIN_COMMITTEE) -> Response:

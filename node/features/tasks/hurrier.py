@@ -153,9 +153,8 @@ class Hurrier(Woken):
                 check_terms(place.chain.state.parameters, spec.terms, spec.duration_ms, spec.budget)
             ASKER.set(asker)
             receipts = await place.receipts.gather({spec.input: spec.input_bytes}, others)
-            if (
-                task := place.chain.state.books.tasks.get(original)
-            ) is None or task.stage != "lease":
+            task = place.chain.state.books.tasks.get(original)
+            if task is None or task.stage != "lease":
                 raise EconodeError("its run has ended meanwhile")
             ordered = await self._open_copy(original, OpenTasks((spec,), tuple(receipts)))
             ASKER.set(None)  # cancel as the owner: a token's limit must not prevent it

@@ -44,6 +44,7 @@ half as many pieces.
 """
 FETCH_SECONDS_MAX = 60.0
 _FAILED_LINE = re.compile(r"^item (\d{1,9}): (.*)$", re.MULTILINE)
+"""Matches a line such as `item 7: KeyError` in a seller's standard error."""
 
 
 @dataclass(slots=True)
@@ -126,7 +127,7 @@ class Items:
         items = await self._load_items(row, pack)
         leaves = await trio.to_thread.run_sync(list_leaves, items, pack.results)
         path = await trio.to_thread.run_sync(compute_path, leaves, number)
-        leaf = leaves[number]
+        leaf = leaves[number]  # one leading byte, then the digests of the input and the output
         return ProvenItem(
             input=leaf[1:33].hex(),
             output=leaf[33:].hex(),

@@ -36,25 +36,25 @@ async def read_task_log(place: Place, row: TaskRow, agent: str | None, offset: i
     executor = await place.services[Failures].find_executor(row)
     if executor is None:
         return TaskLog(task=task, state=state)
-    name = compute_peer_id(executor)
-    offset = offset if agent in (None, name) else 0
+    seller_id = compute_peer_id(executor)
+    offset = offset if agent in (None, seller_id) else 0
     try:
         report = await place.services[RunReports].ask(place.id, row.task, executor, offset)
     except ReportUnavailable as error:
         raise Problem(
             "logs-unavailable",
-            f"cannot get the log from agent {name}, the node that ran the task: {error}",
+            f"cannot get the log from agent {seller_id}, the node that ran the task: {error}",
             remedy="`econode task show TASK` shows the committee's record of the task",
             status=409,
         ) from None
-    text, size = make_readable(report)
+    text, consumed_bytes = make_readable(report)
     return TaskLog(
         task=task,
         state=state,
-        agent=name,
+        agent=seller_id,
         text=text,
-        offset=min(report.offset + size, report.end) if report.end else offset,
-        more=size > 0 and report.offset + len(report.text) < report.end,
+        offset=min(report.offset + consumed_bytes, report.end) if report.end else offset,
+        more=consumed_bytes > 0 and report.offset + len(report.text) < report.end,
         skipped=max(0, report.offset - offset),
         running=report.running,
         progress_ppm=report.progress_ppm,

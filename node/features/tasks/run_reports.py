@@ -38,9 +38,11 @@ class RunReports:
             return RunReport()  # this node may not even know the task yet
         task = place.chain.state.books.tasks.get(request.task)
         row = task or await self._node.ledger.get_task(place.id, request.task)
-        requester = (
-            row.requester if row else place.light and place.light.get_requester(request.task)
-        )
+        requester: bytes | None = None
+        if row:
+            requester = row.requester
+        elif place.light:
+            requester = place.light.get_requester(request.task)
         if requester != request.requester:
             return None
         return self._make_report(request.task, request.offset)

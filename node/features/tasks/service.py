@@ -81,6 +81,7 @@ class TaskService:
         self._waits = Waits(place.chain, place.node.logs.directory, self._failures.recall)
         self._items = Items(place, self._fetch_output)
         self._promises: list[Promise] = []
+        """The credits set aside for submissions that are still in progress."""
 
     def get_id(self) -> bytes:
         """The committee's id."""
@@ -124,7 +125,8 @@ class TaskService:
                 check_key_fees(self._place, specs, batch.options.pool, self._promises)
             limits = [] if batch.reserve_max is None else [batch.reserve_max]
             if job and job.left is not None:
-                limits.append(job.left // 2 - job.held)
+                half_of_unspent_budget = job.left // 2
+                limits.append(half_of_unspent_budget - job.held)
             specs = add_reserves(self._place, specs, self._promises, limits, batch.options.pool)
         with promise_credits(self._place, specs, self._promises):
             notes += list_budget_notes(batch, specs)
@@ -155,9 +157,11 @@ class TaskService:
             ) from None
         body = OpenTasks(tuple(specs), tuple(receipts), batch.options.pool)
         marks = [task.marks or b"" for task in batch.tasks]
-        keep = partial(self._jobs.settling.record, job, place, marks, names=names) if job else None
+        record_in_job = (
+            partial(self._jobs.settling.record, job, place, marks, names=names) if job else None
+        )
         is_repeated = once.is_repeated()
-        ordered = await order(place, body, is_last=True, keep=keep)
+        ordered = await order(place, body, is_last=True, keep=record_in_job)
         if job and is_repeated:
             await self._jobs.settling.record_once(job, place, marks, ordered, names)
         nonce = ordered.request.operation.nonce
@@ -237,9 +241,10 @@ class TaskService:
 
     async def prove_item(self, name: str) -> ProvenItem | None:
         """The Merkle path from the named item to its pack's root; None for a whole task."""
-        if (number := split_id(name)[1]) is None:
+        _, number = split_id(name)
+        if number is None:
             return None
-        await self.result(name)
+        await self.result(name)  # raises if the item has no result
         row = await self._find_task(name)
         if row.output is None:  # only an accepted pack has a certified root
             raise explain_no_result(await self.task(row.task.hex()))
@@ -284,7 +289,7 @@ class TaskService:
     async def _find_item(self, prefix: str) -> tuple[TaskRow, int | None]:
         """The task's row as it applies to the item that `prefix` names, and that item's number."""
         row = await self._find_task(prefix)
-        number = split_id(prefix)[1]
+        _, number = split_id(prefix)
         if number is not None and (disputed := await read_disputed_result(self._place, row)):
             return disputed.view(number), number
         return row, number
@@ -350,7 +355,8 @@ class TaskService:
         the request's API token did not submit the task.
         """
         row = await self._find_task(prefix)
-        if split_id(prefix)[1] is not None:
+        _, item_number = split_id(prefix)
+        if item_number is not None:
             raise Problem(
                 "item-of-pack",
                 f"{prefix} is one input of a pack, which is accepted or cancelled only as a whole",
@@ -391,7 +397,7 @@ class TaskService:
         The row is at least as new as the position that `status` reports. So a client that reads the
         status, then the task, and then follows the log from that position, misses nothing.
         """
-        prefix = split_id(prefix)[0]
+        prefix, _ = split_id(prefix)
         await self._node.ledger.flush()
         rows = await self._node.ledger.find_tasks(self._committee, prefix)
         if not rows:

@@ -31,31 +31,42 @@ def keep_versions(
     """Replace a capability name in the request by the id that the job used before, if the name now
     resolves to another capability and the earlier one is still offered."""
     pinned: dict[CapabilityName, str] = {}
-    requested = {named: task.capability for named, task in zip(names, batch.tasks, strict=True)}
-    for named, capability in requested.items():
-        earlier = job.record.meanings.get(named.key)
+    requested = {
+        capability_name: task.capability
+        for capability_name, task in zip(names, batch.tasks, strict=True)
+    }
+    for capability_name, capability in requested.items():
+        earlier = job.record.meanings.get(capability_name.key)
         has_changed = (
-            earlier is not None and _resolve(place, replace(named, name=capability)) != earlier.id
+            earlier is not None
+            and _resolve(place, replace(capability_name, name=capability)) != earlier.id
         )
-        if earlier and has_changed and _resolve(place, replace(named, name=earlier.id.hex())):
-            pinned[named] = earlier.id.hex()
+        if (
+            earlier
+            and has_changed
+            and _resolve(place, replace(capability_name, name=earlier.id.hex()))
+        ):
+            pinned[capability_name] = earlier.id.hex()
     pairs = zip(names, batch.tasks, strict=True)
-    tasks = (replace(task, capability=pinned.get(named, task.capability)) for named, task in pairs)
+    tasks = (
+        replace(task, capability=pinned.get(capability_name, task.capability))
+        for capability_name, task in pairs
+    )
     return replace(batch, tasks=tuple(tasks)) if pinned else batch
 
 
 def make_lookup(node: NodeContext) -> CapabilityLookup:
-    async def find(named: CapabilityName) -> bytes | None:
-        if (place := node.places.get(named.committee)) is None:
+    async def find(capability_name: CapabilityName) -> bytes | None:
+        if (place := node.places.get(capability_name.committee)) is None:
             return None
         await place.look_at_market()
-        return _resolve(place, named)
+        return _resolve(place, capability_name)
 
     return CapabilityLookup(find)
 
 
-def _resolve(place: Place, named: CapabilityName) -> bytes | None:
+def _resolve(place: Place, capability_name: CapabilityName) -> bytes | None:
     try:
-        return choose_for(place, named.name, named.verification).id
+        return choose_for(place, capability_name.name, capability_name.verification).id
     except Problem:  # nobody offers it
         return None

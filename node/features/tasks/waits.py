@@ -60,7 +60,7 @@ class Waits:
         self.recall = recall
         self._chain = chain
         self._directory = directory or Directory()
-        self._cached_for: tuple[int, Books | None] = (-2, None)
+        self._cached_for: tuple[int, Books | None] = (-2, None)  # matches no state
         self._names: dict[bytes, str] = {}
         self._former_names: dict[bytes, str] = {}
         self._seller_counts: Counter[bytes] = Counter()
@@ -72,7 +72,7 @@ class Waits:
         return self._names.get(capability) or self._former_names.get(capability) or capability.hex()
 
     def get_deadline_ms(self, row: TaskRow) -> int:
-        """The row has the deadline as of the task's opening, which an outage may have postponed."""
+        """The task's current deadline. An outage may have postponed the original one in `row`."""
         return self._chain.state.books.tasks.get(row.task, row).deadline_ms
 
     async def load_former_names(self, place: Place, rows: Iterable[TaskRow]) -> None:

@@ -46,6 +46,7 @@ class OnDemand:
         self._me = node.key.public
         self._began_ms = read_clock_ms()
         self._resumed: set[bytes] = set()
+        """The capabilities offered again for a task from before the restart; each only once."""
 
     def _add_idle_timers(self) -> None:
         """Give each on-demand capability a timer that measures how long it has been idle.

@@ -89,9 +89,10 @@ class Wisher:
         """
         while True:
             await await_beat(_POLL_SECONDS)
-            for wish in [
-                wish for wish, until in self._leases.items() if until <= trio.current_time()
-            ]:
+            expired = [
+                wish for wish, ends_at in self._leases.items() if ends_at <= trio.current_time()
+            ]
+            for wish in expired:
                 del self._leases[wish]
                 logger.info(
                     "the wish for %s has ended: no program waits for it any more",

@@ -12,7 +12,9 @@ from node.folders.scanning import RESULTS
 from node.problem import Problem
 
 _PLACEHOLDER = re.compile(r"(?<!\$)\{(|\.|/|//|/\.|#)\}")
+"""Matches {}, {.}, {/}, {//}, {/.} and {#}, but not the shell's own ${#}."""
 _SCRIPT_TOKEN = re.compile(rf"""{_PLACEHOLDER.pattern}|\\.|\$\(|['"`()]""", re.DOTALL)
+"""Matches a placeholder, an escaped character, `$(`, a quote or a parenthesis."""
 _VARIABLES = {
     "": "ECONODE_INPUT",
     ".": "ECONODE_INPUT_ROOT",
@@ -23,6 +25,7 @@ _VARIABLES = {
 }
 _SHELLS = ("sh", "bash", "dash", "zsh", "ksh")
 _SHELL_OPTIONS = re.compile(r"(-[a-z]*[oO] \w+ |--?[a-z]+ )*-[a-z]*c[a-z]*")
+"""Matches shell options that end with -c, such as `-ec` or `-o pipefail -c`."""
 _QUOTING_HINT = "put a pattern in quotes, as in --each '*.csv'"
 
 

@@ -34,7 +34,10 @@ _TRANSIENT_ERRORS = ("seller-away", "not-running", "not-ready", "cancelled")
 
 
 class Link:
-    """Thread-safe. Set `job`, the id of the job, before anything goes to a seller."""
+    """A thread-safe connection to the local node, which forwards requests to sellers.
+
+    Set `job`, the id of the job, before anything goes to a seller.
+    """
 
     job: str
 
@@ -46,7 +49,7 @@ class Link:
         self.runs = Runs()
 
     def call(self, route: Route[_T], body: Any = None, **params: Any) -> _T:
-        """Like `NodeClient.call` for a harmless request, without its slow table of all routes."""
+        """Make a harmless API request. Avoids `NodeClient.call`, whose route table loads slowly."""
         content = b"" if body is None else msgspec.json.encode(body)
         path = fill_path(route, params)
         with explain():
@@ -54,7 +57,7 @@ class Link:
         return decode(answer, route.response)
 
     def connect(self) -> None:
-        """Open the line if it is closed, and the node runs."""
+        """Open the WebSocket unless it is open. It stays closed while the node is unavailable."""
         with self._lock:
             if self.runs.is_connected:
                 return
@@ -76,7 +79,7 @@ class Link:
         self.display.print_status_once(f"the connection to the node has failed: {error}")
 
     def _ignore_notice(self, _: str) -> None:
-        """The seller's own responses say the same, and `Seller` reports their absence."""
+        """Drop a notice of the node: the seller's responses, or `Seller`, report the same."""
 
     def send(
         self, seller: str, data: bytes, terms: bytes = b""
@@ -102,18 +105,18 @@ class Seller:
     name: str
     on_unreachable: Callable[[float], None] = lambda _: None
 
-    def ask(self, request: messages.Request, kind: type[_T]) -> _T:
-        return next(self.ask_all([messages.encode(request)], kind))
+    def ask(self, request: messages.Request, response_type: type[_T]) -> _T:
+        return next(self.ask_all([messages.encode(request)], response_type))
 
-    def ask_all(self, requests: Iterable[bytes], kind: type[_T]) -> Iterator[_T]:
+    def ask_all(self, requests: Iterable[bytes], response_type: type[_T]) -> Iterator[_T]:
         """Yield the responses in order, with several requests under way."""
         sent = deque[tuple[Request, "Future[Ending]"]]()
         for request in requests:
             sent.append(self.link.send(self.peer, request))
             if len(sent) >= _IN_FLIGHT_MAX:
-                yield self._decode(self._receive(*sent.popleft()), kind)
+                yield self._decode(self._receive(*sent.popleft()), response_type)
         while sent:
-            yield self._decode(self._receive(*sent.popleft()), kind)
+            yield self._decode(self._receive(*sent.popleft()), response_type)
 
     def _receive(self, request: Request, ending: "Future[Ending]") -> bytes:
         unreachable_s = 0.0
@@ -131,9 +134,11 @@ class Seller:
             request, ending = self.link.send(self.peer, request.data)
         return bytes(output)
 
-    def _decode(self, data: bytes, kind: type[_T]) -> _T:
+    def _decode(self, data: bytes, response_type: type[_T]) -> _T:
         try:
-            response: _T | messages.Refusal = messages.decode(data, kind | messages.Refusal)
+            response: _T | messages.Refusal = messages.decode(
+                data, response_type | messages.Refusal
+            )
         except InvalidBytes as error:
             raise self.make_problem(str(error)) from None
         if isinstance(response, messages.Refusal):

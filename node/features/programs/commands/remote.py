@@ -20,6 +20,7 @@ from protocols.programs.manifest import Entry
 from protocols.programs.messages import Collect, Collected, Fetched, Order, Outcome, Poll, Progress
 
 _FIRST_HOLD_MS = 600_000
+"""The run time for which credits are reserved at first."""
 _BILL_SECONDS = 10.0
 _WITHHELD_POLLS_MAX = 60
 
@@ -72,7 +73,8 @@ class RemoteCommand:
                 empty_polls += 1
             if problem := self.find_problem():
                 raise problem
-            if empty_polls > (_WITHHELD_POLLS_MAX if progress.is_known else 0):
+            empty_polls_max = _WITHHELD_POLLS_MAX if progress.is_known else 0
+            if empty_polls > empty_polls_max:
                 raise self.seller.make_problem(progress.phase or "it no longer has this command")
 
     def follow(
@@ -82,7 +84,10 @@ class RemoteCommand:
         *,
         waits: bool = True,
     ) -> Outcome | None:
-        """Pass the whole output to `write`. Unless it `waits`, None means that the run goes on."""
+        """Pass the whole output to `write`, and return the outcome.
+
+        If `waits` is false, stop at the log's current end; None then means that it still runs.
+        """
         offset = 0
         phase = ""
         while True:
@@ -97,7 +102,8 @@ class RemoteCommand:
                 if self._purchase is not None:
                     wait([self._purchase], _BILL_SECONDS)
                 return progress.outcome
-            if not waits and len(progress.log) < messages.BATCH_BYTES // 2:
+            is_at_log_end = len(progress.log) < messages.BATCH_BYTES // 2
+            if not waits and is_at_log_end:
                 return None
 
     def fetch(

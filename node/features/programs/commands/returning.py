@@ -1,4 +1,4 @@
-"""Returns to a command later, for its log or its files."""
+"""Implements `econode job logs` and `econode job fetch`, for a command that was started earlier."""
 
 import os
 from collections.abc import Iterator
@@ -25,7 +25,8 @@ _PAST_THE_LOG = 1 << 62
 
 
 def save_base(launch: Launch) -> None:
-    """Keep what a later delivery needs, which must not come from the seller."""
+    """Save the manifest of the sent files (the base) and the output folders, for a later fetch.
+    The seller cannot be trusted to supply them."""
     history = launch.project.history
     history.put(f"job {launch.job}", {b"base": encode_manifest(launch.scan.entries.values())})
     history.put(f"job {launch.job} outputs", dict.fromkeys(launch.options.outputs, b""))
@@ -82,24 +83,24 @@ def fetch(prefix: str, accepts: bool, home: Path | None) -> int:
     display = Display()
     with closing(Link(home, display)) as link:
         job = link.call(SHOW, prefix=prefix)
-        name = shorten(job.id)
+        short_id = shorten(job.id)
         project = _open_project(job)
-        with closing(project.history), explain_delivery(name):
+        with closing(project.history), explain_delivery(short_id):
             report = Report()
             state = "accepted"
-            is_delivered = project.history.get(f"job {name}", b"base") == b""
-            has_aside = is_delivered and project.history.read(f"job {name} aside")
-            only_accepts = accepts and (job.command is None or has_aside)
+            is_delivered = project.history.get(f"job {short_id}", b"base") == b""
+            has_set_aside_changes = is_delivered and project.history.read(f"job {short_id} aside")
+            only_accepts = accepts and (job.command is None or has_set_aside_changes)
             if not only_accepts:
                 report, state = _fetch(link, job, project)
             if accepts:
                 report.set_aside.clear()
-                report.add(Delivery(project, name).accept())
+                report.add(Delivery(project, short_id).accept())
     where = "" if project.folder == os.getcwd() else f" in {project.folder}"
     display.print_status(f"{state}; {describe_changes(report)}{where}")
     if accepts and report.applied:
         display.print_status(f"any earlier versions stay in {find_cache() / 'replaced'} for a week")
-    display.report_unapplied(report, name)
+    display.report_unapplied(report, short_id)
     return 0
 
 
@@ -117,16 +118,18 @@ def _open_project(job: JobShown) -> Project:
 
 
 def _fetch(link: Link, job: JobShown, project: Project) -> tuple[Report, str]:
-    name = shorten(job.id)
+    short_id = shorten(job.id)
     command = _find_command(link, job)
     outcome = command.poll(_PAST_THE_LOG).outcome
-    base = decode_manifest(project.history.get(f"job {name}", b"base") or b"")
-    outputs = list(project.history.read(f"job {name} outputs"))
-    delivery = Delivery(project, name, "", outputs, command.seller.peer in link.call(TRUSTED).peers)
+    base = decode_manifest(project.history.get(f"job {short_id}", b"base") or b"")
+    outputs = list(project.history.read(f"job {short_id} outputs"))
+    delivery = Delivery(
+        project, short_id, "", outputs, command.seller.peer in link.call(TRUSTED).peers
+    )
     report = command.fetch(outcome, {entry.path: entry for entry in base}, delivery, link.display)
     cost = describe_cost(link.call(SHOW, prefix=job.id))
     if outcome is None:
         return report, f"still running, {cost} so far"
-    forget_base(project, name)
+    forget_base(project, short_id)
     ending = outcome.failure or f"exit code {outcome.exit_code}"
     return report, f"{ending}, {cost}"

@@ -1,4 +1,4 @@
-"""The entry of `econode exec`."""
+"""The entry points of `econode exec` and of its `--dry-run`."""
 
 import os
 import signal

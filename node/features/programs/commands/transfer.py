@@ -1,4 +1,7 @@
-"""Sends a folder's missing chunks to a seller, and downloads chunks from it."""
+"""Sends a folder's missing chunks to a seller, and downloads chunks from it.
+
+A key identifies one chunk. A recipe is the concatenated keys of a file's or a manifest's chunks.
+"""
 
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence
@@ -21,15 +24,15 @@ def upload(
     seller: Seller, project: Project, entries: Collection[Entry], display: Display | None
 ) -> bytes:
     """Have the seller store these entries, and return their manifest's recipe. Raises Problem."""
-    recipe, parts = cut_bytes(manifest.encode_manifest(entries))
+    recipe, manifest_chunks = cut_bytes(manifest.encode_manifest(entries))
     if not recipe:
         return recipe
     lacking = seller.ask(Offer(recipe), Lacking)
-    if not lacking.of_files:
+    if not lacking.of_files:  # the seller first needs chunks of the manifest itself
         _send(
             seller,
-            list(compress(parts, lacking.flags)),
-            lambda keys: [parts[key] for key in keys],
+            list(compress(manifest_chunks, lacking.flags)),
+            lambda keys: [manifest_chunks[key] for key in keys],
             None,
         )
         lacking = seller.ask(Offer(recipe), Lacking)
@@ -56,7 +59,7 @@ def _send(
 
 
 def _compress(batches: Iterator[list[bytes]]) -> Iterator[bytes]:
-    """Compress harder while the line is slower than the compressor."""
+    """Encode each batch as a request, compressing harder while the network is the bottleneck."""
     level_index = 2
     working_s = waiting_s = 0.0
     for number, chunks in enumerate(batches, 1):

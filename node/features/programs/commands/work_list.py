@@ -15,7 +15,7 @@ HOME = ""
 
 @dataclass(eq=False)
 class Item:
-    """`path` is the file or folder that the input names in the project, if any."""
+    """One input. `path` is the file or folder that it names in the project, if any."""
 
     number: int
     text: str
@@ -28,12 +28,13 @@ class Item:
 
 
 class WorkList:
-    """Thread-safe. Each worker is announced by `join`, and ends with `leave`."""
+    """A thread-safe queue of inputs. Each worker calls `join` first, and `leave` last."""
 
     def __init__(self, items: Iterable[Item]) -> None:
         self._changed = threading.Condition()
         self._unrestricted = deque[Item]()
         self._restricted = deque[Item]()
+        """Items that only some machines may run: retries first, then the local-only ones."""
         for item in items:
             queue = self._restricted if item.stays_home else self._unrestricted
             queue.append(item)
@@ -102,6 +103,7 @@ class WorkList:
         return self._unrestricted[0] if self._unrestricted else None
 
     def _is_over(self) -> bool:
-        return self.is_stopped or not (
-            self._running or any(map(self._find_runnable, self._workers))
-        )
+        if self.is_stopped:
+            return True
+        has_work = self._running or any(map(self._find_runnable, self._workers))
+        return not has_work

@@ -94,17 +94,19 @@ class Batch:
         return {number for number, mark in self._marks.items() if mark in earlier}
 
 
-def _count_items(client: "NodeClient", name: str) -> int:
+def _count_items(client: "NodeClient", task_id: str) -> int:
     from node.problem import Problem
 
     try:
-        task = client.task(name)
+        task = client.task(task_id)
     except Problem as problem:
         if problem.status != 404:
             raise
         hint(f"files are submitted again: {problem.detail}", False)
         return 0
-    return 0 if task.state == "cancelled" else task.items or 1
+    if task.state == "cancelled":
+        return 0
+    return task.items or 1
 
 
 @contextlib.contextmanager
@@ -124,7 +126,8 @@ def open_batch(home: Path, command: object, files: Sequence[Path]) -> Iterator[B
             yield batch
             note.is_answered = batch.has_succeeded
         finally:
-            note.is_answered |= not batch.is_begun
+            if not batch.is_begun:
+                note.is_answered = True  # nothing to resume, so the note is removed
 
 
 def _tag_paths(files: Sequence[Path]) -> Iterator[bytes]:

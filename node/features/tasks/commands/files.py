@@ -75,7 +75,8 @@ class Uploads:
         self._sealed = sealed
         self._meter = Meter(show)
         self._pending_sizes = {file: read_file_size(file) for file in files}
-        self.done, self._total = 0, sum(self._pending_sizes.values())
+        self.done = 0
+        self._total = sum(self._pending_sizes.values())
 
     def put(self, path: Path, call: bytes) -> bytes:
         """Upload a file, and return the task input that refers to it. Raises Problem."""

@@ -29,7 +29,7 @@ def follow(
 
 
 def _follow(
-    client: "NodeClient", funding: "Funding", json: bool, until: tuple[str, ...]
+    client: "NodeClient", funding: "Funding", json: bool, final_stages: tuple[str, ...]
 ) -> "Funding":
     from node.problem import Problem
 
@@ -38,7 +38,7 @@ def _follow(
         if funding.stage != shown_stage:
             shown_stage = funding.stage
             hint(_describe_step(funding), json)
-        if funding.stage in until:
+        if funding.stage in final_stages:
             break
         time.sleep(POLL_S)
         funding = client.funding(funding.id)

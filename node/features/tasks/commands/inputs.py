@@ -165,7 +165,7 @@ def tell_part(
     problem.detail = f"{summary}, the others were not: {problem.detail}"
     problem.remedy = f"{problem.remedy}; then the rest: {how_to_resume}".removeprefix("; then ")
     if json:
-        show({**document, "error": problem.to_document()}, True, list)
+        show({**document, "error": problem.to_document()}, json, list)  # there are no text lines
         raise typer.Exit(1)
     show(document, False, lambda: render_table(("task", "input"), rows))
     raise problem

@@ -56,15 +56,15 @@ def logs(
     from econode.formats import failure_codes
 
     text = ""
-    last = None
+    last_piece = None
     with open_client(home, committee) as client:
         for piece in _read(client, task, follow, json):
             if not json:
-                _show(piece, last)
+                _show(piece, last_piece)
             text = (text + piece.text)[-JSON_CHARS_MAX:]
-            last = piece
-        assert last is not None
-        failed_task = client.task(task) if last.failure else None
+            last_piece = piece
+        assert last_piece is not None
+        failed_task = client.task(task) if last_piece.failure else None
     code = (
         failure_codes.choose_code(failed_task.reason_code, failed_task.reason)
         if failed_task
@@ -73,11 +73,11 @@ def logs(
     is_rejected = code == failure_codes.INPUT_REJECTED
     if text and not text.endswith("\n") and not json:
         typer.echo()
-    show(msgspec.structs.replace(last, text=text), json, list)
-    if last.failure:
-        hint((REJECTED if is_rejected else "the run failed: ") + last.failure, json)
-    elif last.agent is None:
-        hint(f"no agent has run it: it is {last.state}", json)
+    show(msgspec.structs.replace(last_piece, text=text), json, list)  # prints only with --json
+    if last_piece.failure:
+        hint((REJECTED if is_rejected else "the run failed: ") + last_piece.failure, json)
+    elif last_piece.agent is None:
+        hint(f"no agent has run it: it is {last_piece.state}", json)
     elif not text:
         hint(
             "the run wrote no standard error, or the executor no longer has it: executors keep"

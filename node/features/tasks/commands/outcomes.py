@@ -110,7 +110,8 @@ class Saved:
         from node.text.outputs import OutputFolder, open_output
 
         name = self._names[number]
-        stem = name.with_suffix("") if self._stems[name.with_suffix("")] == 1 else name
+        is_stem_unique = self._stems[name.with_suffix("")] == 1
+        stem = name.with_suffix("") if is_stem_unique else name
         name = stem.with_name(stem.name + find_extension(file.name))
         folder = OutputFolder(self._path, replaces=True) if number in self._paid else self._folder
         with open_output(folder.prepare(name)) as output, show_transfer() as show_progress:
@@ -190,6 +191,7 @@ def list_reasons(tasks: "Sequence[Task]", files: Sequence[Path]) -> list[str]:
         if task.state not in DONE and task.reason:
             if len(tasks) == 1:
                 return [task.reason]
+            # Drop the seller: "x (agent ID)" becomes "x", and "x (agent ID; y)" becomes "x (y)".
             cause = _AGENT.sub(lambda match: " (" if match[1] == "; " else "", task.reason)
             failed.setdefault(cause, []).append(file)
     return [

@@ -44,6 +44,7 @@ STANDARD_INPUT = "-"
 _HEADER_WITH_DEPENDENCIES = re.compile(
     r"(?ms)^# /// script\s*$.*?^#\s*dependencies\s*=\s*\[[#\s]*[^\]#\s]"
 )
+"""Matches a PEP 723 header (`# /// script`) whose list `dependencies = [...]` is not empty."""
 CRASH_REMEDY = "look for infinite recursion; in a module, also for functions too large to compile"
 InputOption = Annotated[
     str | None,
@@ -162,8 +163,8 @@ def _run_wasm(
     from econode.formats.script import pack
     from node.scripts.python import OUT_OF_FUEL
 
-    source, argv, data, files, fuel = program
-    stdin = b"" if data is None else _read(data)
+    source, argv, stdin_path, files, fuel = program
+    stdin = b"" if stdin_path is None else _read(stdin_path)
     contents = {path.name: _read(path) for path in files}
     capability, terms = choose_terms(source, fuel, terms)
     with connection as node:
@@ -183,15 +184,15 @@ def _run_native(
 ) -> int:
     from node.features.tasks.commands.run_native import run_native
 
-    source, argv, data, files, fuel = program
+    source, argv, stdin_path, files, fuel = program
     if fuel is not None:
         detail = "a script whose header names packages runs natively, and uses no fuel"
         raise Problem("invalid-option", detail, where="--fuel", remedy="leave it out")
     stdin: bytes | Path = b""
-    if data == STANDARD_INPUT:
-        stdin = _read(data)
-    elif data is not None:
-        stdin = Path(data)
+    if stdin_path == STANDARD_INPUT:
+        stdin = _read(stdin_path)
+    elif stdin_path is not None:
+        stdin = Path(stdin_path)
     with tempfile.TemporaryDirectory(prefix="econode-run-") as folder:
         options = {"checks": "all", **terms, "node": connection, "folder": folder}
         result = run_native(str(source), argv, stdin, files, options)

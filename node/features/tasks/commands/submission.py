@@ -76,9 +76,8 @@ def run(terms: Terms, settings: SubmitSettings, committee: str | None, home: Pat
         open_client(home, target) as client,
         open_batch(open_home(home).path, command, files) as batch,
     ):
-        batch.has_succeeded = _Submission(client, terms, settings, batch, file_params).run(
-            committee is None
-        )
+        submission = _Submission(client, terms, settings, batch, file_params)
+        batch.has_succeeded = submission.run(in_any_committee=committee is None)
     if not batch.has_succeeded:
         raise typer.Exit(1)
 
@@ -144,19 +143,22 @@ class _Submission:
         record = JobRecord(client.caller, self._print_once, kind="submit", **order)
         if batch.is_begun:
             finish(record.open())
-        paid = batch.recall(client, record.earlier_tasks)
-        self._saved = plan_saving(settings.out, settings.force, self._files, settings.folder, paid)
-        if paid:
-            resumed = f"{len(paid)} of {total} tasks of an interrupted run of this command"
+        paid_files = batch.recall(client, record.earlier_tasks)
+        self._saved = plan_saving(
+            settings.out, settings.force, self._files, settings.folder, paid_files
+        )
+        if paid_files:
+            resumed = f"{len(paid_files)} of {total} tasks of an interrupted run of this command"
             hint(f"resuming {resumed}; they are not paid again", False)
         size = read_file_size(self._files[0]) if self._file_params is None else 0
-        is_checked = total > len(paid) and check_before_paying(
-            client, terms, total - len(paid), self._json, size
+        is_checked = total > len(paid_files) and check_before_paying(
+            client, terms, total - len(paid_files), self._json, size
         )
         finish(record.open())
         # Put several inputs into one task only if checkers verify the results. An unchecked result
         # must be accepted by the owner, one by one, and so needs a task of its own.
-        pace = Pace(is_checked and total > AHEAD and not settings.hurry)
+        may_pack = is_checked and total > AHEAD and not settings.hurry
+        pace = Pace(may_pack)
         request = {"budget": terms.budget, "duration_ms": terms.duration_ms}
         feeder = Feeder(
             client.caller,
@@ -174,20 +176,20 @@ class _Submission:
         feeder.hear = self._on_notice
         was_begun = batch.is_begun
         batch.is_begun = True
-        has_answer = True
+        has_node_responded = True
         try:
             if settings.wait:
                 self._submit_and_wait(feeder, record)
             else:
                 self._leave(feeder)
         except Error as error:
-            has_answer = isinstance(error, Refused) and not feeder.unanswered_request
-            if has_answer:
+            has_node_responded = isinstance(error, Refused) and not feeder.unanswered_request
+            if has_node_responded:
                 batch.is_begun = was_begun or bool(self._ids) or error.type == "outcome-unknown"
             raise
         finally:
             with suppress(Error):  # a failure to update the job's record must not lose the results
-                if has_answer:
+                if has_node_responded:
                     counts = self._count() if len(self._ended) == total else {}
                     finish(record.report(closed=True, **counts))
         if record.status and total > 1 and not settings.wait:
@@ -222,6 +224,7 @@ class _Submission:
                     watch.phases.add(event.task)
 
     def _note_opened(self, parcel: Parcel[int] | OpenTask) -> dict[int, str]:
+        """Record and return the task id of each of the parcel's files, by the file's number."""
         items: Sequence[Item[Any]] = parcel.inputs
         names = {
             item.number: f"{parcel.task}.{index}" if len(parcel.inputs) > 1 else parcel.task
@@ -259,7 +262,7 @@ class _Submission:
         sent = self._sent
         files = self._files
         settings = self._settings
-        name, budget, duration_ms, options, payer, sealed = self._terms
+        capability, budget, duration_ms, options, payer, sealed = self._terms
         self._saved = plan_saving(settings.out, settings.force, files, settings.folder)
         with client.together(), self._progress:
             while sent.count < len(files):
@@ -270,13 +273,13 @@ class _Submission:
                         part.append(number)
                         size += read_file_size(files[number])
                 tasks = [
-                    TaskRequest(name, blob)
+                    TaskRequest(capability, blob)
                     for blob in client.put_blobs(map(self._read_input, part), sealed)
                 ]
                 sent.fundings.append(
                     client.fund_tasks(tasks, budget, duration_ms, payer or "", options)
                 )
-                name = sent.fundings[0].capability or name  # all parts run one version
+                capability = sent.fundings[0].capability or capability  # all parts run one version
                 sent.count += len(part)
                 self._progress.advance(len(part))
         ended = funding.follow(client, sent.fundings, self._json, to_end=settings.wait)
@@ -316,10 +319,10 @@ class _Submission:
         sent.count = sent.count or len(ids)
         is_resumable = self._batch.note.is_kept and not sent.fundings
         if 0 < sent.count < len(files):
-            order = sorted(range(len(files)), key=lambda number: number not in ids)
+            submitted_first = sorted(range(len(files)), key=lambda number: number not in ids)
             tell_part(
                 sent,
-                [files[number] for number in order],
+                [files[number] for number in submitted_first],
                 self._settings.skip,
                 self._json,
                 is_resumable,

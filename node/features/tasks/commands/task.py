@@ -285,10 +285,7 @@ def show_task(
         votes = describe_votes(client, record)
     hidden = ("scores", "score", "holders") if votes else ()
     rows = [
-        (
-            name,
-            ", ".join(map(_format_element, value)) if isinstance(value, (list, tuple)) else value,
-        )
+        (name, _join_if_list(value))
         for name, value in msgspec.to_builtins(record).items()
         if value not in (None, "", [], ()) and not name.startswith("waiting") and name not in hidden
     ]
@@ -301,6 +298,12 @@ def show_task(
     rows += describe(funding)
     document = {**msgspec.to_builtins(record), "funding": msgspec.to_builtins(funding)}
     show(document, json, lambda: render_pairs(rows))
+
+
+def _join_if_list(value: Any) -> Any:
+    if isinstance(value, (list, tuple)):
+        return ", ".join(map(_format_element, value))
+    return value
 
 
 def _format_element(value: Any) -> str:

@@ -38,8 +38,8 @@ HOW_CHECKED = {
 
 def describe_verification(verification: str, compares_values: bool) -> str:
     """The verification of a capability or task, with its meaning."""
-    within = "others run it again and compare within the tolerance; nobody is fined"
-    return f"{verification}: {within if compares_values else HOW_CHECKED[verification]}"
+    tolerance_meaning = "others run it again and compare within the tolerance; nobody is fined"
+    return f"{verification}: {tolerance_meaning if compares_values else HOW_CHECKED[verification]}"
 
 
 TaskArgument = Annotated[

@@ -137,7 +137,7 @@ class Progress:
         self._show_note()
 
     def set_fallback_note(self, text: str) -> None:
-        """Set a fallback text to show beside the count whenever the text of `note` is empty.
+        """Set a fallback text to show beside the count whenever no other note is set.
         Another thread may call this.
         """
         self._fallback_note = text
