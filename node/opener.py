@@ -99,13 +99,14 @@ class Opener(Woken):
     async def _should_open(self, parent: Place, formed: Formed) -> bool:
         node = self._node
         name = parent.name_child(formed.name)
-        if (
-            node.key.public not in formed.members
-            and name not in node.config.committees.follow
-            and formed.committee not in self._followed
+        is_wanted = (
+            node.key.public in formed.members
+            or name in node.config.committees.follow
+            or formed.committee in self._followed
             # A committee whose log is in the ledger stays open: this node may have joined it.
-            and await node.ledger.get_last(formed.committee) is None
-        ):
+            or await node.ledger.get_last(formed.committee) is not None
+        )
+        if not is_wanted:
             return False
         if len(node.places) >= PLACES_MAX:
             logger.error(

@@ -9,6 +9,7 @@ from typing import TypeVar
 from node.problem import Problem
 
 T = TypeVar("T")
+_DIGITS_MAX = 18  # any such number fits in a signed 64-bit integer
 
 
 def cut_page(
@@ -38,7 +39,7 @@ def parse_place(cursor: str) -> tuple[int, int]:
     """Parse the cursor of a page of ledger facts into log position and item. Raises Problem."""
     position, _, item = cursor.partition(".")
     for part in (position, item):
-        if not (part.isascii() and part.isdigit() and len(part) <= 18):
+        if not (part.isascii() and part.isdigit() and len(part) <= _DIGITS_MAX):
             raise Problem(
                 "invalid-request",
                 "cursor must be the `next` value of the previous page",
@@ -49,4 +50,4 @@ def parse_place(cursor: str) -> tuple[int, int]:
 
 def is_hex(text: str) -> bool:
     """Whether `text` consists of at most 64 lower-case hex digits."""
-    return len(text) <= 64 and not set(text) - set("0123456789abcdef")
+    return len(text) <= 64 and set(text).issubset("0123456789abcdef")

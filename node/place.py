@@ -125,7 +125,7 @@ class NodeContext:
         self.contacts: dict[bytes, list[KeptContact]] = {}
         """The nodes that this node's invitations to the network named, with their addresses."""
         self.replies: dict[bytes, list[KeptContact]] = {}
-        """The addresses in newcomers' replies. Unlike contacts, they get no rights."""
+        """Addresses from replies to this node's invitations. Their senders get no extra rights."""
         self.follow: Callable[[bytes], None] = lambda _: None
         """Makes the node follow a formed committee, by id. `node/opener.py` sets it."""
         self.is_stop_attended = False
@@ -421,8 +421,12 @@ class Place:
 
     def is_account(self, key: bytes) -> bool:
         """Whether the key is a member's, or ever held credits in this committee."""
-        is_met = self.light is not None and key in self.light.known_accounts
-        return is_met or self.committee.is_member(key) or self.chain.state.stake.has(key)
+        is_known_to_light_node = self.light is not None and key in self.light.known_accounts
+        return (
+            is_known_to_light_node
+            or self.committee.is_member(key)
+            or self.chain.state.stake.has(key)
+        )
 
     def estimate_agreed_ms(self) -> int:
         """Estimate the agreed time that an operation would get if it were ordered now.

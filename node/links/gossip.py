@@ -160,9 +160,8 @@ class GuardedPubsub(Pubsub):
             async for peer_id in self.dead_peer_receive_channel:
                 stream = self.peers.get(peer_id)
                 connections = self.host.get_network().get_connections(peer_id)
-                if stream is None or stream.muxed_conn not in (
-                    conn.muxed_conn for conn in connections
-                ):
+                open_muxers = (conn.muxed_conn for conn in connections)
+                if stream is None or stream.muxed_conn not in open_muxers:
                     self._handle_dead_peer(peer_id)
 
     def _forget_all_subscriptions(self, peer_id: ID) -> None:

@@ -37,9 +37,10 @@ def clean(
     for entry in control.ihave:
         if entry.topicID in topics:
             offered = [i for i in entry.messageIDs if i not in seen and len(i) <= ID_BYTES_MAX]
-            if offered[:ids_left]:
-                cleaned.ihave.add(topicID=entry.topicID, messageIDs=offered[:ids_left])
-                ids_left -= len(offered[:ids_left])
+            accepted = offered[:ids_left]
+            if accepted:
+                cleaned.ihave.add(topicID=entry.topicID, messageIDs=accepted)
+                ids_left -= len(accepted)
     wanted = _select_stored_ids(control.iwant, stored)
     if wanted:
         cleaned.iwant.add(messageIDs=wanted)

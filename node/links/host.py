@@ -73,6 +73,7 @@ CONNECTIONS_MAX = 4096  # libp2p's own limit, above all of ours together
 NO_STREAM = "no stream"
 """The start of the error message when a peer is reached but refuses this node's stream."""
 KEPT_OUT = "this node has banned the peer for a while"
+"""The error message for a connection to a banned peer."""
 
 
 class ListenError(OSError):
@@ -169,7 +170,10 @@ class _PendingHandshake:
 
 
 class GuardedSwarm(Swarm):
-    """libp2p's swarm with our admission of connections and without its auto-dialling."""
+    """libp2p's swarm with our admission of connections and without its auto-dialling.
+
+    `is_reserved` is true for committee members, `is_kept_out` for banned peers and addresses.
+    """
 
     def __init__(
         self,
@@ -191,10 +195,12 @@ class GuardedSwarm(Swarm):
         self._on_violation = on_violation
         self.sharing = Sharing()
         shares = (OTHERS_SHARE, STRANGERS_SHARE, OTHERS_SHARE)
-        paces = [Turnstile(share, OTHERS_BURST_SECONDS / share, self.sharing) for share in shares]
-        self._handshake_pace, self._stranger_pace, self._account_pace = paces
+        limiters = [
+            Turnstile(share, OTHERS_BURST_SECONDS / share, self.sharing) for share in shares
+        ]
+        self._handshake_pace, self._stranger_pace, self._account_pace = limiters
         self._pending: dict[_PendingHandshake, None] = {}  # oldest first, as all dicts here
-        self._strangers: dict[SwarmConn, str] = {}  # where each is from
+        self._strangers: dict[SwarmConn, str] = {}  # each one's remote address
         self._accounts = Accounts[SwarmConn](is_reserved, is_bonded)
 
     async def dial_peer(self, peer_id: ID) -> Any:
@@ -263,6 +269,7 @@ class GuardedSwarm(Swarm):
 
     async def add_conn(self, muxed_conn: Any, direction: str = "unknown") -> SwarmConn:
         key = read_public_key(muxed_conn.peer_id)
+        # Charge a non-member's handshake to the time budget for handshakes.
         if direction == "inbound" and not (key and self._is_reserved(key)):
             self._handshake_pace.owe(CONNECTION_SECONDS)
         if key is not None:
@@ -332,7 +339,8 @@ class GuardedSwarm(Swarm):
         del self._strangers[stranger]
         key = read_public_key(stranger.muxed_conn.peer_id)
         is_known = key is not None and (self._is_reserved(key) or self._is_account(key))
-        if not (key and is_known and self._admit(key, stranger)):
+        is_readmitted = key and is_known and self._admit(key, stranger)
+        if not is_readmitted:
             self._close_soon(stranger)
 
     def _close_soon(self, connection: Any) -> None:

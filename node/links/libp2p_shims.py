@@ -17,7 +17,7 @@ the table again, drop what was fixed, raise `LIBP2P_VERSION`. What a subclass ca
 | `SwarmConn._handle_muxed_stream` | an exception in any stream handler ends the whole service |
 | `swarm_connection.logging` | logs to the root logger, which installs a handler on stderr |
 | `pubsub.RpcQueue`, `SUBSCRIPTION_CHANNEL_SIZE` | queues of 32, of any size, that drop silently |
-| `pubsub.signature_validator` | blames nobody: `node/links/gossip.py` calls it before, and does |
+| `pubsub.signature_validator` | penalizes no peer, so `node/links/gossip.py` checks instead |
 | `pubsub/gossipsub.maybe_consume_signed_record` | verifies and keeps any peer's addresses |
 | `pubsub/gossipsub.env_to_send_in_RPC` | parses all own addresses again for each message |
 | logger `libp2p` | `propagate` is off and it has no handler: warnings go unseen |
@@ -85,8 +85,8 @@ _init_tcp_stream_as_shipped = io_trio.TrioTCPStream.__init__
 def _init_tcp_stream(self: Any, stream: trio.SocketStream) -> None:
     _init_tcp_stream_as_shipped(self, stream)
     self._received = bytearray()
-    self.pace = None
-    self.has_spoken = False
+    self.pace = None  # a rate limiter for reads, set during inbound handshakes
+    self.has_spoken = False  # whether the peer has sent any bytes
 
 
 async def _read_tcp_stream(self: Any, n: int | None = None) -> bytes:

@@ -28,7 +28,7 @@ logger = logging.getLogger("econode.links")
 RETRY_SECONDS_MIN = 0.1
 RETRY_SECONDS_MAX = 1.5  # a peer that returns is found within two seconds
 RETRY_SLOW_SECONDS_MAX = 15.0  # ... unless it was unreachable for AWAY_SECONDS
-AWAY_SECONDS = 300.0
+AWAY_SECONDS = 300.0  # an outage this long switches to slow retries
 _AWAITED_SECONDS = 3.0  # the longest pause before dialling a peer that a feature waits for
 SETTLED_SECONDS = 5.0  # a stream that lasted this long resets the backoff
 STALE_SECONDS = 10.0  # queued frames are dropped when the peer is absent this long
@@ -94,9 +94,8 @@ class Link:
         self._dial_now = trio.Event()
         self._scope: trio.CancelScope | None = None
         self._connection: Any = None  # the one our stream runs on
-        self._idle_stream: BoundedStream | None = (
-            None  # the stream, while its task has nothing to write
-        )
+        self._idle_stream: BoundedStream | None = None
+        """The stream, while its task has nothing to write."""
         self._backlog: Backlog | None = None
         self._redial_limit = RateLimit(1 / EARLY_REDIAL_SECONDS, EARLY_REDIAL_BURST_MAX)
         self._direct_dial_pace = Pace(

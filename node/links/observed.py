@@ -21,7 +21,7 @@ _RETRY_SECONDS = 300.0
 
 
 class ExternalAddress(NamedTuple):
-    """This machine's IPv4 address on the internet, and what the routers on the way do."""
+    """This machine's IPv4 address on the internet, and the kind of NAT in front of it."""
 
     host: str
     nat: Literal["none", "keeps-ports", "changes-ports"]
@@ -39,7 +39,7 @@ def classify_nat(local: Place, observed: Place) -> ExternalAddress | None:
 
 
 class Observers:
-    """Asks a few peers, once for each connection that this node has opened over IPv4."""
+    """Asks a few peers for this node's external address, once per outbound IPv4 connection."""
 
     def __init__(
         self,

@@ -42,16 +42,16 @@ from protocols.bounded import put_newest
 logger = logging.getLogger("econode.links")
 
 PUNCH_PROTOCOL = "/libp2p/dcutr"
-LOOK_SECONDS = 2.0
-AGREE_SECONDS_MAX = 5.0
-MEET_SECONDS_MAX = 3.0
+LOOK_SECONDS = 2.0  # interval between scans for relayed peers
+AGREE_SECONDS_MAX = 5.0  # timeout for an exchange of addresses
+MEET_SECONDS_MAX = 3.0  # timeout for the simultaneous connect
 AGAIN_SECONDS = 0.02
 """The mean pause between attempts to connect. Retries are needed because some routers refuse a
 packet that comes too early, instead of dropping it.
 """
 PAUSE_SECONDS_MIN = 60.0
 PAUSE_SECONDS_MAX = 3600.0
-ASKED_SECONDS_MIN = 30.0
+ASKED_SECONDS_MIN = 30.0  # least time between two attempts that one peer requests
 RESET_SECONDS_MAX = 1.0
 PORT_MIN = 1024
 _REMEMBERED_PEERS = 1_024
@@ -107,7 +107,10 @@ class Puncher:
             await stream.reset()
 
     def _is_due(self, peer: bytes, connection: Any) -> bool:
-        """Whether the peer is linked through a relay, and its backoff is over."""
+        """Whether the peer is linked through a relay, and its backoff is over.
+
+        Creates the backoff entry of such a peer, or marks it as recently used.
+        """
         if connection is None or not connection.muxed_conn.relay:
             return False
         if peer not in self._list_linked():
@@ -136,9 +139,8 @@ class Puncher:
             if circuit.peer_place not in claimed_addresses:
                 raise DialError("the peer claims another address than the one the relay sees")
             direct = await _connect(source, target)
-            await adopt_connection(
-                self._host, peer, direct, target, is_client=bool(request_stream)
-            )  # as DCUtR says
+            # In DCUtR, the peer that answers the request is the client of the handshake.
+            await adopt_connection(self._host, peer, direct, target, is_client=bool(request_stream))
         except Exception as error:  # as in `Host.dial`; the link stays on its relay
             cause = name_cause(error)
             logger.debug(

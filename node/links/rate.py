@@ -64,6 +64,7 @@ class Sharing:
     def join(self, is_used_up: Callable[[], bool]) -> Callable[[], int]:
         """Add a kind of work. Returns a function that gives its current charge multiplier."""
         self._kinds.append(is_used_up)
+        # The multiplier counts this kind, plus each other kind that is at its limit.
         return lambda: sum(check is is_used_up or check() for check in self._kinds)
 
 

@@ -38,8 +38,8 @@ from protocols.bounded import put_newest
 logger = logging.getLogger("econode.links")
 
 ASK_PROTOCOL = "/libp2p/autonat/1.0.0"
-LOOK_SECONDS = 2.0
-ANSWERS_MAX = 5
+LOOK_SECONDS = 2.0  # interval between refreshes of reachability and reservations
+ANSWERS_MAX = 5  # dial-back results to collect
 ANSWERS_SECONDS = 600.0
 """After this time all dial-back results are discarded, and peers are asked again."""
 ASKED_ADDRESSES_MAX = 4
@@ -132,7 +132,10 @@ class Reach:
         answers = self._list_member_answers()
         if len(answers) < MEMBER_ANSWERS_MIN:
             answers = list(self._answers.values())
-        return sum(answers) * 2 > len(answers) if answers else None
+        if not answers:
+            return None
+        successes = sum(answers)
+        return successes > len(answers) / 2
 
     @property
     def was_dialled(self) -> bool:
@@ -183,9 +186,9 @@ class Reach:
 
     async def _look(self) -> None:
         now = trio.current_time()
-        own = tuple(self._list_own())
-        if now >= self._answers_expire_at or own != self._own:
-            self._own = own
+        own_addresses = tuple(self._list_own())
+        if now >= self._answers_expire_at or own_addresses != self._own:
+            self._own = own_addresses
             self._answers_expire_at = now + ANSWERS_SECONDS
             self._answers.clear()
         self._members = members = self._list_members()
@@ -198,7 +201,7 @@ class Reach:
             self._reservations.clear()
 
     def _is_dialable_only_nearby(self) -> bool:
-        """Whether peers called only by LAN, VPN or IPv6, though the network reaches farther."""
+        """Whether peers with internet addresses dialled back, but only by LAN, VPN or IPv6."""
         callers = [peer for peer, has_called in self._answers.items() if has_called]
         if not any(peer in self.on_internet for peer in callers):
             return False

@@ -39,7 +39,7 @@ from node.logger.lines import about
 
 logger = logging.getLogger("econode.links")
 
-PLACE_SECONDS = 3600
+PLACE_SECONDS = 3600  # lifetime of a reservation
 ANSWER_SECONDS_MAX = 5.0
 RESET_SECONDS_MAX = 1.0
 COPY_BYTES = 64 * 1024

@@ -24,7 +24,7 @@ _RESET_SECONDS = 1.0
 
 
 async def show_pass(host: Host, to_relay: Any) -> bool:
-    """Return whether the relay serves this host's network. Raises what ended the stream."""
+    """Send this node's pass, and return whether the relay accepts it. Raises stream errors."""
     own_key = read_public_key(host.libp2p.get_id())
     relay = read_public_key(to_relay.muxed_conn.peer_id)
     assert own_key is not None

@@ -1,4 +1,4 @@
-"""A relay that is no node: it holds no ledger and no account, and serves whoever has a pass."""
+"""A standalone relay, without ledger or account, for peers that know one of its networks' ids."""
 
 from collections.abc import Sequence
 

@@ -128,6 +128,9 @@ def _read_observed_address(peer: PeerId) -> bytes:
 def wrap(
     stream: Any, address: str, peer_place: bytes = b"", *, is_initiator: bool
 ) -> RawConnection:
-    """Wrap a stream through a relay as a raw libp2p connection."""
+    """Wrap a stream through a relay as a raw libp2p connection.
+
+    `peer_place` is the peer's address as the relay sees it.
+    """
     relayed = RelayedStream(stream.muxed_stream, address, peer_place)
     return RawConnection(relayed, is_initiator, ConnectionType.RELAYED, [Multiaddr(address)])

@@ -30,10 +30,10 @@ logger = logging.getLogger("econode.links")
 POLL_SECONDS = 1.0
 ATTEMPTS_MAX = 64
 CONNECT_SECONDS = 60.0
-"""The kernel repeats its first packet ever more rarely. A new socket keeps the router open."""
+"""Timeout of one attempt. SYN retries back off, so a new socket keeps the NAT mapping alive."""
 _SHORTEST_PAUSE_SECONDS = 0.5
 _LONGEST_PAUSE_SECONDS = 15.0
-_RESET_ON_CLOSE = struct.pack("ii", 1, 0)
+_RESET_ON_CLOSE = struct.pack("ii", 1, 0)  # SO_LINGER: on, with a timeout of 0
 
 Addresses = Mapping[bytes, Sequence[str]]
 
@@ -118,7 +118,8 @@ class Rendezvous:
 
 def _find_sources() -> dict[Distance, str]:
     """The local address to connect from, for each family. IPv6's must be the published one."""
-    sources = {Distance.IPV4: find_dialable("/ip4/0.0.0.0/").split("/")[2]}
+    local_ipv4 = find_dialable("/ip4/0.0.0.0/").split("/")[2]  # the HOST of /ip4/HOST/
+    sources = {Distance.IPV4: local_ipv4}
     for host in list_hosts():
         if find_host_distance(host) is Distance.IPV6:
             sources.setdefault(Distance.IPV6, host)

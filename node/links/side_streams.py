@@ -36,6 +36,7 @@ WAITING_MAX = 2_048
 IDLE_SECONDS = 60.0
 """A stream that is idle for this long is closed, at the latest after twice the time."""
 PATIENT_SECONDS = 0.005
+"""How long a delayed frame waits to share a write with later ones."""
 FAST_BYTES_PER_SECOND = 100_000_000
 """On a faster connection, compressing data takes longer than sending it."""
 _READ_BYTE_SECONDS = BYTE_SECONDS + READ_SECONDS / READ_BYTES
@@ -61,6 +62,7 @@ class _Outbox:
     is_idle: bool = False
     """Whether nothing was sent since the last idle check."""
     is_over: bool = False
+    """Whether nothing was sent between the last two idle checks."""
     may_compress: bool = False
 
 
@@ -246,7 +248,7 @@ class SideStreams:
 
 
 async def _run_timers(outbox: _Outbox) -> None:
-    """Wake the writer when a held-back ("patient") frame is due, and when the stream is idle.
+    """Wake the writer when a delayed frame is due, and when the stream is idle.
 
     This is a separate task because a timeout on each of the writer's waits would slow every frame.
     """

@@ -9,9 +9,9 @@ from typing import NamedTuple
 import trio
 
 BULK_BYTES = 32 << 10
-"""Smaller writes say more about a line's delay than about its speed."""
+"""The smallest write that is sampled. Smaller ones measure latency rather than bandwidth."""
 VALID_SECONDS = 600.0
-"""Estimates expire: a line that was once slow might otherwise never be tried again."""
+"""The lifetime of an estimate. Without one, a once slow connection might never be retried."""
 _SAMPLES_NEEDED = 4
 _SAMPLES_KEPT = 32
 _DELIVERY_RATE = struct.Struct("=160xQ")

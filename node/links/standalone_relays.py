@@ -10,8 +10,13 @@ from node.links.host import DialError, Host
 from node.links.link import compute_retry
 from node.links.relayed import reserve
 
+_BACKOFF_STEPS_AFTER_SUCCESS = 3
+"""The backoff restarts here, so that a relay which hangs up at once is not redialled at once."""
+
 
 class StandaloneRelays:
+    """Dials each configured relay, and renews this node's reservation there."""
+
     def __init__(self, host: Host) -> None:
         self._host = host
         self._changed = trio.Event()
@@ -49,7 +54,7 @@ class StandaloneRelays:
             self.errors.clear()
 
     async def _maintain_reservation(self, relay: bytes, address: str) -> None:
-        failures = 0
+        backoff_steps = 0
         while True:
             try:
                 connection = self._host.get_direct(relay) or await self._host.dial(relay, address)
@@ -57,11 +62,11 @@ class StandaloneRelays:
             except DialError as error:
                 self._connections.pop(relay, None)
                 self.errors[relay] = str(error)
-                failures += 1
+                backoff_steps += 1
             else:
                 self._connections[relay] = connection
                 self.errors.pop(relay, None)
                 with trio.move_on_after(renewal_s):
                     await connection.event_closed.wait()
-                failures = 3  # a relay that hangs up at once is not redialled at once
-            await trio.sleep(compute_retry(failures, 0.0, is_crowded=True))
+                backoff_steps = _BACKOFF_STEPS_AFTER_SUCCESS
+            await trio.sleep(compute_retry(backoff_steps, away_seconds=0.0, is_crowded=True))

@@ -29,7 +29,7 @@ DATA_FRAME_BYTES_MAX = 65_535 - 16 - HEADER_SIZE
 
 WINDOW_WAIT_SECONDS_MAX = 30.0  # a peer may hold back a stream this long
 
-HEADER = struct.Struct("!BBHII")
+HEADER = struct.Struct("!BBHII")  # version, type, flags, stream id, length
 _CREDIT_BYTES_MIN = DEFAULT_WINDOW_SIZE // 2
 _BYTES_BETWEEN_YIELDS = 256 << 10
 
@@ -101,11 +101,10 @@ class BoundedStream(YamuxStream):
             self._window_size = size
 
     def _credit(self, size: int) -> None:
+        """Count consumed bytes, and send a window update once enough have accumulated."""
         self._uncredited += size
-        if (
-            self._uncredited >= max(_CREDIT_BYTES_MIN, self._window_size // 8)
-            and not self.recv_closed
-        ):
+        update_threshold = max(_CREDIT_BYTES_MIN, self._window_size // 8)
+        if self._uncredited >= update_threshold and not self.recv_closed:
             self.recv_window += self._uncredited
             self.conn.reply(TYPE_WINDOW_UPDATE, 0, self.stream_id, self._uncredited)
             self._uncredited = 0

@@ -66,7 +66,7 @@ ADDRESSES_PER_PEER_MAX = 8
 READ_BYTES = 64 * 1024
 INBOUND_FRAMES_MAX = 1024
 INBOUND_BYTES_MAX = 32 * 1024 * 1024
-OTHERS_BYTES_MAX = 32 * 1024 * 1024
+OTHERS_BYTES_MAX = 32 * 1024 * 1024  # queued for all non-members together
 FRAME_SECONDS_MAX = 30.0  # between two reads of one unfinished frame
 
 
@@ -101,7 +101,7 @@ class Transport:
         listen: multiaddrs to listen on, e.g. /ip4/127.0.0.1/tcp/0.
         network_id: part of the protocol's name; peers of other networks do not link.
         allow: which keys may send frames; asked at each new stream.
-        is_member: whose frames come first, and whose place nobody takes, beside the peers named by
+        is_member: whose frames come first, and who are never evicted, beside the peers named by
             `set_peers`.
         frame_bytes_max: the longest frame of peers that are no members.
         relay_limits: how far this node relays for allowed peers; not at all without.
@@ -631,7 +631,8 @@ class Transport:
         is_member = self.is_member(peer)
         for frame in frames:
             item = Inbound(peer, frame)
-            if not (is_member and self.inbound.put_first(item, len(frame))):
+            took_fast_path = is_member and self.inbound.put_first(item, len(frame))
+            if not took_fast_path:
                 if not self.inbound.put_quietly(peer, item, len(frame)):
                     break
                 self.inbound.charge(peer, len(frame) * BYTE_SECONDS)

@@ -22,9 +22,9 @@ OTHERS_BURST_SECONDS = 0.02
 """The time that non-members may use in one burst after an idle period."""
 DEBT_SECONDS_MAX = 0.5
 """The cap on non-members' time debt. More than this is probably a stall of the machine."""
-KNOWN_MAX = 2_048
-FIRST_MAX = 16
-FIRST_BYTES_MAX = 4_096
+KNOWN_MAX = 2_048  # peers whose used time is remembered
+FIRST_MAX = 16  # items in the fast queue
+FIRST_BYTES_MAX = 4_096  # size of one item in the fast queue
 PAUSE_SECONDS_MIN = 0.0001
 ROOM_SECONDS = 0.25
 """The longest time before a producer that waits for queue space tries again."""
@@ -234,7 +234,7 @@ class Turns(Generic[T]):
         return await self.receive()
 
     def _compute_pause(self) -> float:
-        """Seconds until non-members may have a turn."""
+        """Refill non-members' time credit, and return the seconds until they may have a turn."""
         now = self._read_seconds()
         earned = (now - self._credit_at) * OTHERS_SHARE
         self._credit = min(OTHERS_BURST_SECONDS, self._credit + earned)

@@ -51,7 +51,10 @@ async def open_websocket(address: WebAddress) -> WebSocketStream:
 
 @lru_cache(1)
 def _load_context(*_variables: str | None) -> ssl.SSLContext:
-    """The TLS context, cached: loading the authorities takes longer than a handshake."""
+    """The TLS context, cached: loading the authorities takes longer than a handshake.
+
+    The arguments, the values of the TLS environment variables, serve only as the cache key.
+    """
     return make_context()
 
 
@@ -113,7 +116,8 @@ async def _ask_for_tunnel(
             break
         head += part
     status = _STATUS_LINE.match(head)
-    if status is None or not status[1].startswith(b"2") or not head.endswith(b"\r\n\r\n"):
+    is_success = status is not None and status[1].startswith(b"2")
+    if not is_success or not head.endswith(b"\r\n\r\n"):
         got = f"status {status[1].decode()}" if status else "no HTTP response"
         raise OSError(
             f"the proxy {proxy.hostname} opens no tunnel to {target.authority} ({got}): it must"

@@ -101,9 +101,9 @@ class Framing:
             if self._head_bytes > HEAD_BYTES_MAX:
                 raise ProtocolError(f"more than {HEAD_BYTES_MAX} bytes of HTTP headers")
 
-    def _count(self, size: int, is_whole: bool = True) -> None:
+    def _count(self, size: int, is_frame_finished: bool = True) -> None:
         credit = self._credit + size
-        if is_whole:
+        if is_frame_finished:
             credit -= FRAME_BYTES_MIN
         self._credit = min(credit, FRAMES_BURST_MAX * FRAME_BYTES_MIN)
         if credit < 0:
@@ -155,7 +155,7 @@ class WebSocketStream(ReadWriteCloser):
         self.tls = tls
         self.framing = Framing(host)
         self.pace: Pace | None = None
-        self.has_spoken = False
+        self.has_spoken = False  # whether the peer has sent any bytes
         self._outer = tls or stream
         self._received = bytearray()
         self._read_lock = trio.Lock()

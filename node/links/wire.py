@@ -29,7 +29,7 @@ from node.links.websocket import WebSocketStream
 
 LIBRARY_VARIABLE = "ECONODE_LIBRARY_LINKS"
 READ_BYTES = 64 * 1024
-PACED_BYTES = 8 * 1024
+PACED_BYTES = 8 * 1024  # size of one read from a rate-limited peer
 _BULK_READ_BYTES = 512 * 1024
 _PACED_FRAMES_BYTES = 32 * 1024
 PLAIN_BYTES_MAX = 65_535 - 16

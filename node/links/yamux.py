@@ -263,9 +263,8 @@ class BoundedYamux(Yamux):
             size = len(buffer)
             self._opened_this_turn = 0
             has_more = self._parse(buffer, TURN_FRAMES_MAX)
-            estimated_s = (
-                size - len(buffer)
-            ) * BYTE_SECONDS + self._opened_this_turn * STREAM_SECONDS
+            parsed_bytes = size - len(buffer)
+            estimated_s = parsed_bytes * BYTE_SECONDS + self._opened_this_turn * STREAM_SECONDS
             pace.owe(time.thread_time() - started + estimated_s)
 
     def _parse(self, buffer: bytearray, frames_left: float = math.inf) -> bool:
@@ -333,7 +332,8 @@ class BoundedYamux(Yamux):
             self.forget_if_closed(stream)
 
     def _open_inbound(self, stream_id: int) -> None:
-        if stream_id == 0 or stream_id % 2 == self.next_stream_id % 2 or stream_id in self.streams:
+        has_our_parity = stream_id % 2 == self.next_stream_id % 2
+        if stream_id == 0 or has_our_parity or stream_id in self.streams:
             raise YamuxViolation(f"opened stream {stream_id}, which is not the peer's to open")
         waiting = self.new_stream_send_channel.statistics().current_buffer_used
         is_limited = self.find_pace() is not None
@@ -425,7 +425,9 @@ class BoundedYamux(Yamux):
         self._unwritten = memoryview(b"")
 
     async def _watch(self) -> None:
-        phase = self.peer_id.to_bytes()[-1] % _CALLER_PHASES / _CALLER_PHASES
+        """Ping the peer when due, and close the connection if it stays silent."""
+        group = self.peer_id.to_bytes()[-1] % _CALLER_PHASES
+        phase = group / _CALLER_PHASES
         while True:
             ping_interval_s = PING_INTERVAL_SECONDS
             rtt_interval_s = RTT_INTERVAL_SECONDS
@@ -459,7 +461,7 @@ class BoundedYamux(Yamux):
                 self.abort()
                 return
             if self._polled is not None and not self._is_idle and self.find_pace() is not None:
-                self._polled.end()
+                self._polled.end()  # the peer is no longer a member: rate-limit its reads
             if (
                 now - self.last_heard >= ping_interval_s
                 or now - self._ping_sent_at >= rtt_interval_s
@@ -475,7 +477,7 @@ class BoundedYamux(Yamux):
         return max(self._ping_sent_at, self.activity.written_at) > self.last_heard
 
     def measure_silence(self) -> float:
-        """The seconds for which the peer has been silent, apart from those of a rest."""
+        """The seconds for which the peer has been silent, not counting time out of use."""
         return trio.current_time() - max(self.last_heard, self._rested_at)
 
     def _confirm_bulk(self) -> None:

@@ -23,7 +23,7 @@ from node.machine.files import PRIVATE_MODE
 logger = logging.getLogger("econode")
 
 LOG_BYTES_MAX = 4 << 20
-HELD_LINES_MAX = 64
+HELD_LINES_MAX = 64  # buffered lines that force a write
 LOG_FILES_KEPT = 1
 """The number of rotated log files kept besides the current one."""
 
@@ -61,9 +61,8 @@ class _LogHandler(logging.handlers.RotatingFileHandler):
         formatted = list(map(self._make_line, records))
         stderr_text = file_text = "".join(formatted)
         if self._terminal is not None and not self._is_failing:
-            stderr_text = "".join(
-                map(self._terminal.format_line, itertools.compress(records, formatted))
-            )
+            printable = itertools.compress(records, formatted)  # those that could be formatted
+            stderr_text = "".join(map(self._terminal.format_line, printable))
         for write, text in ((self._write_file, file_text), (self._write_stderr, stderr_text)):
             try:
                 if text:

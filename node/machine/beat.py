@@ -11,7 +11,8 @@ def find_beat(seconds: float, phase: float = 0.0) -> float:
 
     `phase` shifts all ticks by that fraction of `seconds`.
     """
-    return ((trio.current_time() - phase * seconds) // seconds + 1 + phase) * seconds
+    elapsed_ticks = (trio.current_time() - phase * seconds) // seconds
+    return (elapsed_ticks + 1 + phase) * seconds
 
 
 async def await_beat(seconds: float) -> None:

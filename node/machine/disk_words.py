@@ -96,10 +96,14 @@ def find_remedy(error: BaseException) -> str:
 
 def check_writable(folder: Path) -> None:
     """Raise Problem if the disk of `folder` is read-only or full."""
-    code = errno.EROFS if is_read_only(folder / "any") else errno.ENOSPC
-    if code == errno.ENOSPC and shutil.disk_usage(folder).free >= FULL_BYTES:
+    any_file = folder / "any"  # it need not exist: only its disk is examined
+    if is_read_only(any_file):
+        code = errno.EROFS
+    elif shutil.disk_usage(folder).free < FULL_BYTES:
+        code = errno.ENOSPC
+    else:
         return
-    reason, remedy = explain(OSError(code, ""), folder / "any")
+    reason, remedy = explain(OSError(code, ""), any_file)
     raise Problem(
         "disk-full" if code == errno.ENOSPC else "unwritable",
         reason,

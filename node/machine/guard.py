@@ -96,26 +96,29 @@ class _Guard:
 
     def run(self, command: list[str]) -> int:
         """Run the program, and return its exit code as a shell would report it."""
-        while self._deadline <= time.monotonic() or select.select([self._starter_fd], [], [], 0)[0]:
-            if (
-                early_signal := self._read_message()
-            ):  # messages sent while this process was starting
+        # First read the messages that were sent while this process was starting.
+        while self._deadline <= time.monotonic() or self._has_message():
+            if early_signal := self._read_message():
                 return 128 + early_signal
         adopt_orphans()
         witness = _Witness()
         self._note_signals()
         self._signal_times.clear()  # these signals came before the program existed
-        program = _start(command)
-        while (code := _reap(program)) is None:
+        program_pid = _start(command)
+        while (code := _reap(program_pid)) is None:
             left_s = max(0.0, self._deadline - time.monotonic())
             ready, _, _ = select.select([self._starter_fd, self._wakeup_fd], [], [], left_s)
             self._note_signals()
             if (self._starter_fd in ready or not left_s) and (signum := self._read_message()):
-                self._forward_signal(signum, program, witness)
+                self._forward_signal(signum, program_pid, witness)
         kill_descendants(lambda pid: os.getsid(pid) == self._session)  # spares daemons
         with suppress(ChildProcessError):
             os.waitpid(witness.pid, 0)
         return code if code >= 0 else 128 - code
+
+    def _has_message(self) -> bool:
+        ready, _, _ = select.select([self._starter_fd], [], [], 0)
+        return bool(ready)
 
     def _read_message(self) -> int:
         """Read one message from the starter: return a signal's number, or 0 for a new deadline.
@@ -137,7 +140,7 @@ class _Guard:
         with suppress(BlockingIOError):
             self._signal_times |= dict.fromkeys(os.read(self._wakeup_fd, 4_096), time.monotonic())
 
-    def _forward_signal(self, signum: int, program: int, witness: _Witness) -> None:
+    def _forward_signal(self, signum: int, program_pid: int, witness: _Witness) -> None:
         """Forward a signal to the program and its descendants.
 
         Processes in the program's own group, if it has made one, are signalled. Those in the
@@ -148,8 +151,9 @@ class _Guard:
         self._note_signals()
         groups = {self._group}
         with suppress(ProcessLookupError):
-            groups.add(os.getpgid(program))
-        if time.monotonic() - self._signal_times.pop(signum, -SAME_SIGNAL_S) < SAME_SIGNAL_S:
+            groups.add(os.getpgid(program_pid))
+        witnessed_at = self._signal_times.pop(signum, -SAME_SIGNAL_S)
+        if time.monotonic() - witnessed_at < SAME_SIGNAL_S:
             groups.remove(self._group)
         signal_each(list_descendants([witness.pid]), signum, lambda pid: os.getpgid(pid) in groups)
 
@@ -161,10 +165,9 @@ def list_unignored(numbers: tuple[signal.Signals, ...]) -> list[signal.Signals]:
 def _start(command: list[str]) -> int:
     """Fork the program, and return its id. The guard leaves the session before the program runs."""
     gate_read_fd, gate_write_fd = os.pipe()
-    mask = signal.pthread_sigmask(
-        signal.SIG_BLOCK, FORWARDED_SIGNALS
-    )  # until the fork resets its handlers
-    if not (program := os.fork()):
+    # Block the signals until the fork has reset its handlers.
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, FORWARDED_SIGNALS)
+    if not (program_pid := os.fork()):
         try:
             for signum in (
                 *list_unignored((*FORWARDED_SIGNALS, *_STOP_SIGNALS)),
@@ -187,16 +190,16 @@ def _start(command: list[str]) -> int:
     os.write(gate_write_fd, b"!")
     os.close(gate_write_fd)
     os.close(gate_read_fd)
-    return program
+    return program_pid
 
 
-def _reap(program: int) -> int | None:
+def _reap(program_pid: int) -> int | None:
     """Reap the children that have ended. Returns the program's exit code if it is among them."""
     while True:
         pid, status = os.waitpid(-1, os.WNOHANG)
         if not pid:
             return None
-        if pid == program:
+        if pid == program_pid:
             return os.waitstatus_to_exitcode(status)
 
 

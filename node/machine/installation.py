@@ -112,17 +112,20 @@ def list_unfit_extras() -> list[Problem]:
 
 
 def _find_unfit(name: str) -> Problem | None:
-    for wanted in EXTRAS[name]:
-        package, bounds = re.split(r"(?:\[.*\])?(?=[<>=])", wanted, maxsplit=1)
+    for requirement in EXTRAS[name]:
+        # "a2a-sdk[http-server]>=1.4,<2" splits into "a2a-sdk" and ">=1.4,<2".
+        package, bounds = re.split(r"(?:\[.*\])?(?=[<>=])", requirement, maxsplit=1)
         try:
-            found = metadata.version(package)
+            installed = metadata.version(package)
         except metadata.PackageNotFoundError:
             continue
         if not all(
-            _COMPARE[sign](_read_release(found), _read_release(bound))
+            _COMPARE[sign](_read_release(installed), _read_release(bound))
             for sign, bound in re.findall(r"([<>=]+)([\d.]+)", bounds)
         ):
-            detail = f"the extra `{name}` needs {wanted}, and {package} {found} is installed"
+            detail = (
+                f"the extra `{name}` needs {requirement}, and {package} {installed} is installed"
+            )
             return Problem("not-installed", detail, remedy=describe_extra(name), status=503)
     return None
 
@@ -137,7 +140,7 @@ def describe_extra(name: str, package: str = "") -> str:
 
     `package` is not used.
     """
-    wanted = " ".join(f"'{each}'" for each in EXTRAS[name])
+    wanted = " ".join(f"'{requirement}'" for requirement in EXTRAS[name])
     by_make = (
         f"make setup-{name}, or: " if _is_source_tree() and (_TREE / "Makefile").exists() else ""
     )
@@ -151,5 +154,5 @@ def make_command(module: str) -> list[str]:
     `node.py`. If PYTHONPATH names such a folder, the module is started through `econode_command`,
     which handles that case.
     """
-    through = ["econode_command"] if list_users_folders() else []
-    return [sys.executable, "-P", "-m", *through, module]
+    launcher = ["econode_command"] if list_users_folders() else []
+    return [sys.executable, "-P", "-m", *launcher, module]

@@ -9,7 +9,7 @@ if TYPE_CHECKING:
     from typing import NoReturn
 
 
-INTERRUPTED = 130
+INTERRUPTED = 130  # the shell's exit code for Ctrl-C: 128 + SIGINT
 
 
 def end_at_once(*_: object) -> "NoReturn":

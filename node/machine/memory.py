@@ -23,8 +23,9 @@ def read_rss_bytes(pid: int | str = "self") -> int:
     """
     if pid == "self" and not os.path.exists("/proc/self"):
         peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-        return peak if sys.platform == "darwin" else peak << 10
-    return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+        return peak if sys.platform == "darwin" else peak * 1024  # KiB except on macOS
+    resident_pages = int(Path(f"/proc/{pid}/statm").read_text().split()[1])
+    return resident_pages * os.sysconf("SC_PAGE_SIZE")
 
 
 def read_available_bytes() -> float:

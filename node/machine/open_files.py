@@ -51,7 +51,10 @@ def count_spare() -> int:
 
 
 def has_room(kept: float = 0.5) -> bool:
-    """Whether the free descriptors exceed `kept` times the node's reserve."""
+    """Whether the free descriptors exceed `kept` times the node's reserve.
+
+    A shortage is recorded for `list_alarms`.
+    """
     global _last_shortage_at
     limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
     if limit == resource.RLIM_INFINITY:
@@ -64,7 +67,8 @@ def has_room(kept: float = 0.5) -> bool:
         return True
     except OSError:  # no descriptor is left, even for the listing
         open_count = limit
-    if limit - open_count > kept * min(KEPT_MAX, limit // KEPT_SHARE):
+    reserve = min(KEPT_MAX, limit // KEPT_SHARE)
+    if limit - open_count > kept * reserve:
         return True
     _last_shortage_at = time.monotonic()
     return False

@@ -30,6 +30,7 @@ _IDLE_SETTINGS = {"cpu.shares": "2", "cpu.weight": "1", "cpu.idle": "1", "io.wei
 control groups, and each kernel, has only some of these files.
 """
 _LIMITS = ("cpu.max", "cpu.cfs_quota_us", "memory.max", "memory.high", "cpuset.cpus")
+_UNLIMITED_VALUES = ("", "max", "-1")
 
 
 class Priority(NamedTuple):
@@ -59,8 +60,8 @@ def apply_priority(priority: Priority, pid: int) -> None:
 
 
 def _lower_disk(pid: int) -> None:
-    if number := _IOPRIO_SET.get(platform.machine()):
-        arguments = (number, _IOPRIO_PROCESS, pid, _IOPRIO_IDLE)
+    if syscall_number := _IOPRIO_SET.get(platform.machine()):
+        arguments = (syscall_number, _IOPRIO_PROCESS, pid, _IOPRIO_IDLE)
         ctypes.CDLL(None).syscall(*map(ctypes.c_long, arguments))
 
 
@@ -95,16 +96,18 @@ def find_parent_group() -> Path | None:
     make a group. The search stops at a group that limits CPU or memory, because moving a process
     out of that group would lift the limit.
     """
-    tree, own = _read_own_group()
-    found = None
-    for left, parent in zip((own, *own.parents), own.parents, strict=False):
-        if any(_read(CGROUPS / tree / left / name) not in ("", "max", "-1") for name in _LIMITS):
+    tree, own_group = _read_own_group()
+    highest = None
+    for child, parent in zip((own_group, *own_group.parents), own_group.parents, strict=False):
+        limits = (_read(CGROUPS / tree / child / name) for name in _LIMITS)
+        if any(limit not in _UNLIMITED_VALUES for limit in limits):
             break
         folder = CGROUPS / tree / parent
+        # A named tree (version 1) distributes CPU time at every level.
         shares_cpu = tree or "cpu" in _read(folder / "cgroup.subtree_control", whole=True).split()
         if shares_cpu and os.access(folder / "cgroup.procs", os.W_OK):
-            found = folder
-    return found
+            highest = folder
+    return highest
 
 
 def yields_to_all_programs() -> bool:
@@ -113,10 +116,10 @@ def yields_to_all_programs() -> bool:
     It does not if the process must stay within a user's, a service's or a container's group: that
     group gets its full share beside the others.
     """
-    tree, own = _read_own_group()
+    tree, own_group = _read_own_group()
     root = CGROUPS / tree
     is_container = (root / "cgroup.type").exists()  # the machine's own root lacks this file
-    return not is_container and (not own.parts or find_parent_group() == root)
+    return not is_container and (not own_group.parts or find_parent_group() == root)
 
 
 def _read_own_group() -> tuple[str, PurePosixPath]:

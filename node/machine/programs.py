@@ -79,11 +79,9 @@ def _find_module(name: str, folder: Path) -> importlib.machinery.ModuleSpec | No
     spec = None
     for part in name.split("."):
         qualified_name = f"{qualified_name}.{part}" if qualified_name else part
-        spec = (
-            None
-            if search_paths is None
-            else importlib.machinery.PathFinder.find_spec(qualified_name, search_paths)
-        )
+        if search_paths is None:  # the parent is not a package
+            return None
+        spec = importlib.machinery.PathFinder.find_spec(qualified_name, search_paths)
         if spec is None:
             return None
         search_paths = spec.submodule_search_locations and list(spec.submodule_search_locations)

@@ -26,8 +26,8 @@ class SyncTime:
         nothing about the disk.
         """
         durations = sorted(self._seconds)
-        return (
-            bool(durations)
-            and durations[len(durations) // 4] < QUICK_SYNC_S
-            and durations[-1] < STALL_S
-        )
+        if not durations:
+            return False
+        lower_quartile_s = durations[len(durations) // 4]
+        slowest_s = durations[-1]
+        return lower_quartile_s < QUICK_SYNC_S and slowest_s < STALL_S

@@ -49,6 +49,7 @@ command that got no response, so that repeating the command does not pay twice.
 """
 BLOB = re.compile(r"blobs/([0-9a-f]{64})")
 BLOCK_BYTES = 512
+_END_MARKER_BYTES = 2 * BLOCK_BYTES
 READ_BYTES = 1 << 20
 VERSION = 1
 
@@ -121,12 +122,12 @@ class BackupWriter:
             digest.update(data)
             done += self._file.write(data)
             self._progress(f"writing {name}", done, size)
-        self._file.write(bytes(-size % BLOCK_BYTES))
+        self._file.write(bytes(_count_padding(size)))
         self.parts.append(Part(name, size, digest.hexdigest()))
 
     def add_blob(self, digest: bytes, data: bytes) -> None:
         name = f"blobs/{digest.hex()}"
-        self._file.write(_make_header(name, len(data)) + data + bytes(-len(data) % BLOCK_BYTES))
+        self._file.write(_make_header(name, len(data)) + data + bytes(_count_padding(len(data))))
         self.blobs += 1
         self.blob_bytes += len(data)
         self._progress("writing blobs", self.blob_bytes, 0)
@@ -135,7 +136,12 @@ class BackupWriter:
         """Add the manifest as the archive's last file, and end the archive."""
         data = msgspec.json.format(msgspec.json.encode(manifest))
         self._file.write(_make_header(MANIFEST, len(data)) + data)
-        self._file.write(bytes(-len(data) % BLOCK_BYTES + 2 * BLOCK_BYTES))
+        self._file.write(bytes(_count_padding(len(data)) + _END_MARKER_BYTES))
+
+
+def _count_padding(size: int) -> int:
+    """The number of zero bytes that fill a file's last tar block."""
+    return -size % BLOCK_BYTES
 
 
 def _make_header(name: str, size: int) -> bytes:
@@ -174,7 +180,7 @@ class Member:
         """Skip the unread bytes, and return the SHA-256 of the whole file."""
         for _ in self.read_chunks():
             pass
-        self._file.read(-self.size % BLOCK_BYTES)
+        self._file.read(_count_padding(self.size))
         return self._digest.hexdigest()
 
 

@@ -43,6 +43,7 @@ PYTHON_MAX = (3, 14)
 LOCK = find_shared("requirements/requirements.lock")
 _DEFAULT_REMEDY = "see the message; `econode debug dump FILE` writes a support bundle"
 _GROUP_AND_OTHER_BITS = stat.S_IRWXG | stat.S_IRWXO
+# Captures the name and version of a line such as `httpx[http2]==0.28.1 ; marker`.
 _PIN = re.compile(r"^([A-Za-z0-9][A-Za-z0-9._-]*)(?:\[[^\]]*\])?\s*==\s*([^\s;\\]+)")
 
 
@@ -317,6 +318,7 @@ def _check_restored_mark(home: Home) -> Iterator[Finding]:
         if not 2 <= version <= migrations.VOTES.version:  # the table `restored` came with schema 2
             return
         (restored_ms,) = votes.execute("SELECT max(restored_ms) FROM restored").fetchone()
+        # The table `passed` is empty until the restored node may sign again.
         passed = votes.execute("SELECT count(*) FROM passed").fetchone()[0]
     if restored_ms is not None and not passed:
         yield Finding(

@@ -55,7 +55,9 @@ def judge_clocks(
         return
     median_ms = compute_median([0, *offsets.values()])
     agreeing = sum(_is_near(offset_ms, median_ms) for offset_ms in (0, *offsets.values()))
-    if 2 * agreeing <= len(offsets) + 1:
+    clock_count = len(offsets) + 1  # with this machine's, whose offset is 0
+    has_majority = 2 * agreeing > clock_count
+    if not has_majority:
         listing = ", ".join(
             f"{peer[-8:]} {_describe_offset(offset_ms)}" for peer, offset_ms in offsets.items()
         )
@@ -66,7 +68,7 @@ def judge_clocks(
         message = f"this clock agrees with {agreeing - 1} of {len(offsets)} members' clocks"
         yield Finding("clock", "ok", message)
     elif _is_near(0, median_ms):
-        yield Finding("clock", "ok", f"{agreeing} of {len(offsets) + 1} members' clocks agree")
+        yield Finding("clock", "ok", f"{agreeing} of {clock_count} members' clocks agree")
     else:
         message = f"this clock is {_describe_offset(-median_ms)} of most members' clocks"
         yield Finding("clock", "fail", message, _SET_CLOCK)
@@ -82,7 +84,7 @@ def judge_clocks(
 def judge_agreed(ahead_ms: int) -> Finding:
     """The finding for an agreed time that is `ahead_ms` ahead of the local clock."""
     if ahead_ms > DIFFERENCE_MS_MAX:
-        hours = ahead_ms * SLOWER_SHARE / 3_600_000
+        recovery_hours = ahead_ms * SLOWER_SHARE / 3_600_000
         message = (
             f"the agreed time is {_describe_offset(ahead_ms)} of this clock,"
             " because clocks were ahead"
@@ -90,8 +92,8 @@ def judge_agreed(ahead_ms: int) -> Finding:
         )
         remedy = (
             "correct this clock if it is wrong; once all clocks are right, no action is needed:"
-            f" deadlines run an eighth slower until the agreed time is right again in {hours:.1f}"
-            " hours"
+            " deadlines run an eighth slower until the agreed time is right again in"
+            f" {recovery_hours:.1f} hours"
         )
         if ahead_ms > LEAD_MS_MIN:
             remedy = (

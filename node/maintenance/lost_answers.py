@@ -1,5 +1,6 @@
-"""Withdraws the responses to idempotency keys that report a history which `rejoin` gives up.
+"""Invalidates stored API responses that refer to log entries which `ledger rejoin` discards.
 
+The node stores each response under its request's idempotency key, to replay it for a repeat.
 The other history may have the same operation, so no key is forgotten. It goes back to the state of
 an interrupted request, whose repeat searches the log (node/services/once.py).
 """
@@ -22,6 +23,8 @@ from protocols.requests import STATEMENT_BYTES_MAX
 from protocols.submitter import IN_FLIGHT_MAX
 
 _UPDATE = "UPDATE answers SET status = ?, media = ?, body = ? WHERE key = ?"
+_NO_STATUS = 0
+"""The stored HTTP status of a request that has no response yet."""
 
 
 class _LogReference(msgspec.Struct, frozen=True):
@@ -58,7 +61,7 @@ def withdraw_answers(
 
 
 def _reopen(ledger: sqlite3.Connection, key: str, begun: Begun) -> None:
-    ledger.execute(_UPDATE, (0, BEGUN, msgspec.msgpack.encode(begun), key))
+    ledger.execute(_UPDATE, (_NO_STATUS, BEGUN, msgspec.msgpack.encode(begun), key))
 
 
 def _read_log_reference(body: bytes) -> _LogReference:

@@ -41,8 +41,8 @@ def prune_home(
         network = genesis.compute_network_id()
         async with Ledger.open(home.ledger_path, network) as ledger:
             chains = await open_chains(ledger, home.ledger_path, genesis)
-            until_ms = None if keep_ms is None else time.time_ns() // 1_000_000 - keep_ms
-            target = await find_target(ledger, committee, before=before, until_ms=until_ms)
+            cutoff_ms = None if keep_ms is None else time.time_ns() // 1_000_000 - keep_ms
+            target = await find_target(ledger, committee, before=before, until_ms=cutoff_ms)
             if target is None:
                 raise await _explain_nothing_to_prune(ledger, home, committee)
             await _check_prunable(ledger, chains, home, target)

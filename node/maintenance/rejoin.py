@@ -178,6 +178,7 @@ def _cut_log(path: Path, me: bytes, committee: bytes, position: int) -> None:
         triggers = ledger.execute(query).fetchall()
         for name, _ in triggers:
             ledger.execute(f'DROP TRIGGER "{name}"')
+        # All tables that have both a `committee` and a `position` column.
         tables = ledger.execute(
             "SELECT t.name FROM sqlite_schema t, pragma_table_info(t.name) c "
             "WHERE t.type = 'table' AND c.name IN ('committee', 'position') "

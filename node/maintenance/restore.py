@@ -306,13 +306,13 @@ def _stop_fundings(home: Home) -> None:
                 ledger.execute("UPDATE fundings SET is_open = 0, data = ? WHERE id = ?", row)
 
 
-def _drop_stale_actors(home: Home, manifest: Manifest, source: Path, is_wanted: bool) -> None:
+def _drop_stale_actors(home: Home, manifest: Manifest, source: Path, keep_local: bool) -> None:
     """Delete the backup's actors (stateful programs that several hosts may replicate).
 
-    If `is_wanted`, those that only this node hosts are kept. Replicated ones are always fetched
+    If `keep_local`, those that only this node hosts are kept. Replicated ones are always fetched
     again from their other hosts, since an old replica has forgotten its later votes.
     """
-    if not is_wanted or not home.actors_path.exists():
+    if not keep_local or not home.actors_path.exists():
         home.actors_path.unlink(missing_ok=True)
         return
     try:

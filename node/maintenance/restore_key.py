@@ -53,16 +53,16 @@ def _parse_partner(text: str) -> tuple[bytes | None, str]:
     return parse_peer_id(peer), address
 
 
-def _choose_settings(genesis: Genesis, me: str) -> dict[tuple[str, str], object]:
+def _choose_settings(genesis: Genesis, own_peer_id: str) -> dict[tuple[str, str], object]:
     """The settings for a node that the genesis names as a member: it listens on the port that the
     genesis gives for it, and may run alone if it is the only member.
     """
     settings: dict[tuple[str, str], object] = {}
-    address = next((member.address for member in genesis.members if member.peer == me), "")
+    address = next((member.address for member in genesis.members if member.peer == own_peer_id), "")
     if port := _PORT.search(address):
         is_local = address.startswith(("/ip4/127.", "/ip6/::1/"))
         any_interface = "/ip6/::" if address.startswith("/ip6/") else "/ip4/0.0.0.0"
         settings["network", "listen"] = [address if is_local else f"{any_interface}{port[0]}"]
-    if [member.peer for member in genesis.members] == [me]:
+    if [member.peer for member in genesis.members] == [own_peer_id]:
         settings["consensus", "allow_single"] = True
     return settings

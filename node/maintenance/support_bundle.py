@@ -132,6 +132,7 @@ def find_secrets(home: Home, environment: Mapping[str, str]) -> set[str]:
         if path.exists():
             text = _read_leniently(path)
             secrets |= {text.strip(), *(line.strip() for line in text.splitlines())}
+    # A PEM file's BEGIN and END lines are not secret.
     secrets = {secret for secret in secrets if not secret.startswith("-----")}
     try:
         # Never prompt for a pass phrase. The key file's own text is among the secrets already.
@@ -193,9 +194,8 @@ def _find_in_target(target: Any) -> set[str]:
         return list_secrets(target) if "://" in target else set()
     arguments = {argument for argument in (target or [])[1:] if isinstance(argument, str)}
     values = {argument.partition("=")[2] for argument in arguments}
-    return (
-        arguments | values | {part for argument in arguments for part in _find_in_target(argument)}
-    )
+    url_parts = {part for argument in arguments for part in _find_in_target(argument)}
+    return arguments | values | url_parts
 
 
 def _describe_config(home: Home) -> list[dict[str, Any]]:
@@ -275,7 +275,8 @@ def _read_log(home: Home) -> str:
     data = b""
     for path in (home.log_path, home.log_path.with_name(f"{home.log_path.name}.1")):
         if path.exists() and len(data) < LOG_BYTES_MAX:
-            data = path.read_bytes()[-(LOG_BYTES_MAX - len(data)) :] + data
+            bytes_left = LOG_BYTES_MAX - len(data)
+            data = path.read_bytes()[-bytes_left:] + data
     if len(data) >= LOG_BYTES_MAX:
         data = data.partition(b"\n")[2]
     return data.decode("utf-8", "replace")

@@ -12,6 +12,7 @@ HOUR_MS = 3_600_000
 SILENT_MS = HOUR_MS
 """The silence after which a member is reported. A restart or an upgrade takes less."""
 LOST_MAX = 1_024
+"""The most peers whose time of disconnection is remembered."""
 
 
 class Absences:
@@ -32,13 +33,13 @@ class Absences:
         """
         node = self._node
         now_ms = read_timer_ms()
-        online = {link.peer for link in node.transport.links() if link.connected} | {
-            node.key.public
-        }
+        online = {link.peer for link in node.transport.links() if link.connected}
+        online.add(node.key.public)
         alarms = []
         for place in node.places.values():
             committee = place.committee
-            if not committee.is_member(node.key.public) or committee.q >= committee.n:
+            quorum_needs_everyone = committee.q >= committee.n
+            if not committee.is_member(node.key.public) or quorum_needs_everyone:
                 continue
             for member in committee.members:
                 if member in online:

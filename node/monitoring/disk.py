@@ -42,6 +42,7 @@ class DiskWatch:
         return shutil.disk_usage(self._folder).free
 
     def note(self, at_ms: int, free: int) -> None:
+        """Record a sample of `free` bytes."""
         self._samples.append((at_ms, free))
 
     def compute_left_s(self) -> float:
@@ -61,7 +62,9 @@ class DiskWatch:
     def list_alarms(self) -> list[str]:
         """An alarm if the disk is nearly full, or will be soon."""
         left_s = self.compute_left_s()
-        free = self._samples[-1][1] if self._samples else math.inf
+        free = math.inf
+        if self._samples:
+            _, free = self._samples[-1]
         if left_s >= LEFT_S_MIN and free >= FREE_BYTES_MIN:
             return []
         forecast = ""

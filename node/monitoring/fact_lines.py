@@ -145,8 +145,8 @@ def _list_subjects(request: Request, committee: Committee) -> dict[str, Any]:
     items: Sequence[HasTask] = ()
     match body:
         case OpenTasks():
-            opening = (committee.network, committee.id, request.signer, operation.nonce)
-            return {"tasks": [compute_task_id(*opening, i) for i in range(len(body.tasks))]}
+            id_inputs = (committee.network, committee.id, request.signer, operation.nonce)
+            return {"tasks": [compute_task_id(*id_inputs, i) for i in range(len(body.tasks))]}
         case CommitBids() | RevealBids():
             items = body.bids
         case CommitWork() | RevealWork():

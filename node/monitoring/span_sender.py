@@ -2,7 +2,7 @@
 optional extra `otel`.
 
 The library keeps a bounded number of them and sends them from a thread of its own. So a collector
-that is slow or unreachable costs spans, and nothing else.
+that is slow or unreachable loses spans, but never delays the node.
 """
 
 import logging

@@ -24,11 +24,8 @@ def open_sender(peer_id: str) -> "SpanSender | None":
     """
     setting = _read_variable("OTEL_TRACES_EXPORTER").lower() or "otlp"
     exporters = {name.strip() for name in setting.split(",")}
-    if (
-        not _read_variable(*ENDPOINTS)
-        or "none" in exporters
-        or _read_variable("OTEL_SDK_DISABLED").lower() == "true"
-    ):
+    is_disabled = "none" in exporters or _read_variable("OTEL_SDK_DISABLED").lower() == "true"
+    if not _read_variable(*ENDPOINTS) or is_disabled:
         return None
     protocol = _read_variable(*PROTOCOLS).lower() or PROTOCOL
     try:

@@ -158,11 +158,8 @@ class TaskSpans:
             return
         root = make_root_id(row.task)
         if task.began_ns is not None and task.began_ns < at_ns:
-            has_round_failed = before.state != "opened" and row.state in (
-                "opened",
-                "bidding",
-                "failed",
-            )
+            is_restarted_or_failed = row.state in ("opened", "bidding", "failed")
+            has_round_failed = before.state != "opened" and is_restarted_or_failed
             span = Span(
                 task=row.task,
                 name=before.state,
@@ -196,9 +193,12 @@ def _describe_task(place: Place, task: bytes, capability: bytes) -> Attributes:
     """
     offered = (item for _, items in place.chain.state.offers() for item in items)
     names = Counter(item.name for item in offered if item.id == capability)
+    name = capability.hex()
+    if names:
+        [(name, _)] = names.most_common(1)
     return {
         "econode.task": task.hex(),
-        "econode.capability": names.most_common(1)[0][0] if names else capability.hex(),
+        "econode.capability": name,
         "econode.committee": place.name,
     }
 

@@ -24,19 +24,19 @@ PROGRAM_CHARS_MAX = 64
 _FIRST_ANNOUNCED = 8
 
 
-def name_feature(semantics: int) -> str:
-    return f"rules/{semantics}"
+def name_feature(rules_version: int) -> str:
+    return f"rules/{rules_version}"
 
 
 class SupportedRules:
-    """Lets any peer ask which versions this node supports. Only members can tell the ledger."""
+    """Advertises the supported rules versions to peers. Only members announce in the ledger."""
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
 
     async def load(self) -> None:
-        for semantics in range(_FIRST_ANNOUNCED, SUPPORTED + 1):
-            self._node.transport.features.announce(name_feature(semantics))
+        for rules_version in range(_FIRST_ANNOUNCED, SUPPORTED + 1):
+            self._node.transport.features.announce(name_feature(rules_version))
 
 
 class Announcer:

@@ -102,8 +102,8 @@ class AccessWatch:
         failing = []
         for index, kind in call.paths.items():
             raw_path = _read_path_argument(thread, arguments[index])
-            folder = arguments[index - 1] & 0xFFFFFFFF if call.is_at else _CURRENT_FOLDER
-            path = _resolve(thread, folder, raw_path)
+            dir_fd = arguments[index - 1] & 0xFFFFFFFF if call.is_at else _CURRENT_FOLDER
+            path = _resolve(thread, dir_fd, raw_path)
             if not path.startswith("/"):  # the descriptor is no folder
                 continue
             overwrites = False
@@ -112,7 +112,8 @@ class AccessWatch:
                 kind = _classify_open(flags)
                 overwrites = flags & (os.O_TRUNC | os.O_EXCL | os.O_PATH) == os.O_TRUNC
             name = path.removeprefix(f"{self._work}/")
-            if name != path:
+            is_in_work_folder = name != path
+            if is_in_work_folder:
                 self._admit(name, overwrites)
             if call.is_refused and self._refuses_link([(kind, name)]):
                 failing.append((kind, name))
@@ -135,9 +136,9 @@ class AccessWatch:
                 return []
             if is_in_work_folder:
                 return [(START, f"./{name}")]
-            return [
-                (START, os.path.basename(path) if is_on_path and not leaves_work_folder else name)
-            ]
+            if is_on_path and not leaves_work_folder:
+                return [(START, os.path.basename(path))]
+            return [(START, name)]
         if is_own and not leaves_work_folder:
             return self._judge_writable(thread, kind, path, name)
         ignored = _SYSTEM_READS if kind == READ else _SYSTEM_WRITES
@@ -176,7 +177,10 @@ class ContainerWatch(AccessWatch):
         self._pipe = pipe
 
     def _refuses_link(self, failing: list[Failure]) -> bool:
-        """Links in the working folder would not travel, and would hide the use of placeholders."""
+        """Whether the link would be in the working folder, where links are refused.
+
+        They could not be sent to the buyer, and would hide the use of placeholder files.
+        """
         return any(kind == WRITE and not name.startswith("/") for kind, name in failing)
 
     def _exists(self, thread: int, path: str) -> bool:
@@ -222,9 +226,9 @@ def _read_path_argument(thread: int, address: int) -> str:
     return os.fsdecode(data.partition(b"\0")[0])
 
 
-def _resolve(thread: int, folder: int, path: str) -> str:
-    """Make a path absolute. It may be relative to the thread's descriptor `folder`."""
+def _resolve(thread: int, dir_fd: int, path: str) -> str:
+    """Make a path absolute. It may be relative to the thread's descriptor `dir_fd`."""
     if not path.startswith("/"):
-        link = "cwd" if folder == _CURRENT_FOLDER else f"fd/{folder}"
+        link = "cwd" if dir_fd == _CURRENT_FOLDER else f"fd/{dir_fd}"
         path = os.path.join(os.readlink(f"/proc/{thread}/{link}"), path)
     return os.path.normpath(path)

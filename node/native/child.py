@@ -87,7 +87,9 @@ def serve(config: dict[str, Any]) -> None:
         request_poller = select.poll()
         request_poller.register(requests_fd, select.POLLIN)
         while header := requests.read(COUNT.size):
-            has_layout, count = divmod(COUNT.unpack(header)[0], HAS_LAYOUT)
+            (flagged_count,) = COUNT.unpack(header)
+            has_layout = flagged_count & HAS_LAYOUT
+            count = flagged_count & ~HAS_LAYOUT
             SANDBOX.list_touched = partial(_ask_touched, requests, replies) if has_layout else None
             try:
                 calls = [_read_sized(requests) for _ in range(count)]
@@ -175,8 +177,8 @@ def _answer_request(
         is_last = (
             is_last
             or status == SPENT
-            or not _has_no_leftovers(folder)
-            or bool(request_poller.poll(0))
+            or _has_leftovers(folder)
+            or bool(request_poller.poll(0))  # the node has asked to stop early
         )
         replies.write(REPLY.pack(status, is_last, len(names), len(body)) + names)
         replies.write(body)
@@ -215,11 +217,11 @@ def _has_children() -> bool:
     return True
 
 
-def _has_no_leftovers(folder: str) -> bool:
+def _has_leftovers(folder: str) -> bool:
     try:
-        return os.listdir(folder) == [SHARED_FOLDER]
+        return os.listdir(folder) != [SHARED_FOLDER]
     except OSError:  # the function has used up the limit on open files
-        return False
+        return True
 
 
 def _redirect_bytecode_cache(packages: str, folder: str) -> None:

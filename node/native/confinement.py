@@ -64,12 +64,15 @@ scripts, which may contain secrets.
 _HELPER_FOLDERS = ("/lib", "/lib64", "/usr/lib", "/usr/lib64", "/usr/libexec")
 """The folders of the dynamic loader, and of helper programs that other programs start."""
 _PROGRAM_DATA = ("/usr/share", "/usr/include", "/etc/fonts")
-_SECCOMP = "seccomp:317:277"
+_SECCOMP = "seccomp:317:277"  # the system call's name, and its numbers on x86-64 and ARM64
 _SET_FILTER = 1
 _NEW_LISTENER = 8
 _CREATE_RULESET = 444
 _ADD_RULE = 445
 _RESTRICT_SELF = 446
+_QUERY_VERSION = 1
+_RULE_PATH_BENEATH = 1
+_BPF_INSTRUCTION_BYTES = 8
 _SET_PDEATHSIG = 1
 _SET_SECUREBITS = 28
 _SET_CHILD_SUBREAPER = 36
@@ -100,7 +103,7 @@ def call_libc(step: str, function: str, *arguments: int | bytes | ctypes.Array) 
 def read_landlock_abi() -> int:
     """The version of Landlock that this kernel offers; 0 if none."""
     try:
-        return call_libc("use Landlock", "syscall", _CREATE_RULESET, 0, 0, 1)
+        return call_libc("use Landlock", "syscall", _CREATE_RULESET, 0, 0, _QUERY_VERSION)
     except OSError:
         return 0
 
@@ -145,7 +148,8 @@ def confine(
 
 def _add_filter(bpf: bytes, flags: int = 0) -> int:
     instructions = ctypes.create_string_buffer(bpf)
-    program = struct.pack("HP", len(instructions) // 8, ctypes.addressof(instructions))
+    count = len(instructions) // _BPF_INSTRUCTION_BYTES
+    program = struct.pack("HP", count, ctypes.addressof(instructions))
     number = find_number(_SECCOMP, platform.machine())
     return call_libc("filter system calls", "syscall", number, _SET_FILTER, flags, program)
 
@@ -218,7 +222,7 @@ def _drop_privileges(writable: list[str]) -> None:
             "prctl",
             _CAP_AMBIENT,
             _CAP_AMBIENT_RAISE,
-            retained.bit_length() - 1,
+            retained.bit_length() - 1,  # the capability's number
             0,
             0,
         )
@@ -289,7 +293,7 @@ def _restrict_files(rules: Mapping[str, int], abi: int) -> bool:
         if not os.path.isdir(path):
             rights &= _FILE_RIGHTS | _EXECUTE
         rule = struct.pack("=Qi", rights, descriptor)
-        call_libc(f"permit {path}", "syscall", _ADD_RULE, ruleset, 1, rule, 0)
+        call_libc(f"permit {path}", "syscall", _ADD_RULE, ruleset, _RULE_PATH_BENEATH, rule, 0)
         if not path.startswith("/proc/"):  # keep /proc files open, or their inodes may change
             os.close(descriptor)
     call_libc("enter Landlock", "syscall", _RESTRICT_SELF, ruleset, 0)

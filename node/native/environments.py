@@ -35,16 +35,19 @@ BUILDS_MAX = 2
 WAITING_MAX = 16
 ENTRIES_MAX = 500_000
 BYTECODE_BYTES_MAX = 256 << 20
+_BYTECODE_ENTRIES_MAX = ENTRIES_MAX // 25
 DOWNLOADS_MAX = 6
 Fill = Callable[[Path], Awaitable[None]]
 """Fills the given empty folder. The folder two levels above it is for temporary files."""
-_ENTRY_NAME = re.compile(r"[0-9a-f]{64}(-[0-9a-f]*)?")
+_ENTRY_NAME = re.compile(r"[0-9a-f]{64}(-[0-9a-f]*)?")  # DIGEST, or DIGEST-BUYER for bytecode
 _URL_OR_PATH = re.compile(r"[a-z+]+://[^\s`)]+|(?<![\w.])/[^\s`)]+")
 """Matches URLs and paths in uv's messages, to hide them from buyers: they may hold passwords."""
 
 
 @dataclass(slots=True)
 class _Entry:
+    """A cached folder. Its `size` is in bytes: 0 until it is built, and at least 1 afterwards."""
+
     size: int = 0
     last_used_s: float = 0.0
     users: int = 0
@@ -350,7 +353,8 @@ class Environments:
             }
             unused = entries.keys() - used - linked
             used_bytes = sum(entries[path].size for path in used & entries.keys())
-            if not unused or (more_bytes and used_bytes + more_bytes > bytes_max):
+            can_never_fit = more_bytes and used_bytes + more_bytes > bytes_max
+            if not unused or can_never_fit:
                 return False
             path = min(unused, key=lambda path: entries[path].last_used_s)
             del entries[path]
@@ -388,7 +392,7 @@ def _trim_bytecode(folder: Path) -> int | None:
     Returns None if it cannot be emptied safely while another sandbox may write to it.
     """
     with suppress(folders.Unmeasurable):
-        if (size := folders.measure([folder], ENTRIES_MAX // 25)) <= BYTECODE_BYTES_MAX:
+        if (size := folders.measure([folder], _BYTECODE_ENTRIES_MAX)) <= BYTECODE_BYTES_MAX:
             return size + 1
     with suppress(OSError):
         remove_entries(folder)

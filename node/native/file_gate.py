@@ -52,7 +52,7 @@ class FileGate:
             self._wait_scope.cancel()
 
     def release(self, *, may_hold: bool) -> None:
-        """Let a held system call go on. Unless the gate `may_hold`, later ones get placeholders."""
+        """Unblock the waiting system call. Later calls are blocked only if `may_hold`."""
         with self._changed:
             self._may_hold = may_hold
             self.awaited = ""

@@ -26,7 +26,8 @@ def check_fitness(home: Path, programs: bool = True) -> None:
     `programs` says whether functions are to be allowed to start processes and programs.
     """
     check_extra("uv", "native")
-    if sys.platform != "linux" or MACHINE not in MACHINES or sys.maxsize < 1 << 32:
+    is_32_bit = sys.maxsize < 1 << 32
+    if sys.platform != "linux" or MACHINE not in MACHINES or is_32_bit:
         actual = f"{sys.platform} on {MACHINE}"
         raise _refuse(f"expected 64-bit Linux on {' or '.join(MACHINES)}, got {actual}", _ELSEWHERE)
     if _read_glibc() < GLIBC_MIN:

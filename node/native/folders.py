@@ -49,6 +49,7 @@ class Reserve:
         return self._initial_free_bytes - free_bytes
 
     def is_touched(self, more_bytes: int = 0) -> bool:
+        """Whether too little space or too few inodes remain after writing `more_bytes`."""
         free_bytes, free_files = self._read_free()
         return free_bytes - more_bytes < self._free_bytes_min or free_files < self._free_files_min
 

@@ -117,7 +117,7 @@ def _read_member(pid: int) -> Member:
         parent=int(parent),
         start_ticks=int(stat[19]),
         has_memory=b"RssAnon" in status,
-        is_running=state not in b"ZX" or status[b"Threads"] > 1,
+        is_running=state not in b"ZX" or status[b"Threads"] > 1,  # Z: zombie, X: dead
         threads=status[b"Threads"],
         descriptors=status[b"FDSize"],
         page_bytes=sum_bytes(b"RssAnon", b"RssShmem", b"VmSwap"),
@@ -138,14 +138,14 @@ def _read_share(pid: int) -> int:
         return 0
 
 
-def _estimate_overlap(shares: FileIO) -> int:
+def _estimate_overlap(smaps: FileIO) -> int:
     """Estimate how many bytes are counted more than once because one process shares its pages.
 
-    The estimate is a lower bound. `shares` is that process's smaps_rollup. Its anonymous memory
+    The estimate is a lower bound. `smaps` is that process's smaps_rollup. Its anonymous memory
     divided by its proportional share (PSS) is at most the mean number of processes that share one
     of its pages.
     """
-    fields = dict(_ANONYMOUS.findall(os.pread(shares.fileno(), _READ_BYTES, 0)))
+    fields = dict(_ANONYMOUS.findall(os.pread(smaps.fileno(), _READ_BYTES, 0)))
     anonymous, share = (int(fields.get(key, 0)) << 10 for key in (b"Anonymous", b"Pss_Anon"))
     return anonymous * anonymous // share - anonymous if share else 0
 

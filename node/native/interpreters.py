@@ -64,9 +64,11 @@ def inspect(programs: Iterable[str], python: str) -> list[Interpreter]:
     A program is left out if it does not start, or if it cannot use the wheels and pickles of the
     minor version `python`, as with free-threaded builds and pre-releases.
     """
+    # Implementation, release level, ABI flags, word size and architecture.
     required_kind = ["cpython", "final", "", sys.maxsize, platform.machine()]
     interpreters = set()
-    for program in {os.path.realpath(path): path for path in programs}.values():
+    by_real_path = {os.path.realpath(path): path for path in programs}
+    for program in by_real_path.values():
         with suppress(OSError, subprocess.SubprocessError, ValueError, TypeError):
             described = _run_for_output([program, "-I", "-S", "-c", _DESCRIBE_SCRIPT])
             kind, (major, minor, patch), executable = json.loads(described)

@@ -37,8 +37,8 @@ def _move(src: Any, dst: Any, **dir_fds: int | None) -> None:
     try:
         return _rename(src, dst, **dir_fds)
     except OSError as error:
-        is_relative = any(descriptor is not None for descriptor in dir_fds.values())
-        if error.errno != errno.EXDEV or is_relative or os.path.islink(src):
+        uses_dir_fd = any(descriptor is not None for descriptor in dir_fds.values())
+        if error.errno != errno.EXDEV or uses_dir_fd or os.path.islink(src):
             raise
     _rename(src, src)  # fails unless the source may be removed
     source = os.fsdecode(src)
@@ -78,6 +78,7 @@ def _is_being_written(path: str) -> bool:
         with suppress(OSError):
             status = os.fstat(descriptor)
             flags = fcntl.fcntl(descriptor, fcntl.F_GETFL)
-            if flags & os.O_ACCMODE and (status.st_dev, status.st_ino) in files:
+            is_writable = flags & os.O_ACCMODE != os.O_RDONLY
+            if is_writable and (status.st_dev, status.st_ino) in files:
                 return True
     return False

@@ -192,7 +192,8 @@ class LandlockSandbox(Sandbox):
                 if change is not None and change.si_code != os.CLD_STOPPED:
                     break
                 # A thread in vfork cannot stop while its child is stopped.
-                if (change is not None or wait_s == CHECK_INTERVAL_S) and self._group.list_others():
+                may_be_stuck = wait_s == CHECK_INTERVAL_S
+                if (change is not None or may_be_stuck) and self._group.list_others():
                     await self._look()
                     self._is_spent = True
                     await self._end()
@@ -244,7 +245,8 @@ class LandlockSandbox(Sandbox):
         bytes_max = self._bounds.memory_bytes - self._mapped_bytes
         sizes = [member.page_bytes for member in self._group.members]
         for _ in range(2):
-            if len(sizes) > 1 and used > bytes_max >= max(sizes):
+            may_be_overcounted = len(sizes) > 1 and max(sizes) <= bytes_max
+            if may_be_overcounted and used > bytes_max:
                 measure = self._group.measure_shared
                 used = min(used, await trio.to_thread.run_sync(measure, abandon_on_cancel=True))
         self.memory_bytes = used + self._mapped_bytes

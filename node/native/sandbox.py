@@ -56,6 +56,8 @@ _QUANTUM_S = 0.02
 """A series of calls may run for at least this long, even if another buyer is waiting."""
 _READ_BYTES = 1 << 16
 _LARGE_BYTES = 1 << 20
+_READ_END = 0
+_WRITE_END = 1
 _NAMES_BYTES_MAX = FILES_MAX * 4_096
 _SETTINGS = {
     "USER": "econode",
@@ -160,15 +162,15 @@ def make_variables(bounds: Bounds, temporary: Path) -> dict[str, str]:
     }
 
 
-def _choose_sleep_s(elapsed_s: float, done: int, left: int, size: int) -> float:
+def _choose_sleep_s(elapsed_s: float, calls_done: int, calls_left: int, reply_bytes: int) -> float:
     """How long to sleep while replies collect in their pipe, in seconds.
 
     Waking for each reply costs more than all other overhead of a short call. The sleep is chosen so
     that, at the rate so far, it ends well before the last call does or the pipe fills. It is never
     longer than the request has taken so far, since the first calls may be the slowest.
     """
-    remaining_s = min(elapsed_s * left / done, child.TURN_S - elapsed_s)
-    until_full_s = elapsed_s * _READ_BYTES / (size + done * child.REPLY.size)
+    remaining_s = min(elapsed_s * calls_left / calls_done, child.TURN_S - elapsed_s)
+    until_full_s = elapsed_s * _READ_BYTES / (reply_bytes + calls_done * child.REPLY.size)
     return min(0.75 * remaining_s, 0.5 * until_full_s, elapsed_s, _SLEEP_S_MAX)
 
 
@@ -252,9 +254,9 @@ class Sandbox(ABC):
             self._cleanup.callback(ours.close)
             return ours, ends[1 - our_end]
 
-        self._requests, requests = open_pipe(1)
-        self._replies, replies = open_pipe(0)
-        self._output, output = open_pipe(0)
+        self._requests, requests = open_pipe(_WRITE_END)
+        self._replies, replies = open_pipe(_READ_END)
+        self._output, output = open_pipe(_READ_END)
         failures = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
         for end in failures:
             child_ends.callback(os.close, end)
@@ -321,8 +323,8 @@ class Sandbox(ABC):
             self._freeze(False)
 
     def _conclude(self, outcomes: list[Reply | RunFailed]) -> list[Reply | RunFailed]:
-        """Decide whether the sandbox can be used again, and put a report of the files that the call
-        has lacked in the place of its outcome."""
+        """Decide whether the sandbox can be reused, and return the outcomes. If the call needed
+        files that have not arrived, return a list of those files instead."""
         try:
             if missed := self.files.list_missed():  # the process may have cached their zeros
                 return _report_files(MISSING, missed)

@@ -30,7 +30,10 @@ def install() -> None:
 
 def substitute(name: str, function: Callable[..., object]) -> None:
     """Replace a function in `os`, and in `posix`, the module by which pickles refer to it."""
-    vars(os)[name] = vars(posix)[name] = update_wrapper(partial(function), getattr(os, name))
+    # `partial` makes a new object, which can take the original's name.
+    replacement = update_wrapper(partial(function), getattr(os, name))
+    vars(os)[name] = replacement
+    vars(posix)[name] = replacement
 
 
 def _fork() -> int:
@@ -50,7 +53,7 @@ class _PrivateMmap(mmap.mmap):
 
     def __new__(cls, fileno: int, length: int, *positional: int, **options: Any) -> Self:
         is_meant_shared = False
-        if fileno == -1:
+        if fileno == -1:  # an anonymous mapping
             options |= zip(("flags", "prot", "access", "offset"), positional, strict=False)
             positional = ()
             access = options.pop("access", None)

@@ -181,7 +181,8 @@ def _list_conditions(
 
 def find_number(call: str, machine: str) -> int:
     """The number of the system call `call` on the architecture `machine`."""
-    return int(call.split(":")[MACHINES[machine][0]])
+    column, _ = MACHINES[machine]
+    return int(call.split(":")[column])
 
 
 def number_calls(calls: Iterable[str], machine: str) -> dict[int, str]:
@@ -219,12 +220,13 @@ def build_filter(
     if programs:
         add(_FOR_PROGRAMS, [answer(_ALLOW)])
     add(_TRUNCATE_BY_PATH, [answer(_ERROR | errno.EACCES if guards_truncation else _ALLOW)])
-    add(_IGNORED, [answer(_ERROR)])
+    add(_IGNORED, [answer(_ERROR)])  # errno 0: the call is skipped, and reports success
     links = " ".join(call for call, watched in WATCHED.items() if watched.is_refused)
     add(links, [answer(_ALLOW if is_watched else _ERROR | errno.EPERM)])
     add(_REFUSED, [answer(_ERROR | errno.EPERM)])
     add(_UNSUPPORTED, [answer(_ERROR | errno.EOPNOTSUPP)])
-    by_path = branch_on([(4, _ALL_BITS, (0,)), (5, _ALL_BITS, (0,))], _ERROR | errno.EPERM, _ERROR)
+    times_is_null: list[_Condition] = [(4, _ALL_BITS, (0,)), (5, _ALL_BITS, (0,))]
+    by_path = branch_on(times_is_null, _ERROR | errno.EPERM, _ERROR)
     add(_SET_TIMES, [*_return_if_zero(1, _ERROR), *by_path])
     for call, error, conditions in _list_conditions(guards_truncation, programs):
         add(call, branch_on(conditions, _ALLOW, _ERROR | error))
@@ -269,9 +271,8 @@ def _guard_signal(signal_word: int, pid: int, programs: bool) -> list[_Step]:
     have a group of its own here, so its signal would kill the function too.
     """
     refusal = _ERROR | errno.EPERM
-    signals = tuple(
-        signum for signum in range(65) if signum != signal.SIGCONT
-    )  # it would undo a pause
+    # Linux's signals end at 64. SIGCONT is refused, because it would undo a pause.
+    signals = tuple(signum for signum in range(65) if signum != signal.SIGCONT)
     target = (0, _SIGN_BIT, (0,)) if programs else (0, _ALL_BITS, (pid,))
     refuse_zero = [(_LOAD, 0, 0, _ARGUMENTS_OFFSET), (_IF_EQUAL, 0, 1, 0), answer(refusal)]
     return refuse_zero + branch_on([target, (signal_word, _ALL_BITS, signals)], _ALLOW, refusal)
@@ -293,6 +294,7 @@ def _return_if_zero(argument: int, action: int) -> list[_Step]:
 
 
 def branch_on(conditions: list[_Condition], if_all_hold: int, otherwise: int) -> list[_Step]:
+    """BPF steps that return one of two actions, depending on the call's arguments."""
     steps: list[_Step] = []
     for word, mask, values in conditions:
         steps += [(_LOAD, 0, 0, _ARGUMENTS_OFFSET + 4 * word), (_AND, 0, 0, mask)]

@@ -100,16 +100,16 @@ def _answer_requests(listener: int, group: int, watch: AccessWatch | None) -> No
         with suppress(OSError):  # the caller was interrupted, or the target has ended
             request = bytearray(_REQUEST.size)
             fcntl.ioctl(listener, _RECEIVE, request)
-            request_id, caller, call, *arguments = _REQUEST.unpack(request)
+            request_id, caller, syscall_number, *arguments = _REQUEST.unpack(request)
             respond = partial(_respond, listener, request_id)
-            if call not in watched:
-                _decide_signal(respond, group, caller, call, arguments)
+            if syscall_number not in watched:
+                _decide_signal(respond, group, caller, syscall_number, arguments)
                 time.sleep(_SIGNAL_PAUSE_S)
                 continue
-            is_refused = WATCHED[watched[call]].is_refused
+            is_refused = WATCHED[watched[syscall_number]].is_refused
             if watch is not None:
                 is_waiting = partial(_is_waiting, listener, request_id)
-                is_refused = watch.inspect(caller, watched[call], arguments, is_waiting)
+                is_refused = watch.inspect(caller, watched[syscall_number], arguments, is_waiting)
             if is_refused:
                 respond(errno.EPERM)
             else:

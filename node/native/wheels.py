@@ -58,15 +58,15 @@ def link_tree(source: Path, target: Path) -> None:
     """
     pending = [(str(source), str(target))]
     while pending:
-        origin, copy = pending.pop()
-        os.makedirs(copy, exist_ok=True)
-        os.chmod(copy, 0o755)
-        present = set(os.listdir(copy))
-        for entry in list(os.scandir(origin)):
+        source_dir, target_dir = pending.pop()
+        os.makedirs(target_dir, exist_ok=True)
+        os.chmod(target_dir, 0o755)
+        present = set(os.listdir(target_dir))
+        for entry in list(os.scandir(source_dir)):
             if entry.is_dir(follow_symlinks=False):
-                pending.append((entry.path, f"{copy}/{entry.name}"))
+                pending.append((entry.path, f"{target_dir}/{entry.name}"))
             elif entry.is_file(follow_symlinks=False) and entry.name not in present:
-                _link(entry.path, f"{copy}/{entry.name}")
+                _link(entry.path, f"{target_dir}/{entry.name}")
 
 
 def _link(source: str, target: str) -> None:

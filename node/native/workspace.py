@@ -120,9 +120,9 @@ class Workspace:
         # Only duplicates count towards the disk limit: as with shared files, the first copy of each
         # content is free.
         contents = wanted.contents.values()
-        duplicate_bytes = sum(content.size for content in contents) - sum(
-            content.size for content in set(contents)
-        )
+        total_bytes = sum(content.size for content in contents)
+        unique_bytes = sum(content.size for content in set(contents))
+        duplicate_bytes = total_bytes - unique_bytes
         new = wanted.contents.items() - present.contents.items()
         self._check_disk(duplicate_bytes, sum(content.size for _, content in new))
 
@@ -206,7 +206,8 @@ class Workspace:
             return folders.measure([self.work, *others], entries_max, self.is_laid_out)
         size = 0
         subfolders = []
-        for name in (path for path in touched if os.path.dirname(path) not in touched):
+        topmost = (path for path in touched if os.path.dirname(path) not in touched)
+        for name in topmost:
             with suppress(FileNotFoundError, NotADirectoryError):
                 status = os.lstat(self.work / name)
                 if stat.S_ISDIR(status.st_mode):

@@ -34,9 +34,8 @@ class Group:
             # Receive only on the joined interfaces, which is the default on other systems.
             if sys.platform == "linux":
                 raw_socket.setsockopt(socket.IPPROTO_IP, _IP_MULTICAST_ALL, 0)
-            raw_socket.bind(
-                (GROUP, PORT)
-            )  # binding 0.0.0.0 would steal other programs' unicast packets
+            # Binding 0.0.0.0 would steal other programs' unicast packets.
+            raw_socket.bind((GROUP, PORT))
             for host in self._hosts:
                 _join(raw_socket, socket.inet_aton(GROUP) + host)
         except OSError:
@@ -58,7 +57,7 @@ class Group:
                 await self._socket.sendto(packet, (GROUP, PORT))
 
     async def hear(self) -> bytes:
-        """The next packet, whoever sent it."""
+        """Receive the next packet from any sender, within the rate limit."""
         while True:
             await trio.sleep(1 / PACKETS_PER_SECOND_MAX)
             with contextlib.suppress(OSError):

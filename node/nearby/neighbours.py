@@ -34,7 +34,7 @@ LOOK_SECONDS = 2.0
 
 @dataclass(frozen=True, slots=True)
 class _Announcement:
-    """A peer's announcement, valid `until` a time of trio's clock."""
+    """A peer's announcement, with its expiry time on trio's clock."""
 
     presence: Presence
     until: float

@@ -21,7 +21,8 @@ PACKET_BYTES_MAX = 1_500
 KEEP_SECONDS = 180
 """The time to live of a response."""
 _QUERY = 0
-_ANSWER = 0x8400
+_ANSWER = 0x8400  # an authoritative response
+# DNS record types, and the class IN
 _A = 1
 _PTR = 12
 _TXT = 16

@@ -39,12 +39,12 @@ def list_own_addresses(
     listening: Iterable[str], places: Iterable[IPv4Interface]
 ) -> dict[str, IPv4Interface]:
     """The multiaddrs at which neighbours reach these listeners, each with its interface."""
-    matches = [match for address in listening if (match := _ADDRESS.fullmatch(address))]
+    endpoints = [match.groups() for address in listening if (match := _ADDRESS.fullmatch(address))]
     return {
-        f"/ip4/{interface.ip}/tcp/{match[2]}": interface
+        f"/ip4/{interface.ip}/tcp/{port}": interface
         for interface in places
-        for match in matches
-        if match[1] in (_ANYWHERE, str(interface.ip))
+        for host, port in endpoints
+        if host in (_ANYWHERE, str(interface.ip))
     }
 
 

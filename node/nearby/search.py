@@ -12,7 +12,7 @@ from node.nearby.places import is_near, list_places
 from protocols.presence import Presence, read_presence
 
 SEARCH_SECONDS = 3.0
-ASK_SECONDS = 1.0
+ASK_SECONDS = 1.0  # interval between queries
 NODES_MAX = 1_000
 
 

@@ -61,6 +61,7 @@ class AsyncBlobStore:
         return await trio.to_thread.run_sync(self.store.expire, now_s, retention_s)
 
     async def _run_syncing(self, size: int, work: Callable[[], T]) -> T:
+        """Run `work`, which calls fsync: inline only if the data is small and syncs are fast."""
         if not self.store.sync_time.is_quick():
             return await trio.to_thread.run_sync(work)
         await trio.lowlevel.checkpoint()

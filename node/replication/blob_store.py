@@ -109,7 +109,8 @@ class Writer:
         with self._disk_errors():
             view = memoryview(data)
             while view:
-                view = view[os.pwrite(descriptor, view, end - len(view)) :]
+                written = os.pwrite(descriptor, view, end - len(view))
+                view = view[written:]
         self._chunks[offset] = len(data)
 
     def finish(self, *, pin: bool = False) -> None:
@@ -230,14 +231,13 @@ class BlobStore:
         """Pin counts by digest, including those of blobs that were lost after pinning."""
         self._stored_bytes = self._evictable_bytes = self._reserved_bytes = 0
         self._writers: set[Writer] = set()
-        self._synced_folders: set[int] = set()
+        self._synced_folders: set[int] = set()  # each by the first byte of its digests
         (folder / _PARTIAL).mkdir(mode=0o700, parents=True, exist_ok=True)
         for leftover in (folder / _PARTIAL).iterdir():
             leftover.unlink()
-        for entry, digest in sorted(
-            self._scan(), key=lambda scanned: (scanned[0].used_s, scanned[1])
-        ):
-            self._add(digest, entry)
+        scanned = {digest: entry for entry, digest in self._scan()}
+        for digest in sorted(scanned, key=lambda digest: (scanned[digest].used_s, digest)):
+            self._add(digest, scanned[digest])
 
     def _scan(self) -> Iterator[tuple[_Entry, bytes]]:
         with os.scandir(self._folder) as folders:
@@ -484,7 +484,7 @@ class BlobStore:
         """
         with self._lock:
             if digest not in self._pins:
-                self.size(digest)
+                self.size(digest)  # raises BlobAbsent if there is no such blob
                 raise BlobError(
                     f"blob {digest.hex()} is not pinned (protected from deletion), so it cannot be"
                     " unpinned"

@@ -110,7 +110,8 @@ class Blobs:
                     await self._perform_all(work())
                     waiting = self._work_out.statistics().current_buffer_used
                     for _ in range(min(waiting, WORK_AT_ONCE)):  # their answers share a write
-                        await self._perform_all(self._work_out.receive_nowait()())
+                        next_work = self._work_out.receive_nowait()
+                        await self._perform_all(next_work())
                     while self._fully_received:
                         await self._perform_all(await self._store_received())
                     wants = self._delayed_wants

@@ -176,7 +176,7 @@ class FileStore:
         if entry is not None and abs(date_s - entry.date_s) >= _DATE_SECONDS:
             entry.date_s = date_s
             with suppress(OSError):  # a partial file is dated by its last chunk
-                self.locate(file).chmod(0o444)
+                self.locate(file).chmod(0o444)  # only to update the ctime
 
     def list_busy(self) -> set[FileRef]:
         """The files that an open task or a transfer needs."""
@@ -237,7 +237,8 @@ class FileStore:
                     victims[file] = account
                     free += self._compute_charge(file.size)
             if free < cost or size > FILE_BYTES_MAX:
-                raise NoRoom(size, min(FILE_BYTES_MAX, max(0, free - (cost - size))))
+                overhead = cost - size
+                raise NoRoom(size, min(FILE_BYTES_MAX, max(0, free - overhead)))
         for file in victims:
             self.remove(file)
 
@@ -399,7 +400,7 @@ def digest_file(file: BinaryIO) -> bytes:
 
 
 def read_cached_chunk(path: Path, file: FileRef, index: int) -> FileChunk | None:
-    """A chunk of a whole file of several, if it can be read without waiting for the disk."""
+    """A chunk of a complete multi-chunk file, if it can be read without waiting for the disk."""
     size = _compute_slot_size(count_chunks(file.size))
     slot = _read_cached(f"{path}.paths", index * size, size)
     data = slot and _read_cached(path, index * CHUNK_BYTES, compute_chunk_size(file.size, index))
@@ -481,7 +482,9 @@ def _make_final(path: Path) -> None:
 
 
 def _compute_slot_size(count: int) -> int:
-    return 1 + _HASH_BYTES * (count - 1).bit_length()
+    """The bytes for one audit path in a file of `count` chunks: a length byte, then the hashes."""
+    tree_depth = (count - 1).bit_length()
+    return 1 + _HASH_BYTES * tree_depth
 
 
 def _encode_slot(path: tuple[bytes, ...], count: int) -> bytes:
@@ -489,7 +492,9 @@ def _encode_slot(path: tuple[bytes, ...], count: int) -> bytes:
 
 
 def _decode_slot(slot: bytes) -> tuple[bytes, ...]:
-    end = min(1 + _HASH_BYTES * int.from_bytes(slot[:1]), len(slot) - _HASH_BYTES + 1)
+    hash_count = int.from_bytes(slot[:1])
+    last_whole_offset = len(slot) - _HASH_BYTES  # the slot may be truncated
+    end = min(1 + _HASH_BYTES * hash_count, last_whole_offset + 1)
     return tuple(slot[offset : offset + _HASH_BYTES] for offset in range(1, end, _HASH_BYTES))
 
 

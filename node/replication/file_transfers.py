@@ -78,10 +78,10 @@ class _Download:
     """The download of one file.
 
     `written` has the indexes of the chunks on disk; it is None until those left by an earlier
-    attempt have been verified. `is_patient`: this node needs the file itself, and does not merely
+    attempt have been verified. `is_needed_here`: this node needs the file, and does not merely
     hold it for another. `outage_waiters` are those of the `waiters` that wait for unreachable
-    holders, and `away_s` is the time that the download has been granted for that. `buyer` is the
-    holder that may name co-sellers, with which chunks are then swapped.
+    holders, and `outage_s` is the time that the download was granted for that. `buyer` is the
+    holder that may name co-sellers (other sellers fetching this file), to swap chunks with.
     """
 
     wanted_at: float
@@ -375,10 +375,9 @@ class FileTransfers:
                 case fetching.Failed(file, reason):
                     self._downloads[file].stop(reason)
                 case fetching.Lied(peer, file):
-                    if not self._downloads[file].is_patient and self._downloads[file].holders == [
-                        peer
-                    ]:
-                        self._downloads[file].stop("its only source sent a wrong chunk")
+                    download = self._downloads[file]
+                    if not download.is_patient and download.holders == [peer]:
+                        download.stop("its only source sent a wrong chunk")
                     logger.warning(
                         "peer %s sent a wrong chunk of file %s, and is not asked for it again",
                         compute_peer_id(peer)[-8:],

@@ -53,7 +53,7 @@ class Waiting:
 
 
 class Outbox:
-    """Items in the order they came."""
+    """A bounded FIFO queue of encoded items for the node's own log."""
 
     def __init__(self) -> None:
         self._waiting: deque[Waiting] = deque()

@@ -119,8 +119,8 @@ class Receipts:
                     WantReceipt(committee=self._committee.id, blobs=stored + with_files_digests),
                 )
         possible = len(own_receipts) + min(map(len, holders.values()), default=0)
-        spare = min(needed + 1, possible)
-        for wanted, seconds in ((needed, ANSWER_SECONDS_MAX), (spare, SPARE_SECONDS_MAX)):
+        with_spare = min(needed + 1, possible)
+        for wanted, seconds in ((needed, ANSWER_SECONDS_MAX), (with_spare, SPARE_SECONDS_MAX)):
             with trio.move_on_after(seconds):
                 while not self._is_covered((*blobs, *with_files_digests), own_receipts, wanted):
                     self._arrived = trio.Event()

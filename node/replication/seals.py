@@ -58,7 +58,8 @@ class Seals:
 
     def open_own_input(self, blob: bytes) -> bytes:
         """Decrypt an input that this node sealed, without file keys; empty for any other blob."""
-        return file_sealing.split_keys(self.open_own(blob) or b"")[1]
+        _, content = file_sealing.split_keys(self.open_own(blob) or b"")
+        return content
 
     def make_file_head(self, digest: bytes) -> tuple[bytes, bytes]:
         """The header and key for encrypting one of the owner's files, given its content's

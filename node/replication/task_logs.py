@@ -135,7 +135,8 @@ class TaskLogs:
             for peer in self._list_routes(committee, agent):
                 nonce = secrets.token_bytes(16)
                 me = self._key.public
-                question = WantTaskLog(bytes(32), me, agent, nonce, 0, committee=committee)
+                dummy_task = bytes(32)
+                question = WantTaskLog(dummy_task, me, agent, nonce, 0, committee=committee)
                 if peer == agent or await self._ask_through(peer, question) != "unlinked":
                     return
             absent.append(agent)

@@ -86,6 +86,8 @@ class Route(Generic[T]):
     """
 
     def __post_init__(self) -> None:
-        if (self.method in CHANGES) == (self.repeat is None):
+        needs_repeat = self.method in CHANGES
+        has_repeat = self.repeat is not None
+        if needs_repeat != has_repeat:
             wanted = "needs" if self.repeat is None else "takes no"
             raise ValueError(f"the route {self.method} {self.path} {wanted} `repeat`")

@@ -36,6 +36,7 @@ class AuctionSummary(Answer, frozen=True):
 
 
 def describe_summary(row: "AuctionRow") -> AuctionSummary:
+    # The row holds the winners' 32-byte public keys, concatenated.
     keys = [row.winners[i : i + 32] for i in range(0, len(row.winners), 32)]
     return AuctionSummary(
         id=row.auction.hex(),

@@ -53,11 +53,13 @@ def _add_struct(kind: type, schemas: dict[str, Any], tag: str = "") -> str:
         for field in info.fields:
             is_key = field.name in PEER_FIELDS
             properties[field.name] = _describe(field.type, schemas, is_key=is_key)
+        required = ["kind"] if tag else []
+        required += [field.name for field in list_always(info)]
         schemas[name] = {
             "type": "object",
             "description": cleandoc(kind.__doc__ or ""),
             "properties": properties,
-            "required": [*(("kind",) if tag else ()), *(f.name for f in list_always(info))],
+            "required": required,
             "additionalProperties": False,
         }
     return TEMPLATE.format(name=name)

@@ -56,7 +56,8 @@ def choose_gaps(
     gaps: Sequence[tuple[int, int]], start: int, entries: Sequence[LogEntry], limit: int
 ) -> tuple[Gap, ...]:
     """Select the gaps (first and last position) to report with the page that begins at `start`."""
-    last = entries[-1].position if len(entries) >= limit else U63_MAX
+    is_page_full = len(entries) >= limit
+    last = entries[-1].position if is_page_full else U63_MAX
     return tuple(
         Gap(start=gap_start, end=gap_end)
         for gap_start, gap_end in gaps

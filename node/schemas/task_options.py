@@ -102,7 +102,9 @@ class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
     tolerance: Tolerance | None = None
 
     def get_verification(self) -> Verification | None:
-        return self.verification or ("votes" if self.votes or self.voters else None)
+        if self.verification:
+            return self.verification
+        return "votes" if self.votes or self.voters else None
 
     def make_votes(
         self, form: AnswerForm, voters: int, invited: tuple[bytes, ...] = ()
@@ -148,6 +150,7 @@ class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
 
 
 PLAIN = TaskOptions()
+"""The default options."""
 
 
 class TaskAnswer(Answer, frozen=True, forbid_unknown_fields=True):

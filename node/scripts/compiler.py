@@ -23,6 +23,7 @@ usual time limit.
 The compiler inherits the memory limit of the worker process.
 """
 INVALID = 65
+"""The compiler's exit code for an invalid module."""
 
 
 class InvalidModule(Exception):

@@ -155,7 +155,8 @@ class Disk:
         A caller that keeps it open calls `hold`, and later `release`.
         """
         folder, name = self.locate(start, path)
-        if flags & CREATE and (flags & EXCLUSIVE or (name and name not in folder.entries)):
+        is_missing = name and name not in folder.entries
+        if flags & CREATE and (flags & EXCLUSIVE or is_missing):
             if flags & DIRECTORY or path.endswith("/"):
                 raise Denied(Errno.ISDIR)
             self.make_file(folder, name)

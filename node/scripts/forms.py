@@ -43,6 +43,7 @@ FUELLED: dict[str, tuple[type[Request], Rate]] = {
     python.TARGET: (ScriptRequest, python.RATE),
     wasm.TARGET: (ModuleRequest, wasm.RATE),
 }
+"""The request type and fuel rate of each fuel-metered capability, by its target."""
 
 
 def read_request(data: bytes, kind: type[R]) -> R | None:
@@ -87,6 +88,7 @@ def compute_sold_s(target: object, lease_ms: int) -> int:
 
 
 def refuse(exit_code: int, errors: str, fuel: int) -> bytes:
+    """Encode the result of a failed run: an error message, and no output or files."""
     empty: Mapping[str, Any] = {"output": "", "files": {}}
     return spell_answer({"exit_code": exit_code, "errors": f"{errors}\n", "fuel": fuel, **empty})
 

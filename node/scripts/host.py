@@ -29,6 +29,7 @@ class Host:
     """
 
     subject = "module"
+    """The word for the guest in error messages."""
 
     def __init__(self, data: bytes, disk: Disk, burn: Callable[[int], None], seed: bytes) -> None:
         self.memory = memoryview(bytearray())
