@@ -42,7 +42,8 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
 
 def run(arguments: Sequence[str]) -> int:
     """Run one verb and return its exit code. Bugs in the program propagate as exceptions."""
-    as_json = "--json" in arguments and list(arguments[:1]) != ["exec"]  # that is its command's
+    is_exec = list(arguments[:1]) == ["exec"]  # there --json belongs to the command to run
+    as_json = "--json" in arguments and not is_exec
     remember_command(arguments)
     try:
         code = _call_verb(list(arguments))
@@ -114,7 +115,7 @@ def _report_usage(error: typer.TyperException, as_json: bool) -> int:
     if name[1:2].isdigit():  # Typer takes a negative number for an unknown option
         error.message = f"{name} is negative: amounts are whole numbers, 0 or more"
     if as_json:
-        _report(Problem("usage", error.format_message(), remedy="see --help"), True)
+        _report(Problem("usage", error.format_message(), remedy="see --help"), as_json=True)
     elif hasattr(error, "show"):
         error.show()
     else:

@@ -29,8 +29,10 @@ def main() -> "NoReturn":
     is_ignored = signal.getsignal(signal.SIGINT) == signal.SIG_IGN  # as in a script's `... &`
     signal.signal(signal.SIGINT, end_at_once)
     hook.remove()
-    if is_quick := "".join(sys.argv[1:2]) in _QUICK_VERBS:
+    is_quick = len(sys.argv) > 1 and sys.argv[1] in _QUICK_VERBS
+    if is_quick:
         gc.set_threshold(500_000)
+        # An entry of None makes the module's import fail.
         sys.modules |= dict.fromkeys(set(_UNUSED) - sys.modules.keys())  # type: ignore[arg-type]
     try:
         from node.cli import run

@@ -138,6 +138,7 @@ class Feature:
     """
 
     def is_idle_on(self, node: NodeContext) -> bool:
+        """Whether the feature's services stay off, because `node` is a light node."""
         return node.config.network.light and not self.works_light
 
 

@@ -79,7 +79,8 @@ class _HeartbeatSchedule:
     @classmethod
     def after(cls, state: EconomyState, duty: Duty) -> "_HeartbeatSchedule":
         """Schedule the duty's next heartbeat, less the part of the pause that is over already."""
-        pause_s = duty.beat_interval_ms / 2000
+        interval_s = duty.beat_interval_ms / 1000
+        pause_s = interval_s / 2
         elapsed_s = max(0, state.time_ms - duty.beat_ms) / 1000
         return cls(trio.current_time() + pause_s - elapsed_s, pause_s, duty.beat_ms)
 
@@ -200,6 +201,7 @@ class Finder:
         )
 
     def mark_submitted(self, body: AnyBody) -> None:
+        """If the submitted operation holds heartbeats, schedule the next ones."""
         if isinstance(body, Heartbeat):
             for sent in body.beats:
                 beat = self._beats[sent.task, sent.round]
@@ -227,8 +229,8 @@ class Finder:
         self._undelivered &= due
         for id_ in due - self._undelivered:
             task = place.chain.state.books.tasks[id_]
-            is_open = task.delivers_files and (id_, place.committee.epoch) not in self._receipts
-            if is_open and place.estimate_agreed_ms() >= task.checks_ms - GIVE_UP_MS:
+            in_transit = task.delivers_files and (id_, place.committee.epoch) not in self._receipts
+            if in_transit and place.estimate_agreed_ms() >= task.checks_ms - GIVE_UP_MS:
                 self._undelivered.add(id_)
                 _warn_undelivered(id_, "too few members took it in time")
         for id_ in self._delivering.keys() - (due - self._undelivered):

@@ -77,7 +77,8 @@ class Learning(Woken):
                 earned = self.earned.get(task.capability) or Earned(name)
                 put_newest(self.earned, task.capability, earned, CAPABILITIES_MAX)
                 self._record_fact(fact, task, earned)
-        for paid in executed.find(*_PAYMENT_FACTS) if self._totals_by_task else ():
+        payments = executed.find(*_PAYMENT_FACTS) if self._totals_by_task else ()
+        for paid in payments:
             if totals := self._totals_by_task.get(paid.task):
                 payouts = (
                     move
@@ -119,12 +120,15 @@ class Learning(Woken):
             return
         self._revised_ms = now_ms
         place = self._place
-        oldest = dict[bytes, int]()
-        for other_place in place.node.places.values() if self._offers.learners else ():
+        oldest_task_ms = dict[bytes, int]()
+        places = place.node.places.values() if self._offers.learners else ()
+        for other_place in places:
             for task in other_place.chain.state.books.tasks.values():
-                oldest[task.capability] = min(task.opened_ms, oldest.get(task.capability, now_ms))
+                oldest_task_ms[task.capability] = min(
+                    task.opened_ms, oldest_task_ms.get(task.capability, now_ms)
+                )
         fee = place.chain.state.parameters.operation_fee
         for id_, learner in self._offers.learners.items():
-            oldest_ms = now_ms - BLIND_RAISE_MS if place.light else oldest.get(id_, now_ms)
+            oldest_ms = now_ms - BLIND_RAISE_MS if place.light else oldest_task_ms.get(id_, now_ms)
             if learner.revise(fee, now_ms, oldest_ms):
                 self._offers.post_price(id_, learner.posted)

@@ -43,6 +43,7 @@ logger = logging.getLogger("econode.agent")
 LEASE_SECONDS = 5.0
 """A program that has not renewed its loan for this long counts as gone."""
 LOOK_SECONDS = 0.5
+"""The interval at which ended loans are cleaned up."""
 
 
 @dataclass(slots=True)
@@ -55,6 +56,7 @@ class Loan:
     spec: CapabilitySpec
     judge: CapabilitySpec | None
     jobs: int
+    """The number of runs that the program can serve at once."""
     until: float
     is_withdrawn: bool = False
     is_lost: bool = False
@@ -140,8 +142,8 @@ class Offers:
         """Whether the node's offer can hold `item`, within its limits on capabilities and
         buyers.
         """
-        served = sum(map(len, self.buyers.values())) + len(read_buyers(item.buyers) or ())
-        return len(self._specs) < config.CAPABILITIES_MAX and served <= SERVED_MAX
+        buyer_count = sum(map(len, self.buyers.values())) + len(read_buyers(item.buyers) or ())
+        return len(self._specs) < config.CAPABILITIES_MAX and buyer_count <= SERVED_MAX
 
     def add(self, item: config.Capability) -> None:
         """Offer a further capability, which has no judge, until the node stops. It is treated like
@@ -232,9 +234,7 @@ class Offers:
                 spec.version,
                 spec.verification,
                 spec.form or msgspec.UNSET,
-                packs=WAYS[spec.verification].takes_packs
-                or spec.tolerance is not None
-                or msgspec.UNSET,
+                packs=_accepts_packs(spec) or msgspec.UNSET,
                 tolerance=encode_tolerance(spec.tolerance),
                 second_price=self._costs[spec.id].second_price or msgspec.UNSET,
                 files=spec.stages_files or msgspec.UNSET,
@@ -270,21 +270,21 @@ class Offers:
 
         A loan of the same name is renewed, or replaced if its settings differ.
         """
-        until = trio.current_time() + LEASE_SECONDS
+        expires_at = trio.current_time() + LEASE_SECONDS
         loan = self.loans.get(item.name)
         if loan is not None and (loan.item, loan.limits) == (item, limits):
-            is_same = self.is_running(loan) and loan.jobs == jobs
+            is_plain_renewal = self.is_running(loan) and loan.jobs == jobs
             loan.jobs = jobs
-            loan.until = until
+            loan.until = expires_at
             loan.is_withdrawn = False
             loan.is_lost = False
-            if not is_same:
+            if not is_plain_renewal:
                 self._start_loan(loan)
             return loan
         if loan is not None:
             self._forget(loan)
         spec = make_spec(item)
-        loan = self.loans[item.name] = Loan(item, spec, make_judge(item, spec), jobs, until)
+        loan = self.loans[item.name] = Loan(item, spec, make_judge(item, spec), jobs, expires_at)
         loan.limits = limits
         self._judges[spec.id] = None if loan.judge is None else loan.judge.id
         self._restrict_buyers(item, spec)
@@ -381,6 +381,11 @@ class Offers:
             self.exact[spec.id] = item
         if item.strategy is not None:
             self._strategies[spec.id] = STRATEGIES[item.strategy]
+
+
+def _accepts_packs(spec: CapabilitySpec) -> bool:
+    """Whether one task of this capability may hold many inputs."""
+    return WAYS[spec.verification].takes_packs or spec.tolerance is not None
 
 
 def is_busy(task: Task, me: bytes) -> bool:

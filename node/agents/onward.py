@@ -30,7 +30,7 @@ async def go_onward(place: Place) -> None:
     while True:
         await trio.sleep(IDLE_SECONDS)
         position = place.chain.get_position()
-        others_form_quorum = place.committee.q < place.committee.n  # the others alone form a quorum
+        others_form_quorum = place.committee.q < place.committee.n  # quorum size < members
         if (
             position == last_position
             and others_form_quorum
@@ -52,8 +52,8 @@ async def _pay_self_while_observing(place: Place) -> None:
     with trio.move_on_after(ORDER_SECONDS_MAX) as timeout:
         while place.seat.core.memory.is_observing():
             try:
-                ordered = await place.account.submit(Transfer(me, 1))
-                await ordered.wait()
+                submission = await place.account.submit(Transfer(me, 1))
+                await submission.wait()
             except EconodeError as error:
                 logger.warning(
                     "this restored member has no vote in committee %s until its log grows: %s",

@@ -88,9 +88,8 @@ class Samples:
 
     async def _run(self, capability: bytes, data: bytes) -> None:
         with trio.move_on_after(RUN_SECONDS_MAX), suppress(ExecutorClosed):
-            context = RunContext(
-                self._node.key.public
-            )  # the input is the owner's, never a stranger's
+            # The input is the owner's, never a stranger's.
+            context = RunContext(self._node.key.public)
             outcome = await self._node.executor.execute(capability, data, context=context)
             if isinstance(outcome, Completed):
                 digests = (hashlib.sha256(blob).digest() for blob in (data, outcome.output))

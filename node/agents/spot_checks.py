@@ -101,6 +101,7 @@ class SpotChecker:
                 self._runs.start(nursery, duty, partial(self._check, task), record)
 
     def _is_unfinished(self, duty: Duty) -> bool:
+        """Whether the duty's sample must still be run, or compared with the seller's output."""
         state = self._place.chain.state
         task = state.books.tasks[duty.task]
         if not task.checking.reruns or duty.kind not in ("sample", "open_sample", "accept"):
@@ -117,12 +118,12 @@ class SpotChecker:
 
     async def _check(self, task: Task, duty: Duty) -> tuple[Sample | Failure, bool]:
         """Run the duty's sample. Returns it or a failure, and whether that is transient."""
-        numbers = self.planner.list_sampled(self._place.chain.state, duty)
+        indices = self.planner.list_sampled(self._place.chain.state, duty)
         earlier = self.samples.get(name_run(task))
         # The number after the last item stands for the output as a whole.
-        checks_whole_output = task.items in numbers
+        checks_whole_output = task.items in indices
         reads_output = checks_whole_output or _needs_full_output(task, duty)
-        if not numbers and not reads_output:
+        if not indices and not reads_output:
             return Sample(()), False
         try:
             items = await self._fetch_items(duty)
@@ -133,10 +134,11 @@ class SpotChecker:
         if isinstance(earlier, Sample):
             return Sample(earlier.leaves, claimed), False
         whole_output_leaves = [find_form_leaf(task, claimed or ())] if checks_whole_output else []
-        chosen = [items[number] if items else b"" for number in numbers if number < task.items]
-        results, run_us = (
-            await self._run(duty, chosen) if items and chosen else _empty_results(chosen)
-        )
+        chosen = [items[index] if items else b"" for index in indices if index < task.items]
+        if items and chosen:
+            results, run_us = await self._run(duty, chosen)
+        else:
+            results, run_us = _empty_results(chosen)
         if isinstance(results, Failed):
             if duty.kind != "accept":
                 _warn(duty, f"{results.reason}: {results.detail}")
@@ -159,9 +161,9 @@ class SpotChecker:
                 return Sample((), refused=await comparer.list_refused()), False
             if isinstance(earlier := self.samples.get(name), Sample):
                 return await self._compare(task, duty, earlier, self._results[name]), False
-            numbers = task.checking.list_run(task, self.planner.derive_spot_salt(task))
-            items = await self._fetch_items(duty) if numbers else []
-            chosen = [items[number] if items else b"" for number in numbers]
+            indices = task.checking.list_run(task, self.planner.derive_spot_salt(task))
+            items = await self._fetch_items(duty) if indices else []
+            chosen = [items[index] if items else b"" for index in indices]
             results, run_us = await self._run(duty, chosen) if items else _empty_results(chosen)
         except InvalidSeal as error:
             return refuse_unreadable(duty, error), False

@@ -88,7 +88,9 @@ def read_supply(
     active = [key for key in eligible if not state.books.agents[key].paused] or eligible
     offered = (item for key in eligible for item in state.get_offer(key) or ())
     names = [item.name for item in offered if item.id == capability]
-    is_fuelled = 2 * sum(name in RATES for name in names) > len(names)
+    # The capability is priced by fuel (counted instructions) if most of its offers are.
+    fuelled_count = sum(name in RATES for name in names)
+    is_fuelled = fuelled_count > len(names) / 2
     sellers = [_read_seller(state, directory, key, capability) for key in active]
     return Supply(sellers, (), is_fuelled)
 

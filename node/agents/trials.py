@@ -113,9 +113,8 @@ class Trials:
                     for id_ in table.keys() - exact.keys():
                         del table[id_]
                 for id_, item in exact.items():
-                    if self._started.get(id_) is not item and self._node.executor.health.can_run(
-                        id_
-                    ):
+                    is_untried = self._started.get(id_) is not item
+                    if is_untried and self._node.executor.health.can_run(id_):
                         self._started[id_] = item
                         nursery.start_soon(self._decide, id_, item)
                 await self._news.wait()
@@ -156,6 +155,7 @@ class Trials:
         return ""
 
     async def _list_cases(self, capability: bytes) -> tuple[list[_Case], bool]:
+        """The tasks to rerun, and whether this node has accepted results and no strike."""
         me = self._node.key.public
         places = list(self._node.places.values())
         cases = [

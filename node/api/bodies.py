@@ -13,11 +13,13 @@ T = TypeVar("T")
 
 
 def answer(value: msgspec.Struct) -> Response:
+    """Encode a struct as a JSON response."""
     data = escape_json_bytes(msgspec.json.encode(value))
     return Response(data, media_type="application/json")
 
 
 def give_bytes(data: bytes) -> Response:
+    """Wrap raw bytes in a binary response."""
     return Response(data, media_type="application/octet-stream")
 
 

@@ -88,7 +88,8 @@ class _Route:
             statuses.add(401)
         if self.right not in ("anyone", "read"):
             statuses.add(403)
-        if "{" in self.path or "committee" in inspect.signature(self.handler).parameters:
+        has_path_parameter = "{" in self.path
+        if has_path_parameter or "committee" in inspect.signature(self.handler).parameters:
             statuses.add(404)
         if self.method in CHANGES:
             statuses |= {404, 409, 422}

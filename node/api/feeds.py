@@ -41,7 +41,8 @@ def parse_event_id(text: str) -> Start | None:
     head, dot, tail = text.partition(".")
     position = parse_position(head)
     item = parse_position(tail or "0")
-    if position is None or item is None or bool(dot) != bool(tail):
+    has_trailing_dot = bool(dot) and not tail
+    if position is None or item is None or has_trailing_dot:
         return None
     return Start(position, item + 1) if dot else Start(position + 1)
 

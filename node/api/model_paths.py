@@ -11,6 +11,9 @@ from node.routes.route import ANTHROPIC, MODEL_APIS, OPENAI
 from node.routes.table import ROUTES, find_route
 
 _PATH = re.compile(f"({OPENAI}|{ANTHROPIC}|/(?=v1/))(?:v1/){{0,2}}(.+)")
+"""Captures the API's prefix, or a bare `/`, and the rest after up to two `v1/`. For example,
+`/v1/v1/messages` gives `/` and `messages`.
+"""
 _MODEL_PATHS = frozenset(path for _, path in ROUTES if path.startswith(MODEL_APIS))
 
 
@@ -28,6 +31,7 @@ def find_model_path(scope: Scope) -> str | None:
     if not known or (prefix == "/" and find_route(scope["method"], scope["path"])):
         return None
     is_anthropic = any(name == b"anthropic-version" for name, _ in scope["headers"])
+    # If both APIs have the route, OpenAI's is first and Anthropic's last.
     return known[-1] if is_anthropic else known[0]
 
 

@@ -316,9 +316,10 @@ def _describe(
     """Build the API response to proposing or consenting to a committee, from the last of the logged
     events that is about forming it."""
     kinds = facts.CommitteeProposed | facts.CommitteeConsented | facts.CommitteeFormed
-    fact = [event for event in logged if isinstance(event, kinds) and event.committee == committee][
-        -1
+    forming = [
+        event for event in logged if isinstance(event, kinds) and event.committee == committee
     ]
+    fact = forming[-1]
     return service.Executed(
         operation=operation.hex(), position=position, fact=service.describe_fact(fact)
     )

@@ -17,6 +17,7 @@ _ORDER: tuple[Right, ...] = get_args(Right)
 
 
 def includes(may: May, right: Right) -> bool:
+    """Whether a token with the access level `may` has `right`. Levels include all lower ones."""
     return _ORDER.index(right) <= _ORDER.index(may)
 
 

@@ -243,8 +243,8 @@ class Api:
             scope.cancel()
 
     def _end_streams(self, grant: Grant) -> None:
-        for scope, token in self._streams.items():
-            if token == grant.id:
+        for scope, token_id in self._streams.items():
+            if token_id == grant.id:
                 scope.cancel()
 
     def _open_stream(self, feed: AbstractContextManager[ReadEvents]) -> EventStream:
@@ -253,8 +253,11 @@ class Api:
         grant = None if asker is None else asker.grant
         if asker is not None:
             asker.book.check(asker.grant, read_clock_ms())  # it may have been revoked meanwhile
-        token = 0 if grant is None else grant.id
-        if sum(stream_token == token for stream_token in self._streams.values()) >= STREAMS_MAX:
+        token_id = 0 if grant is None else grant.id
+        if (
+            sum(stream_token_id == token_id for stream_token_id in self._streams.values())
+            >= STREAMS_MAX
+        ):
             raise Problem(
                 "too-many-streams",
                 f"{STREAMS_MAX} event streams are open already, which is the API's limit",
@@ -262,9 +265,9 @@ class Api:
                 status=503,
             )
         if grant is None or grant.expires_ms is None:
-            return EventStream(feed, self._streams, token)
-        left_s = (grant.expires_ms - read_clock_ms()) / 1000
-        return EventStream(feed, self._streams, token, left_s)
+            return EventStream(feed, self._streams, token_id)
+        until_expiry_s = (grant.expires_ms - read_clock_ms()) / 1000
+        return EventStream(feed, self._streams, token_id, until_expiry_s)
 
 
 def _with_shutdown_trigger(trigger: Callable[[], Any]) -> Callable[..., Any]:

@@ -204,13 +204,14 @@ class _Source:
             yield from self._list_snapshot_records(committee, snapshot)
 
     def _list_snapshot_records(self, committee: bytes, row: Any) -> Iterator[AnyRecord]:
+        position = row[0]
         yield StateRecord(committee, *row)
         for (data,) in self._connection.execute(
             "SELECT data FROM chunks WHERE committee = ? AND position = ? ORDER BY item",
-            (committee, row[0]),
+            (committee, position),
         ):
             yield ChunkRecord(data)
-        yield from self._list_certificates(committee, row[0])
+        yield from self._list_certificates(committee, position)
 
     def _list_certificates(self, committee: bytes, position: int) -> Iterator[AnyRecord]:
         for (data,) in self._read(

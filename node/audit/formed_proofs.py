@@ -56,32 +56,32 @@ def prove_formed(
     if about not in _SUBJECTS:
         raise _not_provable("only tasks and their results can be proven outside `main`")
     # This node verified the logs itself, so its anchor need not be checked for age.
-    root = trust.anchor
+    main_anchor = trust.anchor
     anchor_ms = trust.anchor.time_ms
-    facts = prove_about(path, root.network, committee, about, id_)
+    facts_proof = prove_about(path, main_anchor.network, committee, about, id_)
     best: Proven | None = None
-    members_ms = 0
+    members_as_of_ms = 0
     failures = []
     for prove_members in (_prove_by_formation, _prove_by_snapshot):
         try:
-            members = prove_members(path, root, committee)
-            _, anchor = read_members(members, committee, trust, anchor_ms)
+            members_proof = prove_members(path, main_anchor, committee)
+            _, anchor = read_members(members_proof, committee, trust, anchor_ms)
             document = proven.make_document(
-                about, id_, facts, Trust(trust.genesis, anchor), 0, item
+                about, id_, facts_proof, Trust(trust.genesis, anchor), 0, item
             )
         except EconodeError as error:
             failures.append(error.detail if isinstance(error, Problem) else str(error))
             continue
-        if best is None or anchor.time_ms > members_ms:
-            combined = encode_formed_proof(FormedProof(members, facts))
+        if best is None or anchor.time_ms > members_as_of_ms:
+            combined = encode_formed_proof(FormedProof(members_proof, facts_proof))
             best = replace(document, proof=_to_base64(combined))
-            members_ms = anchor.time_ms
-        if now_ms - members_ms < root.unbonding_ms // 2:
+            members_as_of_ms = anchor.time_ms
+        if now_ms - members_as_of_ms < main_anchor.unbonding_ms // 2:
             break
     if best is None:
         raise _not_provable(f"`main` does not show the committee's members: {'; '.join(failures)}")
-    if now_ms - members_ms > root.unbonding_ms:
-        raise _not_provable(_describe_age(now_ms - members_ms))
+    if now_ms - members_as_of_ms > main_anchor.unbonding_ms:
+        raise _not_provable(_describe_age(now_ms - members_as_of_ms))
     return best
 
 
@@ -94,12 +94,12 @@ def check_document(data: bytes, trust: Trust, now_ms: int, trusted: Collection[s
     combined = _find_formed_proof(data)
     if combined is None:
         return proven.check_document(data, trust, now_ms)
-    members, facts = decode_formed_proof(combined)
-    name, anchor = read_members(members, decode_bundle(facts).committee, trust, now_ms)
+    members_proof, facts_proof = decode_formed_proof(combined)
+    name, anchor = read_members(members_proof, decode_bundle(facts_proof).committee, trust, now_ms)
     if now_ms - anchor.time_ms > anchor.unbonding_ms:
         raise InvalidSchema(_describe_age(now_ms - anchor.time_ms))
     try:
-        inner = json.dumps({**parse_json(data.decode()), "proof": _to_base64(facts)})
+        inner = json.dumps({**parse_json(data.decode()), "proof": _to_base64(facts_proof)})
     except ValueError as error:
         raise InvalidSchema(f"the file is not a saved API response with a proof: {error}") from None
     document = proven.check_document(inner.encode(), Trust(trust.genesis, anchor), now_ms)
@@ -159,23 +159,23 @@ def read_members(proof: bytes, committee: bytes, trust: Trust, now_ms: int) -> t
     )
 
 
-def _prove_by_formation(path: Path, root: Anchor, committee: bytes) -> bytes:
+def _prove_by_formation(path: Path, main_anchor: Anchor, committee: bytes) -> bytes:
     with open_readonly(path) as connection:
         connection.execute("BEGIN")
-        reader = ProofReader(connection, path, root.committee)
+        reader = ProofReader(connection, path, main_anchor.committee)
         rows = connection.execute(
             "SELECT position, item, data FROM records INDEXED BY records_by_kind "
             "WHERE committee = ? AND kind = 'committee_formed'",
-            (root.committee,),
+            (main_anchor.committee,),
         )
         for position, item, data in rows.fetchall():
             if getattr(decode_fact(data), "committee", None) == committee:
-                return encode_bundle(reader.prove_item(root.network, position, item))
+                return encode_bundle(reader.prove_item(main_anchor.network, position, item))
     raise _not_provable("this node's copy of its log lacks the formation")
 
 
-def _prove_by_snapshot(path: Path, root: Anchor, _: bytes) -> bytes:
-    return prove_about(path, root.network, root.committee, "account", "")
+def _prove_by_snapshot(path: Path, main_anchor: Anchor, _: bytes) -> bytes:
+    return prove_about(path, main_anchor.network, main_anchor.committee, "account", "")
 
 
 def _to_base64(proof: bytes) -> str:

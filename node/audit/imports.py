@@ -212,7 +212,8 @@ class _Merger:
                     except InvalidBytes:
                         continue  # both certify the same head
                     return conflict
-            start = rows[-1][0] + 1
+            last_position, _ = rows[-1]
+            start = last_position + 1
         return None
 
     async def _merge_committee(self, committee: bytes, imported: Ledger, local: Ledger) -> None:
@@ -259,21 +260,22 @@ class _Merger:
                     await local.wait_room(len(data))
                     local.put_certificate(committee, position, data)
                     self.counts.certificates += 1
-            start = certificates[-1][0] + 1
+            last_position, _ = certificates[-1]
+            start = last_position + 1
 
     # --- peers --------------------------------------------------------------------------------
 
     async def _merge_peers(self, imported: Ledger, local: Ledger) -> None:
         imported_forks = await _read_forks(imported)
         local_forks = await _read_forks(local)
-        authors = {
-            author for author, _ in await imported.read_log_authors()
-        } | imported_forks.keys()
+        log_authors = {author for author, _ in await imported.read_log_authors()}
+        authors = log_authors | imported_forks.keys()
         for author in sorted(authors):
             if not await local.has_account(author):
                 self.counts.skipped_authors += 1
                 continue
             replica = Replica(Prover(self._network, {}))
+            # Replay the local log first, so that the imported one yields only new changes.
             async for _ in _replay_into(author, local, local_forks.get(author, []), replica):
                 pass
             async for change in _replay_into(

@@ -118,7 +118,7 @@ def explain_unproven(path: Path, remedy: str) -> Iterator[None]:
 
 
 def describe(proven: Proven) -> dict[str, Any]:
-    """Plain data for a person or a program."""
+    """The proof's verified content, as data that can be encoded as JSON."""
     return {
         "proven": True,
         "position": proven.position,

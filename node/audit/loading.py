@@ -80,6 +80,8 @@ def _find_leaf(error: BaseException) -> BaseException:
 
 
 class _Loader:
+    """Writes the records of an exported file into a new ledger."""
+
     def __init__(self, genesis: Genesis) -> None:
         self.count = 0
         self.header: LogsHeader | None = None

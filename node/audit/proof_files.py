@@ -33,13 +33,14 @@ def check_result(path: Path, proven: Proven) -> None:
     proven_digests = {proven.item.output} if proven.item else outputs
     if hashlib.sha256(data).hexdigest() not in proven_digests:
         originals = _guess_originals(data)
+        was_resaved = any(
+            hashlib.sha256(candidate).hexdigest() in proven_digests for candidate in originals
+        )
         raise Problem(
             "another-result",
             "the file differs from the proven result only in its byte order mark or line endings;"
             " an editor may have saved it"
-            if any(
-                hashlib.sha256(candidate).hexdigest() in proven_digests for candidate in originals
-            )
+            if was_resaved
             else explain_binary(data, "the file is not the proven result"),
             where=str(path),
             remedy="fetch it again: econode task result TASK --out FILE",

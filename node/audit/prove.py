@@ -121,21 +121,22 @@ class ProofReader:
         The proof covers one log entry, the last with such a fact. If `kinds` is given, only facts
         of those kinds count. Raises Problem (not-found).
         """
+        # Without `kinds` the condition is `kind IN (kind)`, which every row meets.
         placeholders = ", ".join("?" * len(kinds)) if kinds else "kind"
-        row = self._connection.execute(
+        (position,) = self._connection.execute(
             "SELECT max(position) FROM records INDEXED BY records_by_task "
             "WHERE committee = ? AND task = ? "
             f"AND kind IN ({placeholders})",
             (self._committee, subject, *kinds),
         ).fetchone()
-        if row[0] is None:
+        if position is None:
             raise self._not_held("fact about", subject.hex())
         items = [
             item
-            for item, fact in enumerate(map(decode_fact, self._read_items(row[0])))
+            for item, fact in enumerate(map(decode_fact, self._read_items(position)))
             if get_subject(fact) == subject and (not kinds or fact.__struct_config__.tag in kinds)
         ]
-        return self._bundle(network, self.prove_items(row[0], items))
+        return self._bundle(network, self.prove_items(position, items))
 
     def prove_slash(self, network: bytes, offence: bytes) -> Bundle:
         """The proof that an offence was punished. Problem: not-found."""
@@ -156,7 +157,7 @@ class ProofReader:
         Raises Problem (not-found).
         """
         snapshot_position = find_begin(self._connection, self._committee)
-        last_change = (0, 0)
+        last_change = (0, 0)  # position and item; position 0 means that none was found
         for kind in ("cell_written", "cell_ended"):
             last_position, _ = last_change
             start = last_position if last_position else (snapshot_position or 0) + 1

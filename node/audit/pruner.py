@@ -64,7 +64,7 @@ class Pruner:
                 node.ledger, committee, read_clock_ms() - self._ledger_retention_ms
             )
             return
-        target = await self._find_snapshot(committee, 1)
+        target = await self._find_snapshot(committee, retentions=1)
         if target is None:
             return
         states = {id_: place.chain.state for id_, place in node.places.items()}

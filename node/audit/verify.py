@@ -145,7 +145,8 @@ class Report:
 
     @property
     def is_conserved(self) -> bool:
-        is_complete = bool(self.parts) != self.without_committees
+        expects_committees = not self.without_committees
+        is_complete = bool(self.parts) == expects_committees
         return is_complete and all(part.is_conserved for part in self.parts)
 
     @property
@@ -185,7 +186,7 @@ class Report:
         return sum(part.certificates for part in self.parts)
 
     def describe(self) -> dict[str, Any]:
-        """Plain data for a person or a program."""
+        """The report as data that can be encoded as JSON."""
         return {
             "valid": self.is_valid,
             "conserved": self.is_conserved,
@@ -258,12 +259,12 @@ def _check_file(connection: sqlite3.Connection, path: str, network: bytes) -> No
         )
         check_version(path, application, version)
         connection.execute("BEGIN")  # one snapshot for all that follows
-        owners = [row[0] for row in connection.execute("SELECT id FROM network")]
+        network_ids = [row[0] for row in connection.execute("SELECT id FROM network")]
     except sqlite3.Error as error:
         raise LedgerError(f"{path} cannot be read: {describe(error, Path(path))}") from None
     except UnicodeDecodeError as error:
         raise LedgerError(f"{path} cannot be read: {error}") from None
-    check_network(path, owners, network)
+    check_network(path, network_ids, network)
 
 
 def _check_pages(connection: sqlite3.Connection, report: Report) -> bool:

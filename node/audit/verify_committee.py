@@ -106,22 +106,22 @@ class CommitteeCheck:
                 self._read("records", "position, item, kind, task, data, hash", "item")
             ) as records,
         ):
-            expected, previous = self._check_positions(
+            next_position, previous_hash = self._check_positions(
                 application, _join(batches, entries, _group(records))
             )
-        last_snapshot = self._states.find_begin(expected)
+        last_snapshot = self._states.find_begin(next_position)
         snapshot_head = (
             None
             if last_snapshot is None
             else self._resume_from_snapshot(last_snapshot, application)
         )
         if last_snapshot is not None and snapshot_head is not None:
-            expected = last_snapshot + 1
-            previous = snapshot_head
+            next_position = last_snapshot + 1
+            previous_hash = snapshot_head
         self._states.finish()
         self._check_ends()
-        self._report.position = expected - 1
-        self._report.head = previous
+        self._report.position = next_position - 1
+        self._report.head = previous_hash
         self._check_certificates()
         self._check_projections()
 
@@ -130,34 +130,36 @@ class CommitteeCheck:
     ) -> tuple[int, bytes]:
         """Check all positions in order; returns the next position and the log's last hash."""
         replay: Replay | None = application
-        expected = 0
-        previous = log.GENESIS_PREVIOUS
+        next_position = 0
+        previous_hash = log.GENESIS_PREVIOUS
         for position, position_rows in positions:
-            if position != expected:
+            if position != next_position:
                 snapshot_head = self._resume_from_snapshot(position - 1, application)
                 if snapshot_head is None:
                     self._add_finding(
-                        "entries", f"{expected}", f"missing; the next position is {position}"
+                        "entries", f"{next_position}", f"missing; the next position is {position}"
                     )
                     replay = None
                 else:
                     replay = application
-                    previous = snapshot_head
-            expected = position + 1
+                    previous_hash = snapshot_head
+            next_position = position + 1
             batch, entry, rows = position_rows
             items = self._check_records(position, rows or [])
-            previous = self._check_entry(position, entry, previous, items)
-            outcome = self._replay(replay, position, self._check_batch(position, batch), batch)
-            if outcome is None:
+            previous_hash = self._check_entry(position, entry, previous_hash, items)
+            replayed_entry = self._replay(
+                replay, position, self._check_batch(position, batch), batch
+            )
+            if replayed_entry is None:
                 replay = None
             else:
-                self._compare(position, outcome, entry, items)
+                self._compare(position, replayed_entry, entry, items)
             time_ms = entry[2] if entry else 0
             for item, data in enumerate(items):
                 self._apply_fact(position, item, data, time_ms)
             self._states.compare(position, replay)
             self._report.note_held(position)
-        return expected, previous
+        return next_position, previous_hash
 
     def _resume_from_snapshot(self, position: int, application: Replay) -> bytes | None:
         """Continue from the snapshot at `position`; returns its head, or None if it is unproven."""
@@ -247,15 +249,15 @@ class CommitteeCheck:
         return items
 
     def _check_entry(
-        self, position: int, entry: Row | None, previous: bytes, items: list[bytes]
+        self, position: int, entry: Row | None, previous_hash: bytes, items: list[bytes]
     ) -> bytes:
         """Check an entry's link, hash and root; returns the hash that the next entry links to."""
         if entry is None:
             self._add_finding("entries", f"{position}", "missing")
-            return previous
+            return previous_hash
         _, linked, time_ms, root, digest = entry
         header = log.Header(self._committee.id, position, linked, time_ms, root)
-        if linked != previous:
+        if linked != previous_hash:
             self._add_finding("entries", f"{position}", "does not link to the entry before")
         if header.hash() != digest:
             self._add_finding("entries", f"{position}", "its hash is not that of its header")
@@ -325,15 +327,15 @@ class CommitteeCheck:
             self.committees.append(self._committee)
 
     def _compare(
-        self, position: int, outcome: log.Entry, entry: Row | None, items: list[bytes]
+        self, position: int, replayed_entry: log.Entry, entry: Row | None, items: list[bytes]
     ) -> None:
-        if len(outcome.items) != len(items):
-            problem = f"the replay gives {len(outcome.items)} records, not {len(items)}"
+        if len(replayed_entry.items) != len(items):
+            problem = f"the replay gives {len(replayed_entry.items)} records, not {len(items)}"
             self._add_finding("records", f"{position}", problem)
-        for item, (stored, replayed) in enumerate(zip(items, outcome.items, strict=False)):
+        for item, (stored, replayed) in enumerate(zip(items, replayed_entry.items, strict=False)):
             if stored != replayed:
                 self._add_finding("records", f"{position}/{item}", "the replay gives another fact")
-        header = outcome.header
+        header = replayed_entry.header
         if entry is not None and entry[1:] != (
             header.previous,
             header.time_ms,
@@ -531,15 +533,17 @@ def _decode_list(data: bytes) -> list[bytes]:
 
 
 def _group(rows: Iterator[Row]) -> Iterator[tuple[int, list[Row]]]:
-    """Rows by their first column, which ascends."""
+    """Group rows by their first column, the position, which must ascend."""
     group: list[Row] = []
+    position = 0
     for row in rows:
-        if group and row[0] != group[0][0]:
-            yield group[0][0], group
+        if group and row[0] != position:
+            yield position, group
             group = []
+        position = row[0]
         group.append(row)
     if group:
-        yield group[0][0], group
+        yield position, group
 
 
 def _join(

@@ -24,7 +24,7 @@ def check_logs(connection: sqlite3.Connection, prover: Prover, report: Reporter)
 
     Entries before the point where an author compacted its log may be missing.
     """
-    tip: tuple[bytes, int, bytes] | None = None
+    tip: tuple[bytes, int, bytes] | None = None  # the previous entry's author, position and hash
     gaps: list[tuple[bytes, int]] = []
     compacted_at: dict[bytes, int] = {}
     for author, position, data, proof in connection.execute(
@@ -41,12 +41,12 @@ def check_logs(connection: sqlite3.Connection, prover: Prover, report: Reporter)
             continue
         _, tip_position, tip_hash = tip
         header = entry.header
-        begin = read_begin(entry)
-        if begin is not None:
-            compacted_at[author] = begin
+        compaction_start = read_begin(entry)
+        if compaction_start is not None:
+            compacted_at[author] = compaction_start
         if (header.author, header.position) != (author, position):
             report.add("log_entries", row, "an entry of another author or position")
-        elif header.position != tip_position + 1 and begin is None:
+        elif header.position != tip_position + 1 and compaction_start is None:
             gaps.append((author, position))
         elif header.position == tip_position + 1 and header.previous != tip_hash:
             report.add("log_entries", row, "does not link to the entry before")

@@ -45,5 +45,6 @@ class CellClient:
         return self._client.call(routes.DELETE, **params)
 
     def name_writer(self, writer: str, may_write: bool) -> Executed:
+        """Grant or revoke an account's write access to this account's cells."""
         body = schemas.CellWriter(writer=writer, may_write=may_write)
         return self._client.call(routes.NAME, body)

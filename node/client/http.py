@@ -101,6 +101,7 @@ class HttpClient:
         """Yield the events of one connection until it is lost. Raises Problem if no node runs."""
         query = {**params, "committee": self.committee}
         with explain():
+            # With `queues`, wait for a free stream instead of failing at the token's limit.
             for *_, data in iterate(self._caller.read_stream(path, query, queues=queues)):
                 yield decode_json(data, kind)
 
@@ -211,6 +212,7 @@ class HttpClient:
                 sending = self._caller.send(method, path, params, content=content, key=note.key)
                 answer = finish(sending)
             except NotRunning:
+                # Nothing was sent now, so only an earlier attempt can still be unanswered.
                 note.is_answered = note.asked_at is None
                 raise
             except Refused as refusal:

@@ -24,9 +24,8 @@ class TokenClient:
         order = {"name": name, "may": may, "limit": limit, "period": period}
         order |= {"duration_ms": duration_ms}
         lists = {"spaces": spaces, "origins": origins}
-        non_empty = {
-            key: values for key, values in lists.items() if values
-        }  # earlier releases reject these
+        # Earlier releases reject these fields, so empty ones are omitted.
+        non_empty = {key: values for key, values in lists.items() if values}
         return self._client.call(routes.MAKE_TOKEN, order | non_empty)
 
     def list(self) -> service.Tokens:

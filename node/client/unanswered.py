@@ -25,6 +25,7 @@ FOLDER = "unanswered"
 NOTED_S_MAX = 24 * 3_600
 """After this time a note expires, and an identical request counts as a new one."""
 _NAME = r"^[0-9a-f]{64}\.[0-9a-f]{32}\Z"
+"""A note's file name: the request's digest, a dot and its idempotency key."""
 _Name = Annotated[str, msgspec.Meta(pattern=_NAME)]
 _Time = Annotated[float, msgspec.Meta(ge=0, lt=1e11)]
 
@@ -126,7 +127,7 @@ class Unanswered:
             (self._folder / name).touch(PRIVATE_MODE)
             os.utime(self._folder / name, (asked_at, asked_at))
 
-    def _lock_note(self, request: str) -> tuple[int, Path, Note] | None:
+    def _lock_note(self, request_digest: str) -> tuple[int, Path, Note] | None:
         """Lock an abandoned note of this request, or a new one; None if none can be written."""
         try:
             self._folder.mkdir(mode=0o700, exist_ok=True)
@@ -136,12 +137,12 @@ class Unanswered:
                     continue
                 if time.time() - asked_at > self._lifetime_s:
                     path.unlink(missing_ok=True)
-                elif path.name.startswith(f"{request}."):
+                elif path.name.startswith(f"{request_digest}."):
                     descriptor = _lock(path, os.O_RDWR)
                     if descriptor is not None:
                         return descriptor, path, Note(path.suffix[1:], asked_at)
             note = Note(uuid.uuid4().hex)
-            path = self._folder / f"{request}.{note.key}"
+            path = self._folder / f"{request_digest}.{note.key}"
             descriptor = _lock(path, os.O_RDWR | os.O_CREAT | os.O_EXCL)
         except OSError:
             return None

@@ -74,7 +74,10 @@ def serve_a2a(
     )
     host = f"[{address}]" if ":" in address else address
     typer.echo(f"answers A2A at http://{host}:{listener.getsockname()[1]}")
-    hint("each caller needs a token: econode token new NAME --may trade --spend 500/day", False)
+    hint(
+        "each caller needs a token: econode token new NAME --may trade --spend 500/day",
+        as_json=False,
+    )
     asyncio.run(serve(app, listener))
 
 

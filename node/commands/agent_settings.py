@@ -30,7 +30,7 @@ class Agent:
 
 
 def _reserve_output_tokens(context: int) -> int:
-    """Agents keep this many tokens free for an answer. Their default would fill a small context."""
+    """The tokens to reserve for an answer: the default, or a quarter of a small context."""
     return min(_DEFAULT_OUTPUT_TOKENS, context // 4)
 
 

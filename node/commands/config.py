@@ -57,7 +57,8 @@ def check(settings: SetOption = None, home: HomeOption = None, json: JsonOption 
     for problem in list_unfit_extras():
         hint(f"note: {problem.detail}; {problem.remedy}", json)
     has_secrets = effective != _redact(effective)
-    if has_secrets and node_home.config_path.stat().st_mode & 0o077:
+    group_and_others = 0o077
+    if has_secrets and node_home.config_path.stat().st_mode & group_and_others:
         hint(f"others can read the passwords in it: chmod 600 {quote(node_home.config_path)}", json)
     changed = [item for item in effective if item.value != item.default]
     document = {

@@ -15,14 +15,16 @@ import typer
 from node.text.shell import find_option, quote
 
 _COMMAND = re.compile(r"\beconode((?: [a-z][a-z-]*)+)")
+"""Matches a command such as `econode task list`, and captures the words after `econode`."""
 _DOCS_PATH = re.compile(r"(?<![\w/])docs(?=/[\w/-]+\.md)")
+"""Matches the `docs` at the start of a path such as `docs/faq.md`."""
 _INHERITED_OPTIONS = ("--home", "--committee")
 _REMOTE_VERBS = (" join", " relay")
 """These are run on another machine, so this machine's options are not added to them."""
 _FOR_OTHERS = re.compile(
     r"((they then run|(ask|have) (the|its) keeper [a-z ]+): |(owners?|inviter) (must )?runs? `)$"
 )
-"""Matches the text before a command that another node's owner is to run."""
+"""Matches the text before a command that another node's owner is to run, as "they then run: "."""
 _choose_branch: Callable[[Sequence[str]], typer.Typer] | None = None
 
 
@@ -43,11 +45,13 @@ def complete_commands(text: str) -> str:
     `docs` in paths with the documentation's real location.
     """
     text = _DOCS_PATH.sub(lambda _: _find_docs_folder(), text)
-    typed = {name: value for name in _INHERITED_OPTIONS if (value := find_option(name)) is not None}
-    if "--home" in typed:
-        typed["--home"] = str(Path(typed["--home"]).expanduser().absolute())
+    typed_options = {
+        name: value for name in _INHERITED_OPTIONS if (value := find_option(name)) is not None
+    }
+    if "--home" in typed_options:
+        typed_options["--home"] = str(Path(typed_options["--home"]).expanduser().absolute())
     choose_branch = _choose_branch
-    if choose_branch is None or not typed or not _COMMAND.search(text):
+    if choose_branch is None or not typed_options or not _COMMAND.search(text):
         return text
 
     def complete(matched: re.Match[str]) -> str:
@@ -55,12 +59,12 @@ def complete_commands(text: str) -> str:
         verb, command = _find_verb(typer.main.get_command(choose_branch(words)), words)
         if command is None or verb in _REMOTE_VERBS or _FOR_OTHERS.search(text, 0, matched.start()):
             return matched[0]
-        rest = re.split(r"`|\beconode ", text[matched.end() :])[0]
+        rest_of_command = re.split(r"`|\beconode ", text[matched.end() :])[0]
         accepted_options = {name for parameter in command.params for name in parameter.opts}
         added = [
             f" {name} {quote(value)}"
-            for name, value in typed.items()
-            if name in accepted_options and name not in rest
+            for name, value in typed_options.items()
+            if name in accepted_options and name not in rest_of_command
         ]
         end = len("econode") + len(verb)
         return matched[0][:end] + "".join(added) + matched[0][end:]

@@ -23,7 +23,8 @@ _MAY_BE_EMPTY_IN_VERBS = {
 def may_be_empty(path: str, parameter: Any) -> bool:
     """Whether an empty text is a meaningful value of this parameter of the command `path`."""
     verbs = tuple(f" {verb}" for verb in _MAY_BE_EMPTY_IN_VERBS.get(parameter.name, ()))
-    return parameter.name in _MAY_BE_EMPTY or parameter.default == "" or f" {path}".endswith(verbs)
+    is_allowed_in_command = f" {path}".endswith(verbs)
+    return parameter.name in _MAY_BE_EMPTY or parameter.default == "" or is_allowed_in_command
 
 
 def _refuse_empty_values(parser: Any, ctx: Any) -> Any:

@@ -57,7 +57,7 @@ def close_to_group(home: "Home") -> None:
             path.chmod(mode & ~stat.S_IRWXG)
             hint(
                 f"note: {path.name} was accessible to its group (mode {mode:04o}): access removed",
-                False,
+                as_json=False,
             )
 
 
@@ -103,10 +103,13 @@ def _enter_network(home: "Home") -> None:
 
     founders = read_given("FOUNDERS")
     file = os.environ.get("ECONODE_INVITATION_FILE")
-    if is_given("INVITATION") and not (founders and file and not Path(file).exists()):
+    has_invitation = is_given("INVITATION")
+    if has_invitation and founders and file:
+        has_invitation = Path(file).exists()
+    if has_invitation:
         invitation = read_invitation(read_given("INVITATION") or "")
         check_mine(home, invitation, mine=False)
-        enter(home, invitation, [], False)
+        enter(home, invitation, [], as_json=False)
         return
     if not home.is_initialised():
         make_files(home, [], seal=False)
@@ -145,7 +148,7 @@ def _found_network(home: "Home", text: str) -> None:
             " ECONODE_INVITATION or the file named by ECONODE_INVITATION_FILE; a founder sets its"
             " own address in [network] announce",
         )
-    meeting = Meeting(home, founders, own_addresses.pop(), lambda line: hint(line, False))
+    meeting = Meeting(home, founders, own_addresses.pop(), lambda line: hint(line, as_json=False))
     try:
         trio.run(meeting.run, min(network.listen, key=is_websocket))
     except (BaseExceptionGroup, OSError) as error:

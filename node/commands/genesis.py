@@ -183,6 +183,7 @@ def _genesis_exists_problem(path: Path) -> Exception:
 
 
 def find_own_address(home: Any, address: str | None) -> tuple[str, str]:
+    """This node's PeerId, and `address` or else the address at which peers can dial it."""
     from node.home.addresses import check_dialable, find_dialable, has_any_port
     from node.home.config_file import load_config
     from node.problem import Problem

@@ -68,7 +68,8 @@ def init(
     with node_home.lock():
         node_home.check_key_kept()
         is_new = not node_home.is_initialised()
-        if not is_new and (listen or seal or genesis is None):
+        only_adds_genesis = genesis is not None and not listen and not seal
+        if not is_new and not only_adds_genesis:
             raise _already_initialised_problem(node_home)
         if is_new:
             listen = choose_listening(node_home, listen or [])
@@ -102,6 +103,7 @@ def _already_initialised_problem(home: "Home") -> Exception:
 
 
 def put_genesis(home: "Home", genesis: Any) -> None:
+    """Install `genesis` in the home. Raises Problem if the node has run with another one."""
     from node.home.folder import check_network
     from node.ledger.file import read_network
 
@@ -247,7 +249,7 @@ def load_for_start(home: "Home", flags: list[str]) -> "Config":
 
     config, missing = load_runnable(home.config_path, flags=flags)
     for problem in (*missing, *list_unfit_extras()):
-        hint(f"note: {problem.detail}; {problem.remedy}", False)
+        hint(f"note: {problem.detail}; {problem.remedy}", as_json=False)
     return config
 
 

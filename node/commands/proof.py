@@ -75,7 +75,8 @@ def get(
     from node.text.outputs import write_output
 
     name = _read_name(about, name)
-    if (about == "members") == bool(name):
+    needs_id = about != "members"
+    if bool(name) != needs_id:
         raise typer.BadParameter(
             "give an ID, except for members: every proof names its record by an ID, but `proof get"
             " members` takes none"

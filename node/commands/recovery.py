@@ -108,7 +108,7 @@ def rejoin(yes: YesOption = False, home: HomeOption = None, json: JsonOption = F
             risk += ", and earlier ones that can no longer be compared"
         confirm(risk, "Give them up?", is_confirmed=yes)
         folder = rejoining.rejoin(node_home, split, loss)
-    show(msgspec.to_builtins(loss) | {"folder": str(folder)}, json, list)
+    show(msgspec.to_builtins(loss) | {"folder": str(folder)}, json, list)  # no text output
     hint(f"the whole list and the former ledger are in {folder}", json)
     hint(
         "next: econode up. A payment that its node sent again is in the other history, too, so"

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from node.home.config import Config
 
 _NEW_LIMITS = {("relay", "peers_max"): 256, ("relay", "peer_circuits_max"): 48}
-"""Higher than a node's, since every partner needs a circuit to the founder."""
+"""A new relay's limits. They exceed a node's: every partner needs a circuit to the founder."""
 
 
 def relay(

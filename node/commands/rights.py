@@ -33,6 +33,7 @@ def _load_sharing(home: Path | None) -> Sharing:
 
 
 def _list_rights(sharing: Sharing) -> Iterator[tuple[str, str, str]]:
+    """Yield each granted right as (PeerId, name of the right, its effect)."""
     for key, effect in _EFFECTS.items():
         for peer in getattr(sharing, key):
             yield peer, key, effect
@@ -77,6 +78,7 @@ def grant_rights(
 
 
 def revoke_rights(peer: str, is_trust: bool, home: Path | None, as_json: bool) -> None:
+    """Stop trusting an account as a seller if `is_trust`; else revoke its grants as a buyer."""
     sharing = _load_sharing(home)
     check_other(peer, open_home(home))
     keys = ("trusted",) if is_trust else (*GRANT_KEYS, "folders")
@@ -85,8 +87,13 @@ def revoke_rights(peer: str, is_trust: bool, home: Path | None, as_json: bool) -
     )
     show_rights(home, as_json, peer)
     node_home = open_home(home)
-    if parse_peer_id(peer) in list_others(read_machines(node_home)[1], node_home.load_public_key()):
-        hint(f"your machine keeps trust and free work until: econode peers --remove {peer}", False)
+    peer_key = parse_peer_id(peer)
+    _, roster = read_machines(node_home)
+    if peer_key in list_others(roster, node_home.load_public_key()):
+        hint(
+            f"your machine keeps trust and free work until: econode peers --remove {peer}",
+            as_json=False,
+        )
 
 
 def _without_peer(entries: Sequence[str], peer: str) -> list[str]:

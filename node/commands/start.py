@@ -65,5 +65,5 @@ def start(
         flags.append(f"log.format={log_format}")
     shows_log = any(flag.startswith("log.") for flag in flags)
     code = run_home(node_home, load_for_start(node_home, flags), shows_log=shows_log)
-    show({"stopped": True, "exit_code": code}, json, list)
+    show({"stopped": True, "exit_code": code}, json, list)  # no text output
     raise typer.Exit(code)

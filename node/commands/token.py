@@ -112,7 +112,8 @@ def make_token(
         raise typer.BadParameter("calling models needs --may trade, got read", param_hint="--for")
     if model and not agent:
         raise typer.BadParameter("expected --for with it, got none", param_hint="--model")
-    chosen = _choose_model(home, model) if model or (agent and AGENTS[agent].needs_model) else None
+    wants_model = model or (agent and AGENTS[agent].needs_model)
+    chosen = _choose_model(home, model) if wants_model else None
     with open_client(home) as client:
         created = client.tokens.make(name, may, limit, period, duration_ms, spaces, origins)
         info = client.info

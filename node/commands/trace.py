@@ -122,7 +122,8 @@ def _shorten(value: Any) -> str:
     text = str(value)
     if len(text) == PEER_ID_CHARS and text.startswith("12D3KooW"):
         return f"…{text[-SHORT_ID_CHARS:]}"
-    return text[:8] if len(text) == 64 else text
+    is_digest = len(text) == 64
+    return text[:8] if is_digest else text
 
 
 def register(app: typer.Typer) -> None:

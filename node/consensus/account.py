@@ -215,7 +215,8 @@ class Account:
 
     async def _broadcast_when_due(self) -> None:
         while True:
-            with trio.CancelScope(deadline=self._broadcast_timer.deadline) as self._broadcast_timer:
+            self._broadcast_timer = trio.CancelScope(deadline=self._broadcast_timer.deadline)
+            with self._broadcast_timer:
                 await trio.sleep_forever()
             self._broadcast_timer = trio.CancelScope()
             self._was_last_quick = False

@@ -79,6 +79,7 @@ FROM_STRANGERS = (Status, Batches, OfferState, GiveState, WantBriefs)
 They contain only the peer's progress, or history that carries its own proof.
 """
 TOLD = {Executed: "on_executed", Certified: "on_certified", Transferred: "on_transferred"}
+"""The name of the `Listener` method that receives each type of event."""
 
 Input = Callable[[int], Step]
 """A call into the cores: takes the local time in milliseconds, and returns a step."""
@@ -324,10 +325,9 @@ class Driver:
                 pass
             elif type(message) in COMMITTEE_KINDS:
                 consensus_message = cast(CommitteeMessage, message)
-                if not any(
-                    tap(peer, consensus_message)
-                    for tap in self._taps.get(type(consensus_message), ())
-                ):
+                taps = self._taps.get(type(consensus_message), ())
+                is_consumed = any(tap(peer, consensus_message) for tap in taps)
+                if not is_consumed:
                     step.extend(self.router.handle(peer, consensus_message, now_ms))
             elif message is not None and self._other_handler is not None:
                 self._other_handler.handle(peer, message)

@@ -21,7 +21,7 @@ IDLE_AFTER_SECONDS = 30.0
 POLL_SECONDS = 20.0
 _CHECK_SECONDS = 2.0
 _ASK_AGAIN_SECONDS = 600.0
-"""A busy member may decline a feature that it has."""
+"""The delay before a member is asked for `FEATURE` again: a busy one may have declined it."""
 
 
 @dataclass(slots=True)
@@ -53,13 +53,18 @@ class IdlePolls:
             self._polls[committee.id] = _Polls(committee, status, since=now, sent_at=now)
             return False
         is_notified = self._members_with_feature.issuperset(self._list_notifiers(polls))
-        if is_notified and polls.since + IDLE_AFTER_SECONDS <= now < polls.sent_at + POLL_SECONDS:
+        is_idle = polls.since + IDLE_AFTER_SECONDS <= now
+        has_polled_recently = now < polls.sent_at + POLL_SECONDS
+        if is_notified and is_idle and has_polled_recently:
             return True
         polls.sent_at = now
         return False
 
     def on_status(self, peer: bytes, message: CommitteeMessage) -> bool:
-        """A tap of the driver. A member sends its `Status` only if it has news, so polls resume."""
+        """Resume polls when a member sends its `Status`, which it does only if it has news.
+
+        Returns False, so that the driver still passes the message on.
+        """
         polls = self._polls.get(message.committee)
         if polls is not None and polls.committee.is_member(peer):
             del self._polls[message.committee]

@@ -131,8 +131,10 @@ def find_own(ordered: Ordered, index: int) -> Ordered | None:
         return ordered
     # The rejection's detail begins with the index of the transfer that failed.
     refused_index = int(ordered.rejected.detail.split()[0])
-    if index >= refused_index:
-        return ordered if index == refused_index else None
+    if index > refused_index:
+        return None
+    if index == refused_index:
+        return ordered
     paid = Ordered(ordered.request)
     paid.settle(ordered.position, ordered.facts, None)
     return paid

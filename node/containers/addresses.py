@@ -9,7 +9,9 @@ _SPECIAL = ("192.0.0.0/24", "192.88.99.0/24", "168.63.129.16/32", "2001::/23", "
 """Ranges that some Pythons call global: protocols' own, Azure's host, and tunnels to IPv4."""
 _SITE_BITS = 48
 _WIDE_ROUTE_BITS = 7
-"""A route with a longer prefix leads to one of the owner's networks. VPNs split the default."""
+"""The longest prefix that counts as a default route, which VPNs split into a few wide routes.
+A route with a longer prefix leads to one of the owner's networks.
+"""
 _REQUEST = struct.Struct("=IHH8xBB6xIHH")  # nlmsghdr, rtmsg and one rtattr
 _RESPONSE = struct.Struct("=4xH11xB5xB")  # the message's type, the prefix length, the route's type
 _ROUTE = 24
@@ -35,15 +37,22 @@ def is_public(text: str) -> bool:
 
 
 def _takes_default_route(address: IPv4Address | IPv6Address) -> bool:
-    """Ask the kernel for the route. The machine and its LAN may have global addresses, too."""
+    """Whether the kernel's route to the address is the default route; see rtnetlink(7).
+
+    The address alone does not show that: the machine and its LAN may have global addresses, too.
+    """
     family = socket.AF_INET if address.version == 4 else socket.AF_INET6
     size = len(address.packed)
     header = (_REQUEST.size + size, _GET_ROUTE, _IS_REQUEST)
-    request = _REQUEST.pack(*header, family, 8 * size, _MATCHING_ENTRY, 4 + size, _DESTINATION)
+    address_bits = 8 * size
+    attribute_bytes = 4 + size  # with the header of an rtattr
+    request = _REQUEST.pack(
+        *header, family, address_bits, _MATCHING_ENTRY, attribute_bytes, _DESTINATION
+    )
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW) as kernel:
         kernel.send(request + address.packed)
-        message, bits, kind = _RESPONSE.unpack_from(kernel.recv(4_096))
-    return message == _ROUTE and kind == _UNICAST and bits <= _WIDE_ROUTE_BITS
+        message_type, prefix_bits, route_type = _RESPONSE.unpack_from(kernel.recv(4_096))
+    return message_type == _ROUTE and route_type == _UNICAST and prefix_bits <= _WIDE_ROUTE_BITS
 
 
 def _is_on_site(address: IPv6Address) -> bool:

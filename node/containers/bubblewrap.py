@@ -109,6 +109,7 @@ class Bubblewrap:
         raise RunFailed("crashed", f"the container did not start: {cause}")
 
     def release(self) -> None:
+        """Let the waiting command start."""
         assert self.process.stdin is not None
         self.process.stdin.write(b"\n")
 
@@ -121,7 +122,7 @@ class Bubblewrap:
             finally:
                 os.close(descriptor)
         code = self.process.wait()
-        return code if code >= 0 else 128 - code
+        return code if code >= 0 else 128 - code  # -N means killed by signal N
 
     async def end(self) -> None:
         """Kill bubblewrap, with a child that is still building the container."""

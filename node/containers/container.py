@@ -25,8 +25,11 @@ START_SECONDS_MAX = 60.0
 _POLL_S = 0.1
 _DISK_POLL_S = 1.0
 _FIRST_PAUSE_S = 0.001
-_POLL_SHARE, _SLOWEST_POLL_S = 0.003, 0.5
-"""Polls take this share of a core, but are never further apart than this."""
+_POLL_SHARE = 0.003
+"""The share of a core that polls may take."""
+_SLOWEST_POLL_S = 0.5
+"""The longest interval between two polls."""
+_INIT_PID = 1
 _FROZEN_CPU_S = 1.0
 """The CPU time for each core after which a container that runs during a pause is ended."""
 _STOP_ROUNDS = 8
@@ -79,7 +82,7 @@ class Container:
             self._processes.send(pid, signal.SIGCONT)
 
     def _stop_all(self) -> None:
-        stopped = {1}
+        stopped = {_INIT_PID}
         for _ in range(_STOP_ROUNDS):  # processes may fork meanwhile
             if not (running := self._processes.list_ids() - stopped):
                 return
@@ -94,7 +97,7 @@ class Container:
         with suppress(*GONE):
             group = self._processes.read(_COMMAND_PID).group
             for process in list(self._processes.list_all()):
-                if process.group == group and process.pid != 1:
+                if process.group == group and process.pid != _INIT_PID:
                     self._processes.send(process.pid, number)
 
     async def wait(self, read_clock_s: Callable[[], float]) -> int:
@@ -165,8 +168,8 @@ class Container:
     async def _watch_disk(self) -> None:
         await trio.sleep(_POLL_S)
         while True:
-            unnamed = self._usage.unnamed
-            await trio.to_thread.run_sync(self._disk.check, unnamed, limiter=self._threads)
+            unlinked = self._usage.unnamed
+            await trio.to_thread.run_sync(self._disk.check, unlinked, limiter=self._threads)
             await trio.sleep(_DISK_POLL_S)
 
 
@@ -190,23 +193,23 @@ def _prepare(spec: Spec, cpus: Sequence[int], cleanup: ExitStack) -> tuple[Layou
     return layout, Disk(spec, [*layout.temporary, *(cache.source for cache in spec.caches)])
 
 
-def _set_priority(priority: Priority, init: int) -> None:
-    """Apply the priority to the waiting command, the only other process in the session of `init`.
+def _set_priority(priority: Priority, init_pid: int) -> None:
+    """Apply the priority to the waiting command, the only other process in `init_pid`'s session.
 
     Doing so this late keeps a busy machine from delaying the container's start.
     """
     for pid in map(int, filter(str.isdigit, reversed(os.listdir("/proc")))):
         with suppress(ProcessLookupError):
-            if pid != init and os.getsid(pid) == init:
+            if pid != init_pid and os.getsid(pid) == init_pid:
                 apply_priority(priority, pid)
                 return
     raise RunFailed("crashed", "the container did not start: its command's process is missing")
 
 
-def _reap(init: int) -> None:
+def _reap(init_pid: int) -> None:
     """Reap a container's process 1, in case the node adopts orphans."""
     with suppress(ChildProcessError):
-        os.waitpid(init, os.WNOHANG)
+        os.waitpid(init_pid, os.WNOHANG)
 
 
 async def _start(spec: Spec, streams: Sequence[int], stack: AsyncExitStack) -> Container:
@@ -220,16 +223,16 @@ async def _start(spec: Spec, streams: Sequence[int], stack: AsyncExitStack) -> C
     layout, disk = await trio.to_thread.run_sync(_prepare, spec, cpus, cleanup)
     bubblewrap = Bubblewrap(spec, layout, streams, cleanup)
     stack.push_async_callback(bubblewrap.end)
-    init = await bubblewrap.wait_ready()
-    cleanup.callback(_reap, init)
-    processes = Processes(init, cleanup)
+    init_pid = await bubblewrap.wait_ready()
+    cleanup.callback(_reap, init_pid)
+    processes = Processes(init_pid, cleanup)
     container = Container(spec, bubblewrap, processes, disk)
     stack.push_async_callback(container.end)
     # Once process 1 sleeps, it has asked the kernel to kill it with its parent.
-    await _poll_until(lambda: processes.read(1).state == b"S")
-    await trio.to_thread.run_sync(_set_priority, spec.priority._replace(cpus=cpus), init)
+    await _poll_until(lambda: processes.read(_INIT_PID).state == b"S")
+    await trio.to_thread.run_sync(_set_priority, spec.priority._replace(cpus=cpus), init_pid)
     if spec.has_network:
-        listener = await stack.enter_async_context(await proxy.listen_inside(init))
+        listener = await stack.enter_async_context(await proxy.listen_inside(init_pid))
         container.services.append(partial(proxy.serve, listener))
     bubblewrap.release()
     return container

@@ -16,7 +16,8 @@ def _rank_in_core(cpu: int) -> int:
     siblings = Path(f"/sys/devices/system/cpu/cpu{cpu}/topology/thread_siblings_list")
     if not siblings.exists():
         return 0
-    return int(re.split(r"\D", siblings.read_text())[0] != str(cpu))
+    first_sibling = re.split(r"\D", siblings.read_text())[0]  # of a list such as "0,8" or "0-1"
+    return 0 if first_sibling == str(cpu) else 1
 
 
 @contextmanager
@@ -38,9 +39,12 @@ def describe_cpus(count: int, cpus: Sequence[int]) -> dict[str, str]:
     """The texts, by path, of the system's files for a machine of `count` CPUs that has `cpus`."""
     others = [cpu for cpu in range(count) if cpu not in cpus]
     shown = sorted([*cpus, *others][:count])
-    model = Path("/proc/cpuinfo").read_text().partition("\n\n")[0]
-    model = re.sub(r"(?m)^((?:siblings|cpu cores)\s*:).*", rf"\1 {count}", model)
-    entries = [re.sub(r"(?m)^((?:processor|core id)\s*:).*", rf"\1 {cpu}", model) for cpu in shown]
+    # Copy the first CPU's entry, with new numbers in lines such as "cpu cores : 8".
+    template = Path("/proc/cpuinfo").read_text().partition("\n\n")[0]
+    template = re.sub(r"(?m)^((?:siblings|cpu cores)\s*:).*", rf"\1 {count}", template)
+    entries = [
+        re.sub(r"(?m)^((?:processor|core id)\s*:).*", rf"\1 {cpu}", template) for cpu in shown
+    ]
     return {
         "/sys/devices/system/cpu/online": ",".join(map(str, shown)) + "\n",
         "/proc/cpuinfo": "\n\n".join(entries) + "\n\n",

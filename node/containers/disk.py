@@ -18,7 +18,7 @@ from node.native import folders
 
 ENTRIES_MAX = 5_000_000
 _WALK_SHARE = 0.003
-"""The share of a core for walks that the disk's free space does not call for."""
+"""The share of a core that routine walks may take. A drop in free space causes extra walks."""
 _FEW_ENTRIES = 1_000
 """A folder up to this size is also walked before the command starts, and after it ends."""
 
@@ -79,19 +79,22 @@ class Disk:
         if any(reserve.is_touched() for reserve in self._reserves):
             raise RunFailed("crashed", "the seller's disk is nearly full")
 
-    def check(self, unnamed: Unnamed | None) -> None:
-        """Raise RunFailed beyond the limit. `unnamed` is None once the command has ended."""
-        loss = self._measure_loss()
+    def check(self, unlinked: Unnamed | None) -> None:
+        """Raise RunFailed if the folders have grown beyond the limit.
+
+        `unlinked` holds the deleted files that are still in use; None once the command has ended.
+        """
+        space_lost = self._measure_loss()
         limit = self._spec.disk_bytes
         unlinked_bytes = 0
-        if unnamed is not None:
-            unlinked_bytes = sum((unnamed.mapped_on_disk | unnamed.open_on_disk).values())
-        self._lowest_loss = min(self._lowest_loss, loss)
-        is_due = self._is_small if unnamed is None else time.monotonic() >= self._walk_at_s
-        possible_growth = self._growth + unlinked_bytes + loss - self._lowest_loss
-        if is_due or possible_growth > limit:
+        if unlinked is not None:
+            unlinked_bytes = sum((unlinked.mapped_on_disk | unlinked.open_on_disk).values())
+        self._lowest_loss = min(self._lowest_loss, space_lost)
+        is_walk_due = self._is_small if unlinked is None else time.monotonic() >= self._walk_at_s
+        possible_growth = self._growth + unlinked_bytes + space_lost - self._lowest_loss
+        if is_walk_due or possible_growth > limit:
             self._growth = self._measure_growth()
-            self._lowest_loss = loss
+            self._lowest_loss = space_lost
         used_bytes = self._growth + unlinked_bytes
         if used_bytes > limit:
             message = f"{self._spec.subject} used too much disk space: {used_bytes} bytes"

@@ -110,21 +110,21 @@ async def _try_command(
         priority=NORMAL,
         gpus=gpus,
     )
-    reading, writing = os.pipe()
+    read_fd, write_fd = os.pipe()
     try:
         spec.folder.mkdir(parents=True)
-        async with open_container(spec, reading, writing, writing) as container:
+        async with open_container(spec, read_fd, write_fd, write_fd) as container:
             code = await container.wait(trio.current_time)
         if code:
-            return f"a trial in a container ended with {code}: {_read_last_line(reading)}"
+            return f"a trial in a container ended with {code}: {_read_last_line(read_fd)}"
         return ""
     except RunFailed as failure:
         return failure.detail
     except OSError as error:
         return f"cannot make a container's folder: {error.strerror}; check the node's home"
     finally:
-        os.close(reading)
-        os.close(writing)
+        os.close(read_fd)
+        os.close(write_fd)
         folders.remove(trial_folder)
 
 

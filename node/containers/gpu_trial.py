@@ -44,7 +44,9 @@ def _run_kernel() -> int:
     call("cuModuleGetFunction", ctypes.byref(function), module, b"fill")
     call("cuMemAlloc_v2", ctypes.byref(memory), size)
     parameters = (ctypes.c_void_p * 1)(ctypes.addressof(memory))
-    call("cuLaunchKernel", function, 1, 1, 1, 1, 1, 1, 0, None, parameters, None)
+    grid = block = (1, 1, 1)
+    shared_bytes = 0
+    call("cuLaunchKernel", function, *grid, *block, shared_bytes, None, parameters, None)
     call("cuMemcpyDtoH_v2", ctypes.byref(result), memory, size)
     return result.value
 

@@ -24,12 +24,13 @@ def _find_device(name: str) -> Path:
     """The device with this index in the order of the PCI bus, or with this start of a UUID."""
     index = 0
     for file in sorted(DRIVER.glob("*/information")):
-        facts = dict(re.findall(r"(?m)^([^:\n]+):[ \t]*(\S+)", file.read_text()))
-        device = gpus.DEVICES / f"nvidia{facts.get('Device Minor')}"
+        # Each line is a field, such as "Device Minor: 0".
+        fields = dict(re.findall(r"(?m)^([^:\n]+):[ \t]*(\S+)", file.read_text()))
+        device = gpus.DEVICES / f"nvidia{fields.get('Device Minor')}"
         if not device.exists():
             continue
-        is_named = name.startswith("GPU-") and facts.get("GPU UUID", "").startswith(name)
-        if is_named or name == str(index):
+        matches_uuid = name.startswith("GPU-") and fields.get("GPU UUID", "").startswith(name)
+        if matches_uuid or name == str(index):
             return device
         index += 1
     raise RunFailed("crashed", f"expected the index or UUID of one of {index} GPUs, got {name!r}")

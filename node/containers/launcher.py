@@ -1,4 +1,4 @@
-"""A script that sets a container's resource limits, leaves root, and becomes bubblewrap.
+"""A script that sets a container's resource limits, drops root, and execs bubblewrap.
 
 Its argument is a descriptor with the node's plan. It imports little, since each start waits for it.
 """
@@ -46,6 +46,7 @@ def _stage(sources: list[str]) -> None:
 
 def _renumber(descriptors: list[int]) -> None:
     """Pass on only `descriptors`, with the numbers from 3. A shell can name none above 9."""
+    # Copy them to high numbers first, so that `dup2` overwrites none that is still needed.
     copies = [fcntl.fcntl(descriptor, fcntl.F_DUPFD_CLOEXEC, 32) for descriptor in descriptors]
     for descriptor in set(descriptors) - {0, 1, 2}:
         os.close(descriptor)

@@ -139,7 +139,8 @@ class Layout:
                 detail = f"this seller cannot mount anything at {target!r}; move the folder"
                 raise RunFailed("crashed", detail)
             parents = map(str, PurePosixPath(target).parents)
-            if outer := next(filter(None, map(mounts_by_target.get, parents)), None):
+            enclosing = (mounts_by_target[path] for path in parents if path in mounts_by_target)
+            if outer := next(enclosing, None):
                 prepare_point(mount, outer, cleanup if outer in writable else None)
             self._bind("--bind" if mount in writable else "--ro-bind", mount)
 
@@ -153,7 +154,8 @@ def _list_public_settings() -> list[Path]:
     paths = [
         Path(name) for pattern in _PUBLIC_SETTINGS.split() for name in glob.glob(f"/etc/{pattern}")
     ]
-    return [path for path in paths if os.path.exists(path) and path.stat().st_mode & 0o004]
+    world_readable = 0o004
+    return [path for path in paths if os.path.exists(path) and path.stat().st_mode & world_readable]
 
 
 def _list_mounts(spec: Spec) -> list[Mount]:

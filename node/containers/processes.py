@@ -13,6 +13,7 @@ from node.native.confinement import call_libc
 GONE = (FileNotFoundError, ProcessLookupError)
 _PIDFD_SEND_SIGNAL = 424
 _SIZES = re.compile(rb"\n(\w+):\s+(\d+) kB")
+"""Matches a line such as `RssAnon:  1024 kB`."""
 _SHARED_MEMORY = (b"/memfd:", b"/dev/zero ", b"[anon_shmem:")
 
 
@@ -63,14 +64,14 @@ def _send(descriptor: int, number: int) -> None:
 
 
 class Processes:
-    """The processes of the container whose process 1 has the id `init` on the host.
+    """The processes of the container whose process 1 has the id `init_pid` on the host.
 
     Create this object before the buyer's command starts. Raises OSError.
     """
 
-    def __init__(self, init: int, cleanup: ExitStack) -> None:
+    def __init__(self, init_pid: int, cleanup: ExitStack) -> None:
         def open_folder(path: str) -> int:
-            descriptor = os.open(f"/proc/{init}/{path}", os.O_RDONLY | os.O_DIRECTORY)
+            descriptor = os.open(f"/proc/{init_pid}/{path}", os.O_RDONLY | os.O_DIRECTORY)
             cleanup.callback(os.close, descriptor)
             return descriptor
 
@@ -121,7 +122,8 @@ class Processes:
     def have_ended(self) -> bool:
         """Whether process 1 has ended, which it does last."""
         try:
-            return _read_stat(f"/proc/self/fd/{self._init_fd}")[0] in b"ZX"
+            state = _read_stat(f"/proc/self/fd/{self._init_fd}")[0]
+            return state in b"ZX"  # zombie or dead
         except GONE:
             return True
 
@@ -140,7 +142,7 @@ class Processes:
         inodes = status.f_files - status.f_ffree
         return (status.f_blocks - status.f_bfree) * status.f_frsize + (inodes << 10)
 
-    def add_unnamed(self, process: Process, unnamed: Unnamed) -> None:
+    def add_unnamed(self, process: Process, unlinked: Unnamed) -> None:
         """Add the deleted files and the anonymous shared memory of a process. Raises OSError."""
         shared_device = os.fstat(self._shm_fd).st_dev
         for line in read_file(f"{process.folder}/maps").split(b"\n"):
@@ -152,7 +154,9 @@ class Processes:
             if is_in_shm or name.startswith(b"/[aio]"):
                 continue
             low, high = (int(address, 16) for address in span.split(b"-"))
-            sizes = unnamed.in_memory if name.startswith(_SHARED_MEMORY) else unnamed.mapped_on_disk
+            sizes = (
+                unlinked.in_memory if name.startswith(_SHARED_MEMORY) else unlinked.mapped_on_disk
+            )
             sizes[int(inode)] = max(sizes.get(int(inode), 0), int(offset, 16) + high - low)
         for number in os.listdir(f"{process.folder}/fd"):
             path = f"{process.folder}/fd/{number}"
@@ -161,6 +165,6 @@ class Processes:
                 if status.st_nlink or not stat.S_ISREG(status.st_mode):
                     continue
                 if os.readlink(path).startswith("/memfd:"):
-                    unnamed.in_memory[status.st_ino] = status.st_blocks * 512
+                    unlinked.in_memory[status.st_ino] = status.st_blocks * 512
                 elif status.st_dev != shared_device:
-                    unnamed.open_on_disk[status.st_ino] = status.st_blocks * 512
+                    unlinked.open_on_disk[status.st_ino] = status.st_blocks * 512

@@ -24,6 +24,7 @@ HEAD_BYTES_MAX = 65_536
 OPENING_SECONDS_MAX = 60.0
 _ATTEMPT_S = 10.0
 _RESERVES_KEPT = 2.0
+"""A connection is accepted only while this multiple of the node's descriptor reserve is free."""
 _LOOKUPS = 8
 """Concurrent lookups of names for one container. Each holds a thread."""
 _HOST = rb"(?P<host>[\w.-]{1,253}|\[[0-9a-fA-F:.]{2,45}\])"
@@ -32,6 +33,7 @@ _PLAIN = re.compile(
     rb"(?P<method>[A-Z]+) http://%b(?::(?P<port>\d{1,5}))?(?P<rest>(?:[/?]\S*)? HTTP/1\.[01])"
     % _HOST
 )
+"""Matches a request line such as `GET http://example.org:8080/page HTTP/1.1`."""
 _HOP_BY_HOP_HEADERS = (b"connection:", b"keep-alive:", b"proxy-")
 _BLANK_LINE = b"\r\n\r\n"
 
@@ -52,7 +54,8 @@ def parse_request(head: bytes) -> Request:
     """Parse a request's head, without its blank line. Raises Refused."""
     line, *headers = head.split(b"\r\n")
     matched = _TUNNEL.fullmatch(line) or _PLAIN.fullmatch(line)
-    if matched is None or not 0 < (port := int(matched["port"] or 80)) < 1 << 16:
+    port = int(matched["port"] or 80) if matched else 0
+    if matched is None or not 1 <= port <= 65_535:
         raise Refused(400, f"expected CONNECT HOST:PORT or an http:// URL, got {line[:80]!r}")
     host = matched["host"].strip(b"[]")
     if matched.re is _TUNNEL:

@@ -13,9 +13,12 @@ from node.machine.gpus import VISIBLE_DEVICES_VARIABLE
 USER = "econode"
 PROXY_PORT = 3128
 _THREAD_COUNTS = ("OMP_NUM_THREADS", "PYTHON_CPU_COUNT")
-"""OpenBLAS, MKL and `nproc` follow the first, so a program that lowers it still controls them."""
+"""The variables that are set to the number of cores. OpenBLAS, MKL and `nproc` follow the first,
+so a program that lowers it still controls them.
+"""
 _PROXIES = ("http_proxy", "https_proxy", "HTTP_PROXY", "HTTPS_PROXY")
 _EXPORTABLE = re.compile(r"(?!(E?UID|PPID|OPTIND|SHELLOPTS|BASH\w*)$)[A-Za-z_]\w*", re.ASCII)
+"""Matches the names a shell can export: identifiers, except its own such as UID or BASH_ENV."""
 _SPARE_PROCESSES = 16
 """The kernel permits so many processes beyond the limit, so that the node sees it exceeded."""
 
@@ -57,6 +60,7 @@ def write_script(spec: Spec) -> str:
         prefix += ["/usr/bin/nice", "-n", "0"]
     lines.append(f"exec {shlex.join([*prefix, *spec.argv])}\n")
     script = "\n".join(lines)
+    # Refuse NUL, and the surrogates that `surrogateescape` cannot encode.
     if re.search("[\0\ud800-\udc7f\udd00-\udfff]", script):
         raise RunFailed("crashed", "expected text in arguments and variables, got other bytes")
     return script

@@ -66,7 +66,7 @@ class Spec:
     is_given: Callable[[os.stat_result], bool] = lambda _: False
     """Whether the node has added this file after the start, so that it does not count."""
     is_pinned: bool = True
-    """Whether the container is bound to `cores` CPUs. That suits none that is often idle."""
+    """Whether the container is bound to `cores` CPUs. One that is often idle should not be."""
     subject: str = "the command"
     disk_setting: str = "disk_bytes"
     """The names that messages give the container's program, and its limit on disk space."""
@@ -117,5 +117,8 @@ def has_program(name: str) -> bool:
         return any(has_program(f"{folder}/{name}") for folder in SYSTEM_PATH.split(":"))
     if not (is_system_path(os.path.normpath(name)) and os.path.isfile(name)):
         return False
-    is_runnable = os.stat(name).st_mode & 0o001 if find_owner() else os.access(name, os.X_OK)
+    world_executable = 0o001
+    is_runnable = (
+        os.stat(name).st_mode & world_executable if find_owner() else os.access(name, os.X_OK)
+    )
     return bool(is_runnable) and is_system_path(os.path.realpath(name))

@@ -1,4 +1,4 @@
-"""Builds a container's seccomp filter: no namespaces, and none of the calls that engines deny.
+"""Builds a container's seccomp filter: no namespaces, and no calls that container engines deny.
 
 The tables write a call as NAME:NUMBER ON X86_64:NUMBER ON AARCH64.
 """
@@ -47,11 +47,13 @@ def build_filter(machine: str) -> bytes:
     """Build the BPF program for the architecture `machine`."""
     refusal = _ERROR | errno.EPERM
     absence = _ERROR | errno.ENOSYS
+    fake_success = _ERROR  # errno 0
+    # A condition is (index of a 32-bit word of the call's arguments, mask, matching values).
     sockets = branch_on([(0, _ALL_BITS, _FAMILIES)], _ALLOW, _ERROR | errno.EAFNOSUPPORT)
     bodies = {
         _REFUSED: [answer(refusal)],
         _ABSENT: [answer(absence)],
-        _IGNORED: [answer(_ERROR)],
+        _IGNORED: [answer(fake_success)],
         # One call could fill the disk between two polls. The C library writes zeros instead.
         "fallocate:285:47": [answer(_ERROR | errno.EOPNOTSUPP)],
         "clone:56:220": branch_on([(0, _NEW_NAMESPACES, (0,))], _ALLOW, refusal),
@@ -60,13 +62,17 @@ def build_filter(machine: str) -> bytes:
             [(2, _ALL_BITS, _TERMINAL_IOCTLS + _ALLOCATING_IOCTLS)], refusal, _ALLOW
         ),
         # A process that is not dumpable hides its open files from the node.
-        "prctl:157:167": branch_on([(0, _ALL_BITS, (_SET_DUMPABLE,))], _ERROR, _ALLOW),
+        "prctl:157:167": branch_on([(0, _ALL_BITS, (_SET_DUMPABLE,))], fake_success, _ALLOW),
         # Process 1 ties the container's life to the node's, so nothing may control it.
         "ptrace:101:117": branch_on([(2, _ALL_BITS, (1,))], refusal, _ALLOW),
         "process_vm_writev:311:271": branch_on([(0, _ALL_BITS, (1,))], refusal, _ALLOW),
     }
-    steps = [(_LOAD, 0, 0, 4), (_IF_EQUAL, 1, 0, MACHINES[machine][1]), answer(_KILL_PROCESS)]
-    steps += [(_LOAD, 0, 0, 0), (_IF_ABOVE, 0, 1, _NEWEST_CALL), answer(absence)]
+    # An instruction is (opcode, jump if true, jump if false, operand).
+    load_architecture = (_LOAD, 0, 0, 4)
+    load_call_number = (_LOAD, 0, 0, 0)
+    architecture = MACHINES[machine][1]
+    steps = [load_architecture, (_IF_EQUAL, 1, 0, architecture), answer(_KILL_PROCESS)]
+    steps += [load_call_number, (_IF_ABOVE, 0, 1, _NEWEST_CALL), answer(absence)]
     for calls, body in bodies.items():
         for number in number_calls(calls.split(), machine):
             steps += [(_IF_EQUAL, 0, len(body), number), *body]

@@ -9,8 +9,10 @@ from econode.selling.calling import RunFailed, make_limit_failure
 from node.containers.processes import GONE, Process, Processes, Unnamed, read_sizes
 from node.containers.spec import Spec
 
-_SURVEY_SHARE, _SURVEY_PAUSE_S = 0.005, 10.0
-"""Surveys take this share of a core, unless they would then be further apart than this."""
+_SURVEY_PAUSE_S = 10.0
+"""The longest interval between two surveys, which walk all page tables and open files."""
+_SURVEY_SHARE = 0.005
+"""The share of a core that surveys may take."""
 _FORKED_SHARE = 0.03
 """The share while forks could exceed the limit by writing to their pages, which no poll shows."""
 _DENIED_SURVEYS = 10
@@ -52,8 +54,11 @@ class Usage:
                 self._processes.lower_session(pid)
 
     def _count_time(self, processes: list[Process]) -> None:
-        """A parent inherits its children's time, unless it ignores SIGCHLD. Then each child counts
-        with its time at the last poll."""
+        """Update `cpu_s`, including the time of processes that have ended.
+
+        A parent inherits its children's time, unless it ignores SIGCHLD. Then each child counts
+        with its time at the last poll.
+        """
         earlier = self._last_processes
         self._last_processes = {(process.pid, process.began): process for process in processes}
         self._ended_ticks += sum(
@@ -91,7 +96,7 @@ class Usage:
 
     def _survey(self, private_bytes: dict[Process, int]) -> None:
         began_s = time.thread_time()
-        unnamed = Unnamed({}, {}, {})
+        unlinked = Unnamed({}, {}, {})
         denials = Counter[int]()
         self._overlap_bytes = 0
         for process, size in private_bytes.items():
@@ -101,19 +106,19 @@ class Usage:
                 shares = read_sizes(f"{process.folder}/smaps_rollup")
                 self._overlap_bytes += size - shares.get(b"Pss_Anon", 0) - shares.get(b"SwapPss", 0)
                 with suppress(*GONE):
-                    self._processes.add_unnamed(process, unnamed)
+                    self._processes.add_unnamed(process, unlinked)
             except PermissionError:  # it is ending, or its program's file is unreadable
                 denials[process.pid] = self._denials[process.pid] + 1
         if max(denials.values(), default=0) >= _DENIED_SURVEYS:
             raise RunFailed("crashed", "a process cannot be measured; make its program readable")
-        for inode, size in unnamed.in_memory.items():  # pages outlive a mapping that shrinks
-            unnamed.in_memory[inode] = max(size, self.unnamed.in_memory.get(inode, 0))
-        self.unnamed = unnamed
+        for inode, size in unlinked.in_memory.items():  # pages outlive a mapping that shrinks
+            unlinked.in_memory[inode] = max(size, self.unnamed.in_memory.get(inode, 0))
+        self.unnamed = unlinked
         self._denials = denials
         # A mapping may be mostly untouched, but it holds no more than all shared memory.
         machine = read_sizes("/proc/meminfo")
         possible = machine[b"Shmem"] + machine[b"SwapTotal"] - machine[b"SwapFree"]
-        self._unnamed_bytes = min(sum(unnamed.in_memory.values()), possible)
+        self._unnamed_bytes = min(sum(unlinked.in_memory.values()), possible)
         cost_s = time.thread_time() - began_s
         may_exceed = sum(private_bytes.values()) > self._spec.memory_bytes
         share = _FORKED_SHARE if may_exceed else _SURVEY_SHARE

@@ -252,9 +252,8 @@ class Builder:
             "PATH": f"{environment.prefix}/bin:{SYSTEM_PATH}",
             "VIRTUAL_ENV": environment.prefix,
         }
-        if (
-            environment.aliases
-        ):  # a Python that starts by such a path finds the packages as the user's
+        if environment.aliases:
+            # A Python that starts from an alias folder finds the packages in its user site.
             variables["PYTHONUSERBASE"] = environment.prefix
         return Prepared(mounts, environment.variables | variables)
 

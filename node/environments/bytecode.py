@@ -45,31 +45,31 @@ class Compiler:
         self._jobs: dict[Path, _Job] = {}
         self._queue, self._waiting = trio.open_memory_channel[Path](WAITING_MAX)
 
-    async def request(self, top: Path, site: Path, lock: Lock, executable: str) -> None:
-        """Have `site` compiled, which is below the cache's folder `top`; wait briefly for it."""
-        if (top / "compiled").exists():
+    async def request(self, root: Path, site: Path, lock: Lock, executable: str) -> None:
+        """Have `site` compiled, which is below the cache's folder `root`; wait briefly for it."""
+        if (root / "compiled").exists():
             return
-        if top not in self._jobs:
+        if root not in self._jobs:
             if len(self._jobs) == WAITING_MAX:
                 return  # the next command asks again
-            until_s = trio.current_time() + _WAIT_SECONDS
-            self._jobs[top] = _Job(lock, executable, site, until_s, trio.Event())
-            self._queue.send_nowait(top)
-        with trio.move_on_at(self._jobs[top].until_s):
-            await self._jobs[top].done.wait()
+            wait_deadline_s = trio.current_time() + _WAIT_SECONDS
+            self._jobs[root] = _Job(lock, executable, site, wait_deadline_s, trio.Event())
+            self._queue.send_nowait(root)
+        with trio.move_on_at(self._jobs[root].until_s):
+            await self._jobs[root].done.wait()
 
     async def run(self) -> None:
         while True:
-            top = await self._waiting.receive()
-            with self._cache.protect(top.parent):
+            root = await self._waiting.receive()
+            with self._cache.protect(root.parent):
                 try:
-                    if top.exists():  # it may have been evicted meanwhile
-                        await self._compile(self._jobs[top])
-                        (top / "compiled").touch()
+                    if root.exists():  # it may have been evicted meanwhile
+                        await self._compile(self._jobs[root])
+                        (root / "compiled").touch()
                 except OSError as error:
                     _log_failure(error)
                 finally:
-                    self._jobs.pop(top).done.set()
+                    self._jobs.pop(root).done.set()
 
     async def _compile(self, job: _Job) -> None:
         for wheel, name in name_parts(job.lock).items():

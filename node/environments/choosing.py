@@ -1,4 +1,4 @@
-"""Chooses the environment that a buyer's command would use at home, without starting a process."""
+"""Chooses the environment that a buyer's command would use locally, without starting a process."""
 
 import os
 import re
@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 _PYTHON = re.compile(r"python(3(\.\d+)?)?")
 _SHEBANG = re.compile(r"#! *(?:/usr/bin/env +(?:-S +)?)?([^\s\0]+)")
+"""Captures the interpreter in a line such as `#!/usr/bin/env python3`."""
 _LAUNCHERS = re.compile(
     r"(ba|da|z|k|fi|tc)?sh|[gc]?make|ctest|ninja|just|env|time(out)?|nice|nohup|stdbuf|taskset"
     r"|flock|setsid|xargs|find|mpirun|mpiexec|hyperfine|uv"
@@ -39,13 +40,15 @@ def choose(folder: str, variables: Mapping[str, str], program: str) -> Choice | 
         if _PYTHON.fullmatch(os.path.basename(candidate)):
             return Choice(candidate, "")
     name = os.path.basename(program)
-    if _SELF_CONTAINED.fullmatch(name) and not path.startswith(f"{folder}/"):
+    is_in_folder = path.startswith(f"{folder}/")
+    if _SELF_CONTAINED.fullmatch(name) and not is_in_folder:
         return None
     for prefix in _list_active_prefixes(folder, variables):
         # Shells activate conda's base by themselves, so it counts as a Python on the PATH.
         if not os.path.isdir(f"{prefix}/condabin") and (choice := _choose_prefix(prefix)):
             return choice
-    if not (interpreter or _LAUNCHERS.fullmatch(name) or path.startswith(f"{folder}/")):
+    may_start_python = interpreter or _LAUNCHERS.fullmatch(name) or is_in_folder
+    if not may_start_python:
         return None
     if choice := _choose_prefix(f"{folder}/.venv"):  # a Makefile may name it
         return choice._replace(is_optional=True)
@@ -55,7 +58,8 @@ def choose(folder: str, variables: Mapping[str, str], program: str) -> Choice | 
     if not python:
         return None
     choice = _choose_prefix(os.path.dirname(os.path.dirname(python))) or Choice(python, "")
-    return choice._replace(is_optional=not path.endswith(f"/shims/{name}"))
+    is_shim = path.endswith(f"/shims/{name}")  # of a version manager, such as pyenv
+    return choice._replace(is_optional=not is_shim)
 
 
 def _list_active_prefixes(folder: str, variables: Mapping[str, str]) -> list[str]:

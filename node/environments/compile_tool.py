@@ -21,7 +21,9 @@ def _compile_all(source: Path, target: Path) -> None:
         if "tests" not in name.parts and path.is_file():
             compiled = cache_from_source(str(target / name))
             with suppress(py_compile.PyCompileError):  # an import would report it
-                py_compile.compile(str(path), compiled, str(name), True, invalidation_mode=mode)
+                py_compile.compile(
+                    str(path), compiled, str(name), doraise=True, invalidation_mode=mode
+                )
 
 
 if __name__ == "__main__":

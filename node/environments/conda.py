@@ -72,21 +72,21 @@ async def _download(cache: Environments, package: CondaPackage, target: Path) ->
     await cache.run_tool(command, package_index.make_environment(), target)
 
 
-async def install(cache: Environments, top: Path, prefix: str, python: Interpreter) -> None:
-    """Install `top`/inputs into `top`/prefix, for use at the path `prefix`. Raises RunFailed."""
+async def install(cache: Environments, root: Path, prefix: str, python: Interpreter) -> None:
+    """Install `root`/inputs into `root`/prefix, for use at the path `prefix`. Raises RunFailed."""
     tool = f"{conda_tool.LIBRARY}/tool.py"
     seconds = int(BUILD_SECONDS_MAX)
     spec = Spec(
         argv=[str(pythons.locate_inside(python)), "-IS", tool, _INPUTS],
         variables={},
-        folder=top / "prefix",
+        folder=root / "prefix",
         path=prefix,
-        scratch=top / "scratch",
+        scratch=root / "scratch",
         mounts=[
-            Mount(top / "inputs", _INPUTS),
+            Mount(root / "inputs", _INPUTS),
             Mount(Path(conda_tool.__file__), tool),
             Mount(find_installer(), f"{conda_tool.LIBRARY}/rattler"),
-            *pythons.list_mounts(python, top / "empty"),
+            *pythons.list_mounts(python, root / "empty"),
         ],
         cores=1,
         memory_bytes=_MEMORY_BYTES,
@@ -95,20 +95,20 @@ async def install(cache: Environments, top: Path, prefix: str, python: Interpret
         priority=cache.priority,
     )
     spec.folder.mkdir()
-    with Path(os.devnull).open("rb") as nothing, (top / "log").open("w+b") as log:
-        async with open_container(spec, nothing.fileno(), log.fileno(), log.fileno()) as container:
+    with Path(os.devnull).open("rb") as devnull, (root / "log").open("w+b") as log:
+        async with open_container(spec, devnull.fileno(), log.fileno(), log.fileno()) as container:
             code = await container.wait(trio.current_time)
         if code:
             log.seek(max(0, log.seek(0, os.SEEK_END) - _TAIL_BYTES))
             tail = " ".join(log.read().decode(errors="replace").split())
             raise RunFailed("unreachable", f"conda's packages were not installed: {tail}")
-    read_variables(top)
+    read_variables(root)
 
 
-def read_variables(top: Path) -> dict[str, str]:
+def read_variables(root: Path) -> dict[str, str]:
     """The variables that activating the installed environment sets. Raises RunFailed."""
     try:
-        with open(folders.open_regular(top / "prefix", [conda_tool.VARIABLES_NAME]), "rb") as file:
+        with open(folders.open_regular(root / "prefix", [conda_tool.VARIABLES_NAME]), "rb") as file:
             return decode_variables(file.read(DESCRIPTION_BYTES_MAX))
     except (OSError, Error) as error:
         detail = f"the conda environment cannot be activated: {error}"

@@ -10,6 +10,7 @@ from node.environments.description import CondaPackage, Description
 from node.environments.memo import Watch
 
 _IN_CHANNEL = re.compile(r".*/conda-forge/((?:noarch|linux-\w+)/[^/]+)")
+"""Captures an archive's path, such as `noarch/six.conda`, from its URL at conda-forge."""
 _IN_SITE = re.compile(r"site-packages/([^/]+)")
 
 
@@ -34,12 +35,15 @@ def add_conda(description: Description, prefix: str, watch: Watch) -> tuple[set[
             description.programs += [
                 file.removeprefix("bin/") for file in files if file.startswith("bin/")
             ]
+            # A dependency such as "python >=3.9" begins with its package's name.
             needed.update(
                 re.split(r"[ <>=!\[]", dependency)[0] for dependency in record.get("depends", ())
             )
         else:
             foreign.append(record["name"])
-    if missing := sorted(needed.intersection(foreign) if description.conda else foreign):
+    # Packages from other channels can be left out, unless they are needed or there are no others.
+    missing = sorted(needed.intersection(foreign) if description.conda else foreign)
+    if missing:
         raise Error(
             "invalid-environment",
             f"expected conda-forge's packages for Linux in {prefix}, got other builds of"

@@ -13,6 +13,7 @@ NEUTRAL_PREFIX = "/run/environment"
 """The path in the container of an environment that cannot be at the buyer's path."""
 _NAMES_SHOWN = 4
 _NAME = r"(?!\.\.?(/|\Z))[^/\x00-\x1f\x7f-\x9f]{1,200}"
+"""One component of a path: not `.` or `..`, and without slashes or control characters."""
 _Path = Annotated[str, Meta(pattern=rf"\A(/{_NAME}){{1,64}}\Z", max_length=1_024)]
 _Name = Annotated[str, Meta(pattern=rf"\A{_NAME}\Z")]
 _SiteFile = Annotated[str, Meta(pattern=rf"\A{_NAME}(/{_NAME})?\Z")]
@@ -82,7 +83,7 @@ def decode_variables(data: bytes) -> dict[str, str]:
 
 
 def describe_left_out(left_out: dict[str, str]) -> str:
-    """One line on the packages that cannot come, given the reason for each."""
+    """A one-line warning about the packages that are left out, given the reason for each."""
     parts = []
     for reason in sorted(set(left_out.values())):
         names = sorted(name for name in left_out if left_out[name] == reason)

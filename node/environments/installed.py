@@ -1,4 +1,4 @@
-"""Reads the packages in the site folders of the buyer's Python, and sorts out which can travel."""
+"""Reads the packages of the buyer's Python, and finds those that a seller can install too."""
 
 import csv
 import json
@@ -32,12 +32,12 @@ class Installed:
         self._owned = set(from_conda)
         self._seen: set[str] = set()
         self.versions: dict[str, str] = {}
-        """The packages that an index may have."""
+        """The version of each package that came from an index, by name."""
         self.programs: dict[str, list[str]] = {}
         self.files: dict[str, str] = {}
         self.scripts: dict[str, str] = {}
         self.left_out: dict[str, str] = {}
-        """The reason for each package or path that cannot travel."""
+        """The reason for each package or path that a seller cannot reproduce."""
 
     def locate(self, path: str) -> str:
         """The container's path for a path within the folder; empty for any other."""

@@ -12,7 +12,11 @@ from node.native import folders
 from node.native.interpreters import Interpreter
 
 _SHEBANG = re.compile(rb"#!/bin/sh\n'''exec' .*\n' '''\n|#!.*python[0-9.]*\n")
+"""Matches `#!/path/to/python3`, or the three-line shell form that is used for other paths."""
 _PLAIN_PATH = re.compile(r"[!-~]{1,120}")
+"""Matches a path that fits into a shebang: short, ASCII and without spaces."""
+_WORLD_READABLE = 0o004
+_OWNER_EXECUTABLE = 0o100
 
 
 def write_scripts(target: Path, packages: Path, description: Description) -> None:
@@ -46,16 +50,16 @@ def _copy_program(source: Path, target: Path, shebang: str) -> None:
     target.chmod(0o755)
 
 
-def make_readable(top: Path) -> None:
-    """Let the container's user read all below `top`, whatever the node's umask is."""
-    unvisited = [str(top)]
+def make_readable(root: Path) -> None:
+    """Let the container's user read all below `root`, whatever the node's umask is."""
+    unvisited = [str(root)]
     while unvisited:
         for entry in list(os.scandir(unvisited.pop())):
             mode = entry.stat(follow_symlinks=False).st_mode
             if entry.is_dir(follow_symlinks=False):
                 unvisited.append(entry.path)
-            if not mode & 0o004 and not entry.is_symlink():
-                os.chmod(entry.path, 0o755 if mode & 0o100 else 0o644)
+            if not mode & _WORLD_READABLE and not entry.is_symlink():
+                os.chmod(entry.path, 0o755 if mode & _OWNER_EXECUTABLE else 0o644)
 
 
 def write_editable(target: Path, description: Description) -> None:
@@ -66,21 +70,21 @@ def write_editable(target: Path, description: Description) -> None:
         (target / name).write_bytes(text.encode())
 
 
-def write_virtual(top: Path, description: Description, python: Interpreter) -> None:
-    """Complete the virtual environment at `top`, which has its packages and scripts."""
+def write_virtual(root: Path, description: Description, python: Interpreter) -> None:
+    """Complete the virtual environment at `root`, which has its packages and scripts."""
     executable = locate_inside(python)
     site = f"lib/python{python.python}/site-packages"
-    packages = top / site
-    (top / "pyvenv.cfg").write_text(
+    packages = root / site
+    (root / "pyvenv.cfg").write_text(
         f"home = {executable.parent}\ninclude-system-site-packages = false\n"
         f"version = {python.python}.{python.patch}\n"
     )
-    (top / "bin/activate").unlink(missing_ok=True)
-    (top / "bin/activate").write_text("deactivate() { :; }\n")  # it is active from the start
+    (root / "bin/activate").unlink(missing_ok=True)
+    (root / "bin/activate").write_text("deactivate() { :; }\n")  # it is active from the start
     for name in ("python", "python3", f"python{python.python}"):
-        (top / "bin" / name).unlink(missing_ok=True)
-        (top / "bin" / name).symlink_to(executable)
-    (top / "lib64").symlink_to("lib")
+        (root / "bin" / name).unlink(missing_ok=True)
+        (root / "bin" / name).symlink_to(executable)
+    (root / "lib64").symlink_to("lib")
     # Wheels' data files, such as Jupyter's kernels, are looked up below the prefix.
     for name in (
         "share",
@@ -88,5 +92,5 @@ def write_virtual(top: Path, description: Description, python: Interpreter) -> N
         "include",
         *(f"lib/{library.name}" for library in packages.glob("lib/*")),
     ):
-        if (packages / name).exists() and not os.path.lexists(top / name):
-            (top / name).symlink_to(f"{description.prefix}/{site}/{name}")
+        if (packages / name).exists() and not os.path.lexists(root / name):
+            (root / name).symlink_to(f"{description.prefix}/{site}/{name}")

@@ -27,47 +27,49 @@ class Pythons:
         self._retry_s: dict[str, float] = {}
         self._searching = trio.Lock()
 
-    async def find(self, python: str, patch: int) -> Interpreter:
+    async def find(self, version: str, patch: int) -> Interpreter:
         """An interpreter of this minor version, with that patch if possible. Raises RunFailed."""
-        if not self._list_known(python):
+        if not self._list_known(version):
             async with self._searching:
-                await self._search(python)
-        if candidates := self._list_known(python):
+                await self._search(version)
+        if candidates := self._list_known(version):
             return max(
                 candidates, key=lambda interpreter: (interpreter.patch == patch, interpreter.patch)
             )
         raise RunFailed(
             "unreachable",
-            f"the seller has no Python {python} and cannot download it; use Python {OWN.python},"
-            f" or ask its owner to run `uv python install {python}`",
+            f"the seller has no Python {version} and cannot download it; use Python {OWN.python},"
+            f" or ask its owner to run `uv python install {version}`",
         )
 
-    def _list_known(self, python: str) -> list[Interpreter]:
+    def _list_known(self, version: str) -> list[Interpreter]:
         return [
             interpreter
-            for interpreter in self._by_version.get(python, ())
+            for interpreter in self._by_version.get(version, ())
             if os.path.exists(interpreter.executable)
         ]
 
-    async def _search(self, python: str) -> None:
-        if self._list_known(python) or trio.current_time() < self._retry_s.get(python, -inf):
+    async def _search(self, version: str) -> None:
+        if self._list_known(version) or trio.current_time() < self._retry_s.get(version, -inf):
             return
-        candidates = await trio.to_thread.run_sync(_find_installed, python)
-        if not candidates and python in PYTHONS:
-            candidates = await self._download(python)
-        self._by_version[python] = candidates
-        self._retry_s[python] = trio.current_time() + _RETRY_SECONDS
+        candidates = await trio.to_thread.run_sync(_find_installed, version)
+        if not candidates and version in PYTHONS:
+            candidates = await self._download(version)
+        self._by_version[version] = candidates
+        self._retry_s[version] = trio.current_time() + _RETRY_SECONDS
 
-    async def _download(self, python: str) -> list[Interpreter]:
+    async def _download(self, version: str) -> list[Interpreter]:
         try:
-            await python_downloads.download(self._folder, python, self._quota)
+            await python_downloads.download(self._folder, version, self._quota)
         except (RunFailed, Error, OSError, Unmeasurable):
             return []  # `find` reports it
-        return await trio.to_thread.run_sync(python_downloads.find_downloaded, self._folder, python)
+        return await trio.to_thread.run_sync(
+            python_downloads.find_downloaded, self._folder, version
+        )
 
 
-def _find_installed(python: str) -> list[Interpreter]:
-    return [*interpreters.inspect([OWN.executable], python), *interpreters.find_installed(python)]
+def _find_installed(version: str) -> list[Interpreter]:
+    return [*interpreters.inspect([OWN.executable], version), *interpreters.find_installed(version)]
 
 
 def locate_inside(interpreter: Interpreter) -> Path:

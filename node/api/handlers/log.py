@@ -68,7 +68,7 @@ class LogHandlers(Handlers):
         Live events have no id and start with the current state: `peers` (Peers, once), `peer`
         (Peer) when a connection changes, and `views` (ViewsUpdate).
         """
-        node = self._node.at(committee)
+        committee_service = self._node.at(committee)
         if "views" in topic and self._node.is_light:
             raise refuse_light("the topic `views`")
         start = None if position is None else Start(position)
@@ -77,5 +77,7 @@ class LogHandlers(Handlers):
             if start is None:
                 raise invalid("Last-Event-ID", "the id of an event")
         if start is None:
-            start = Start((await node.status()).position + 1)
-        return self._open_stream(feed_topics(self._node, node, frozenset(topic), start))
+            start = Start((await committee_service.status()).position + 1)
+        return self._open_stream(
+            feed_topics(self._node, committee_service, frozenset(topic), start)
+        )

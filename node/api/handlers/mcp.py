@@ -65,7 +65,8 @@ class McpDoor:
         if self._failure:
             remedy = f"{describe_extra('mcp')}; then start the node again"
             raise Problem("not-installed", self._failure, remedy=remedy, status=503)
-        _TOKEN.set(Headers(scope=scope)["authorization"].partition(" ")[2])
+        _, _, bearer_token = Headers(scope=scope)["authorization"].partition(" ")
+        _TOKEN.set(bearer_token)
         await self._manager.handle_request(scope, receive, send)
 
     async def _serve(self, url: str) -> None:
@@ -88,9 +89,8 @@ def _load(connect: "Callable[[], Connection]") -> "StreamableHTTPSessionManager"
     from econode.gateways.mcp_server import make_server
 
     server = make_server(connect)
-    security = TransportSecuritySettings(
-        enable_dns_rebinding_protection=False
-    )  # node/api/guard.py checks the Host header instead
+    # node/api/guard.py checks the Host header instead.
+    security = TransportSecuritySettings(enable_dns_rebinding_protection=False)
     server.streamable_http_app(stateless_http=True, transport_security=security)
     return server.session_manager
 

@@ -29,7 +29,8 @@ UNSIGNED_MS_MAX = 2 * CHARGE_MS
 class Billing:
     """Charges buyers for runs. A `Till` tracks the bills and signed total of one tab or account.
 
-    The counters `calls`, `earned` and `lost` run since the node started.
+    A run's `Follower` is the call through which its buyer receives charges and output. The counters
+    `calls`, `earned` and `lost` run since the node started.
     """
 
     def __init__(self, node: NodeContext, customers: dict[bytes, Customer]) -> None:
@@ -64,16 +65,16 @@ class Billing:
         return self._apply_signed_total(till, pay.total)
 
     def _apply_signed_total(self, till: Till, statement: bytes) -> list[Billed]:
-        signed = till.signed
-        amount = till.amount
+        signed_before = till.signed
+        amount_before = till.amount
         paid = till.take(statement)
-        if till.signed == signed:
+        if till.signed == signed_before:
             return paid
         if till.terms.tab == ACCOUNT_TAB:
             self._debts.put(till.terms.buyer, self._me, till.amount, statement)
         else:
             self._totals.put(till.terms, statement)
-        if signed and (earned := self._count_backed(till) - amount) > 0:
+        if signed_before and (earned := self._count_backed(till) - amount_before) > 0:
             self.earned += earned
             self.debtors.note_payment(till.terms.buyer, earned)
         return paid
@@ -102,6 +103,7 @@ class Billing:
         return max(0, self._read_cover(till) - till.billed)
 
     def count_credit(self, buyer: bytes) -> int:
+        """The further amount that the buyer may owe on account."""
         others = sum(
             customer.uncovered for customer in self._customers.values() if customer.buyer != buyer
         )
@@ -144,6 +146,7 @@ class Billing:
     # --- bills ------------------------------------------------------------------------------------
 
     def withholds(self, run: SoldRun) -> bool:
+        """Whether the run's result is held back, because too much of its time is unpaid."""
         if not run.limit_ms:
             return False
         return run.count_unpaid() > run.rates.compute_price(run.units[0], UNSIGNED_MS_MAX)
@@ -199,7 +202,8 @@ class Billing:
         follower.wanted = ceiling.wanted
         follower.frozen = frozen
         ids = follower.session.number, follower.call
-        wanted = min(ceiling.wanted, (1 << 63) - 1)
+        wire_amount_max = (1 << 63) - 1
+        wanted = min(ceiling.wanted, wire_amount_max)
         charge = messages.Charge(*ids, 0, charged, price, on_account, frozen, wanted=wanted)
         self._wire.send(run.customer.buyer, charge)
 

@@ -244,9 +244,8 @@ class BoughtRuns:
             unseen_s = (read_clock_ms() - run.began_ms) / 1_000 - exchange.movable_s
             move_after_s = max(MOVE_SECONDS_MIN, run.paid_ms / 1_000 if cause else unseen_s)
             give_up_after_s = RETENTION_MS / 1_000
-        if (
-            is_movable and exchange.movable_s >= move_after_s
-        ) or exchange.stalled_s > give_up_after_s:
+        should_move = is_movable and exchange.movable_s >= move_after_s
+        if should_move or exchange.stalled_s > give_up_after_s:
             reason = "it has frozen the call" if cause else "the connection was lost"
             if deal.is_ready:
                 exchange.problem = Problem("seller-failed", reason, status=502)
@@ -289,7 +288,7 @@ class BoughtRuns:
             wanted_ms = min(wanted_ms, plan_raise(rate, ahead_ms, funds))
             wanted_ms = payer.hold(wanted_ms * rate) // rate
         elif wanted_ms < AHEAD_MS // 100 and run.ceiling_ms + wanted_ms < run.limit_ms:
-            return
+            return  # a raise of less than 1 % is not worth a message
         if wanted_ms:
             run.ceiling_ms = exchange.meter.outputs_max = run.ceiling_ms + wanted_ms
             self._deals.runs.put(run)
@@ -305,7 +304,8 @@ class BoughtRuns:
             detail = f"the budget or the token's limit was used up after {run.paid_ms // 1_000} s"
             problem = Problem("limit-reached", detail, remedy="raise the budget", status=403)
         is_awaited = exchange.wants_output or run.is_kept
-        if problem or not (is_awaited or trio.current_time() < exchange.began_at + RETURN_SECONDS):
+        is_orphaned = not is_awaited and trio.current_time() >= exchange.began_at + RETURN_SECONDS
+        if problem or is_orphaned:
             exchange.problem = problem
             exchange.news.set()
             self._deals.cancel(self._deals.get(run.seller), exchange)

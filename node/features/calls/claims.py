@@ -28,13 +28,15 @@ from protocols.economy.tabs.store import HeldTab
 
 logger = logging.getLogger("econode.calls")
 
-CLAIM_SECONDS, CLAIM_FEES = 60, 100
-"""A tab is claimed at most once in this many seconds, and only for at least this multiple of the
-operation fee. Closing a tab is free."""
-LEAVE_SECONDS, LEAVE_FEES = 2.0, 10
-"""At shutdown, claiming may take this many seconds, and a tab is claimed if it owes at least this
-multiple of the operation fee. The threshold is lower than usual, because the node may stay offline
-beyond the tab's grace period.
+CLAIM_SECONDS = 60
+"""The interval between two rounds of claims."""
+CLAIM_FEES = 100
+"""The smallest claim, as a multiple of the operation fee. Closing a tab is free."""
+LEAVE_SECONDS = 2.0
+"""The time limit for claiming at shutdown."""
+LEAVE_FEES = 10
+"""The smallest claim at shutdown, as a multiple of the operation fee. It is lower than usual,
+because the node may stay offline beyond the tab's grace period.
 """
 _ROUNDS_PER_SWEEP = 60
 """Once in so many rounds, the lower threshold applies, since a machine may fail without warning."""
@@ -60,10 +62,13 @@ class Claims:
                 tried.update(idle)
                 if idle:  # store the lapse first, or a restart could sell under a closed tab
                     await self._node.main.flush()
-                await self._submit_all(
-                    [CloseTab(tab.buyer, tab.number, self._read(tab)[1]) for tab in idle]
-                )
-            await self._claim(CLAIM_FEES if round_number % _ROUNDS_PER_SWEEP else LEAVE_FEES)
+                await self._submit_all([self._make_close(tab) for tab in idle])
+            is_sweep = round_number % _ROUNDS_PER_SWEEP == 0
+            await self._claim(LEAVE_FEES if is_sweep else CLAIM_FEES)
+
+    def _make_close(self, tab: HeldTab) -> CloseTab:
+        _, statement = self._read(tab)
+        return CloseTab(tab.buyer, tab.number, statement)
 
     async def leave(self) -> None:
         with trio.move_on_after(LEAVE_SECONDS):

@@ -34,11 +34,12 @@ logger = logging.getLogger("econode.calls")
 RUNS_FILE = "call-runs"
 IDLE_SECONDS = 300.0
 """A session without a call for this long is dropped."""
-PING_SECONDS, SILENCE_SECONDS, RESUMED_SILENCE_SECONDS = 2.0, 10.0, 60.0
-"""The interval between pings, and the longest silence or wait for the end of a cancelled call.
-
-The longer limit applies to calls that would be resumed, since a new session does not help a slow
-line. A dead link is noticed sooner.
+PING_SECONDS = 2.0
+SILENCE_SECONDS = 10.0
+"""The longest wait for a seller's next message, or for the end of a cancelled call."""
+RESUMED_SILENCE_SECONDS = 60.0
+"""Replaces SILENCE_SECONDS for calls that would be resumed, since a new session does not help a
+slow connection. A dead one is noticed sooner.
 """
 OUTPUT_BYTES_HELD_MAX = 1 << 30
 """The most output that may wait for slow readers, over all calls."""
@@ -130,9 +131,8 @@ class Deals:
     def begin(self, deal: Deal, *, is_free: bool = False) -> None:
         """Begin a session with the deal's seller, if none exists, and there is something to pay
         with or to resume, or a call that `is_free`."""
-        if deal.session is None and (
-            is_free or deal.tab.cover or deal.tab.credit or deal.exchanges
-        ):
+        can_pay = is_free or deal.tab.cover or deal.tab.credit
+        if deal.session is None and (can_pay or deal.exchanges):
             deal.session = secrets.randbits(63)
             deal.heard = deal.used = trio.current_time()
             self._send_begin(deal, deal.session)
@@ -263,7 +263,8 @@ class Deals:
         cancel_times = (
             exchange.cancelled_at or now for exchange in deal.exchanges.values() if deal.is_ready
         )
-        if now - min(deal.heard, min(cancel_times, default=now)) > limit_s:
+        waiting_since = min(deal.heard, min(cancel_times, default=now))
+        if now - waiting_since > limit_s:
             self.interrupt(deal, f"it was silent for {limit_s:.0f} s", "failed")
         elif deal.is_ready:
             self._wire.send(deal.seller, messages.Ping(session))
@@ -308,7 +309,7 @@ class Deals:
             self._wire.send(deal.seller, call)
 
     def follow(self, deal: Deal, exchange: Exchange) -> None:
-        """Tell the seller what is wanted of a call now, unless the next session will."""
+        """Send a call's output offset and ceiling to the seller, unless the next session will."""
         if deal.session is not None and deal.is_ready and exchange.is_sent:
             follow = messages.Follow(
                 deal.session,

@@ -106,6 +106,7 @@ class Exchange:
     on_notice: Callable[[str], None] = lambda _: None
 
     call: int = 0
+    """The call's number in its tab."""
     pieces: list[bytes] = field(default_factory=list)
     held_bytes: int = 0
     wants_output: bool = True

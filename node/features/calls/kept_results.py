@@ -97,7 +97,9 @@ class KeptResults:
                 return
             buyer_bytes = self._bytes_by_buyer[run.customer.buyer] + run.output_bytes
             total_bytes = self._bytes_by_buyer.total() + run.output_bytes
-            if max(2 * buyer_bytes, total_bytes) > self._node.config.calls.result_bytes_max:
+            quota = self._node.config.calls.result_bytes_max
+            buyer_quota = quota // 2
+            if buyer_bytes > buyer_quota or total_bytes > quota:
                 self.trouble = "buyers' results wait in memory; raise [calls] result_bytes_max"
                 return
             try:
@@ -111,7 +113,7 @@ class KeptResults:
                 self.remove(run)
 
     async def read(self, run: SoldRun) -> bytearray:
-        """Raises OSError or InvalidBytes."""
+        """Read a run's stored output. Raises OSError or InvalidBytes."""
         return await trio.to_thread.run_sync(_read_output, self._locate(run))
 
     def remove(self, run: SoldRun) -> None:

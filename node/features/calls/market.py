@@ -30,8 +30,10 @@ RECORDS_MAX = 256
 FRESH_SECONDS = 10.0
 """If the quotes are older than this, a call has them renewed, but does not wait for the new
 ones."""
-QUOTE_SECONDS, RIVALS_SECONDS = 5.0, 0.15
-"""The wait for a first quote, and then for better ones."""
+QUOTE_SECONDS = 5.0
+"""The longest wait for quotes."""
+RIVALS_SECONDS = 0.15
+"""How long calls wait for better quotes after the first one."""
 _POLL_SECONDS = 0.01
 _RANDOM_INVITES = 2
 ABOVE_POSTED = "it asks for more than the prices that it has posted"

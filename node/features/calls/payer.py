@@ -10,7 +10,10 @@ from protocols.calls.allowance import Fund
 
 
 class Payer:
-    """Holds what the run may still cost. `asker` is None for the owner; `seller` is a PeerId."""
+    """Reserves and pays the cost of one run.
+
+    `asker` is the API token that pays, or None for the owner. `seller` is a PeerId.
+    """
 
     def __init__(
         self, spending: Spending, jobs: Jobs, asker: Asker | None, job: Job | None, seller: str
@@ -23,7 +26,7 @@ class Payer:
         self.held = 0
 
     def list_funds(self, slots: int = 1) -> list[Fund]:
-        """The budget and the limit, as far as there are any."""
+        """The job's budget and the token's limit, where set. `slots` runs share them."""
         funds = []
         if self.job is not None and (free := self.job.find_free()) is not None:
             funds.append(Fund(free + self.job.reserved, self.job.reserved, slots))
@@ -52,7 +55,7 @@ class Payer:
         return None
 
     def hold(self, wanted: int) -> int:
-        """Hold up to `wanted` more, and return how much the funds had free."""
+        """Reserve up to `wanted` more, and return the amount that was reserved."""
         amount = max(0, min([wanted, *(fund.left - fund.held for fund in self.list_funds())]))
         try:
             self._spending.reserve(self.asker, amount)

@@ -99,7 +99,8 @@ class Prepayments:
             return problem if shortfall else None
         for_packs = self._plan_for_packs(tab, demand) if demand and is_short else 0
         credits = max(credits, for_packs)
-        if shortfall or for_packs or 2 * credits >= SPARE_MIN:
+        is_worth_fee = 2 * credits >= SPARE_MIN
+        if shortfall or for_packs or is_worth_fee:
             self._payments[seller] = _Payment(credits)
             nursery.start_soon(self._pay, seller)
         return None

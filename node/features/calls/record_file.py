@@ -21,7 +21,7 @@ def encode_record(record: msgspec.Struct) -> bytes:
 
 
 def decode_record(data: bytes, kind: type[_R]) -> _R:
-    """Raises InvalidBytes."""
+    """Verify a record's checksum, and decode it. Raises InvalidBytes."""
     body = data[_CHECKSUM_BYTES:]
     if zlib.crc32(body).to_bytes(_CHECKSUM_BYTES) != data[:_CHECKSUM_BYTES]:
         raise InvalidSchema("the checksum differs")
@@ -93,7 +93,7 @@ class RecordFile(Generic[_R]):
         return warnings
 
     def _write(self, slot: int, data: bytes) -> None:
-        assert len(data) + 2 <= SLOT_BYTES
+        assert len(data) + 2 <= SLOT_BYTES  # a slot begins with two bytes of length
         if not self._is_read:  # the slot may hold a record
             return
         self._unwritten.pop(slot, None)

@@ -61,12 +61,15 @@ class SoldRun:
     is_durable: bool = True
     is_timed: bool = False
     ceiling_ms: int = 0
+    """The run time that the buyer has agreed to so far. The run is frozen there."""
     limit_ms: int = 0
+    """The run's time limit; 0 unless it is paid as it runs."""
     ceiling: SoldCeiling | None = None
     follower: Follower | None = None
     detached_at: float = 0.0
     """When the run last lost its follower."""
     is_in_window: bool = True
+    """Whether the run counts towards the buyer's window: its limit on running or unpaid calls."""
 
     pieces: list[bytes] = field(default_factory=list)
     input_bytes: int = 0
@@ -85,6 +88,7 @@ class SoldRun:
     ended_ms: int | None = None
     failed: CallFailed | None = None
     units: tuple[int, int] = (0, 0)
+    """The billable units of input and of output."""
     discount: int = 0
     report: bytes = b""
 

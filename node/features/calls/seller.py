@@ -49,6 +49,11 @@ _AMOUNT_MAX = (1 << 63) - 1
 _TAB_EXPIRED = "the tab's term is over"
 
 
+def _exceeds_memory_limit(buyer_bytes: int, total_bytes: int) -> bool:
+    buyer_bytes_max = INPUT_BYTES_HELD_MAX // 4
+    return buyer_bytes > buyer_bytes_max or total_bytes > INPUT_BYTES_HELD_MAX
+
+
 class Seller:
     """Serves calls, which are paid in the network's first committee."""
 
@@ -231,7 +236,7 @@ class Seller:
             )
         if (customer := self.customers.get(buyer)) and customer.waiting_bytes:
             total_bytes = sum(other.waiting_bytes for other in self.customers.values())
-            if max(4 * customer.waiting_bytes, total_bytes) > INPUT_BYTES_HELD_MAX:
+            if _exceeds_memory_limit(customer.waiting_bytes, total_bytes):
                 return "it has no room for further results until this account fetches some"
         return self._wares.find(capability, buyer)
 
@@ -282,7 +287,7 @@ class Seller:
         """The tab of a signed total, if calls may be billed to it. Raises InvalidBytes."""
         totals = self._totals
         cover = totals.read_cover(buyer, self._me)
-        total = read_total(statement, self._node.network, self._node.main_id)[1]
+        _, total = read_total(statement, self._node.network, self._node.main_id)
         terms = totals.make_terms(buyer, self._me, total.tab)
         is_current = cover.credits and cover.tab == total.tab and not totals.is_superseded(terms)
         if not is_current or totals.is_expired(buyer, self._me) or total.amount < cover.total_min:
@@ -329,7 +334,7 @@ class Seller:
     def _reconcile_runs(
         self, customer: Customer, wanted: tuple[messages.WantedRun, ...], newly_signed: int
     ) -> None:
-        """Drop the other runs, and credit the payments that were lost with the last session.
+        """Drop the runs not in `wanted`, and credit payments that were lost with the last session.
 
         The buyer says which runs those were for. A run is dropped if the totals fall short of that
         by more than one step of its time, which a crash of the buyer can cause.
@@ -403,7 +408,7 @@ class Seller:
         run.input_bytes += len(call.data)
         customer.input_bytes += len(call.data)
         total_bytes = sum(other.input_bytes for other in self.customers.values())
-        is_full = max(4 * customer.input_bytes, total_bytes) > INPUT_BYTES_HELD_MAX
+        is_full = _exceeds_memory_limit(customer.input_bytes, total_bytes)
         if run.input_bytes > BODY_BYTES_MAX or is_full:
             self._refuse(run, "the seller has no room for so much input")
         elif not call.more:

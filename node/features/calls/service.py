@@ -74,8 +74,8 @@ class CallService:
         return self._results.get(key)
 
     def _choose(self, name: str) -> Chosen:
-        until, capability = self._names.get(name, (0.0, None))
-        if capability is None or trio.current_time() > until:
+        expires_at, capability = self._names.get(name, (0.0, None))
+        if capability is None or trio.current_time() > expires_at:
             capability = self._listings.choose(name)
             put_newest(
                 self._names, name, (trio.current_time() + NAME_SECONDS, capability), NAMES_MAX
@@ -144,11 +144,12 @@ class CallService:
     def _list_known_sellers(self) -> Iterator[schemas.KnownSeller]:
         for market in self._buyer.markets.values():
             for record in (market.records[seller] for seller in market.invited):
+                first_byte_us = record.first_byte_us
                 yield schemas.KnownSeller(
                     name=market.name,
                     peer=compute_peer_id(record.seller),
                     rates=None if record.rates is None else _describe_rates(record.rates),
-                    first_byte_ms=record.first_byte_us and record.first_byte_us / 1000,
+                    first_byte_ms=first_byte_us / 1000 if first_byte_us else first_byte_us,
                     failures=record.failures,
                     note=record.note,
                 )

@@ -16,7 +16,9 @@ _POLL_SECONDS = 0.02
 
 
 class SoldCeiling:
-    """`amount` is the part of the buyer's ceiling for which cover is reserved. `budget` is the
+    """Tracks the price ceiling of one answer of a model, and asks the buyer to raise it.
+
+    `amount` is the part of the buyer's ceiling for which cover is reserved. `budget` is the
     buyer's estimate of how high it can go."""
 
     def __init__(self, amount: int, budget: int) -> None:
@@ -36,7 +38,10 @@ class SoldCeiling:
         self._is_final |= is_final
 
     def allows(self, price: int, ahead: int = 0) -> bool:
-        """Whether the answer may cost `price`. Asks for `ahead` more once half of that is left."""
+        """Reserve any newly offered amount, and return whether the answer may cost `price`.
+
+        Asks the buyer for `price + ahead` once less than half of the headroom `ahead` is left.
+        """
         unreserved = self._offered - self.amount
         if unreserved and self.reserve(unreserved):
             self.amount = self._offered

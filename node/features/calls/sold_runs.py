@@ -33,7 +33,7 @@ FROZEN_SECONDS_MIN = 60.0
 and at least for this time."""
 _COVER_PAUSE_SECONDS = 0.02
 _UNSTORED_MS = 3_000
-"""Most short results are released within this time, and never reach the disk."""
+"""The delay before a short run's result is stored. Most are released sooner."""
 
 
 class SoldRuns:
@@ -269,7 +269,8 @@ class SoldRuns:
         now = trio.current_time()
         if run.frozen in (None, "pause"):
             run.frozen_at = now
-        run.frozen = cause or ("pause" if turn.is_frozen else None)
+        is_paused_by_owner = cause is None and turn.is_frozen
+        run.frozen = "pause" if is_paused_by_owner else cause
         frozen_s = now - run.frozen_at
         if cause is None or frozen_s <= max(FROZEN_SECONDS_MIN, turn.used_s):
             return

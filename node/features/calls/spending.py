@@ -66,9 +66,9 @@ class Spending:
             return None
         grant = asker.grant
         grant.begin_period(read_clock_ms())
-        purse = self._get_purse(asker)
-        reserved_elsewhere = grant.reserved - purse.reserved
-        return max(0, asker.grant.limit - grant.spent - reserved_elsewhere) * MICRO + purse.change
+        balance = self._get_purse(asker)
+        reserved_elsewhere = grant.reserved - balance.reserved
+        return max(0, asker.grant.limit - grant.spent - reserved_elsewhere) * MICRO + balance.change
 
     def find_held(self, asker: Asker | None) -> int:
         return 0 if asker is None else self._get_purse(asker).held
@@ -88,16 +88,16 @@ class Spending:
         """
         if asker is None:
             return True
-        purse = self._get_purse(asker)
+        balance = self._get_purse(asker)
         remaining = self.find_left(asker)
         if remaining is not None and grows and price_max:
             remaining -= remaining // 4
-        if remaining is not None and purse.held and purse.held + price_max > remaining:
+        if remaining is not None and balance.held and balance.held + price_max > remaining:
             return False
-        credits = purse.count_credits(purse.held + price_max) - purse.reserved
+        credits = balance.count_credits(balance.held + price_max) - balance.reserved
         asker.book.reserve(asker.grant, credits)
-        purse.reserved += credits
-        purse.held += price_max
+        balance.reserved += credits
+        balance.held += price_max
         return True
 
     def settle(self, asker: Asker | None, price_max: int, price: int) -> None:
@@ -106,19 +106,19 @@ class Spending:
         """
         if asker is None:
             return
-        purse = self._get_purse(asker)
-        credits = purse.count_credits(price)
-        purse.change += credits * MICRO - price
-        purse.held -= price_max
-        released = purse.reserved - purse.count_credits(purse.held)
+        balance = self._get_purse(asker)
+        credits = balance.count_credits(price)
+        balance.change += credits * MICRO - price
+        balance.held -= price_max
+        released = balance.reserved - balance.count_credits(balance.held)
         asker.book.release(asker.grant, released)
-        purse.reserved -= released
+        balance.reserved -= released
         if credits:
             asker.book.spend(asker.grant, credits)
             self._last_spender = asker
             self._needs_flush.set()
 
     def _get_purse(self, asker: Asker) -> _Purse:
-        purse = self._purses.get(asker.grant.id) or _Purse()
-        put_newest(self._purses, asker.grant.id, purse, 4 * GRANTS_MAX)
-        return purse
+        balance = self._purses.get(asker.grant.id) or _Purse()
+        put_newest(self._purses, asker.grant.id, balance, 4 * GRANTS_MAX)
+        return balance

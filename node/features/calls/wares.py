@@ -221,7 +221,8 @@ class Wares:
             return refusal
         self._look()
         ware: Ware | None = self.models.get(capability) or self._capabilities.get(capability)
-        if (ware := ware or self._timed.get(capability)) is None:
+        ware = ware or self._timed.get(capability)
+        if ware is None:
             if capability not in self.derived or not self._timed:
                 return "it does not offer that now"
             base_ware = next(iter(self._timed.values()))
@@ -257,13 +258,15 @@ class Wares:
         executor = self._node.executor
         if self.is_timed(capability):  # tasks and other wares use the same workers
             calls = max(calls, executor.count_busy())
-        unclaimed = max(0, executor.admission.get_left()[0])
+        memory_left = executor.admission.get_left()[0]
+        unclaimed = max(0, memory_left)
         memory_bytes = min(executor.admission.resources.memory_bytes, unclaimed)
         return Capacity(max(0, slots - calls), max(0, calls - slots), memory_bytes)
 
     def _look(self) -> None:
-        changes, until = self._cache_stamp
-        if changes == self._offers.changes and trio.current_time() < until:
+        """Rebuild the wares from the offers, unless the cached ones are still fresh."""
+        changes, expires_at = self._cache_stamp
+        if changes == self._offers.changes and trio.current_time() < expires_at:
             return
         self._cache_stamp = (self._offers.changes, trio.current_time() + _CACHE_SECONDS)
         state = self._node.main.chain.state

@@ -39,7 +39,8 @@ class Side(Protocol[_M_contra]):
 
     def handle(self, peer: bytes, message: _M_contra) -> None: ...
 
-    def on_away(self, peer: bytes) -> None: ...
+    def on_away(self, peer: bytes) -> None:
+        """End the session with a peer whose connection was lost."""
 
 
 class Wire:
@@ -108,6 +109,7 @@ class Wire:
             await trio.sleep(_PAUSE_SECONDS)
 
     async def _on_frame(self, peer: bytes, frame: bytes) -> int:
+        """Dispatch a message, and return the bytes that the peer may have in flight."""
         message = decode_call_message(frame)
         if isinstance(message, ToSeller):
             self.seller.handle(peer, message)
@@ -126,7 +128,7 @@ class Wire:
 
 
 def is_interactive(body_bytes: int, is_timed: bool) -> bool:
-    """Whether a body goes before bulk data, as a chat's does. Functions are paid by time."""
+    """Whether a body is sent before bulk data: it is small and not paid by time, like a chat."""
     return not is_timed and body_bytes <= _URGENT_BYTES
 
 

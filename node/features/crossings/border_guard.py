@@ -90,7 +90,8 @@ class BorderGuard:
     def _queue_if_import(self, place: Place, data: bytes) -> None:
         """Queue an operation for comparison, if it is an import from a committee that we follow."""
         try:
-            body = parse_request(data, place.committee)[0].operation.body
+            request, _ = parse_request(data, place.committee)
+            body = request.operation.body
             bundle = light.decode_bundle(body.proof) if isinstance(body, Import) else None
         except InvalidBytes:
             return  # malformed: the committee has already rejected it
@@ -114,7 +115,6 @@ class BorderGuard:
         own_certificate = Certificate.decode(
             own_encoded, place.node.network, size_max=CERTIFICATE_BYTES_MAX
         )
-        if schema.decode(own_certificate.payload, Head, size_max=CERTIFICATE_BYTES_MAX) != get_head(
-            header
-        ):
+        own_head = schema.decode(own_certificate.payload, Head, size_max=CERTIFICATE_BYTES_MAX)
+        if own_head != get_head(header):
             await self._docket.take_fork(place.id, own_encoded, bundle.certificate)
