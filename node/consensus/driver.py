@@ -67,8 +67,12 @@ SLOW_READ_FACTOR = 4
 """Serving a peer is charged to that peer by the time that it takes. A slow read (slow machine, busy
 node) is charged at most this many times the estimate.
 """
-VIOLATION_BYTES = 128 * 1024
-"""A malformed frame counts as one violation, plus one for every VIOLATION_BYTES of its size."""
+VIOLATION_BYTES = 32 * 1024
+"""A malformed frame counts as one violation, plus one for every VIOLATION_BYTES of its size.
+
+One frame of the largest size must suffice for a ban. Peers are read in turns and at a limited pace,
+so each further frame would let a whole crowd stay for several seconds.
+"""
 RESIGN_S_MAX = 1.0
 RESIGN_POLL_S = 0.01
 VOTE_ROWS = frozenset({"accepted", "prepared"})

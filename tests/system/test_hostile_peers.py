@@ -338,10 +338,10 @@ async def test_a_member_that_votes_twice_loses_its_bond_once(siege):
     assert node.client.stake().conserved
 
 
-async def test_three_large_broken_frames_keep_their_sender_out(siege):
-    frames = [each for each in make_garbage(siege.committee.id) if len(each) >= VIOLATION_BYTES]
+async def test_one_large_broken_frame_keeps_its_sender_out(siege):
+    frame = max(make_garbage(siege.committee.id), key=len)
     node = siege.network.nodes[0]
     async with open_frames(siege, OTHER_ACCOUNT, node) as stream:
-        await stream.write(b"".join(len(frame).to_bytes(4) + frame for frame in frames))
+        await stream.write(len(frame).to_bytes(4) + frame)
         while f"peer {compute_peer_id(OTHER_ACCOUNT.public)} is banned" not in node.read_log():
             await trio.sleep(POLL_S)
