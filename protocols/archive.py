@@ -169,7 +169,8 @@ def read_records(read: Callable[[int], bytes]) -> Iterator[AnyRecord]:
         head, size = _read_head(read)
         data = _read_exactly(read, size)
         record = _decode(data)
-        if (count == 0) != isinstance(record, LogsHeader):
+        is_first = count == 0
+        if is_first != isinstance(record, LogsHeader):
             raise InvalidSchema("the header comes first, and once")
         if isinstance(record, LogsEnd):
             if (record.records, record.digest) != (count, digest.digest()):

@@ -313,7 +313,7 @@ class BlobTransfers:
         return [Lookup(peer, offer.digest, offer.size)]
 
     def _on_want(self, peer: bytes, want: BlobWant, now_ms: int) -> list[Action]:
-        if want.offset == BLOB_BYTES_MAX:
+        if want.offset == BLOB_BYTES_MAX:  # no chunk starts there: this asks for the size
             return [Measure(peer, want.digest)]
         offer = self._offers.get((peer, want.digest))
         if offer is not None and want.offset > offer.furthest:  # the transfer makes progress

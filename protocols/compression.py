@@ -1,4 +1,4 @@
-"""Compresses single messages with Zstandard, and expands hostile ones within a bound."""
+"""Compresses single messages with Zstandard, and decompresses untrusted ones up to a size limit."""
 
 import zstandard
 
@@ -9,6 +9,7 @@ PROTOCOL_SUFFIX = "+zstd"
 PLAIN_BYTES_MIN = 4_096
 """Shorter messages are not worth compressing."""
 _SAVED_PARTS = 32
+"""Compression must save more than 1/_SAVED_PARTS of a message."""
 
 
 def compress_if_smaller(message: bytes) -> bytes:

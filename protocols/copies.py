@@ -32,15 +32,15 @@ class CopyCheck:
 
     def answer(self, token: bytes, nonce: bytes, now_ms: int) -> bytes:
         """Check any bytes as a token, and return the next token. `nonce` must be random."""
-        echo = bytes(NONCE_BYTES)
+        received_nonce = bytes(NONCE_BYTES)
         body = token[: 2 * NONCE_BYTES]
         if hmac.compare_digest(token, self._authenticate(body)):
-            echo = body[:NONCE_BYTES]
-            issued_ms = self._issued_ms.get(body[NONCE_BYTES:])
-            if issued_ms is not None and echo not in self._issued_ms:
-                self.seen_ms = max(issued_ms, self.seen_ms or 0)
+            received_nonce = body[:NONCE_BYTES]
+            echo_issued_ms = self._issued_ms.get(body[NONCE_BYTES:])
+            if echo_issued_ms is not None and received_nonce not in self._issued_ms:
+                self.seen_ms = max(echo_issued_ms, self.seen_ms or 0)
         put_newest(self._issued_ms, nonce, now_ms, NONCES_MAX)
-        return self._authenticate(nonce + echo)
+        return self._authenticate(nonce + received_nonce)
 
     def _authenticate(self, body: bytes) -> bytes:
         return body + hmac.digest(self._secret, body, "sha256")

@@ -63,12 +63,15 @@ def make_module() -> bytes:
         f"({kind}.store (i32.const {64 + 16 * index}) {result})"
         for index, (kind, result) in enumerate(steps)
     )
+    # Memory has fd_write's iovec at 0, the inputs at 16, and the results, 16 bytes each, at 64.
+    output_bytes = 16 * len(steps)
+    iovec = 64 + (output_bytes << 32)
     text = f"""(module
       (import "wasi_snapshot_preview1" "fd_write"
         (func $write (param i32 i32 i32 i32) (result i32)))
       (memory (export "memory") 1) (data (i32.const 16) "{_EDGE_FLOATS}")
       (func (export "_start") {" ".join(stores)}
-        (i64.store (i32.const 0) (i64.const {64 + (16 * len(steps) << 32)}))
+        (i64.store (i32.const 0) (i64.const {iovec}))
         (drop (call $write (i32.const 1) (i32.const 0) (i32.const 1) (i32.const 8)))))"""
     return bytes(wat2wasm(text))
 

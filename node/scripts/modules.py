@@ -91,7 +91,9 @@ class _Run(Run):
         module = self._module
         store.set_limits(MEMORY_BYTES_MAX, wasm.TABLE_ELEMENTS_MAX, tables=wasm.TABLES_MAX)
         calls = [
-            wasmtime.Func(store, kind, functools.partial(self._call, imported.name or ""), True)
+            wasmtime.Func(
+                store, kind, functools.partial(self._call, imported.name or ""), access_caller=True
+            )
             for imported in module.imports
             if isinstance(kind := imported.type, FuncType)
         ]
@@ -112,9 +114,10 @@ class _Run(Run):
             memory = caller.get("memory")
             if isinstance(memory, wasmtime.Memory):
                 self.expose_memory(memory)
-            sized = zip(values, SIGNATURES[name], strict=True)
+            typed_values = zip(values, SIGNATURES[name], strict=True)
+            unsigned = [value % (1 << _BITS[letter]) for value, letter in typed_values]
             try:
-                getattr(self.host, name)(*(value % (1 << _BITS[letter]) for value, letter in sized))
+                getattr(self.host, name)(*unsigned)
             except Denied as denied:
                 return denied.errno
         return 0

@@ -105,8 +105,9 @@ def prepare_capabilities(
         others = tuple(
             capability for capability in config.capability if capability.target != target
         )
+        is_offered = len(others) < len(config.capability)
         try:
-            if len(others) < len(config.capability):
+            if is_offered:
                 prepare()
         except Problem as problem:
             reason = f"{problem.detail}; {problem.remedy}"
@@ -162,7 +163,10 @@ def _check_wasmtime() -> None:
 
 
 def _passes_self_test(path: Path) -> bool:
-    return path.exists() and not _run_module("node.scripts.known", python.NAME)
+    if not path.exists():
+        return False
+    failure = _run_module("node.scripts.known", python.NAME)
+    return not failure
 
 
 def _require_self_test(name: str) -> None:
@@ -177,9 +181,8 @@ def _describe_remedy(name: str) -> str:
 
 def _run_module(module: str, argument: str) -> str:
     """Run one of Econode's modules in a subprocess. Returns its error, or "" on success."""
-    environment = os.environ | {
-        "PYTHONPATH": str(Path(__file__).parents[2])
-    }  # as for a worker process
+    import_root = Path(__file__).parents[2]  # as for a worker process
+    environment = os.environ | {"PYTHONPATH": str(import_root)}
     try:
         process = subprocess.run(
             [*make_command(module), argument],

@@ -27,6 +27,7 @@ def renew_promise(target: object, version: str, specification: str) -> tuple[str
     if not isinstance(target, str) or target not in _CURRENT:
         return version, specification
     name, current_version, current = _CURRENT[target]
-    if specification.startswith(f"{name} {version}. Input: {_INPUT_FORMS.get(name, 'JSON')}"):
+    standard_opening = f"{name} {version}. Input: {_INPUT_FORMS.get(name, 'JSON')}"
+    if specification.startswith(standard_opening):
         return current_version, current
     return version, f"{specification}\n{current}"

@@ -33,7 +33,7 @@ class Run(abc.ABC):
     """One run of a script or module. Raises Refused.
 
     The files and the input are moved out of `request`, so that they are in memory only once. The
-    files are put in `folder`.
+    files are put in `folder`. `subject` is the noun for error messages: "script" or "module".
     """
 
     host: Host
@@ -92,7 +92,8 @@ class Run(abc.ABC):
         Raises RuntimeError if the run ended in a way that depends on the machine.
         """
         try:
-            with wasmtime.Store(engine) as self.store:
+            with wasmtime.Store(engine) as store:
+                self.store = store
                 self.store.set_fuel(self.fuel)
                 code, reason = self._run_to_exit()
                 return self._encode_result(code, reason, self.fuel - self.store.get_fuel())

@@ -33,6 +33,7 @@ The fuel used for that depends on the machine's page size, and is not charged to
 """
 ALIGNMENT = 4
 Import = tuple[str, str, wasmtime.FuncType, list[int]]
+"""An imported function's interface, name, type, and the width of each parameter in bits."""
 
 
 def run(data: bytes) -> bytes:
@@ -46,7 +47,9 @@ def run(data: bytes) -> bytes:
     if request is None:
         return refuse(2, NO_REQUEST, 0)
     try:
-        return _Run(request).answer(_load()[0])
+        script_run = _Run(request)
+        engine, _, _ = _load()
+        return script_run.answer(engine)
     except Refused as error:
         return refuse(2, str(error), 0)
 

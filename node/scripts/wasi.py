@@ -62,6 +62,8 @@ def call(parameters: str) -> Callable[[F], F]:
 
 @dataclass(slots=True)
 class Opened:
+    """The state of an open file descriptor."""
+
     entry: File | Folder
     rights: int
     flags: int = 0
@@ -150,7 +152,8 @@ class System(Host):
             userdata, kind, clock, ns, flags = struct.unpack("<QB7xI4xQ8xH6x", subscription)
             if flags & ABSOLUTE:
                 ns -= self._read_clock(clock)
-            waits.append((0 if kind else max(ns, 0), userdata, kind))
+            is_timer = kind == 0
+            waits.append((max(ns, 0) if is_timer else 0, userdata, kind))
         first_ns = min(waits)[0]
         self._disk.passed_ns += first_ns
         events = [
@@ -366,7 +369,8 @@ class System(Host):
         return position
 
     def _read_clock(self, clock: int) -> int:
-        return self._disk.passed_ns + (0 if clock else BEGIN_NS)
+        is_wall_clock = clock == 0
+        return self._disk.passed_ns + (BEGIN_NS if is_wall_clock else 0)
 
     def _write_filestat(self, entry: File | Folder, out: int) -> None:
         size = len(entry.data) if isinstance(entry, File) else 0

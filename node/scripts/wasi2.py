@@ -310,7 +310,9 @@ class System(Host):
     @call("wasi:filesystem/preopens", "get-directories", returns="2I")
     def get_directories(self) -> tuple[int, int]:
         root = self._add_handle(Descriptor(self._disk.root, READ | WRITE | CHANGE_FOLDER))
-        return self.copy_to_guest(struct.pack("<3I", root, *self.copy_to_guest(b"/")))[0], 1
+        only_entry = struct.pack("<3I", root, *self.copy_to_guest(b"/"))
+        address, _ = self.copy_to_guest(only_entry)
+        return address, 1
 
     @on_file("read-via-stream", returns="I", error_at=4)
     def read_via_stream(self, handle: int, position: int) -> tuple[int]:
@@ -348,6 +350,7 @@ class System(Host):
         entry = self._find(*arguments)
         size = len(entry.data) if type(entry) is File else 0
         times = (entry.accessed_ns, entry.modified_ns, entry.modified_ns)
+        # Each date is an option: 1 for "present", the seconds, and the nanoseconds.
         dates = [part for ns in times for part in (1, *divmod(ns, NS_PER_S))]
         return FILE_TYPES[type(entry)], entry.is_named, size, *dates
 
@@ -362,7 +365,11 @@ class System(Host):
         now = self._disk.tick()
 
         def choose(old: int, mode: int, seconds: int, ns: int) -> int:
-            return {NO_CHANGE: old, NOW: now}.get(mode, (seconds * NS_PER_S + ns) % (1 << 64))
+            if mode == NO_CHANGE:
+                return old
+            if mode == NOW:
+                return now
+            return (seconds * NS_PER_S + ns) % (1 << 64)
 
         entry.accessed_ns = choose(entry.accessed_ns, *arguments[-6:-3])
         entry.modified_ns = choose(entry.modified_ns, *arguments[-3:])

@@ -61,7 +61,8 @@ class Deliveries:
         place.receipts.on_delivery = self._queue_request
 
     async def run(self) -> None:
-        async with trio.open_nursery() as self._nursery:
+        async with trio.open_nursery() as nursery:
+            self._nursery = nursery
             try:
                 await trio.sleep_forever()
             finally:
@@ -120,9 +121,9 @@ class Deliveries:
             with suppress(NotHeld):
                 return await place.receipts.gather(blob, holders, with_files=True)
             needed = len(holders) + 1
-        if (unreachable := silent.difference(holders)) and len(unreachable) + len(holders) == len(
-            ranked
-        ):
+        unreachable = silent.difference(holders)
+        nobody_refused = len(unreachable) + len(holders) == len(ranked)
+        if unreachable and nobody_refused:
             raise NotHeld(f"{len(unreachable)} members do not answer, and are asked again")
         raise FileUnavailable(
             f"too few members took its files of {sum(file.size for file in files)} bytes: they are"
@@ -168,6 +169,7 @@ class Deliveries:
         return len(holders) >= needed
 
     async def _hand(self, files: set[FileRef], member: bytes, silent: set[bytes]) -> bool:
+        """Whether the member takes all files. If it does not answer, it is added to `silent`."""
         remaining = iter(files)
 
         async def offer_remaining() -> None:

@@ -25,7 +25,7 @@ _FRESH_SECONDS = 10.0
 
 
 class DirectScores:
-    """The reputation for direct work, as this node sees it. No committee orders it."""
+    """The reputation for direct work, as this node sees it. It is not in the ledger."""
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
@@ -48,7 +48,7 @@ class DirectScores:
         return self.list_masses().get(seller, Masses()).score_ppm()
 
     def list_masses(self, age_s_max: float = _FRESH_SECONDS) -> dict[bytes, Masses]:
-        """The masses of all rated sellers, computed again if they are older than `age_s_max`."""
+        """Each seller's weighted rating totals (masses), recomputed if older than `age_s_max`."""
         if trio.current_time() >= self._computed_at + age_s_max:
             self._masses = self._compute()
             self._computed_at = trio.current_time()

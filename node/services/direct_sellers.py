@@ -19,7 +19,7 @@ def may_sell_directly(place: Place, account: bytes) -> bool:
     state = place.chain.state
     if state.is_banned(account):
         return False
-    missing = state.parameters.bond_min - state.get_standing_bond(account)
-    if missing <= 0 or account in place.node.own_machines:
+    bond_shortfall = state.parameters.bond_min - state.get_standing_bond(account)
+    if bond_shortfall <= 0 or account in place.node.own_machines:
         return True
-    return state.stake.get(account, "free") >= missing and is_committee_unavailable(place)
+    return state.stake.get(account, "free") >= bond_shortfall and is_committee_unavailable(place)

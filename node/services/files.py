@@ -215,11 +215,12 @@ class Files:
             for _ in range(committee.f + 1 - len(answers)):
                 nursery.start_soon(find_one)
         acceptances = [answer for answer in answers if isinstance(answer, bool)]
-        if not acceptances:
+        if not acceptances:  # a member that refuses answers with its free bytes
             free_bytes = [answer for answer in answers if answer is not None]
             reason = f"the most room is {max(free_bytes)} bytes" if free_bytes else "none answers"
             raise FileUnavailable(f"no member holds a file of {file.size} bytes: {reason}")
-        seconds = HELD_SECONDS if all(acceptances) else POLL_SECONDS
+        all_have_file = all(acceptances)  # False is the answer of a member that is still fetching
+        seconds = HELD_SECONDS if all_have_file else POLL_SECONDS
         put_newest(
             self._confirmed_until, (place.id, file), trio.current_time() + seconds, REMEMBERED_MAX
         )
@@ -266,7 +267,9 @@ class Spreader(Woken):
 
     def on_executed(self, executed: Executed) -> None:
         me = self._place.node.key.public
-        for fact in executed.find(WorkRevealed) if self.returned else ():
+        if not self.returned:
+            return
+        for fact in executed.find(WorkRevealed):
             assert isinstance(fact, WorkRevealed)  # works on light nodes, too
             if fact.party == me and (files := self.returned.pop(fact.task, None)):
                 self._due |= files

@@ -80,9 +80,8 @@ class LogNews:
         of none until a peer sends one.
         """
         ledger = self._place.node.ledger
-        if self._certified_position < position and not await ledger.find_certificate(
-            self._place.id, position
-        ):
-            while self._certified_position < position:
+        if self._certified_position < position:
+            stored_certificate = await ledger.find_certificate(self._place.id, position)
+            while not stored_certificate and self._certified_position < position:
                 await self._certified.wait()
         await ledger.flush()

@@ -86,9 +86,9 @@ async def submit(place: Place, body: AnyBody, keep: purse.Keep | None = None) ->
 
 async def pay(place: Place, transfer: Transfer) -> Ordered:
     """`submit` for a transfer, which shares one operation with other waiting transfers."""
-    return await _recall_earlier_attempt(place) or await place.payer.pay(
-        transfer, _find_saver(place)
-    )
+    if earlier := await _recall_earlier_attempt(place):
+        return earlier
+    return await place.payer.pay(transfer, _find_saver(place))
 
 
 async def _recall_earlier_attempt(place: Place) -> Ordered | None:
@@ -102,7 +102,9 @@ async def _recall_earlier_attempt(place: Place) -> Ordered | None:
         return None
     earlier = await recall(place, api_request.begun)
     api_request.is_known = True
-    return earlier and find_own(earlier, api_request.begun.index)
+    if earlier is None:
+        return None
+    return find_own(earlier, api_request.begun.index)
 
 
 async def forget_lost(place: Place) -> None:

@@ -42,7 +42,8 @@ async def order(
     ordered = await once.submit(place, body, keep)
     # The last step of a request with an idempotency key needs no flush: storing its response
     # flushes the ledger anyway.
-    return await finish(place, ordered, must_flush=not is_last or once.ASKED.get() is None)
+    is_flushed_later = is_last and once.ASKED.get() is not None
+    return await finish(place, ordered, must_flush=not is_flushed_later)
 
 
 async def order_transfer(place: Place, transfer: Transfer) -> Ordered:

@@ -41,15 +41,17 @@ class Explainer:
         Raises Problem, or InvalidSnapshot for a ledger that contradicts itself.
         """
         last = await self._ledger.get_last(self._committee)
-        end = -1 if last is None else last[0]
+        last_position = -1 if last is None else last[0]
         gaps = await self._ledger.read_gaps(self._committee)
         first_stored = 0
         if gaps:
             _, last_missing = gaps[-1]
             first_stored = last_missing + 1
-        newest = await self._read_snapshots(agent, first_stored, end, snapshots + 1)
-        is_from_genesis = not gaps and len(newest) <= snapshots
-        if not newest and not is_from_genesis:
+        newest_snapshots = await self._read_snapshots(
+            agent, first_stored, last_position, snapshots + 1
+        )
+        is_from_genesis = not gaps and len(newest_snapshots) <= snapshots
+        if not newest_snapshots and not is_from_genesis:
             raise Problem(
                 "not-held",
                 "this node cannot explain the score yet: it skipped part of the log while catching"
@@ -60,12 +62,14 @@ class Explainer:
         after: _Location = (-1, 0)
         baseline: Snapshot | None = None
         if not is_from_genesis:
-            after, baseline = newest.pop(0)
+            after, baseline = newest_snapshots.pop(0)
         explanation = Explanation(agent, baseline)
-        facts = [(location, fact) async for location, fact in self._read_facts(after, end)]
-        for location, fact in sorted([*facts, *newest], key=lambda pair: pair[0]):
+        facts = [
+            (location, fact) async for location, fact in self._read_facts(after, last_position)
+        ]
+        for location, fact in sorted([*facts, *newest_snapshots], key=lambda pair: pair[0]):
             explanation.apply(*location, fact)
-        return end, is_from_genesis, explanation.get_periods()
+        return last_position, is_from_genesis, explanation.get_periods()
 
     async def _read_snapshots(
         self, agent: bytes, start: int, end: int, count: int
@@ -138,11 +142,11 @@ def describe_period(period: Period) -> ScorePeriod:
         raters=tuple(
             ScoreRater(
                 peer_id=compute_peer_id(rater),
-                handed=handed.mass,
-                allowance=handed.allowance,
-                share_ppm=handed.share_ppm,
+                handed=contribution.mass,
+                allowance=contribution.allowance,
+                share_ppm=contribution.share_ppm,
             )
-            for rater, handed in sorted(period.raters.items())
+            for rater, contribution in sorted(period.raters.items())
         ),
         after=Masses(good=period.after.good, bad=period.after.bad),
         score_ppm=period.score_ppm,

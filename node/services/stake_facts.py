@@ -88,12 +88,14 @@ class StakeFactsReader:
         nearest = await self._ledger.find_certificate(self._committee, header.position)
         if nearest is None or nearest[0] - header.position >= LINK_HEADERS_MAX:
             return [header], None
-        certified, certificate = nearest
-        rest = await self._ledger.read_headers(self._committee, header.position + 1, certified)
-        if len(rest) != certified - header.position:  # a gap lies between
+        certified_position, certificate = nearest
+        later_headers = await self._ledger.read_headers(
+            self._committee, header.position + 1, certified_position
+        )
+        if len(later_headers) != certified_position - header.position:  # a gap lies between
             return [header], None
-        certificates[str(certified)] = certificate.hex()
-        return [header, *rest], certified
+        certificates[str(certified_position)] = certificate.hex()
+        return [header, *later_headers], certified_position
 
 
 def _describe_header(header: log.Header) -> StakeHeader:

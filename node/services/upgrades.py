@@ -61,7 +61,7 @@ class UpgradeService:
         )
 
     async def _ask_partners(self) -> dict[str, bool | None]:
-        """Whether each partner supports this program's newest rules; None if it cannot be asked."""
+        """Whether each other account's node supports our newest rules; None if unreachable."""
         node = self._place.node
         books = self._place.chain.state.books
         accounts = books.stake.accounts() if books.semantics < SUPPORTED else ()

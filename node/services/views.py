@@ -97,7 +97,7 @@ class ViewsService:
         key = parse_peer_id(agent)
         await self._node.ledger.flush()
         explainer = Explainer(self._node.ledger, self._committee)
-        position, whole, periods = await explainer.explain(key, snapshots)
+        position, is_from_genesis, periods = await explainer.explain(key, snapshots)
         score = periods[-1].before.score_ppm()
         return service.Explanation(
             peer_id=compute_peer_id(key),
@@ -105,7 +105,7 @@ class ViewsService:
             score_ppm=score,
             weight_ppm=compute_weight(score),
             banned=self._place.chain.state.is_banned(key),
-            whole=whole,
+            whole=is_from_genesis,
             periods=tuple(map(describe_period, periods)),
         )
 
@@ -196,6 +196,6 @@ def _read_capability(text: str | None) -> tuple[bytes | None, str | None]:
     """Interpret `text` as a capability's id (64 hex digits) or else its name; returns (id,
     name).
     """
-    if text is not None and len(text) == ID_CHARS and not set(text) - set("0123456789abcdef"):
+    if text is not None and len(text) == ID_CHARS and set(text) <= set("0123456789abcdef"):
         return bytes.fromhex(text), None
     return None, text

@@ -25,7 +25,8 @@ _LINE_ENDS_MIN = 4
 
 def read_text(path: Path, size_max: int) -> str:
     """Read a text file, with line ends converted to LF. Raises Problem and OSError."""
-    return decode_text(read_bounded(path, 4 * size_max + 4), str(path), size_max)
+    raw_size_max = 4 * size_max + 4  # up to 4 bytes per character, and a byte order mark
+    return decode_text(read_bounded(path, raw_size_max), str(path), size_max)
 
 
 def decode_text(data: bytes, where: str, size_max: int) -> str:

@@ -6,6 +6,7 @@ from urllib.parse import unquote, urlsplit
 REMOVED = "[removed]"
 _URL = re.compile(r"\b([a-z][a-z0-9+.-]*://)([^\s<>\"'`\\]+)", re.IGNORECASE)
 _VALUE = re.compile(r"=[^&;#]+")
+# Matches `Authorization: Bearer abc` or `"api_key": "abc"`. Groups: the name, and the separator.
 _HEADER = re.compile(
     r"\b((?:proxy-)?authorization|(?:set-)?cookie|[\w-]{0,40}(?:api[-_]?key|token|secret|pass(?:word|wd|phrase)))"
     r"(\\?[\"']?\s*[:=]\s*\\?[\"']?)(?:(?:bearer|basic|digest)\s+)?[^\s\"'\\,;&]+",

@@ -3,6 +3,7 @@
 import os
 import shlex
 from collections.abc import Sequence
+from itertools import pairwise
 from pathlib import Path
 
 from node.text.json_text import can_be_seen
@@ -20,11 +21,14 @@ def quote(argument: object) -> str:
     text = str(argument)
     if can_be_seen(text):
         return shlex.quote(text)
-    escaped = "".join(
-        c if can_be_seen(c) and c not in "\\'" else "".join(f"\\x{b:02x}" for b in os.fsencode(c))
-        for c in text
-    )
+    escaped = "".join(map(_escape_character, text))
     return f"$'{escaped}'"
+
+
+def _escape_character(char: str) -> str:
+    if can_be_seen(char) and char not in "\\'":
+        return char
+    return "".join(f"\\x{byte:02x}" for byte in os.fsencode(char))
 
 
 def render_command(
@@ -57,7 +61,7 @@ def remember_command(arguments: Sequence[str]) -> None:
 def find_option(name: str) -> str | None:
     """The value that the user typed for the option `name`; the last one if it was repeated."""
     last_value = None
-    for argument, value in zip(_typed_arguments, [*_typed_arguments, ""][1:], strict=True):
+    for argument, value in pairwise([*_typed_arguments, ""]):
         if argument == name:
             last_value = value
         elif argument.startswith(f"{name}="):
@@ -67,7 +71,7 @@ def find_option(name: str) -> str | None:
 
 def find_name(value: str) -> str | None:
     """The first option that was typed with this value, in quotes as usage errors name it."""
-    for argument, following in zip(_typed_arguments, [*_typed_arguments, ""][1:], strict=True):
+    for argument, following in pairwise([*_typed_arguments, ""]):
         name, _, inline_value = argument.partition("=")
         if name.startswith("--") and value in (following, inline_value):
             return repr(name)

@@ -4,11 +4,12 @@ import codecs
 import re
 
 _SEQUENCE = re.compile(
-    r"\x1b\[[0-?]{0,64}[ -/]{0,4}[@-~]"
-    r"|\x1b[\]PX^_][^\x07\x1b\n]{0,512}(?:\x07|\x1b\\)"
-    r"|\x1b[()][ -~]"
-    r"|[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]"
+    r"\x1b\[[0-?]{0,64}[ -/]{0,4}[@-~]"  # CSI: colours and cursor movement
+    r"|\x1b[\]PX^_][^\x07\x1b\n]{0,512}(?:\x07|\x1b\\)"  # control strings, such as a window title
+    r"|\x1b[()][ -~]"  # choice of a character set
+    r"|[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]"  # control characters but tab, LF and CR
 )
+_UNFINISHED_CHARS_MAX = 70
 _UNFINISHED = re.compile(r"\x1b(?:\[[0-?]{0,64})?\Z")
 _ALLOWED = re.compile(r"\x1b\[[0-9;:]*m|\x1b\[[0-9]{0,3}[CDGK]|\x08")
 """Colours, and movement within the line."""
@@ -27,7 +28,7 @@ class TerminalFilter:
 
     def feed(self, data: bytes) -> str:
         text = self._unfinished_sequence + self._decoder.decode(data)
-        unfinished = _UNFINISHED.search(text, max(0, len(text) - 70))
+        unfinished = _UNFINISHED.search(text, max(0, len(text) - _UNFINISHED_CHARS_MAX))
         end = unfinished.start() if unfinished else len(text)
         self._unfinished_sequence = text[end:]
         return _UP_OR_LINE.sub(

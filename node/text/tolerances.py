@@ -12,4 +12,5 @@ def encode_tolerance(tolerance: float | None) -> int | UnsetType:
     """
     if tolerance is None:
         return UNSET
-    return max(round(tolerance * TOLERANCE_ONE), int(tolerance > 0))
+    minimum = 1 if tolerance > 0 else 0
+    return max(round(tolerance * TOLERANCE_ONE), minimum)

@@ -66,6 +66,7 @@ class Admission:
         self.resources = resources or Resources()
         self._serves = serves
         self._claims: list[_Claim] = []
+        # Use the named GPUs first, then device numbers, up to the configured count.
         numbers = map(str, range(self.resources.gpus + len(gpus)))
         self._gpus = list(dict.fromkeys([*gpus, *numbers]))[: self.resources.gpus]
 

@@ -129,7 +129,7 @@ class CallLines:
             is_open = await line.upgrade(unquote(credentials))
             self._supports_lines = is_open
         except (OSError, trio.BrokenResourceError) as error:
-            raise RunFailed("unreachable", name_cause(error), True) from None
+            raise RunFailed("unreachable", name_cause(error), is_passing=True) from None
         finally:
             if line is not None and not is_open:
                 line.stream.socket.close()

@@ -14,6 +14,7 @@ from econode.values.tree import write_tree
 
 _NPY_MAGIC = b"\x93NUMPY"
 _NPY_TYPE = re.compile(rb"'descr': '(<[fc][0-9]{1,2})'")
+# Matches 12, -0.5 or 1e-3, but nothing in "x12" or "1.2.3". Groups: the fraction and the exponent.
 _NUMBER = re.compile(r"(?<![\w.])-?[0-9]++(\.[0-9]++)?+([eE][-+]?[0-9]++)?+(?!\w|\.[0-9])")
 _BETWEEN_NUMBERS = re.compile(r"[ \t,;]*")
 _SHOWN_CHARS = 40
@@ -57,11 +58,11 @@ def _compare_arrays(reference: bytes, other: bytes, tolerance: float) -> str | N
     float_type = _NPY_TYPE.search(reference, header_start, header_end)
     if float_type is None:
         return "the arrays differ, and do not hold floats"
-    arrays = (
+    reference_array, other_array = (
         write_tree(["array", float_type[1].decode(), 0, data[header_end:]])
         for data in (reference, other)
     )
-    return values.find_difference(next(arrays), next(arrays), tolerance)
+    return values.find_difference(reference_array, other_array, tolerance)
 
 
 def _compare_texts(reference: str, other: str, tolerance: float) -> str | None:
@@ -91,7 +92,8 @@ def _split_at_numbers(text: str) -> Iterator[tuple[str, str, bool]]:
     """Each number with the text before it and whether it is a float; then the rest of the text."""
     end = 0
     for match in _NUMBER.finditer(text):
-        yield text[end : match.start()], match[0], match.lastindex is not None
+        has_fraction_or_exponent = match.lastindex is not None
+        yield text[end : match.start()], match[0], has_fraction_or_exponent
         end = match.end()
     yield text[end:], "", False
 

@@ -265,10 +265,10 @@ class Executor:
         """Hold these resources, and one worker for each core, during the block."""
         with ExitStack() as stack:
             async with self.admission.hold(needs):
-                async with (
-                    self._multi_slot_lock
-                ):  # else two runs could each hold half of what they need
-                    for borrower in (object() for _ in range(needs.cores)):
+                # Without the lock, two runs could each hold half of what they need.
+                async with self._multi_slot_lock:
+                    for _ in range(needs.cores):
+                        borrower = object()
                         await self._slots.acquire_on_behalf_of(borrower)
                         stack.callback(self._slots.release_on_behalf_of, borrower)
                 yield
@@ -324,10 +324,9 @@ class Executor:
         """
 
         async def work(runner: Runner, run: Run) -> Outcome:
-            if (
-                result := _find_refusal(runner, run, data)
-            ) is not None:  # without waiting for a worker
-                return _make_outcome(result)
+            refusal = _find_refusal(runner, run, data)
+            if refusal is not None:  # without waiting for a worker
+                return _make_outcome(refusal)
 
             async def call() -> Outcome:
                 return _make_outcome(await self._call(runner, run, data))
@@ -411,7 +410,8 @@ class Executor:
             # OSError: no process could be started (out of files or memory, or a bad program).
             # UnicodeError: the service's host name is invalid.
             except (OSError, UnicodeError) as error:
-                result = RunFailed("unreachable", f"cannot start the task's program: {error}", True)
+                detail = f"cannot start the task's program: {error}"
+                result = RunFailed("unreachable", detail, is_passing=True)
         result = make_timeout_failure(wall_s) if result is None else result
         self._note_health(runner, run, result)
         return result
@@ -450,8 +450,8 @@ class Executor:
         """Wait for a worker and for the resources that the task needs, then run and time `work`."""
         capability_id = run.spec.id
         context = run.context
-        if absence := self.guests.find_refusal(context):
-            return Failed(Reason.UNREACHABLE, absence, is_handed_back=True)
+        if pause_reason := self.guests.find_refusal(context):
+            return Failed(Reason.UNREACHABLE, pause_reason, is_handed_back=True)
         if refusal := self.admission.find_refusal(capability_id, context):
             return Failed(Reason.REFUSED, refusal)
         slots = self._lent_slots.get(capability_id, self._slots)
@@ -465,17 +465,17 @@ class Executor:
             with (
                 scope,
                 self.guests.receive(run.visit),
-                self._pace.hold(capability_id, slots) as paced,
+                self._pace.hold(capability_id, slots) as tracked,
             ):
                 async with self.admission.hold(context.terms.needs), slots:
                     await open_files.wait_for_room()
-                    paced.began_s = trio.current_time()
+                    tracked.began_s = trio.current_time()
                     outcome = await work()
                     if isinstance(outcome, Failed):
                         return outcome
                     if context.turn is None:  # a turn is only part of a task, so is not timed
-                        self._pace.note_result(paced)
-                    run_us = round(1e6 * (trio.current_time() - paced.began_s - run.visit.held_s))
+                        self._pace.note_result(tracked)
+                    run_us = round(1e6 * (trio.current_time() - tracked.began_s - run.visit.held_s))
                     return replace(outcome, run_us=max(1, run_us))
         finally:
             self._call_scopes.remove(scope)

@@ -95,8 +95,10 @@ class Health:
 
     def is_offered(self, capability: bytes) -> bool:
         state = self._states.get(capability)
-        if state is None or not state.obstacle:
-            return state is not None
+        if state is None:
+            return False
+        if not state.obstacle:
+            return True
         return trio.current_time() - state.since < OFFER_SECONDS
 
     def list_alarms(self) -> list[str]:

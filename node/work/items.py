@@ -49,18 +49,14 @@ async def run_items(
     pack_run = ItemsRun()
     bytes_left = BLOB_BYTES_MAX - count_result_overhead(len(items))
     batch_size = FIRST_ITEMS
-    singles_left = (
-        0  # after a batch has failed as a whole, its items run singly to find the bad one
-    )
+    # After a batch has failed as a whole, its items run singly to find the bad one.
+    singles_left = 0
     failures = 0
     while (start := len(pack_run.results)) < len(items):
         if singles_left:
             outcomes = [await run_one(items[start])]
-            singles_left = (
-                max(0, singles_left - 1)
-                if isinstance(outcomes[0], bytes) or outcomes[0].rejection
-                else 0
-            )
+            is_bad_item = not isinstance(outcomes[0], bytes) and not outcomes[0].rejection
+            singles_left = 0 if is_bad_item else singles_left - 1
         else:
             outcomes = await run_some(items[start : start + batch_size])
             singles_left = 0 if outcomes else batch_size

@@ -59,14 +59,14 @@ async def move_on_when_due(
 ) -> AsyncIterator[None]:
     """Cancel the block shortly before a deadline, which `may_move` to a later time meanwhile."""
     left_s = max(0.0, get_left_s())
-    spare_s = min(REPORT_SECONDS, left_s / 4)
+    margin_s = min(REPORT_SECONDS, left_s / 4)
     if not may_move:
-        with trio.move_on_after(left_s - spare_s):
+        with trio.move_on_after(left_s - margin_s):
             yield
         return
 
     async def cancel_when_due() -> None:
-        while (wait_s := get_left_s() - spare_s) > 0:
+        while (wait_s := get_left_s() - margin_s) > 0:
             await trio.sleep(wait_s)
         nursery.cancel_scope.cancel()
 

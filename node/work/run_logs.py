@@ -49,7 +49,8 @@ class RunLogs:
             log.running -= 1
             if not log.running:
                 del self._running[name]
-                if log.failure or log.errors.end:
+                wrote_to_stderr = log.errors.end > 0
+                if log.failure or wrote_to_stderr:
                     self._ended[name] = log
                 if len(self._ended) > LOGS_MAX:
                     del self._ended[next(iter(self._ended))]

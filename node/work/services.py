@@ -88,7 +88,7 @@ async def call_hosted(
     data: bytes,
     bytes_max: int,
     response_headers: httpx.Headers,
-    items: int = 0,
+    item_count: int = 0,
 ) -> bytes:
     """`call_service` for a hosted program, whose standard error is copied into the run's log."""
     url = str(run.spec.target)
@@ -99,7 +99,7 @@ async def call_hosted(
         nursery.start_soon(follower.follow)
         try:
             outcome = await call_service(
-                client, url, data, name, bytes_max, response_headers, items
+                client, url, data, name, bytes_max, response_headers, item_count
             )
         # re-raised below, so that it is not wrapped in a group
         except (RunFailed, OSError) as failed:
@@ -135,7 +135,7 @@ async def call_hosted_several(
 
 def read_reply(reply: bytes, bytes_max: int) -> bytes | RunFailed:
     """Decode a hosted program's reply to one input: its output or failure. Raises ValueError."""
-    if reply[:1] == b"o":
+    if reply[:1] == b"o":  # the tag of an output; any other tag precedes a failure as JSON
         if len(reply) <= bytes_max + 1:
             return reply[1:]
         return make_output_failure(None, bytes_max)
@@ -153,19 +153,19 @@ async def call_service(
     name: bytes | None,
     output_bytes_max: int,
     response_headers: httpx.Headers | None = None,
-    items: int = 0,
+    item_count: int = 0,
     emit: Emit | None = None,
 ) -> bytes:
     """POST `data` to a service, and return the response's body. Raises RunFailed.
 
     `response_headers` receives the response's headers, and `emit` the body's pieces as they arrive.
-    If `items` is not 0, `data` holds that many inputs.
+    If `item_count` is not 0, `data` holds that many inputs.
     """
     headers = _NO_COMPRESSION | {"content-type": "application/octet-stream"}
     if name:
         headers[TASK_HEADER] = name.hex()
-    if items:
-        headers[ITEMS_HEADER] = str(items)
+    if item_count:
+        headers[ITEMS_HEADER] = str(item_count)
     is_streaming = False
     try:
         async with client.stream("POST", url, content=data, headers=headers) as response:
@@ -186,7 +186,7 @@ async def call_service(
     except httpx.TransportError as error:
         if is_streaming:
             raise RunFailed("crashed", "the program failed in the middle of its output") from None
-        raise RunFailed("unreachable", name_cause(error), True) from None
+        raise RunFailed("unreachable", name_cause(error), is_passing=True) from None
     if len(output) > output_bytes_max:
         raise make_output_failure(None, output_bytes_max)
     return output

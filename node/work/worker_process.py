@@ -146,8 +146,8 @@ class WorkerProcess:
         Raises WorkerEnded, also if the request failed as a whole.
         """
         data = worker.COUNT.pack(len(items)) + encode_items(items)
-        last_max = worker.REPLY.size + max(output_bytes_max, worker.DETAIL_BYTES_MAX)
-        size_max = worker.BATCH_BYTES + last_max
+        last_reply_bytes_max = worker.REPLY.size + max(output_bytes_max, worker.DETAIL_BYTES_MAX)
+        size_max = worker.BATCH_BYTES + last_reply_bytes_max
         status, payload = await self.call(worker.BATCH_PREFIX + target, data, size_max, listen)
         replies: list[tuple[bytes, bytes]] = []
         end = 0

@@ -52,10 +52,10 @@ def find_turn(poll: Poll, now_ms: int) -> int | None:
         or now_ms >= poll.ends_ms - OWN_MS
     ):
         return None
-    closing_ms = max(0, now_ms - (poll.ends_ms - CLOSING_MS))
+    closing_elapsed_ms = max(0, now_ms - (poll.ends_ms - CLOSING_MS))
     turn_ms = _compute_turn_ms(poll.opened_ms, poll.ends_ms)
-    long_turns = (now_ms - closing_ms - poll.opened_ms) // turn_ms
-    return long_turns + closing_ms // TURN_MS_MIN
+    long_turns = (now_ms - closing_elapsed_ms - poll.opened_ms) // turn_ms
+    return long_turns + closing_elapsed_ms // TURN_MS_MIN
 
 
 def draw_representative(committee: Committee, poll: bytes, turn: int) -> bytes:

@@ -45,9 +45,9 @@ def list_choices(
     books: Books, capability: bytes, requester: bytes, terms: TaskTerms, budget: int, count: int
 ) -> tuple[Choice, Choice]:
     """The choices "check all" and "spot checks", for `count` tasks with one input each."""
-    rules = books.parameters
+    parameters = books.parameters
     checkers = books.agreeing_min
-    fees = count * compute_check_fee(rules, terms, budget)
+    fees = count * compute_check_fee(parameters, terms, budget)
     if read_checking(terms).admits_any_pair:
         return _list_within_tolerance(books, capability, requester, terms, fees)
     checks = choose_checks(books, capability, requester, terms)
@@ -63,7 +63,7 @@ def list_choices(
             "nobody is fined, and this node settles a dispute"
         )
     else:
-        bond_min = compute_bond_min(rules, replace(terms, checks="spot"), budget)
+        bond_min = compute_bond_min(parameters, replace(terms, checks="spot"), budget)
         if not obstacle and all(books.get_standing_bond(key) < bond_min for key in eligible):
             obstacle = "bonds_too_small_to_sample"
         promise = (

@@ -21,23 +21,27 @@ that has crashed blocks a task for the whole lease.
 """
 
 
-def choose_duration_ms(semantics: int) -> int:
+def choose_duration_ms(rules_version: int) -> int:
     """The time until the deadline of a task whose buyer named none."""
-    if get_rules(semantics).open_leases:
+    if get_rules(rules_version).open_leases:
         return DURATION_MS
     return FORMER_DURATION_MS
 
 
 def choose_terms(
-    rules: Parameters, semantics: int, terms: TaskTerms, duration_ms: int
+    parameters: Parameters, rules_version: int, terms: TaskTerms, duration_ms: int
 ) -> TaskTerms:
     """`terms` with the lease and the heartbeats that let a run use the time until the deadline.
 
     Do not use it for sandboxed capabilities whose lease also sets their instruction budget (fuel):
     that budget bounds their runs.
     """
-    lease_ms = compute_chosen_lease_ms(rules, terms, duration_ms)
-    if get_rules(semantics).open_leases or terms.lease_ms or lease_ms <= rules.work_phase_ms:
+    lease_ms = compute_chosen_lease_ms(parameters, terms, duration_ms)
+    if (
+        get_rules(rules_version).open_leases
+        or terms.lease_ms
+        or lease_ms <= parameters.work_phase_ms
+    ):
         return terms
-    heartbeat_ms = terms.heartbeat_ms or max(rules.work_phase_ms, rules.heartbeat_ms_min)
+    heartbeat_ms = terms.heartbeat_ms or max(parameters.work_phase_ms, parameters.heartbeat_ms_min)
     return msgspec.structs.replace(terms, lease_ms=lease_ms, heartbeat_ms=heartbeat_ms)

@@ -57,6 +57,7 @@ def add_meter(
     """Add the highest prices per second to the quoted `terms`, without a reserve yet. They are
     chosen like the budget and check fee. A budget or fee that the buyer named stays the only limit.
     """
+    # Treat each price per second as a flat price, so that the same functions can choose the rates.
     rates = Supply(
         [
             Seller(
@@ -69,9 +70,11 @@ def add_meter(
     if not (state.committee.rules.paid_by_time and terms.run_us and rates.sellers):
         return terms
     rate = choose_budget(rates, 0, terms)
-    checked = add_check_fee(state, rates, 0, replace(terms, check_fee=UNSET), state.committee.f)
+    terms_with_fee = add_check_fee(
+        state, rates, 0, replace(terms, check_fee=UNSET), state.committee.f
+    )
     has_chosen_fee = wanted.terms.check_fee is UNSET and terms.check_fee is not UNSET
-    check_rate = max(rate, checked.check_fee or 0) if has_chosen_fee else None
+    check_rate = max(rate, terms_with_fee.check_fee or 0) if has_chosen_fee else None
     return replace(terms, meter=Meter(0, 0, None if wanted.budget else rate, check_rate))
 
 
@@ -118,10 +121,10 @@ def _add_reserve(state: EconomyState, buyer: bytes, spec: TaskSpec, share: int) 
         return replace(spec.terms, meter=limits)
 
     base_cost = compute_max_cost(state, spec.terms, spec.budget)
-    while (
-        extra_cost := compute_max_cost(state, extend(extra_price, extra_fee), spec.budget)
-        - base_cost
-    ) > share:
+    while True:
+        terms = extend(extra_price, extra_fee)
+        extra_cost = compute_max_cost(state, terms, spec.budget) - base_cost
+        if extra_cost <= share:
+            return replace(spec, terms=terms)
         extra_price = extra_price * share // extra_cost
         extra_fee = extra_fee * share // extra_cost
-    return replace(spec, terms=extend(extra_price, extra_fee))

@@ -121,18 +121,17 @@ def choose_pack_size(
     timed = [task for task in earlier if task.run_us]
     if not timed:
         return PackSize(1, slots, "no run time is known yet", is_measuring=True)
-    unmetered_terms = replace(
-        terms, meter=UNSET
-    )  # a reserve for long runs takes only spare credits
+    # The meter's reserve for long runs is left out, because it takes only spare credits.
+    unmetered_terms = replace(terms, meter=UNSET)
     escrow = compute_escrow(state.parameters, state.committee.n, opened.budget, unmetered_terms)
     items_min = 1
     covered_packs = slots
     if terms.checks == "spot":
-        rules = state.parameters
-        budget = -(-opened.budget // last.items)
+        parameters = state.parameters
+        item_budget = -(-opened.budget // last.items)
         bonds = {key: books.get_standing_bond(key) for key in sellers}
-        items_min = count_items_min(rules, budget, min(bonds.values()) // SPOT_PACKS_HELD)
-        at_risk = max(1, compute_bond_at_risk(rules, budget * LONG_ITEMS, LONG_ITEMS))
+        items_min = count_items_min(parameters, item_budget, min(bonds.values()) // SPOT_PACKS_HELD)
+        at_risk = max(1, compute_bond_at_risk(parameters, item_budget * LONG_ITEMS, LONG_ITEMS))
         covered_packs = sum(
             min(slots_by_seller[key], max(1, bonds[key] // at_risk)) for key in sellers
         )
@@ -142,7 +141,8 @@ def choose_pack_size(
     bounds["the free credits"] = affordable_items // concurrent_packs
     tightest = min(bounds, key=bounds.__getitem__)
     items = bounds[tightest] if bounds[tightest] >= PACK_ITEMS_MIN else 1
-    is_measuring = 4 * len(timed) < 3 * len(earlier)
+    untimed_count = len(earlier) - len(timed)
+    is_measuring = untimed_count > len(earlier) // 4
     return PackSize(items, slots, f"limited by {tightest}", is_measuring)
 
 
@@ -159,7 +159,7 @@ def _list_bounds(
     pack with fewer than `items_min` items needs a larger bond than some sellers have. The sellers'
     bonds cover `covered_packs` such small packs at once.
     """
-    count = sum(task.items for task in timed)
+    timed_items = sum(task.items for task in timed)
     terms = timed[-1].opened.terms
     is_spot_checked = read_checking(terms).get_sampled(terms) == "items"
     run_us, run_us_min = (
@@ -173,7 +173,7 @@ def _list_bounds(
     long_items = min(LONG_ITEMS, LONG_RUN_US // item_us) if is_spot_checked else 0
     bounds = {
         "the run time": max(run_us // item_us, long_items),
-        "the few runs that were measured": GROWTH * count,
+        "the few runs that were measured": GROWTH * timed_items,
         "the size of inputs and outputs": PACK_BYTES_MAX // max(1, item_bytes),
         "the deadline": 1_000 * timed[-1].duration_ms // DEADLINE_PARTS // item_us,
         "the largest pack": PACK_ITEMS_MAX,

@@ -277,7 +277,7 @@ class Planner:
         """
         cost = self.costs.get(duty.capability)
         if duty.run_us and cost and cost.second_price:
-            return -(-amount * 4 // 3)
+            return -(-amount * 4 // 3)  # rounded up
         return amount
 
     def is_check_paid(self, duty: Duty) -> bool:
@@ -630,9 +630,9 @@ def plan_offer(
     agent = state.get_agent(me)
     offer = make_offer(state, capabilities, quotes, resources, buyers)
     if agent is not None:
-        current = agent.capabilities == capabilities and not agent.paused
-        current = current and is_quoted(state, me, offer)
-        if agent.banned or current:
+        offers_same = agent.capabilities == capabilities and not agent.paused
+        is_current = offers_same and is_quoted(state, me, offer)
+        if agent.banned or is_current:
             return None
     elif not capabilities:
         return None

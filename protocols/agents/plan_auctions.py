@@ -143,7 +143,7 @@ class Trader:
     ) -> None:
         if not self.wants and not self.passes:
             return
-        free = state.stake.get(self.me, "free")
+        free_credits = state.stake.get(self.me, "free")
         for auction_view in state.auctions():
             is_open = auction_view.stage in OPEN_PHASES and not auction_view.overdue
             answered = (auction_view.stage, auction_view.auction) in submitted
@@ -160,9 +160,11 @@ class Trader:
                 name: units + reserved.get((auction_view.auction, name), 0)
                 for name, units in units_left.items()
             }
-            act = self._choose_bid_or_pass(state, auction_view, available, now_ms, free - fee, plan)
+            act = self._choose_bid_or_pass(
+                state, auction_view, available, now_ms, free_credits - fee, plan
+            )
             if act is not None:
-                free -= act.deposit
+                free_credits -= act.deposit
                 plan.acts.append(act)
                 if act.want is not None:
                     _reserve_units(units_left, act.want, act.bundles)
@@ -173,7 +175,7 @@ class Trader:
         auction_view: AuctionView,
         units_left: dict[str, int],
         now_ms: int,
-        free: int,
+        free_credits: int,
         plan: Plan,
     ) -> Act | None:
         # If the account has bid here before (english auction), its units are already reserved, so
@@ -182,9 +184,9 @@ class Trader:
         match = find_want(self.wants, auction_view.terms, limits)
         if match is not None:
             want, worth = match
-            decision = self._decide(state, auction_view, want, worth, now_ms, free)
+            decision = self._decide(state, auction_view, want, worth, now_ms, free_credits)
             act = self._make_act(state, auction_view, want, decision, now_ms, plan)
-            if act is not None and act.deposit <= free:
+            if act is not None and act.deposit <= free_credits:
                 return act
             if decision.bundles and act is None:
                 return None  # a dutch auction: wait for a better price
@@ -203,7 +205,7 @@ class Trader:
         want: Want,
         worth: tuple[Worth, ...],
         now_ms: int,
-        free: int,
+        free_credits: int,
     ) -> Decision:
         terms = auction_view.terms
         view = View(
@@ -217,7 +219,7 @@ class Trader:
             rivals=len(terms.bidders) - 1 if terms.bidders else None,
             price=state.quote(auction_view.auction, self.me, now_ms),
             leads=auction_view.standing == self.me,
-            free=free,
+            free=free_credits,
         )
         return want.strategy.decide(view, SeededChance(self.derive(auction_view.auction, "rng")))
 
@@ -259,8 +261,8 @@ class Trader:
         """The earliest time at which a dutch auction's price is `limit` or better for this account;
         None if that does not happen before the deadline.
         """
-        first = now_ms
-        last = max(now_ms, auction_view.stage_deadline_ms - 1)
+        earliest_ms = now_ms
+        latest_ms = max(now_ms, auction_view.stage_deadline_ms - 1)
 
         def is_acceptable(time_ms: int) -> bool:
             price = state.quote(auction_view.auction, self.me, time_ms)
@@ -270,15 +272,15 @@ class Trader:
                 return price <= limit
             return price >= limit
 
-        if not is_acceptable(last):
+        if not is_acceptable(latest_ms):
             return None
-        while first < last:
-            middle = (first + last) // 2
-            if is_acceptable(middle):
-                last = middle
+        while earliest_ms < latest_ms:
+            middle_ms = (earliest_ms + latest_ms) // 2
+            if is_acceptable(middle_ms):
+                latest_ms = middle_ms
             else:
-                first = middle + 1
-        return first
+                earliest_ms = middle_ms + 1
+        return earliest_ms
 
 
 def make_acceptance(

@@ -145,8 +145,8 @@ class TooExpensive(EconodeError):
 
 def make_quote(state: EconomyState, supply: Supply, wanted: RequestedTerms) -> Quote:
     """Choose the terms that the buyer left open."""
-    rules = state.parameters
-    semantics = state.committee.semantics
+    parameters = state.parameters
+    rules_version = state.committee.semantics
     terms = wanted.terms
     supply = supply.with_flat_prices(wanted.input_bytes, terms)
     asks = supply.list_asks(wanted.input_bytes, terms.lease_ms)
@@ -157,7 +157,7 @@ def make_quote(state: EconomyState, supply: Supply, wanted: RequestedTerms) -> Q
     terms = replace(terms, mechanism=wanted.mechanism or choose_mechanism(state, supply))
     terms = add_check_fee(state, supply, wanted.input_bytes, terms, state.committee.f)
     if not supply.is_fuelled:
-        terms = leases.choose_terms(rules, semantics, terms, duration_ms)
+        terms = leases.choose_terms(parameters, rules_version, terms, duration_ms)
     return Quote(budget, duration_ms, terms, tuple(asks))
 
 
@@ -171,9 +171,9 @@ def cut_budget(
     budget still covers the asks, as far as the payer's credits allow.
     """
     quote = make_quote(state, supply, wanted)
-    rules = state.parameters
+    parameters = state.parameters
     owned = U63_MAX if payer is None else _count_owned(state, payer, "escrow")
-    deposits = compute_share(quote.budget, rules.deposit_ppm) * rules.awards_active_max
+    deposits = compute_share(quote.budget, parameters.deposit_ppm) * parameters.awards_active_max
     top_two_balances = sorted(
         _count_owned(state, seller.key, "locked") for seller in supply.sellers
     )[-2:]
@@ -239,8 +239,13 @@ def choose_mechanism(state: EconomyState, supply: Supply) -> Mechanism:
 
 def choose_duration_ms(state: EconomyState, terms: TaskTerms) -> int:
     """The time until the deadline: the default, or enough for two full attempts if that is more."""
-    rules = state.parameters
-    run_ms = 2 * rules.bid_phase_ms + terms.lease_ms + compute_key_ms(rules, terms) + terms.grace_ms
+    parameters = state.parameters
+    run_ms = (
+        2 * parameters.bid_phase_ms
+        + terms.lease_ms
+        + compute_key_ms(parameters, terms)
+        + terms.grace_ms
+    )
     usual_ms = leases.choose_duration_ms(state.committee.semantics)
     return min(max(usual_ms, 2 * run_ms), DURATION_MS_MAX)
 
@@ -282,9 +287,12 @@ def _fit_least_bond(state: EconomyState, asks: Sequence[int], budget: int) -> in
     """
     if not asks:
         return budget
-    covered = state.parameters.bond_min // compute_spot_fine(1, 1)
-    second = _get_second_lowest(asks)
-    return min(budget, covered if second <= covered else second * 3 // 2)
+    covered_budget = state.parameters.bond_min // compute_spot_fine(1, 1)
+    second_lowest_ask = _get_second_lowest(asks)
+    return min(
+        budget,
+        covered_budget if second_lowest_ask <= covered_budget else second_lowest_ask * 3 // 2,
+    )
 
 
 def add_check_fee(
@@ -305,8 +313,10 @@ def add_check_fee(
     fee = _choose_acceptable_price(
         Supply(checkers, supply.recent), asks, needed, input_bytes, terms
     )
-    spare = [_add_tenth(ask) for ask in asks[needed : needed + spares]] if only_members else []
-    fee = max([fee, *(price for price in spare if price <= SPARE_FACTOR_MAX * fee)])
+    substitute_fees = (
+        [_add_tenth(ask) for ask in asks[needed : needed + spares]] if only_members else []
+    )
+    fee = max([fee, *(price for price in substitute_fees if price <= SPARE_FACTOR_MAX * fee)])
     return replace(terms, check_fee=fee)
 
 
@@ -319,7 +329,7 @@ def compute_ceiling(state: EconomyState, buyer: bytes, budget: int | None) -> in
 
 
 def check_ceiling(state: EconomyState, buyer: bytes, wanted: RequestedTerms, quote: Quote) -> None:
-    """Raises TooDear if the node chose a budget or a fee that the buyer should agree to first."""
+    """Raises TooExpensive if the node chose a budget or fee that needs the buyer's approval."""
     ceiling = compute_ceiling(state, buyer, wanted.budget)
     chosen = [] if wanted.budget else [quote.budget // count_paid(quote.terms)]
     if wanted.terms.check_fee is UNSET:
@@ -368,8 +378,11 @@ def _guess_ask(supply: Supply, asks: Sequence[int], input_bytes: int, terms: Tas
     """A generous guess at the ask of a seller that publishes no price list. By default such sellers
     charge one credit for each KiB of input.
     """
+    per_second = 1 if supply.is_fuelled else 0
     by_cards = (
-        compute_ask(Cost(seller.hint, 1, 0, int(supply.is_fuelled)), input_bytes, terms.lease_ms)
+        compute_ask(
+            Cost(seller.hint, per_kib=1, per_second=per_second), input_bytes, terms.lease_ms
+        )
         for seller in supply.sellers
         if seller.cost is None and seller.hint
     )

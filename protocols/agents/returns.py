@@ -31,11 +31,13 @@ FREE_PARTS = 3
 def count_work(earned: dict[bytes, int], fact: Fact, me: bytes) -> None:
     """Add a fact's payments for tasks and calls to `earned`, the net earnings by partner."""
     is_work = isinstance(fact, TabClaimed) or fact.topic == "task"
-    # A `Paid` may settle work on account. It only makes the partner known: a cell has the sum.
+    # A `Paid` may settle work on account. It only registers the partner here, because
+    # `compute_surpluses` reads the prepaid sum from the ledger.
     if not is_work and not isinstance(fact, Paid):
         return
     for move in fact.moves:
-        if (move.source == me) == (move.target == me):
+        is_with_partner = (move.source == me) != (move.target == me)
+        if not is_with_partner:
             continue
         partner = move.source if move.target == me else move.target
         if partner == COMMON or (partner not in earned and len(earned) >= PARTNERS_MAX):
@@ -65,8 +67,10 @@ def _count_prepaid(books: Books, payer: bytes, to: bytes) -> int:
 def discount_received(
     books: Books, me: bytes, earned: dict[bytes, int], seen: Mapping[bytes, int]
 ) -> dict[bytes, int]:
-    """Lower `earned`, so that the returns received beyond the sums `seen` only offset a deficit.
-    The rest repays purchases that the count lacks. Returns the next call's `seen`.
+    """Lower `earned`, so that newly received returns offset a deficit but create no surplus.
+
+    Any excess repays purchases that `earned` does not record. `seen` has each partner's total
+    returns at the previous call; the current totals are returned.
 
     Earlier returns are left alone, so that a buyer which begins to sell returns its earnings.
     """

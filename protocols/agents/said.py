@@ -2,8 +2,6 @@
 
 A seller uses this to fulfil no duty twice, and a member to list who has responded in an overdue
 phase.
-
-In the names here, an account has "said" a duty once it has submitted the operation for it.
 """
 
 from collections.abc import Iterable, Iterator

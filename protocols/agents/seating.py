@@ -126,8 +126,8 @@ def _choose_consent(books: Books, observer: Observer, applicant: Applicant) -> b
     decision = observer.decisions.get(applicant.account)
     has_consented = observer.me in applicant.consents
     if decision is False:
-        can_end = applicant.is_admitted and len(applicant.consents) < books.committee.q
-        return False if has_consented or can_end else None
+        can_revoke_admission = applicant.is_admitted and len(applicant.consents) < books.committee.q
+        return False if has_consented or can_revoke_admission else None
     if has_consented:
         return None
     if decision:
@@ -156,12 +156,12 @@ def _plan_seats(books: Books, observer: Observer) -> tuple[tuple[bytes, ...], tu
         if group and not _is_being_replaced(books, member):
             return group, (member,)
     if n >= BYZANTINE_MEMBERS_MIN:
-        asking = [
+        owner_approved = [
             candidate
             for candidate in ready
             if not candidate.is_volunteer and observer.decisions.get(candidate.account)
         ]
-        if group := _find_group(books, observer, asking, 1, ()):
+        if group := _find_group(books, observer, owner_approved, 1, ()):
             return group, ()
     for size in GROWN_SIZES:
         if size > n:
@@ -173,7 +173,9 @@ def _is_being_replaced(books: Books, member: bytes) -> bool:
     """Whether members are voting to replace this member's lost key with a new one. The new key
     inherits the seat, so the seat must not go to a candidate.
     """
-    is_voted_on = any(subject == member and wanted for (_, subject), wanted in books.votes.items())
+    is_voted_on = any(
+        subject == member and successor for (_, subject), successor in books.votes.items()
+    )
     return is_voted_on and member not in books.seating.successions
 
 

@@ -1,7 +1,8 @@
 """A checker's side of spot checks: compares its results for a sample of a task's inputs (items)
 with the seller's, and builds the operation that reveals them.
 
-Each result is a leaf of a Merkle tree, so that a single item can be proven.
+Each result is a leaf of a Merkle tree, so that a single item can be proven. A leaf's first byte is
+the item's status.
 
 A task with many items is a pack. A checker first commits to its sample by a hash, and later reveals
 it in an "opening", which proves one item. Items that it disputes may be run again by others, in a
@@ -82,7 +83,8 @@ def name_run(task: Task) -> RunName:
     if task.checking.compares_values and task.stage == "acceptance":
         return task.id, task.round, 2 + len(task.spot.checks)
     is_dispute = bool(task.spot.disputed) or task.stage == "acceptance"
-    return task.id, task.round, is_dispute
+    step = 1 if is_dispute else 0
+    return task.id, task.round, step
 
 
 def find_form_leaf(task: Task, claimed: Sequence[bytes]) -> bytes:
@@ -122,13 +124,13 @@ def choose_shown(task: Task, salt: bytes, differing: Sequence[int]) -> int:
     that another checker has already proven is preferred, because two checkers can agree only on an
     item that both prove. If none differs, the output and the salt select the item.
     """
-    numbers = task.checking.list_run(task, salt)
+    item_numbers = task.checking.list_run(task, salt)
     result = get_result(task)
     assert result is not None
     proven = {dissent.item for dissent in list_dissents(task)}
-    challenged = sampling.choose_challenge(result[0], salt, len(numbers))
+    challenged = sampling.choose_challenge(result[0], salt, len(item_numbers))
     return min(
-        differing, key=lambda index: (numbers[index] not in proven, index), default=challenged
+        differing, key=lambda index: (item_numbers[index] not in proven, index), default=challenged
     )
 
 
@@ -136,22 +138,24 @@ def _open_finding(
     task: Task, salt: bytes, sample: Sample, finding: Finding, claimed: Sequence[bytes]
 ) -> SampleOpening:
     opening = SampleOpening(task.id, task.round, salt, sample.root)
-    numbers = task.checking.list_run(task, salt)
+    item_numbers = task.checking.list_run(task, salt)
     leaves = sample.leaves
     shown = finding.shown
-    if not numbers:
+    if not item_numbers:
         return opening
     comparison = Comparison(
-        encode_item_set(numbers[index] for index in finding.differing),
-        encode_item_set(n for n, leaf in zip(numbers, leaves, strict=True) if leaf[0] == LEFT_OUT),
+        encode_item_set(item_numbers[index] for index in finding.differing),
+        encode_item_set(
+            n for n, leaf in zip(item_numbers, leaves, strict=True) if leaf[0] == LEFT_OUT
+        ),
         finding.shown_bytes,
         finding.near or UNSET,
     )
     return replace(
         opening,
-        compared=ComparedItem(numbers[shown], leaves[shown], claimed[numbers[shown]]),
+        compared=ComparedItem(item_numbers[shown], leaves[shown], claimed[item_numbers[shown]]),
         found_path=compute_path(leaves, shown),
-        claimed_path=compute_path(claimed, numbers[shown]),
+        claimed_path=compute_path(claimed, item_numbers[shown]),
         comparison=UNSET if comparison == Comparison() else comparison,
     )
 
@@ -172,11 +176,11 @@ def open_sample(
     """
     fields = (task.id, task.round, salt, compute_root(own_leaves))
     result = get_result(task)
-    numbers = sampling.list_sample(salt, task.items)
-    if not numbers:
+    item_numbers = sampling.list_sample(salt, task.items)
+    if not item_numbers:
         return SampleOpening(*fields)
     assert result is not None
-    pairs = [(leaf, claimed[number]) for leaf, number in zip(own_leaves, numbers, strict=True)]
+    pairs = [(leaf, claimed[number]) for leaf, number in zip(own_leaves, item_numbers, strict=True)]
     differing = [
         position
         for position, pair in enumerate(pairs)
@@ -191,8 +195,8 @@ def open_sample(
         return own_leaf[0], claimed_leaf[0]
 
     index = min(differing, key=get_leaf_kinds, default=challenged)
-    paths = compute_path(own_leaves, index), compute_path(claimed, numbers[index])
-    return SampleOpening(*fields, ComparedItem(numbers[index], *pairs[index]), *paths)
+    paths = compute_path(own_leaves, index), compute_path(claimed, item_numbers[index])
+    return SampleOpening(*fields, ComparedItem(item_numbers[index], *pairs[index]), *paths)
 
 
 def join_openings(openings: Sequence[SampleOpening | RecheckOpening]) -> list[AnyBody]:
@@ -219,7 +223,8 @@ def settle_dispute(task: Task, own: Sample | None) -> AcceptWork:
         if number in own_leaves and own_leaves[number][0] != LEFT_OUT:
             counted = [own_leaves[number]]
         seller_leaf = leaves.get(task.executor or b"", b"")
-        if 2 * counted.count(seller_leaf) <= len(counted):
+        has_majority = 2 * counted.count(seller_leaf) > len(counted)
+        if not has_majority:
             is_right = False
     return AcceptWork(task.id, task.round, PPM if is_right else 0)
 

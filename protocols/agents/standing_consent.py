@@ -35,17 +35,21 @@ def choose_consent(
     owner to give by hand.
     """
     consents = list_open(books)
-    own = [consent.amendment for consent in consents if consent.member == me]
-    if 2 * len(own) >= CONSENTS_MAX:
+    own_consents = [consent.amendment for consent in consents if consent.member == me]
+    if 2 * len(own_consents) >= CONSENTS_MAX:
         return None
-    if books.rates and now_ms < books.rates[-1].time_ms + DAY_MS:
+    last_change = books.rates[-1] if books.rates else None
+    if last_change is not None and now_ms < last_change.time_ms + DAY_MS:
         return None
     undecided = (consent.amendment for consent in consents if consent.amendment not in decided)
     for amendment in dict.fromkeys(undecided):
         limits = ((ranges.get(setting.name), setting.value) for setting in amendment.values)
-        fits = all(bounds and bounds[0] <= value <= bounds[1] for bounds, value in limits)
-        if fits and (
-            not amendment.allowances or _is_within_daily_limit(books, [*own, amendment], daily_max)
+        is_within_ranges = all(
+            bounds and bounds[0] <= value <= bounds[1] for bounds, value in limits
+        )
+        if is_within_ranges and (
+            not amendment.allowances
+            or _is_within_daily_limit(books, [*own_consents, amendment], daily_max)
         ):
             with suppress(Refused):
                 body = ConsentAmendment(amendment, True)

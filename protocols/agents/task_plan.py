@@ -133,9 +133,10 @@ def plan_tasks(
     choices = list_choices(state.books, *tasks)
     if not terms.checks:
         return replace(plan, choices=choices)
-    choice = choices[0 if terms.checks == "all_within_tolerance" else -1]
+    check_all, check_sample = choices
+    choice = check_all if terms.checks == "all_within_tolerance" else check_sample
     others = [obstacle for obstacle in plan.obstacles if not obstacle.startswith("too_few_")]
-    obstacles = (*filter(None, [choice.obstacle]), *others)
+    obstacles = (choice.obstacle, *others) if choice.obstacle else tuple(others)
     explanation = tuple(
         choice.promise if index == _CHECKS_LINE else line for index, line in enumerate(plan.why)
     )
@@ -147,8 +148,8 @@ def plan_tasks(
     drawn = min(WORKERS_DRAWN, max(0, len(plan.bidders) - 1))
     plan = replace(plan, verifiers=drawn, verifiers_eligible=len(plan.bidders))
     has_member = any(map(state.committee.is_member, plan.bidders))
-    first = WAYS[choice.checks].count_first(state.books.agreeing_min - 1)
-    verifiers_min = min(drawn, first) if has_member else drawn
+    first_draw_size = WAYS[choice.checks].count_first(state.books.agreeing_min - 1)
+    verifiers_min = min(drawn, first_draw_size) if has_member else drawn
     return replace(plan, verifiers_min=verifiers_min, verifiers_max=drawn)
 
 
@@ -156,7 +157,7 @@ def _plan_auctions(
     state: EconomyState, requester: bytes, demand: Demand, recent_prices: Sequence[int]
 ) -> TaskPlan:
     market = state.get_market(demand.capability)
-    rules = state.parameters
+    parameters = state.parameters
     committee = state.committee
     terms = demand.terms or TaskTerms(verification=demand.verification)
     bidders = list_fitting(state, demand.capability, requester, terms)
@@ -171,19 +172,19 @@ def _plan_auctions(
         verifiers_max = (
             min(needed, len(eligible)) if len(bidders) > len(eligible) else verifiers_min
         )
-    groups = -(-demand.count // ITEMS_MAX)
+    opening_operations = -(-demand.count // ITEMS_MAX)
     is_drawn = committee.rules.drawn_bidders
     invited = min(len(bidders), BIDDERS_DRAWN) if is_drawn else len(bidders)
     # The buyer opens the task. Each bidder, the seller and each checker commit and reveal.
     operations_per_task = 1 + 2 * (invited + 1 + verifiers)
     n = committee.n
     per_batch = _count_batch_messages(n)
-    escrow = demand.count * compute_escrow(rules, n, demand.budget, terms)
+    escrow = demand.count * compute_escrow(parameters, n, demand.budget, terms)
     price, source = _expect_price(demand, terms, recent_prices, is_drawn=is_drawn)
     if committee.rules.deposits_by_price:
-        deposit = rules.bond_min // BID_DEPOSITS_PER_BOND
+        deposit = parameters.bond_min // BID_DEPOSITS_PER_BOND
     else:
-        deposit = compute_share(demand.budget, rules.deposit_ppm)
+        deposit = compute_share(demand.budget, parameters.deposit_ppm)
     slots = sum(map(state.books.count_awards_max, bidders))
     return TaskPlan(
         kind=terms.mechanism,
@@ -194,18 +195,21 @@ def _plan_auctions(
         verifiers_eligible=len(eligible),
         escrow=escrow,
         deposit=deposit,
-        fees=groups * rules.operation_fee,
-        operations_min=groups * operations_per_task,
-        operations_max=groups + demand.count * (operations_per_task - 1),
+        fees=opening_operations * parameters.operation_fee,
+        operations_min=opening_operations * operations_per_task,
+        operations_max=opening_operations + demand.count * (operations_per_task - 1),
         messages_per_batch=per_batch,
-        messages_min=groups * operations_per_task * (n - 1) + STAGES * groups * per_batch,
+        messages_min=opening_operations * operations_per_task * (n - 1)
+        + STAGES * opening_operations * per_batch,
         waves=-(-demand.count // slots) if bidders else 0,
         price=price,
         price_from=source,
-        shortest_ms=2 * rules.bid_phase_ms + rules.work_phase_ms,
-        round_ms_max=2 * rules.bid_phase_ms + 2 * rules.work_phase_ms + rules.reveal_phase_ms,
+        shortest_ms=2 * parameters.bid_phase_ms + parameters.work_phase_ms,
+        round_ms_max=2 * parameters.bid_phase_ms
+        + 2 * parameters.work_phase_ms
+        + parameters.reveal_phase_ms,
         obstacles=tuple(_list_obstacles(state, requester, demand, escrow, len(eligible), needed)),
-        check_fee=find_check_fee(rules, terms, demand.budget),
+        check_fee=find_check_fee(parameters, terms, demand.budget),
         verifiers_min=verifiers_min,
         verifiers_max=verifiers_max,
     )
@@ -222,14 +226,14 @@ def _plan_votes(
     state: EconomyState, requester: bytes, demand: Demand, votes: VoteTerms
 ) -> TaskPlan:
     """The plan for voted tasks. They have no auction: voters are drawn, and paid by the terms."""
-    rules = state.parameters
+    parameters = state.parameters
     n = state.committee.n
     terms = demand.terms or TaskTerms(verification="votes")
     sellers = list_fitting(state, demand.capability, requester, terms)
     voters = list(filter(votes.admits, sellers))
     chosen = "invited agents vote" if votes.invited else "agents are drawn"
     price = demand.budget // votes.seats_max
-    groups = -(-demand.count // ITEMS_MAX)
+    opening_operations = -(-demand.count // ITEMS_MAX)
     operations_per_task = 1 + 2 * votes.seats
     if votes.seats_max > votes.seats:
         operations_per_task += 1
@@ -256,16 +260,19 @@ def _plan_votes(
         verifiers_eligible=len(voters),
         escrow=escrow,
         deposit=0,
-        fees=groups * rules.operation_fee,
-        operations_min=groups * operations_per_task,
-        operations_max=groups + demand.count * (operations_per_task - 1),
+        fees=opening_operations * parameters.operation_fee,
+        operations_min=opening_operations * operations_per_task,
+        operations_max=opening_operations + demand.count * (operations_per_task - 1),
         messages_per_batch=per_batch,
-        messages_min=groups * operations_per_task * (n - 1) + VOTE_STAGES * groups * per_batch,
+        messages_min=opening_operations * operations_per_task * (n - 1)
+        + VOTE_STAGES * opening_operations * per_batch,
         waves=1 if voters else 0,
         price=price * votes.seats,
         price_from="terms",
-        shortest_ms=2 * rules.bid_phase_ms + rules.work_phase_ms,
-        round_ms_max=rules.work_phase_ms + rules.delivery_phase_ms + rules.reveal_phase_ms,
+        shortest_ms=2 * parameters.bid_phase_ms + parameters.work_phase_ms,
+        round_ms_max=parameters.work_phase_ms
+        + parameters.delivery_phase_ms
+        + parameters.reveal_phase_ms,
         obstacles=tuple(obstacles),
     )
 
@@ -291,11 +298,11 @@ def list_fitting(
     return books.select_able(serving, capability, terms)
 
 
-def find_check_fee(rules: Parameters, terms: TaskTerms, budget: int) -> int | None:
+def find_check_fee(parameters: Parameters, terms: TaskTerms, budget: int) -> int | None:
     """The fee of each checker or judge of such a task; None where there are none."""
     if not WAYS[terms.verification].has_checkers:
         return None
-    return compute_check_fee(rules, terms, budget)
+    return compute_check_fee(parameters, terms, budget)
 
 
 def expect_award(asks: Sequence[int], terms: TaskTerms, budget: int) -> int:
@@ -362,7 +369,7 @@ def _list_obstacles(
     eligible: int,
     needed: int,
 ) -> list[str]:
-    rules = state.parameters
+    parameters = state.parameters
     obstacles = []
     is_exact = WAYS[demand.verification].reruns and not (demand.terms and demand.terms.or_judged)
     if is_exact and eligible < needed:
@@ -371,13 +378,13 @@ def _list_obstacles(
         obstacles.append("too_few_judges")
     if WAYS[demand.verification].is_voted and eligible < needed:
         obstacles.append("too_few_voters")
-    if demand.duration_ms < 2 * rules.bid_phase_ms + rules.work_phase_ms:
+    if demand.duration_ms < 2 * parameters.bid_phase_ms + parameters.work_phase_ms:
         obstacles.append("duration_too_short")
     if demand.duration_ms > DURATION_MS_MAX:
         obstacles.append("duration_too_long")
-    groups = -(-demand.count // ITEMS_MAX)
-    if state.stake.get(requester, "free") < escrow + groups * rules.operation_fee:
+    opening_operations = -(-demand.count // ITEMS_MAX)
+    if state.stake.get(requester, "free") < escrow + opening_operations * parameters.operation_fee:
         obstacles.append("insufficient_credits")
-    if sum(1 for _ in state.tasks()) + demand.count > rules.tasks_open_max:
+    if sum(1 for _ in state.tasks()) + demand.count > parameters.tasks_open_max:
         obstacles.append("too_many_tasks")
     return obstacles

@@ -64,14 +64,14 @@ class Load:
         return min(self.workers * (1 + ahead), SLOTS_MAX)
 
 
-def limit_slots(load: Load, rules: Parameters) -> int:
+def limit_slots(load: Load, parameters: Parameters) -> int:
     """The number of concurrent runs that a bid announces.
 
     Slow runs may follow quick ones, so the number is capped however large the bond is. The cap is
     twice the number of tasks that the minimum bond allows (the second half is for checking others'
     tasks), or two runs for each worker process if that is more.
     """
-    return min(load.slots, 2 * max(rules.awards_active_max, load.workers))
+    return min(load.slots, 2 * max(parameters.awards_active_max, load.workers))
 
 
 def adjust_for_needs(load: Load, needs: Needs | UnsetType) -> Load:

@@ -32,7 +32,7 @@ def find_high(values: Sequence[int], *, slack: int, slack_ppm: int) -> int:
     """
     median = compute_median(values)
     deviation = compute_median([abs(value - median) for value in values])
-    margin = SPREADS * deviation * 14_826 // 10_000
+    margin = SPREADS * deviation * 14_826 // 10_000  # 1.4826 scales it to a standard deviation
     return median + max(margin, slack, median * slack_ppm // PPM)
 
 

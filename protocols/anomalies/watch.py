@@ -155,8 +155,8 @@ class Watch:
             case TaskEnded():
                 self._tasks.pop(fact.task, None)
             case WorkAnswered() if not fact.silent:
-                is_little = 2 * fact.paid_ppm < PPM
-                self._low_payments.note(fact.requester, time_ms, is_little)
+                pays_under_half = 2 * fact.paid_ppm < PPM
+                self._low_payments.note(fact.requester, time_ms, pays_under_half)
             case AuctionBidCommitted() if fact.commitment is not None:
                 if fact.auction not in self._auction_bidders:
                     put_newest(self._auction_bidders, fact.auction, set(), OPEN_MAX)
@@ -268,11 +268,12 @@ class Watch:
                 put_newest(self._peak_gains, account, (peak, peak_ms), ACCOUNTS_MAX)
 
     def _track_pass_through(self, account: bytes, fact: Fact) -> None:
-        has_paid = self._pass_through.pop(account, True)
+        made_last_payment = self._pass_through.pop(account, True)
         if isinstance(fact, Paid):
             is_payer = account == fact.account
-            if is_payer and not has_paid:
-                put_newest(self._pass_through, account, fact.to in self._net_gains, ACCOUNTS_MAX)
+            if is_payer and not made_last_payment:
+                pays_known_account = fact.to in self._net_gains
+                put_newest(self._pass_through, account, pays_known_account, ACCOUNTS_MAX)
             elif not is_payer and account not in self._net_gains:
                 put_newest(self._pass_through, account, False, ACCOUNTS_MAX)
 

@@ -51,6 +51,7 @@ def assign(
     """The assignment with the largest gain and its payments, ordered by lot. Ties are broken by
     pseudo-random values from `seed`. A lot goes to nobody if no bid meets its limit.
     """
+    # A value is a gain, above enough low bits for a sum of tie values; -1 marks no valid bid.
     shift = TIE_BITS + (min(len(limits), len(bids)) + 1).bit_length() + 1
     values = [[-1] * len(bids) for _ in limits]
     for bidder, bid in enumerate(bids):
@@ -82,21 +83,21 @@ def _match(values: list[list[int]]) -> tuple[list[int | None], list[int], list[i
     lot's cost plus a bidder's cost is at most -value, with equality for a matched pair. An
     unmatched lot or bidder has the cost 0.
     """
-    lots = len(values)
-    bidders = len(values[0]) if values else 0
-    lot_costs = [0] * lots
-    bidder_costs = [0] * (bidders + 1)
+    lot_count = len(values)
+    bidder_count = len(values[0]) if values else 0
+    lot_costs = [0] * lot_count
+    bidder_costs = [0] * (bidder_count + 1)
     # each bidder's lot; paths start at the last slot
-    lot_of: list[int | None] = [None] * (bidders + 1)
-    start = bidders
-    for lot in range(lots):
+    lot_of: list[int | None] = [None] * (bidder_count + 1)
+    start = bidder_count
+    for lot in range(lot_count):
         lot_of[start] = lot
-        distances = [_INFINITE_COST] * bidders
-        previous = [start] * bidders
-        unvisited = list(range(bidders))
+        distances = [_INFINITE_COST] * bidder_count
+        previous = [start] * bidder_count
+        unvisited = list(range(bidder_count))
         visited = [start]
-        leave_cost = _INFINITE_COST
-        leave_at = start
+        unassign_cost = _INFINITE_COST
+        unassign_at = start
         current = start
         while True:
             current_lot = lot_of[current]
@@ -104,10 +105,10 @@ def _match(values: list[list[int]]) -> tuple[list[int | None], list[int], list[i
                 break
             row = values[current_lot]
             base = lot_costs[current_lot]
-            if -base < leave_cost:
-                leave_cost = -base
-                leave_at = current
-            delta = leave_cost
+            if -base < unassign_cost:
+                unassign_cost = -base
+                unassign_at = current
+            delta = unassign_cost
             nearest = -1
             for j in unvisited:
                 cost = -row[j] - base - bidder_costs[j]
@@ -125,9 +126,9 @@ def _match(values: list[list[int]]) -> tuple[list[int | None], list[int], list[i
                     bidder_costs[j] -= delta
                 for j in unvisited:
                     distances[j] -= delta
-                leave_cost -= delta
+                unassign_cost -= delta
             if nearest < 0:  # it is cheapest to leave this lot unassigned
-                current = leave_at
+                current = unassign_at
                 break
             unvisited.remove(nearest)
             visited.append(nearest)
@@ -135,12 +136,12 @@ def _match(values: list[list[int]]) -> tuple[list[int | None], list[int], list[i
         while current != start:
             lot_of[current] = lot_of[previous[current]]
             current = previous[current]
-    winner_of: list[int | None] = [None] * lots
-    for bidder in range(bidders):
+    winner_of: list[int | None] = [None] * lot_count
+    for bidder in range(bidder_count):
         matched_lot = lot_of[bidder]
         if matched_lot is not None:
             winner_of[matched_lot] = bidder
-    return winner_of, lot_costs, bidder_costs[:bidders]
+    return winner_of, lot_costs, bidder_costs[:bidder_count]
 
 
 def _find_losses(

@@ -66,7 +66,9 @@ def has_low_variation(spread: Spread) -> bool:
     """
     n = spread.bids
     total = spread.total
-    return 10_000 * n * (n * spread.squares - total * total) < 36 * (n - 1) * total * total
+    scatter = n * spread.squares - total * total  # n * (n - 1) times the variance
+    # variance / mean^2 < (6 / 100)^2, cross-multiplied to stay in integers
+    return 100**2 * n * scatter < 6**2 * (n - 1) * total * total
 
 
 def has_relative_distance(spread: Spread) -> bool:
@@ -74,6 +76,7 @@ def has_relative_distance(spread: Spread) -> bool:
     m = spread.losers
     if m < 2:
         return False
+    # This is m * (m - 1) times the variance of the losing bids.
     scatter = m * spread.losers_squares - spread.losers_total * spread.losers_total
     return spread.gap * spread.gap * m * (m - 1) > scatter
 

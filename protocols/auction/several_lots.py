@@ -142,9 +142,8 @@ def resolve(
     if solution.gap_ppm and submitted is not None:
         submitted_winners = find_winners(problem, submitted.winners)
         ties = clearing.ties
-        if submitted_winners and order_key(problem, ties, submitted_winners) > order_key(
-            problem, ties, winners
-        ):
+        own_key = order_key(problem, ties, winners)
+        if submitted_winners and order_key(problem, ties, submitted_winners) > own_key:
             winners = submitted_winners
         proven_bound = _compute_proven_bound(problem, submitted.proof)
         bound = bound if proven_bound is None else min(bound, proven_bound)

@@ -178,9 +178,8 @@ class Briefer:
                 changed_tasks.add(id_)
         if any(isinstance(fact, DeadlinesPostponed | TimeCorrected) for fact in facts):
             changed_tasks.update(self._subscribers_by_task)
-            changes.update(
-                (peer, _AccountChanges()) for peer in subscribers
-            )  # their tabs have moved, too
+            # Every subscriber gets a brief, since the deadlines of its tabs have moved, too.
+            changes.update((peer, _AccountChanges()) for peer in subscribers)
         ended = []
         for id_ in changed_tasks:
             former = self._subscribers_by_task.pop(id_, set())

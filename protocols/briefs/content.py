@@ -191,7 +191,8 @@ def list_parties(task: Task) -> Iterable[bytes]:
         return (task.requester,)
     works = task.works
     willing = (key for key in task.verifiers if key not in works or works[key].commitment)
-    return (task.requester, *filter(None, [task.executor]), *willing)
+    seller = [task.executor] if task.executor else []
+    return (task.requester, *seller, *willing)
 
 
 def _extract_agent(books: Books, key: bytes) -> BriefedAgent | None:

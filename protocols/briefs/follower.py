@@ -277,7 +277,8 @@ class Follower:
             fetch.until = page.until
             fetch.size += len(poll.items[0])
         is_unavailable = (poll is not None and poll.items == ()) or fetch.size > MISSED_BYTES_MAX
-        if fetch.until < target and self.position and not is_unavailable:
+        has_history = self.position != 0
+        if fetch.until < target and has_history and not is_unavailable:
             tasks = b"".join(sorted(self._tasks))
             fetch.poll = self.ask("history", now_ms, tasks, fetch.until, target)
             return

@@ -42,6 +42,6 @@ class Poll:
         """Decide by the answers that have arrived."""
         votes = Counter(item for items in self._answers.values() for item in set(items))
         agreed = tuple(sorted(item for item, count in votes.items() if count >= self.needed))
-        empty = sum(not items for items in self._answers.values())
+        empty_answer_count = sum(not items for items in self._answers.values())
         self.is_over = True
-        self.items = agreed if agreed or empty >= self.needed else None
+        self.items = agreed if agreed or empty_answer_count >= self.needed else None

@@ -47,6 +47,7 @@ class Account(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def at_risk(self) -> int:
+        """The amount that is billed and signed but unpaid, which the seller could lose."""
         return max(0, min(self.amount, self.billed) - self.paid)
 
     @property

@@ -32,7 +32,7 @@ def plan_raise(rate: int, ahead_ms: int, funds: Sequence[Fund]) -> int:
     """
     share_ms = min(fund.left // max(1, fund.slots) for fund in funds) // rate
     target_ms = max(_RAISE_MS_MIN, share_ms * 3 // 4)
-    if 2 * ahead_ms > target_ms:
+    if ahead_ms > target_ms // 2:
         return 0
     free_ms = min(fund.left - fund.held for fund in funds) // rate
     return max(0, min(target_ms - ahead_ms, free_ms))

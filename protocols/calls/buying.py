@@ -90,7 +90,8 @@ class Tab:
         target = min(round_up(price_max) + 2 * in_flight + spare, UNSPENT_MAX)
         top_up = target - self.unspent
         is_low = self.unspent < round_up(price_max) + in_flight + spare // 4
-        if lacking or (is_low and 4 * top_up >= target):
+        is_worth_an_operation = 4 * top_up >= target  # at least a quarter of the target
+        if lacking or (is_low and is_worth_an_operation):
             return lacking, max(lacking, top_up)
         return 0, 0
 

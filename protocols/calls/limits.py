@@ -45,14 +45,15 @@ def fit_limits(meter: TokenMeter, rates: Rates, context: int, budget: int) -> Li
 
 
 def plan_ahead(outputs: int, outputs_max: int) -> int:
-    """The further tokens that the ceiling of an answer with `outputs` so far should pay for."""
+    """How many tokens beyond the `outputs` so far an answer's price ceiling should cover."""
     ahead = min(max(_AHEAD_TOKENS_MIN, outputs), _AHEAD_TOKENS_MAX)
     return max(0, min(ahead, outputs_max - outputs))
 
 
 def plan_growth(meter: TokenMeter, rates: Rates, context: int, budget: int) -> tuple[Limits, int]:
-    """The limits and the first ceiling of an answer whose payment grows. The limits hold all that
-    the request allows. The ceiling pays for the likely input and the beginning of the output."""
+    """The token limits and initial price ceiling of a call whose buyer raises the ceiling as the
+    answer grows. The limits allow the whole request; the ceiling covers the likely input and the
+    beginning of the output."""
     limits = Limits(meter.bound_inputs(context), meter.asked.bound_outputs())
     minimum = find_lowest_limits(meter, context)
     wanted = rates.compute_price(minimum.inputs, plan_ahead(0, limits.outputs))

@@ -18,7 +18,7 @@ class Block(msgspec.Struct, frozen=True):
 
 
 class MessageLine(msgspec.Struct, frozen=True):
-    """`type` is empty in a line of a chat."""
+    """One line of a model's output. `type` is empty if the line is in OpenAI's chat form."""
 
     type: str = ""
     index: int = 0

@@ -31,6 +31,7 @@ PICTURE_TOKENS = 16_384
 PICTURE = re.compile(rb'"url": ?"data:image\\?/[a-z]{1,16};base64,[A-Za-z0-9+/=\\]*+"')
 BYTES_PER_TOKEN, MEDIA_TOKENS = 4, 1_000
 """Estimates: the bytes of text in a token, and the tokens of one picture, sound or file."""
+# Matches a JSON field with at least 4 KiB of base64, such as "url": "data:image/png;base64,iVB...".
 _MEDIA = re.compile(
     rb'"(?:url|data|file_data)": ?"(?:data:[^",]{0,128}+,)?[A-Za-z0-9+/=\\]{4096,}+"'
 )
@@ -121,6 +122,7 @@ class Asked(msgspec.Struct, frozen=True):
     prompt: Any = None
 
     def count_prompts(self) -> int:
+        # A list of integers is a single prompt, given as token ids.
         is_batch = isinstance(self.prompt, list) and self.prompt and type(self.prompt[0]) is not int
         return len(self.prompt) if is_batch else 1
 
@@ -265,7 +267,8 @@ class TokenMeter(ByteMeter):
 
     def _count_output(self, piece: bytes) -> list[bytes]:
         *lines, rest = piece.split(b"\n")
-        if not self.is_streamed and len(lines) + self._has_line > 1:
+        earlier_lines = 1 if self._has_line else 0
+        if not self.is_streamed and earlier_lines + len(lines) > 1:
             raise InvalidSchema("expected one line, since the answer is not streamed")
         if lines:
             lines[0] = b"".join([*self._partial_line, lines[0]])
@@ -283,7 +286,8 @@ class TokenMeter(ByteMeter):
             if self.has_limits:
                 size += sum(map(_measure_function_call, choices))
             if self.path == "messages" and (message := read_message_line(line)).type:
-                self.finished += message.is_last
+                if message.is_last:
+                    self.finished += 1
                 size = measure_message_line(message)
             if size:
                 self.outputs_seen += size + (0 if self.texts else self._frame_tokens)

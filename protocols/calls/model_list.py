@@ -77,7 +77,7 @@ def encode_traits(models: tuple[ModelTraits, ...]) -> bytes:
 
 
 def decode_traits(data: bytes) -> tuple[ModelTraits, ...]:
-    """Raises InvalidBytes."""
+    """Decode a seller's published model traits. Raises InvalidBytes."""
     return schema.decode(data, _TraitsList, size_max=LIST_BYTES_MAX).models
 
 

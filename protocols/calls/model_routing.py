@@ -16,7 +16,7 @@ OVERHEAD_TOKENS = 256
 _FLOOR_MS = 1_000
 """Added to each expected time, so that a few milliseconds cannot outweigh a price."""
 _WAIT_WEIGHT = 2
-"""A user can read while an answer is written, but not while it waits."""
+"""How much more queueing time counts than generating time, during which a user can read."""
 _UNCACHED_PARTS = 10
 _USUAL_OUTPUTS = 256
 _PREFERENCE = 2
@@ -62,10 +62,9 @@ def read_load(record: SellerRecord, inputs: int, now_ms: int) -> ModelLoad:
 
 
 def list_unpaused(candidates: Sequence[Candidate], now_ms: int) -> list[Candidate]:
-    """Those that have not failed lately; all, if all have."""
-    return [server for server in candidates if server.record.paused_until_ms <= now_ms] or list(
-        candidates
-    )
+    """The servers that are not paused after a failure, or all servers if every one is paused."""
+    unpaused = [server for server in candidates if server.record.paused_until_ms <= now_ms]
+    return unpaused or list(candidates)
 
 
 def choose_server(
@@ -76,7 +75,7 @@ def choose_server(
     best = min(available, key=lambda server: _rank(server, available, demand, now_ms))
     if best.record.under_way >= best.record.window:
         return best.record, False
-    # Others who queue at the server would otherwise take each free slot.
+    # After this wait, queue at the server; otherwise other buyers would take each free slot.
     wait_ms_max = _FLOOR_MS + 2 * best.load.call_ms // best.load.slots
     is_overdue = demand.waited_ms >= wait_ms_max and all(
         server.count_ahead() for server in available
@@ -114,7 +113,7 @@ def _rank(candidate: Candidate, rivals: Sequence[Candidate], demand: Demand, now
 
 
 def _estimate_outputs(servers: Sequence[Candidate]) -> int:
-    """The length of recent answers. Agents name limits far above it."""
+    """Estimate an answer's tokens from recent calls; requests often name far higher limits."""
     loads = (server.load for server in servers if server.load.output_us)
     return min([_USUAL_OUTPUTS, *(1000 * load.call_ms // load.output_us for load in loads)])
 

@@ -83,8 +83,10 @@ def _choose_credits(tab: TabBalance | None, share: int, available: int, payment_
     seller would count the excess as spent.
     """
     missing = min(available, share - RENEWALS_MAX - (tab.unspent if tab else 0))
-    if missing >= payment_min and (tab is None or 3 * missing >= tab.unspent):
+    is_new_or_depleted = tab is None or 3 * missing >= tab.unspent  # a quarter or more is gone
+    if missing >= payment_min and is_new_or_depleted:
         return missing
-    if tab is None or tab.left_ms > RENEW_MS or tab.unspent >= min(UNSPENT_MAX, share * 9 // 8):
+    overfunded_from = min(UNSPENT_MAX, share * 9 // 8)
+    if tab is None or tab.left_ms > RENEW_MS or tab.unspent >= overfunded_from:
         return 0
     return max(1, missing)

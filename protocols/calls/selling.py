@@ -21,9 +21,9 @@ PAUSE_MS = 5_000
 PAUSE_MS_MAX = 86_400_000
 
 
-def choose_window(jobs: int) -> int:
+def choose_window(concurrency: int) -> int:
     """How many calls one buyer may have under way or unpaid: two for each that can run at once."""
-    return min(max(WINDOW_MIN, 2 * jobs), WINDOW_MAX)
+    return min(max(WINDOW_MIN, 2 * concurrency), WINDOW_MAX)
 
 
 class Billed(NamedTuple):

@@ -63,7 +63,8 @@ class Cover(NamedTuple):
 def read_cover(books: Books, buyer: bytes, seller: bytes) -> Cover:
     if tab := books.tabs.get(buyer, seller):
         return Cover(tab.number, tab.cover, tab.total, tab.ends_ms, tab.cover - tab.paid)
-    return Cover(*divmod(count_prepaid(books.cells, buyer, seller, PURPOSE), SERIES_UNIT))
+    series, prepaid = divmod(count_prepaid(books.cells, buyer, seller, PURPOSE), SERIES_UNIT)
+    return Cover(tab=series, credits=prepaid)
 
 
 @dataclass(frozen=True, slots=True)

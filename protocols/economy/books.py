@@ -298,12 +298,12 @@ class Books(Stages):
         """How many awarded but ungraded tasks the seller may hold. From version 5 on, the limit is
         multiplied by the number of times that its bond covers `bond_min`, so a seller gains nothing
         by splitting its bond among several keys."""
-        rules = self.parameters
+        parameters = self.parameters
         awards_per_bond = self.parameters.awards_active_max
-        if not self.rules.waiting_for_room or not rules.bond_min:
+        if not self.rules.waiting_for_room or not parameters.bond_min:
             return awards_per_bond
         return min(
-            awards_per_bond * max(1, self.get_standing_bond(key) // rules.bond_min), SLOTS_MAX
+            awards_per_bond * max(1, self.get_standing_bond(key) // parameters.bond_min), SLOTS_MAX
         )
 
     def set_offer(self, key: bytes, agent: Agent) -> None:
@@ -482,7 +482,8 @@ class Books(Stages):
         unrestricted = self.select_able(members, capability, drop_seller_filters(terms))
         required = self.agreeing_min
         if len(self.select_able(unrestricted, capability, terms)) < len(unrestricted):
-            required += max(0, self.committee.f - self.committee.is_member(requester))
+            buyer_seats = 1 if self.committee.is_member(requester) else 0
+            required += max(0, self.committee.f - buyer_seats)
         return required
 
     def is_offered_otherwise(self, capability: bytes, verification: Verification) -> bool:

@@ -11,7 +11,7 @@ from protocols.economy.books import Books
 from protocols.economy.model import COMMIT_STAGES, REVEAL_STAGES, Task
 
 EXCUSES_PER_STAGE = 2
-"""A heartbeat and a result may both be on their way."""
+"""The fee waivers for one overdue stage: a heartbeat and a result may both be on their way."""
 EXCUSES_MAX = 256
 
 
@@ -54,7 +54,8 @@ def needs_full_grace_period(books: Books, task: Task) -> bool:
     if task.stage in COMMIT_STAGES:
         return has_no_spare_member and task.stage_deadline_ms < task.result_due_ms
     if task.stage == "delivery":
-        return (
-            has_no_spare_member or task.checking.compute_withholding(books.parameters, task)[0] > 0
-        )
+        if has_no_spare_member:
+            return True
+        fine, _ = task.checking.compute_withholding(books.parameters, task)
+        return fine > 0
     return task.stage in REVEAL_STAGES and task.executor in task.waiting

@@ -105,18 +105,18 @@ def record_inventories(
         raise Refused("not_a_member")
     rejected = []
     for index, inventory in enumerate(body.held):
-        task = books.find_staged(inventory.task)
-        if task is None or not _matches_overdue_stage(task, inventory):
+        staged = books.find_staged(inventory.task)
+        if staged is None or not _matches_overdue_stage(staged, inventory):
             rejected.append((index, "not_overdue"))
             continue
-        if books.rules.free_answers and ordered.signer in task.inventories:
+        if books.rules.free_answers and ordered.signer in staged.inventories:
             rejected.append((index, "already_told"))  # repeats would be free and unlimited
             continue
         parties = tuple(
-            sorted(key for key in set(inventory.parties) if _may_respond(books, task, key))
+            sorted(key for key in set(inventory.parties) if _may_respond(books, staged, key))
         )
-        task.inventories[ordered.signer] = parties
-        books.touch(task)
+        staged.inventories[ordered.signer] = parties
+        books.touch(staged)
     return rejected
 
 
@@ -141,10 +141,10 @@ def take_snapshot(books: Books) -> None:
     """Fix the reputation scores for future auctions, once enough tasks were settled and enough time
     has passed since the last snapshot, or earlier if too many settlements are pending.
     """
-    rules = books.parameters
+    parameters = books.parameters
     settled = books.reputation.settled_since
-    is_time = books.time_ms - books.snapshot_ms >= rules.snapshot_ms_min
-    needed = rules.snapshot_settlements if is_time else SETTLED_MAX
+    has_interval_passed = books.time_ms - books.snapshot_ms >= parameters.snapshot_ms_min
+    needed = parameters.snapshot_settlements if has_interval_passed else SETTLED_MAX
     if books.rules.compact_state:
         needed = max(needed, books.reputation.count_agents() // SCORES_PER_SETTLEMENT)
     if settled >= needed:
@@ -172,14 +172,14 @@ def _look_at_queued(books: Books, task: Task) -> None:
         books.schedule(task, min(books.time_ms + LOOK_MS, task.stage_deadline_ms))
 
 
-def _matches_overdue_stage(task: Staged, inventory: Held) -> bool:
-    return task.overdue and task.round == inventory.round and task.stage == inventory.phase
+def _matches_overdue_stage(staged: Staged, inventory: Held) -> bool:
+    return staged.overdue and staged.round == inventory.round and staged.stage == inventory.phase
 
 
-def _may_respond(books: Books, task: Staged, party: bytes) -> bool:
-    if isinstance(task, Auction):
-        return books.stake.has(party) and task.may_speak(party)
-    return party in task.waiting
+def _may_respond(books: Books, staged: Staged, party: bytes) -> bool:
+    if isinstance(staged, Auction):
+        return books.stake.has(party) and staged.may_speak(party)
+    return party in staged.waiting
 
 
 def _may_close(books: Books, task: Task) -> bool:

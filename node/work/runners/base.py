@@ -47,8 +47,11 @@ class RunnerContext:
     """
     runners: list["Runner"] = field(default_factory=list)
 
-    def find(self, spec: CapabilitySpec, but: "Runner | None" = None) -> "Runner":
-        return next(runner for runner in self.runners if runner is not but and runner.handles(spec))
+    def find(self, spec: CapabilitySpec, skip: "Runner | None" = None) -> "Runner":
+        """The first runner, other than `skip`, that handles the capability."""
+        return next(
+            runner for runner in self.runners if runner is not skip and runner.handles(spec)
+        )
 
     async def start_process(
         self, argv: Sequence[str] | None = None, bounds_addresses: bool = False

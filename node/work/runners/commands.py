@@ -29,7 +29,7 @@ class Commands(Runner):
         program, *arguments = argv
         program = resolve_program(program, self.shared.folder)
         if shutil.which(program) is None:
-            raise RunFailed("unreachable", f"no program {program}", True)
+            raise RunFailed("unreachable", f"no program {program}", is_passing=True)
         arguments = [
             argument.replace("{folder}", str(self.shared.folder)) for argument in arguments
         ]

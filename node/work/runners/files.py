@@ -51,7 +51,7 @@ class Staged(Runner):
         return spec.stages_files
 
     async def call(self, run: Run, data: bytes) -> RunResult:
-        return await _run_staged(self.shared.find(run.spec, but=self), run, data)
+        return await _run_staged(self.shared.find(run.spec, skip=self), run, data)
 
 
 async def _run_staged(runner: Runner, run: Run, data: bytes) -> RunResult:
@@ -84,10 +84,10 @@ async def _run_staged(runner: Runner, run: Run, data: bytes) -> RunResult:
         request = _Call(
             str(folder), find_extension(input_files[0].name) if input_files else "", params
         )
-        name = await runner.call(run, msgspec.json.encode(request))
-        if isinstance(name, RunFailed):
-            return name
-        output = folder / Path(name.decode(errors="replace")).name
+        output_name = await runner.call(run, msgspec.json.encode(request))
+        if isinstance(output_name, RunFailed):
+            return output_name
+        output = folder / Path(output_name.decode(errors="replace")).name
         if output.is_symlink() or not output.is_file():
             raise _reject("NoOutput", "the command wrote no output file")
         if input_files:
@@ -137,7 +137,7 @@ async def run_call(
         raise _reject("InvalidParameter", str(error)) from None
     program = str(folder / program) if "/" in program else program
     if shutil.which(program) is None:
-        raise RunFailed("unreachable", f"no program {program}", True)
+        raise RunFailed("unreachable", f"no program {program}", is_passing=True)
     Path(call.folder, _SOURCE).rename(Path(call.folder, source))
     if command.is_redirected:
         await run(("/bin/sh", "-c", _INTO_FILE, "sh", call.folder, output, program, *arguments))

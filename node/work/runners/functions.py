@@ -25,6 +25,7 @@ used."""
 
 class Functions(Runner):
     bounds_addresses = False
+    """Whether the memory limit applies to a worker's address space."""
 
     def __init__(self, shared: RunnerContext) -> None:
         super().__init__(shared)
@@ -36,7 +37,8 @@ class Functions(Runner):
 
     async def start(self, specs: Sequence[CapabilitySpec], nursery: trio.Nursery) -> None:
         if specs:
-            await self._release(await self._acquire(), worker.STATUS_OUTPUT)
+            prewarmed_worker = await self._acquire()
+            await self._release(prewarmed_worker, worker.STATUS_OUTPUT)
             nursery.start_soon(self._expire_idle)
 
     async def end_idle(self) -> None:
@@ -73,7 +75,8 @@ class Functions(Runner):
         except WorkerEnded:
             return []
         finally:
-            await self._release(process, replies[-1][0] if replies else b"")
+            last_status = replies[-1][0] if replies else b""
+            await self._release(process, last_status)
         return [read_reply(*reply, run.limits) for reply in replies]
 
     async def _acquire(self) -> WorkerProcess:

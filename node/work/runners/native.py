@@ -53,9 +53,10 @@ IDLE_SECONDS_MAX = 120.0
 SPARE_IDLE_MAX = 4
 """The most idle sandboxes that are kept, in addition to one for each worker."""
 SUSPENSIONS_FREE, SUSPENSION_SECONDS = 16, 0.5
-"""A call may wait for this many files, and for one more after each such period of its run time.
+"""A call is suspended while a file that it opens is fetched from the buyer. It may be suspended
+SUSPENSIONS_FREE times, and once more for every SUSPENSION_SECONDS of its run time.
 
-Beyond that it runs on with placeholders, which reveals its further files at once, and begins again.
+Beyond that it continues on placeholder files, to find all the files it needs, and is then rerun.
 """
 SUSPENDED_SECONDS_MAX = 3_600.0
 """A suspended call waits for its file for this long, or for as long as it has run."""
@@ -168,13 +169,13 @@ class Native(Runner):
         is_reusable = False
         try:
             (lock, function), calls, sources = await gather(items, context)
-            wanted = await find_layout(sources)
+            layout = await find_layout(sources)
             containers = self.find_containers(context.buyer) if bounds.programs else None
             key = _ReuseKey(context.buyer, lock, function, bounds, run.spec.interpreter, containers)
-            warm = await self._take_idle(key, calls[0], wanted) or await self._start_sandbox(
-                key, context
-            )
-            await _provide_files(warm, sources, wanted, is_direct=context.turn is not None)
+            warm = await self._take_idle(key, calls[0], layout)
+            if warm is None:
+                warm = await self._start_sandbox(key, context)
+            await _provide_files(warm, sources, layout, is_direct=context.turn is not None)
             sandbox = warm.sandbox
             with (
                 context.turn.measure() if context.turn else nullcontext(),
@@ -200,7 +201,7 @@ class Native(Runner):
                 await self._close_sandbox(warm)
 
     async def _take_idle(
-        self, key: _ReuseKey, call: bytes, wanted: DesiredFiles | None
+        self, key: _ReuseKey, call: bytes, layout: DesiredFiles | None
     ) -> _WarmSandbox | None:
         """The sandbox in which this call is suspended, or else one without a call."""
         for suspended in (call, None):
@@ -211,7 +212,7 @@ class Native(Runner):
                 (idle for idle in fitting if idle.key == key and idle.sandbox.is_alive()), None
             ):
                 self._idle.remove(warm)
-                if suspended is None or warm.sandbox.files.can_resume(wanted):
+                if suspended is None or warm.sandbox.files.can_resume(layout):
                     return warm
                 await self._close_sandbox(warm)
         return None
@@ -219,7 +220,7 @@ class Native(Runner):
     async def _start_sandbox(self, key: _ReuseKey, context: RunContext) -> _WarmSandbox:
         lock = await fetch_lock(key.lock, key.interpreter.python, context)
         function = await context.fetch(key.function)
-        path = _read_buyers_folder(function)
+        buyer_folder = _read_buyers_folder(function)
         executable = key.interpreter.executable
         self.environments.priority = key.bounds.priority
         environment = await self.environments.hold(lock, executable, key.buyer)
@@ -232,14 +233,16 @@ class Native(Runner):
             except BaseException:  # a cancelled start must leave no process either
                 await sandbox.close()
                 raise
-            return _WarmSandbox(key, sandbox, environment, may_suspend=bool(path))
+            return _WarmSandbox(key, sandbox, environment, may_suspend=bool(buyer_folder))
 
         try:
             if context.turn is not None:  # stopped at its very start, it could outlive the node
                 await context.turn.wait_until_thawed()
-            if path and key.containers is not None:
+            if buyer_folder and key.containers is not None:
                 try:
-                    return await start(partial(key.containers.make_sandbox, path, self._nursery))
+                    return await start(
+                        partial(key.containers.make_sandbox, buyer_folder, self._nursery)
+                    )
                 except RunFailed as failed:
                     logger.warning(
                         "a function runs in the narrower sandbox, since its container failed: %s",
@@ -291,21 +294,21 @@ def _read_buyers_folder(function: Path) -> str:
 async def _provide_files(
     warm: _WarmSandbox,
     sources: dict[NamedFile, Path],
-    wanted: DesiredFiles | None,
+    layout: DesiredFiles | None,
     *,
     is_direct: bool,
 ) -> None:
     sandbox = warm.sandbox
-    if wanted is not None and sandbox.suspended_call is not None:
+    if layout is not None and sandbox.suspended_call is not None:
         warm.suspensions += 1
-        await sandbox.files.fill(wanted)
+        await sandbox.files.fill(layout)
     else:
         warm.suspensions = 0
         shared = (
-            file for file in sources if wanted is None or not file.name.startswith(NAME_PREFIX)
+            file for file in sources if layout is None or not file.name.startswith(NAME_PREFIX)
         )
         await sandbox.files.share({locate(file): sources[file] for file in shared})
-        await sandbox.files.lay_out(wanted)
+        await sandbox.files.lay_out(layout)
     has_waits_left = warm.suspensions < SUSPENSIONS_FREE + sandbox.elapsed_s / SUSPENSION_SECONDS
     sandbox.files.gate.release(may_hold=is_direct and warm.may_suspend and has_waits_left)
 

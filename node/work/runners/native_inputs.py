@@ -36,12 +36,12 @@ from node.native import child
 from node.work.context import RunContext
 
 _SHARED_MAX = 256
-"""A turn takes no further inputs once they name more than this many files."""
+"""A turn (one call of the sandbox) takes no further inputs once they name more files than this."""
 _FETCHES_MAX = 16
 _PREFETCH_DELAY_SECONDS = 0.005
 _LISTING_LOCK = threading.Lock()
 _AHEAD_ITEMS, _AHEAD_FILE_BYTES = 16, 64 << 10
-"""Files up to this size of so many later inputs are fetched along, which saves round trips."""
+"""How many inputs the prefetch looks ahead, and the largest file that it fetches."""
 _NO_EXECUTABLES: frozenset[str] = frozenset()
 
 

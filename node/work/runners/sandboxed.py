@@ -15,7 +15,7 @@ from node.work.runners.functions import Functions
 
 class Sandboxed(Functions):
     bounds_addresses = True
-    call_several = Runner.call_several
+    call_several = Runner.call_several  # no batching: one input per call
 
     def handles(self, spec: CapabilitySpec) -> bool:
         return spec.target in FUELLED

@@ -27,12 +27,14 @@ class Services(Runner):
 
     async def start(self, specs: Sequence[CapabilitySpec], nursery: trio.Nursery) -> None:
         is_all_plain_http = all(str(spec.target).startswith("http:") for spec in specs)
+        # Certificates take 30 ms to read, so they are skipped if no service uses TLS.
+        tls_context = False if is_all_plain_http else _make_tls_context()
         self._client = httpx.AsyncClient(
             trust_env=False,  # a proxy variable must not redirect calls to the user's own service
             follow_redirects=False,
             timeout=httpx.Timeout(None, connect=HTTP_CONNECT_S_MAX),  # wall_s bounds the rest
             limits=httpx.Limits(max_keepalive_connections=0),
-            verify=not is_all_plain_http and _make_tls_context(),  # certificates take 30 ms to read
+            verify=tls_context,
         )
 
     def forget(self, capability_id: bytes) -> None:
@@ -48,7 +50,7 @@ class Services(Runner):
         url = str(run.spec.target)
         bytes_max = run.limits.output_bytes_max
         emit = run.context.emit
-        if run.is_lent and run.name:
+        if run.is_lent and run.name:  # a task for a program under `econode serve`
             return await call_hosted(self._client, run, data, bytes_max, httpx.Headers())
         if run.is_lent and emit:
             lines = self._lines.setdefault(run.spec.id, CallLines(url))

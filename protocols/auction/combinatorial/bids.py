@@ -76,7 +76,7 @@ class Problem:
         """Whether `winners` are distinct, ascending entry indexes that can all win together."""
         taken = 0
         for index, j in enumerate(winners):
-            if not 0 <= j < len(self.entries) or (index and winners[index - 1] >= j):
+            if not 0 <= j < len(self.entries) or (index > 0 and winners[index - 1] >= j):
                 return False
             if self.conflicts[j] & taken:
                 return False

@@ -169,9 +169,8 @@ class Search:
         tableau = node.tableau
         solution = tableau.list_solution()
         scale = tableau.scale
-        candidates = [(j, share) for j, share in solution if share != scale] or self._list_clashing(
-            solution
-        )
+        fractional = [(j, share) for j, share in solution if share != scale]
+        candidates = fractional or self._list_clashing(solution)
         if not candidates:
             return  # dropping entries made it integral; the next step sees that
         scores = {j: min(share, scale - share) * self.values[j] for j, share in candidates}
@@ -275,7 +274,7 @@ class Search:
 
 
 class _Incumbent:
-    """The best allocation so far, and the least value that would be better."""
+    """The best allocation so far, and `wanted`, the least value that would be better."""
 
     __slots__ = ("grain", "value", "values", "wanted", "winners")
 

@@ -15,7 +15,7 @@ _PPM = 1_000_000
 
 def lift(problem: Problem, clique: int, order: Iterable[int]) -> int:
     """Extend `clique` until no further entry fits, trying entries in the given order."""
-    candidates = -1
+    candidates = -1  # all bits set: every entry
     for j in list_bits(clique):
         candidates &= problem.conflicts[j]
     if candidates <= 0:

@@ -22,6 +22,8 @@ class TooMany(Exception):
 
 
 class Best(Protocol):
+    """Keeps the best allocation so far. `wanted` is the least value that would beat it."""
+
     wanted: int
 
     def offer(self, winners: Sequence[int]) -> None: ...
@@ -118,6 +120,7 @@ class Listing:
                 self._walk(
                     allowed & ~(self.conflicts[j] | bit), others, loss + margin, (*taken, j), best
                 )
-            loss += chosen_row[1]
+            _, chosen_price = chosen_row
+            loss += chosen_price
             allowed &= ~chosen
             rows = [row for row in open_rows if row is not chosen_row]

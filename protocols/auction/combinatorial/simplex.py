@@ -44,7 +44,8 @@ class Tableau:
     Columns are entries (their numbers), slacks (-1 - number of their row), and last the right-hand
     side, twice. The first copy is perturbed differently for each row and chooses the pivots, which
     prevents degenerate pivots and cycling. The second is exact, and gives the bounds. `rows` and
-    `costs` are `scale` times the real numbers; `costs[-1]` is the optimum.
+    `costs` are `scale` times the real numbers; `costs[-1]` is the optimum. In each row, `row[-2]`
+    is the perturbed right-hand side and `row[-1]` the exact one.
     """
 
     __slots__ = ("basis", "cliques", "columns", "costs", "rows", "scale", "work")
@@ -72,24 +73,24 @@ class Tableau:
 
     # --- pivots --------------------------------------------------------------------------------
 
-    def _pivot(self, r: int, k: int) -> None:
-        """Pivot: column `k` enters the basis, and replaces the basic column of row `r`."""
-        pivot_row = self.rows[r]
-        pivot = pivot_row[k]
+    def _pivot(self, row_index: int, column_index: int) -> None:
+        """Bring a column into the basis, in place of the given row's basic column."""
+        pivot_row = self.rows[row_index]
+        pivot = pivot_row[column_index]
         scale = self.scale
         if pivot < 0:
-            pivot_row = self.rows[r] = [-x for x in pivot_row]
+            pivot_row = self.rows[row_index] = [-x for x in pivot_row]
             pivot = -pivot
         touched = 1
         for i, row in enumerate(self.rows):
-            if i != r:
-                factor = row[k]
+            if i != row_index:
+                factor = row[column_index]
                 if factor or pivot != scale:
                     touched += 1
                     self.rows[i] = _eliminate(row, pivot_row, pivot, factor, scale)
-        self.costs = _eliminate(self.costs, pivot_row, pivot, self.costs[k], scale)
+        self.costs = _eliminate(self.costs, pivot_row, pivot, self.costs[column_index], scale)
         self.scale = pivot
-        self.basis[r] = self.columns[k]
+        self.basis[row_index] = self.columns[column_index]
         self.work.spend((touched + 2) * len(pivot_row))
 
     def solve_primal(self) -> None:
@@ -99,8 +100,8 @@ class Tableau:
         a third as many pivots as choosing by cost alone.
         """
         factors = [
-            _NORM if c < 0 else isqrt(_NORM * _NORM // (1 + self._count_rows(c)))
-            for c in self.columns
+            _NORM if variable < 0 else isqrt(_NORM * _NORM // (1 + self._count_rows(variable)))
+            for variable in self.columns
         ]
         while True:
             ranked = [
@@ -110,21 +111,25 @@ class Tableau:
             least = min(ranked, default=0)
             if least >= 0:
                 return
-            k = ranked.index(least)
-            r = -1
+            column_index = ranked.index(least)
+            row_index = -1
             best_numerator = 0
             best_denominator = 1
             for i, row in enumerate(self.rows):
-                coefficient = row[k]
+                coefficient = row[column_index]
                 if coefficient <= 0:
                     continue
                 # The ratio test, cross-multiplied to stay in integers.
                 difference = row[-2] * best_denominator - best_numerator * coefficient
-                if r < 0 or difference < 0 or (difference == 0 and self.basis[i] < self.basis[r]):
-                    r = i
+                if (
+                    row_index < 0
+                    or difference < 0
+                    or (difference == 0 and self.basis[i] < self.basis[row_index])
+                ):
+                    row_index = i
                     best_numerator = row[-2]
                     best_denominator = coefficient
-            self._pivot(r, k)
+            self._pivot(row_index, column_index)
 
     def _count_rows(self, entry: int) -> int:
         return sum(clique >> entry & 1 for clique in self.cliques)
@@ -132,52 +137,54 @@ class Tableau:
     def solve_dual(self) -> None:
         """Run the dual simplex, from a basis without negative costs. Raises WorkExhausted."""
         while True:
-            r = -1
+            row_index = -1
             least = 0
             for i, row in enumerate(self.rows):
                 if row[-2] < least:
-                    r = i
+                    row_index = i
                     least = row[-2]
-            if r < 0:
+            if row_index < 0:
                 return
-            k = self._find_entering(self.rows[r], -1)
-            if k < 0:  # x = 0 is always feasible
+            column_index = self._find_entering(self.rows[row_index], -1)
+            if column_index < 0:  # x = 0 is always feasible
                 raise AssertionError("a packing has a feasible point")
-            self._pivot(r, k)
+            self._pivot(row_index, column_index)
 
     def _find_entering(self, row: list[int], sign: int) -> int:
         """The dual ratio test: among the columns whose coefficient in `row` has this sign, the one
         with the least cost / abs(coefficient). Returns -1 if there is none.
         """
         costs = self.costs
-        k = -1
+        entering = -1
         best_numerator = 0
         best_denominator = 1
         for column in range(len(row) - 2):
             coefficient = row[column] * sign
             if coefficient > 0 and (
-                k < 0 or costs[column] * best_denominator < best_numerator * coefficient
+                entering < 0 or costs[column] * best_denominator < best_numerator * coefficient
             ):
-                k = column
+                entering = column
                 best_numerator = costs[column]
                 best_denominator = coefficient
-        return k
+        return entering
 
     # --- changes -------------------------------------------------------------------------------
 
     def drop(self, entries: int) -> None:
         """Remove the entries of this bit mask, and find the new optimum. Raises WorkExhausted."""
-        dropped = [c >= 0 and entries >> c & 1 == 1 for c in self.columns]
+        dropped = [variable >= 0 and entries >> variable & 1 == 1 for variable in self.columns]
         if not any(dropped):
             return
-        r = 0
-        while r < len(self.rows):
-            basic = self.basis[r]
+        row_index = 0
+        while row_index < len(self.rows):
+            basic = self.basis[row_index]
             if basic >= 0 and entries >> basic & 1:
-                self._expel(r, basic)
-                dropped = [c >= 0 and entries >> c & 1 == 1 for c in self.columns]
+                self._expel(row_index, basic)
+                dropped = [
+                    variable >= 0 and entries >> variable & 1 == 1 for variable in self.columns
+                ]
                 continue
-            r += 1
+            row_index += 1
         keep = [not is_dropped for is_dropped in dropped]
         self.columns = list(compress(self.columns, keep))
         keep += [True, True]
@@ -185,31 +192,31 @@ class Tableau:
         self.costs = list(compress(self.costs, keep))
         self.solve_dual()
 
-    def _expel(self, r: int, basic: int) -> None:
+    def _expel(self, row_index: int, basic: int) -> None:
         """Make a basic entry zero and no longer basic, then remove its column."""
-        row = self.rows[r]
+        row = self.rows[row_index]
         column = self.columns.index(basic)
         saved = row[column]
         row[column] = 0
-        k = self._find_entering(row, 1)
-        if k < 0:
-            k = self._find_entering(row, -1)
+        entering = self._find_entering(row, 1)
+        if entering < 0:
+            entering = self._find_entering(row, -1)
         row[column] = saved
-        if k < 0:  # the row involves no other variable, so it can be deleted
-            del self.rows[r], self.basis[r]
+        if entering < 0:  # the row involves no other variable, so it can be deleted
+            del self.rows[row_index], self.basis[row_index]
         else:
-            self._pivot(r, k)
+            self._pivot(row_index, entering)
         del self.columns[column], self.costs[column]
         for other in self.rows:
             del other[column]
 
     def start(self, cliques: Sequence[int]) -> None:
         """Initialise an empty tableau with one row for each clique, and only slack columns."""
-        m = len(cliques)
-        self.columns = [-1 - i for i in range(m)]
+        row_count = len(cliques)
+        self.columns = [-1 - i for i in range(row_count)]
         self.basis = list(self.columns)
-        self.costs = [0] * (m + 2)
-        self.rows = [[0] * m + [_perturb_bound(i), 1] for i in range(m)]
+        self.costs = [0] * (row_count + 2)
+        self.rows = [[0] * row_count + [_perturb_bound(i), 1] for i in range(row_count)]
         for i, row in enumerate(self.rows):
             row[i] = 1
         self.cliques = list(cliques)
@@ -219,9 +226,9 @@ class Tableau:
         the tableau has just the rows that `start` made.
         """
         prices = [0] * len(self.cliques)
-        for c, cost in zip(self.columns, self.costs, strict=False):
-            if c < 0:
-                prices[-1 - c] = cost
+        for variable, cost in zip(self.columns, self.costs, strict=False):
+            if variable < 0:
+                prices[-1 - variable] = cost
         rows = list(enumerate(self.cliques))
         return [
             sum(prices[i] for i, clique in rows if clique >> j & 1) - values[j] * self.scale
@@ -233,14 +240,16 @@ class Tableau:
 
         The slack columns of all rows must still be present.
         """
-        index_of = {c: column for column, c in enumerate(self.columns)}
+        index_of = {variable: column for column, variable in enumerate(self.columns)}
         slack_columns = [
             [index_of[-1 - i] for i, clique in enumerate(self.cliques) if clique >> j & 1]
             for j in entries
         ]
         new_costs = self.price(values, entries)
         for row in self.rows:
-            row[-2:-2] = [sum([row[k] for k in indexes]) for indexes in slack_columns]
+            row[-2:-2] = [
+                sum([row[column_index] for column_index in indexes]) for indexes in slack_columns
+            ]
         self.costs[-2:-2] = new_costs
         self.columns += entries
         self.work.spend(len(self.rows) * sum(map(len, slack_columns)) // 2)
@@ -248,7 +257,9 @@ class Tableau:
     def add_row(self, clique: int) -> None:
         """Add a row for one more clique. Call `solve_dual` afterwards."""
         scale = self.scale
-        row = [(clique >> c & 1) * scale if c >= 0 else 0 for c in self.columns]
+        row = [
+            (clique >> variable & 1) * scale if variable >= 0 else 0 for variable in self.columns
+        ]
         row += [_perturb_bound(len(self.cliques)) * scale, scale]
         for basic, other in zip(self.basis, self.rows, strict=True):
             if basic >= 0 and clique >> basic & 1:
@@ -280,22 +291,26 @@ class Tableau:
         """The entries (bit mask) that are in no allocation worth `value_min` or more."""
         slack = self.costs[-1] - value_min * self.scale
         mask = 0
-        for c, cost in zip(self.columns, self.costs, strict=False):
-            if cost > slack and c >= 0:
-                mask |= 1 << c
+        for variable, cost in zip(self.columns, self.costs, strict=False):
+            if cost > slack and variable >= 0:
+                mask |= 1 << variable
         return mask
 
     def list_prices(self) -> list[tuple[int, int]]:
         """(clique, scale * dual price) of each row with a price."""
         return [
-            (self.cliques[-1 - c], cost)
-            for c, cost in zip(self.columns, self.costs, strict=False)
-            if c < 0 and cost > 0
+            (self.cliques[-1 - variable], cost)
+            for variable, cost in zip(self.columns, self.costs, strict=False)
+            if variable < 0 and cost > 0
         ]
 
     def list_margins(self) -> dict[int, int]:
         """The reduced cost of each entry, times `scale`; it is 0 for entries in the basis."""
-        return {c: cost for c, cost in zip(self.columns, self.costs, strict=False) if c >= 0}
+        return {
+            variable: cost
+            for variable, cost in zip(self.columns, self.costs, strict=False)
+            if variable >= 0
+        }
 
 
 def _perturb_bound(row: int) -> int:

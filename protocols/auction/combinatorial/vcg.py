@@ -77,8 +77,8 @@ class Clearing:
         return Solution(best.winners, value, max(bound, value), proof)
 
     def certify(self, work: Work) -> Certificate:
-        """The tightest certificate that `work` allows. It adds cuts, so it can prove a lower bound
-        than the certificate from `solve`.
+        """The tightest certificate that `work` allows. It adds cuts, so it can prove a tighter
+        bound than the certificate from `solve`.
         """
         self.search.set_work(work)
         try:
@@ -114,7 +114,7 @@ class Clearing:
         limit = sum_limits(self.problem.limits, entry.lots)
         factor = self.problem.get_multiplier(entry.offer)
         price = compute_price(self.problem.direction, limit, factor, loss)
-        return Payment(j, price, not proven)
+        return Payment(j, price, approximate=not proven)
 
 
 def compute_price(direction: Direction, limit: int, factor: int, loss: int) -> int:

@@ -32,10 +32,11 @@ def deliver(books: Books, auction: Auction, signer: bytes, item: Deliver) -> Non
             auction=auction.id, winner=item.winner, party=signer, blob=item.blob, note=item.note
         )
     )
-    owed = auction.agreements.items()
-    if not any(
-        get_seller(auction, winner) == signer and not other.delivered for winner, other in owed
-    ):
+    has_more_to_deliver = any(
+        get_seller(auction, winner) == signer and not other.delivered
+        for winner, other in auction.agreements.items()
+    )
+    if not has_more_to_deliver:
         books.hear(auction, signer)
 
 

@@ -12,15 +12,17 @@ from protocols.economy.model import Refused
 
 def take_bid(books: Books, bidder: bytes) -> None:
     """Count a bid that is about to be made. Raises Refused: `bid_flood`."""
-    rules = books.parameters
-    used_ms = max(books.bidders.get(bidder, 0), books.time_ms) + rules.bid_interval_ms
-    if used_ms - books.time_ms > rules.bid_burst * rules.bid_interval_ms:
+    parameters = books.parameters
+    used_until_ms = max(books.bidders.get(bidder, 0), books.time_ms) + parameters.bid_interval_ms
+    if used_until_ms - books.time_ms > parameters.bid_burst * parameters.bid_interval_ms:
         raise Refused("bid_flood")
-    books.bidders[bidder] = used_ms
+    books.bidders[bidder] = used_until_ms
 
 
 def forget_idle(books: Books) -> None:
     """Forget the bidders whose token buckets are full again. Only accounts that bid within the last
     `bid_burst * bid_interval_ms` remain."""
-    for bidder in [key for key, used_ms in books.bidders.items() if used_ms <= books.time_ms]:
+    for bidder in [
+        key for key, used_until_ms in books.bidders.items() if used_until_ms <= books.time_ms
+    ]:
         del books.bidders[bidder]

@@ -29,12 +29,12 @@ def open_auction(books: Books, ordered: OrderedOperation, body: OpenAuction) -> 
     """Check the terms, and open the signer's auction. Raises Refused."""
     opener = ordered.signer
     terms = body.terms
-    rules = books.parameters
+    parameters = books.parameters
     if books.is_banned(opener):
         raise Refused("banned")
-    if len(books.auctions) >= rules.auctions_open_max:
+    if len(books.auctions) >= parameters.auctions_open_max:
         raise Refused("too_many_auctions")
-    check_terms(rules, opener, terms, books.semantics)
+    check_terms(parameters, opener, terms, books.semantics)
     committee = books.committee
     nonce = ordered.operation.nonce
     begin_auction(
@@ -44,9 +44,9 @@ def open_auction(books: Books, ordered: OrderedOperation, body: OpenAuction) -> 
 
 def begin_auction(books: Books, id_: bytes, opener: bytes, terms: AuctionTerms) -> None:
     """Begin an auction by terms that were checked. Raises Refused when the opener cannot pay."""
-    rules = books.parameters
+    parameters = books.parameters
     escrow = compute_budget(terms)
-    deposit = compute_seller_deposit(rules, terms) * count_awards_max(terms)
+    deposit = compute_seller_deposit(parameters, terms) * count_awards_max(terms)
     books.require_free(opener, escrow + deposit)
     books.opened_count += 1
     phase: AuctionPhase = "auction_commit"

@@ -130,12 +130,14 @@ def settle_outcome(
 
 def _list_deposits(books: Books, auction: Auction) -> Deposits:
     """The locked deposits, by bidder: of all committed bids, or of the best open bid."""
-    flat = compute_bid_deposit(books.parameters, auction.terms)
+    flat_deposit = compute_bid_deposit(books.parameters, auction.terms)
     if not auction.placed:
-        return {key: flat for key, bid in auction.bids.items() if bid.commitment is not None}
-    standing = auction.placed[next(reversed(auction.placed))]
+        return {
+            key: flat_deposit for key, bid in auction.bids.items() if bid.commitment is not None
+        }
+    best_bid = auction.placed[next(reversed(auction.placed))]
     is_forward = auction.terms.direction == "forward"
-    return {standing.bidder: standing.bundles[0].price if is_forward else flat}
+    return {best_bid.bidder: best_bid.bundles[0].price if is_forward else flat_deposit}
 
 
 def _pay_award(books: Books, auction: Auction, award: AuctionAward, deposit: int) -> list[Part]:

@@ -97,8 +97,8 @@ def compute_seller_deposit(rules: Parameters, terms: AuctionTerms) -> int:
     return compute_share(terms.cap, rules.deposit_ppm)
 
 
-def _check_lots(rules: Parameters, terms: AuctionTerms) -> None:
-    if len(terms.lots) > rules.auction_lots_max:
+def _check_lots(parameters: Parameters, terms: AuctionTerms) -> None:
+    if len(terms.lots) > parameters.auction_lots_max:
         raise Refused("too_many_lots")
     if len(terms.lots) > 1 and terms.kind not in LOTS_KINDS:
         raise Refused("one_lot_only")
@@ -106,8 +106,10 @@ def _check_lots(rules: Parameters, terms: AuctionTerms) -> None:
         raise Refused("duplicate_lot")
 
 
-def _check_bidders(rules: Parameters, opener: bytes, terms: AuctionTerms, semantics: int) -> None:
-    if len(terms.bidders) > count_bidders_max(rules, terms, semantics):
+def _check_bidders(
+    parameters: Parameters, opener: bytes, terms: AuctionTerms, rules_version: int
+) -> None:
+    if len(terms.bidders) > count_bidders_max(parameters, terms, rules_version):
         raise Refused("too_many_bidders")
     if list(terms.bidders) != sorted(set(terms.bidders)):
         raise Refused("bidders_not_ascending")
@@ -133,8 +135,8 @@ def _check_prices(terms: AuctionTerms) -> None:
         raise Refused("start_out_of_range")
 
 
-def _check_durations(rules: Parameters, terms: AuctionTerms) -> None:
-    shortest = rules.auction_phase_ms_min
+def _check_durations(parameters: Parameters, terms: AuctionTerms) -> None:
+    shortest = parameters.auction_phase_ms_min
     phases = [terms.bid_ms]
     if terms.kind in SEALED_KINDS:
         phases.append(terms.reveal_ms)

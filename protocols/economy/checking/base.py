@@ -51,6 +51,7 @@ class Checking:
     is_unchecked = False
     """The buyer alone says what the result is worth."""
     takes_packs = returns_files = may_pay_part = False
+    """Whether a task may have many inputs, may return files, and may be paid only in part."""
 
     @property
     def has_checkers(self) -> bool:

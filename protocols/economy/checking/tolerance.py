@@ -63,7 +63,8 @@ class SpotWithinTolerance(SpotByWorkers):
             # This extra index stands for the format of the whole output, which every checker
             # checks.
             ran.add(task.items)
-        if compared and compared.item == task.terms.items:
+        is_output_malformed = compared and compared.item == task.terms.items
+        if is_output_malformed:
             differing = ran
         digests_differ = bool(
             compared and sampling.is_contradiction(compared.found, compared.claimed)
@@ -74,6 +75,7 @@ class SpotWithinTolerance(SpotByWorkers):
             is_proven = compared and digests_differ and compared.item in differing
             if not is_proven or not differing.issubset(ran):
                 raise Refused("item_not_proven")
+        # A leaf's first byte is its status. Only two outputs can be close to each other.
         if compared and state == "close" and {compared.found[0], compared.claimed[0]} != {OUTPUT}:
             raise Refused("item_not_proven")
         group = compared.found if compared else b""

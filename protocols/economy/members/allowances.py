@@ -41,11 +41,13 @@ def check(books: Books, payer: bytes, requested: Sequence[AllowanceTerms]) -> No
     for to in (terms.to for terms in requested):
         if to in (payer, COMMON) or is_transit_account(to) or not books.stake.has(to):
             raise Refused("unknown_account")
-    if added := sum(
+    added = sum(
         terms.amount > 0 and (payer, terms.to) not in books.allowances for terms in requested
-    ):
+    )
+    if added:
         is_treasury = payer == COMMON
-        existing = sum((other == COMMON) == is_treasury for other, _ in books.allowances)
+        treasury_count = sum(other == COMMON for other, _ in books.allowances)
+        existing = treasury_count if is_treasury else len(books.allowances) - treasury_count
         limit = TREASURY_ALLOWANCES_MAX if is_treasury else ALLOWANCES_MAX
         if existing + added > limit:
             raise Refused("too_many_allowances")
@@ -91,7 +93,8 @@ def next_due_ms(books: Books) -> int | None:
     soonest: int | None = None
     for allowance in books.allowances.values():
         if soonest is None or allowance.due_ms < soonest:
-            wait_ms = 0 if _compute_payment(books, allowance) else -allowance.due_ms % PERIOD_MS_MIN
+            to_full_hour_ms = -allowance.due_ms % PERIOD_MS_MIN
+            wait_ms = 0 if _compute_payment(books, allowance) else to_full_hour_ms
             batch_ms = allowance.due_ms + wait_ms
             soonest = min(batch_ms, soonest) if soonest else batch_ms
     return soonest
