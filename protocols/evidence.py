@@ -92,8 +92,9 @@ def read_claim(evidence: Evidence, network: bytes) -> Claim:
     if pair.committee != evidence.subject:
         raise InvalidSchema("votes of another committee than the one that is named")
     offence = pair.name(network)
-    slot = (pair.committee, pair.epoch, pair.kind, pair.slot)
-    return Claim(offence.id, "votes", offence.offender, *slot)
+    return Claim(
+        offence.id, "votes", offence.offender, pair.committee, pair.epoch, pair.kind, pair.slot
+    )
 
 
 FindCommittee = Callable[[bytes, int], Committee | None]
@@ -185,6 +186,7 @@ def _read_fork(evidence: Evidence, network: bytes) -> Claim:
 
 
 def _read_peer_head(data: bytes, network: bytes) -> tuple[log.Head, int]:
+    """The head and its epoch, which is always 0 for a peer's log."""
     statement = envelope.parse(data, size_max=EVIDENCE_BYTES_MAX)
     if statement.kind != log.HEAD_KIND:
         raise InvalidSchema("not a statement of a head")

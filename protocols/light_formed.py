@@ -30,14 +30,14 @@ def encode_formed_proof(proof: FormedProof) -> bytes:
 
 def is_formed_proof(data: bytes) -> bool:
     """Whether a proof says that it is from a formed committee."""
-    return data.startswith(cbor.encode(FORMAT), 1)
+    return data.startswith(cbor.encode(FORMAT), 1)  # after the array's one-byte header
 
 
 def decode_formed_proof(data: bytes) -> FormedProof:
     """Split a proof into its two parts, without verifying them. Raises InvalidBytes."""
     match cbor.decode(data, size_max=BUNDLE_BYTES_MAX):
         case [str(name), int(version), bytes(members), bytes(facts)] if (
-            name == FORMAT and version == VERSION and version is not True
+            name == FORMAT and version == VERSION and version is not True  # True == 1
         ):
             return FormedProof(members, facts)
     raise InvalidSchema(f"not a light proof from a formed committee, of version {VERSION}")

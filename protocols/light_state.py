@@ -65,7 +65,7 @@ def encode_state(bundle: StateBundle) -> bytes:
 def is_state(data: bytes) -> bool:
     """Whether the format tag of an encoded proof is that of a state proof, and not of a proof of
     facts."""
-    return data.startswith(cbor.encode(FORMAT), 1)
+    return data.startswith(cbor.encode(FORMAT), 1)  # after the array's one-byte header
 
 
 def decode_state(data: bytes) -> StateBundle:

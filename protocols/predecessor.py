@@ -63,7 +63,7 @@ class Predecessor(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
         return self.treasury + self.burned + deposits + sum(bond.amount for bond in self.bonds)
 
     def find_flaw(self, accounts: Set[bytes]) -> str | None:
-        """The reason why no network with these accounts can begin so, or None."""
+        """Why this inherited state is invalid for a genesis with these accounts, or None."""
         referenced = {bond.account for bond in self.bonds}
         referenced.update(key for cell in self.cells for key in (cell.owner, cell.holder))
         referenced.update(key for grant in self.writers for key in (grant.owner, grant.writer))

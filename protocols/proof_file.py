@@ -15,7 +15,7 @@ def unwrap(name: str, version: int, data: bytes, size_max: int, description: str
     kind of file in the error message."""
     match cbor.decode(data, size_max=size_max):
         case [file_format, int(file_version), bytes(digest), bytes(payload)] if (
-            file_format == name and file_version is not True
+            file_format == name and file_version is not True  # True would match int() and equal 1
         ):
             if file_version != version:
                 raise InvalidSchema(

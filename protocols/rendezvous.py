@@ -14,7 +14,7 @@ from identity.keys import check_public_key
 from identity.schema import Key
 
 PORTS = range(20_000, 32_000)
-"""Below the ports that Linux, macOS and Windows give to outgoing connections."""
+"""The rendezvous ports. They lie below the ephemeral ports of Linux, macOS and Windows."""
 PASS_BYTES = 32
 REPLY_PREFIX = "reply1-"
 REPLY_CHARS_MAX = 400
@@ -71,7 +71,7 @@ def read_reply(text: str, network: bytes) -> JoinReply:
         reply = schema.decode(body, JoinReply, size_max=REPLY_CHARS_MAX)
         check_public_key(reply.invitation)
         check_public_key(reply.node)
-        reply.list_hosts()
+        reply.list_hosts()  # raises ValueError for a malformed address
     except (InvalidBytes, InvalidKey, ValueError) as error:
         raise InvalidReply(f"this release cannot read the reply: {error}") from None
     return reply

@@ -251,7 +251,7 @@ class Seat:
             self.catch_up.notify_followers(now_ms, step)
         while entry := find_entry(self.core, self.catch_up.transfer.skipped):
             committee = entry.committee
-            catch_up = self.catch_up
+            former_catch_up = self.catch_up
             if committee.semantics > SUPPORTED:
                 self.halt()
                 break
@@ -259,9 +259,11 @@ class Seat:
             proof = entry.certificate.encode()
             row = Persist(committee.id, "epoch", 0, committee.start, proof, committee.epoch)
             step.persist.append(row)
-            rows = [*self._later_rows, *filter(None, (entry.stable,))]
+            rows = list(self._later_rows)
+            if entry.stable is not None:
+                rows.append(entry.stable)
             step.extend(restore(self.core, rows, self.load, now_ms))
-            self.catch_up.follow(catch_up, now_ms, step)
+            self.catch_up.follow(former_catch_up, now_ms, step)
             step.wake(now_ms)
         return step
 

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 from identity.cbor import USUAL_UINT, read_usual_uint
 
+# The CBOR map {"type": "votes", "committee": <16 bytes>, "statements": [...]}, up to the 16 bytes.
 _VOTES_START = b"\xa3\x64type\x65votes\x69committee\x50"
 _STATEMENTS = b"\x6astatements"
 _COMMITTEE_END = len(_VOTES_START) + 16
@@ -17,6 +18,8 @@ _ARRAY_OFFSET = _COMMITTEE_END + len(_STATEMENTS)
 _CBOR_ARRAY = 0x80
 _CBOR_SHORT_BYTES = 0x58
 _INLINE_LENGTH_MAX = 23
+# The CBOR map {"seq": uint, "view": uint, "digest": <32 bytes>}. Group 1 matches the header of a
+# map with four entries, in which "clock_ms": uint follows.
 _SLOT_VOTE = re.compile(
     rb"(?:\xa3|(\xa4))\x63seq%b\x64view%b\x66digest\x58\x20(.{32})(?(1)\x68clock_ms%b)"
     % (USUAL_UINT, USUAL_UINT, USUAL_UINT),

@@ -94,6 +94,7 @@ class Formed(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields
     epoch: int
     start: int
     orderers: tuple[bytes, ...]
+    """This committee's members at that time: in `epoch`, which began after position `start`."""
     supply: int
     position: int
 

@@ -41,7 +41,7 @@ def find_pulse_ms(books: Books) -> int | None:
         books.next_staged_ms(),
         books.unbondings.next_due_ms(),
         *(proposal.deadline_ms for proposal in books.proposals.values()),
-        *(rules.next_due_ms(books) for rules in (variables, polls, tabs, votes)),
+        *(module.next_due_ms(books) for module in (variables, polls, tabs, votes)),
     )
     due_ms: int | None = min(
         (deadline for deadline in deadlines if deadline is not None), default=None
@@ -49,7 +49,8 @@ def find_pulse_ms(books: Books) -> int | None:
     if due_ms is None:
         return None
     remaining_ms = max(0, due_ms - books.time_ms)
-    return books.time_ms + min(remaining_ms, max(remaining_ms // 2, PULSE_MS_MIN), PULSE_MS_MAX)
+    halfway_ms = max(remaining_ms // 2, PULSE_MS_MIN)
+    return books.time_ms + min(remaining_ms, halfway_ms, PULSE_MS_MAX)
 
 
 def find_missed_pulse_ms(books: Books, time_ms: int) -> int | None:
@@ -101,6 +102,7 @@ def _postpone_auction(books: Books, auction: Auction, delay_ms: int) -> None:
 
 
 def shift(time_ms: int, by_ms: int) -> int:
+    """Move a time, keeping it positive and within 63 bits."""
     return max(1, min(time_ms + by_ms, U63_MAX))
 
 

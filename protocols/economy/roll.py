@@ -32,14 +32,17 @@ class Roll:
     def note(self, key: bytes, entry: Entry) -> None:
         """Record a seller's present offers, and remember its offers at the beginning of this
         period."""
-        if self.recent.setdefault(key, self._present.pop(key, ())) == entry:
+        previous = self._present.pop(key, ())
+        at_period_start = self.recent.setdefault(key, previous)
+        if at_period_start == entry:
             del self.recent[key]
         if entry:
             self._present[key] = entry
 
     def pass_time(self, from_ms: int, to_ms: int) -> None:
         """Advance the roll for each period that begins between the two agreed times."""
-        for _ in range(min(2, to_ms // PERIOD_MS - from_ms // PERIOD_MS)):
+        periods_begun = to_ms // PERIOD_MS - from_ms // PERIOD_MS
+        for _ in range(min(2, periods_begun)):  # after two periods no differences are left
             for key, former in self.earlier.items():
                 for seller in former:
                     self.sellers.remove(seller, "free")

@@ -20,7 +20,7 @@ from protocols.auction.commit_reveal import compute_pack_digest
 from protocols.genesis import PPM, Parameters
 
 ONE_IN = 32
-"""A checker runs each item again with the probability 1/ONE_IN."""
+"""A checker runs each item again with a chance of one in this many."""
 FINE_PRICES = 2
 """The fine for a wrong result is this many times what the lie could have earned."""
 PAID_SPARE = 4
@@ -85,11 +85,13 @@ def list_sample(salt: bytes, items: int) -> list[int]:
     return [number for number, byte in enumerate(random_bytes) if byte < 256 // ONE_IN]
 
 
-def choose_challenge(output: bytes, salt: bytes, sampled: int) -> int:
+def choose_challenge(output: bytes, salt: bytes, sample_size: int) -> int:
     """The index, in a checker's sample, of the item that it must prove to have run. The index
     depends on the digest of the seller's `output`, which the checker does not know when it commits.
     """
-    return int.from_bytes(hashlib.sha256(b"econode/challenge" + output + salt).digest()) % sampled
+    return (
+        int.from_bytes(hashlib.sha256(b"econode/challenge" + output + salt).digest()) % sample_size
+    )
 
 
 def make_form_leaf(input: bytes, output: bytes, pack: PackRoot | None) -> bytes:
@@ -124,21 +126,23 @@ def compute_spot_fine(price: int, items: int) -> int:
     return -(-FINE_PRICES * ONE_IN * price // items)
 
 
-def compute_bond_at_risk(rules: Parameters, price: int, items: int, free: int | None = None) -> int:
+def compute_bond_at_risk(
+    parameters: Parameters, price: int, items: int, free: int | None = None
+) -> int:
     """The part of the seller's fine that its deposit does not cover, and that its bond must. If
     `free` is given, the deposit is at most that many credits."""
-    deposit = price * rules.deposit_ppm // PPM
+    deposit = price * parameters.deposit_ppm // PPM
     if free is not None:
         deposit = min(deposit, free)
     return max(0, compute_spot_fine(price, items) - deposit)
 
 
-def count_items_min(rules: Parameters, item_budget: int, bond: int) -> int:
+def count_items_min(parameters: Parameters, item_budget: int, bond: int) -> int:
     """The smallest number of items for which `bond` and the deposit cover a pack's fine; more than
     PACK_ITEMS_MAX if there is none. Every larger pack is covered too, because the fine stays the
     same while the deposit grows."""
 
     def is_covered(items: int) -> bool:
-        return compute_bond_at_risk(rules, item_budget * items, items) <= bond
+        return compute_bond_at_risk(parameters, item_budget * items, items) <= bond
 
     return 1 + bisect_left(range(1, PACK_ITEMS_MAX + 1), True, key=is_covered)

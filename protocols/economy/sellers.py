@@ -72,7 +72,8 @@ def make_seller(
     terms = schema.encode(replace(offered, name="", version="", answers=UNSET))
     rates = b"" if quote is None else schema.encode(replace(quote, base=0))
     base = 0 if quote is None else quote.base
-    shelf = (-bond.bit_length(), terms + rates)
+    bond_class = -bond.bit_length()  # negative, so that shelves of larger bonds sort first
+    shelf = (bond_class, terms + rates)
     return Seller(base, key, bond, offered, quote, shelf, resources, tuple(dict.fromkeys(buyers)))
 
 
@@ -122,6 +123,7 @@ class _Span:
                 self.count = len(by_price) - too_small
                 self._largest = shelf.by_memory
         self._moved: dict[int, int] = {}
+        """For each index whose seller was removed, the original index of its replacement."""
 
     def get(self, index: int) -> Seller:
         index = self._moved.get(index, index)
@@ -221,7 +223,7 @@ class Sellers:
         """The changes not yet applied to `_hardware_index`; None is a removal."""
 
     def add(self, seller: Seller, status: Status) -> None:
-        _add_to_index(self._index, seller.shelf, seller, status, False)
+        _add_to_index(self._index, seller.shelf, seller, status, sorts_by_memory=False)
         count_key = (seller.offered.id, status)
         self._counts[count_key] = self._counts.get(count_key, 0) + 1
         if seller.resources is not None:
@@ -335,9 +337,8 @@ class Sellers:
             if (former := self._hardware_entries.pop(offer, None)) is not None:
                 _remove_from_index(self._hardware_index, *former)
             if present is not None:
-                placed = self._hardware_entries[offer] = (
-                    _name_hardware_shelf(present[0]),
-                    *present,
-                )
-                _add_to_index(self._hardware_index, *placed, True)
+                seller, status = present
+                name = _name_hardware_shelf(seller)
+                self._hardware_entries[offer] = (name, seller, status)
+                _add_to_index(self._hardware_index, name, seller, status, sorts_by_memory=True)
         return self._hardware_index

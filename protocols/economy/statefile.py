@@ -549,10 +549,10 @@ def _read_record(value: Any) -> StateRecord:
 
 def _load_epoch(record: EpochRecord, books: Books) -> Committee:
     committee = books.committee
-    semantics = books.get_semantics_of(record.epoch)
+    rules_version = books.get_semantics_of(record.epoch)
     fields = (committee.network, committee.id, record.epoch, record.members, record.start)
     try:
-        return Committee(*fields, semantics=semantics)
+        return Committee(*fields, semantics=rules_version)
     except ValueError as error:
         raise InvalidSchema(f"epoch {record.epoch}: {error}") from None
 

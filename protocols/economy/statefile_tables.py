@@ -180,9 +180,10 @@ def _read_rows(columns: Sequence[bytes]) -> Iterable[tuple[Any, ...]]:
     count = len(columns[0]) // _KEY_BYTES
     decoded = []
     for index, column in enumerate(columns):
-        size = count * (_INT_BYTES if index else _KEY_BYTES)
+        holds_keys = index == 0
+        size = count * (_KEY_BYTES if holds_keys else _INT_BYTES)
         if len(column) != size:
             raise InvalidSchema(f"a column of the state has {len(column)} bytes instead of {size}")
-        layout = ">q" if index else f"{_KEY_BYTES}s"
+        layout = f"{_KEY_BYTES}s" if holds_keys else ">q"
         decoded.append([value for (value,) in struct.iter_unpack(layout, column)])
     return zip(*decoded, strict=True)

@@ -61,7 +61,9 @@ def compute_check_ms(rules: Parameters, task: Task) -> int:
 
 def compute_beat_ms(rules: Parameters, task: Task) -> int:
     """The longest time between two heartbeats; 0 where the task needs none."""
-    return task.terms.heartbeat_ms or (rules.work_phase_ms if task.rules.heartbeats else 0)
+    if task.terms.heartbeat_ms:
+        return task.terms.heartbeat_ms
+    return rules.work_phase_ms if task.rules.heartbeats else 0
 
 
 def extend_lease_ms(task: Task, lease_ms: int, time_ms: int) -> int:
@@ -109,6 +111,7 @@ def compute_bid_deposit(rules: Parameters, task: Task) -> int:
 
 
 def compute_accept_ms(rules: Parameters, terms: TaskTerms) -> int:
+    """How long the buyer has to accept or dispute a result."""
     return terms.accept_ms or rules.accept_phase_ms
 
 

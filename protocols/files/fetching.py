@@ -183,6 +183,7 @@ class Fetches:
                 fetch.swap.held.pop(peer, None)  # a co-seller becomes an ordinary holder
             is_known = peer in fetch.holders or peer in fetch.liars
             if not is_known and len(fetch.holders) + len(fetch.liars) < HOLDERS_MAX:
+                # Assume that the first source has the next chunk, before it has reported.
                 fetch.holders[peer] = 0 if fetch.holders else fetch.first_missing + 1
                 fetch.deadline_ms = max(fetch.deadline_ms, now_ms + SEARCH_MS_MAX)
                 actions.append(Send(peer, FileAsk(file)))

@@ -14,7 +14,7 @@ from protocols.files.messages import AHEAD_CHUNKS_MAX, GROUP_MAX, FileHave, Swap
 from protocols.files.tree import CHUNK_BYTES, count_chunks
 
 SWAPPED_BYTES_MIN = 4 * CHUNK_BYTES
-"""A smaller file is under way before its sellers have met."""
+"""The smallest file that is swapped. A smaller one is sent before its sellers are introduced."""
 FILES_MAX = 1_024
 RECIPIENTS_MAX = 256
 MISSING, COMING, HELD = range(3)
@@ -52,7 +52,8 @@ class Recipients:
         return True
 
     def introduce(self, file: FileRef, seller: bytes) -> dict[bytes, SwapGroup]:
-        """Add a recipient that offers to swap to a group. Returns the news for each member."""
+        """Put a recipient that offers to swap into a group. Returns the `SwapGroup` to send to each
+        seller that must be informed."""
         if not self._is_recipient(file, seller):
             return {}
         swapping = self._files[file].swapping
@@ -118,7 +119,8 @@ class Swap:
         )
 
     def _rank(self, index: int) -> tuple[int, int]:
-        """Others' stripes are taken from the end, which their owners reach last."""
+        """A chunk's sort key: this seller's stripe comes first, from its start. Other stripes are
+        taken from the end, which their owners reach last."""
         distance = (index - self.group.stripe) % (len(self.group.others) + 1)
         return distance, -index if distance else index
 

@@ -11,8 +11,10 @@ from protocols.economy.model import Task
 from protocols.economy.operations.operation import TaskSpec
 from protocols.economy.tasks.room import can_be_checked
 
-ONE_IN, SAVED_MAX = 10, 5
-"""One task in ONE_IN may be copied, and up to SAVED_MAX unused copies are saved up."""
+ONE_IN = 10
+"""One in this many tasks may be copied."""
+SAVED_MAX = 5
+"""The most unused copies that are saved up."""
 _STAGES_BEFORE_RESULT = ("queued", "bid_commit", "bid_reveal", "lease")
 
 
@@ -37,7 +39,8 @@ def find_obstacle(books: Books, task: Task) -> str:
         return "packs and votes get no second copy"
     sellers = books.list_eligible(task.capability, task.requester, task.terms.verification)
     sellers = books.select_able(sellers, task.capability, task.terms)
-    avoided = (*(task.terms.avoid or ()), task.executor or min(sellers, default=b""))
+    first_seller = task.executor or min(sellers, default=b"")  # before the award, assume one
+    avoided = (*(task.terms.avoid or ()), first_seller)
     copy = dataclasses.replace(task, terms=replace(task.terms, avoid=avoided))
     if len(sellers) < 2 or not can_be_checked(books, copy):
         return "a second copy needs one more seller than there are"

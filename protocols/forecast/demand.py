@@ -44,6 +44,7 @@ class Demand:
         self._values.append(value)
         self._means = {n: (self._means.get(n, value) * (n - 1) + value) / n for n in _SPANS}
         forecasts = self._make_simple_forecasts()
+        # The net works with relative deviations from the longest mean; outliers are capped.
         scale = self._means[_SPANS[-1]] + 1
         inputs = [min(3.0, forecast / scale - 1) for forecast in forecasts.values()]
         latest = [self._values[-n] for n in range(1, min(len(self._values), _SPANS[-1]) + 1)]
@@ -58,6 +59,7 @@ class Demand:
             f"the mean of {span} intervals": mean for span, mean in self._means.items()
         }
         for name, cycle in self._cycles.items():
+            # Expect the change that followed the same interval one cycle ago.
             change = values[AHEAD - 1 - cycle] - values[-1 - cycle] if len(values) > cycle else 0
             forecasts[name] = max(0.0, values[-1] + change)
         return forecasts

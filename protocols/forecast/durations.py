@@ -7,10 +7,10 @@ from math import exp, log, log2
 from protocols.forecast.contest import Contest
 from protocols.forecast.net import Net
 
-KEPT, SAMPLES_MIN = 100, 20
-"""KEPT recent durations are kept in all, and for each power of two of the input size. A forecast
-needs at least SAMPLES_MIN of them.
-"""
+KEPT = 100
+"""The number of recent durations kept in all, and for each power of two of the input size."""
+SAMPLES_MIN = 20
+"""The fewest durations that a forecast needs."""
 OUTCOMES_MAX = 200
 ALL = "the latest tasks"
 BY_SIZE = "the latest tasks of this size"
@@ -18,7 +18,7 @@ NET = "a small neural net"
 
 
 class Durations:
-    """Forecasts one quantile. `held` records whether each recent task ended within its forecast."""
+    """Forecasts one quantile, and records whether each recent task ended within its forecast."""
 
     def __init__(self, quantile: float) -> None:
         self._quantile = quantile

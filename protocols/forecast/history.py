@@ -20,8 +20,9 @@ OPEN_MAX = 65_536
 INTERVAL_MS = 300_000
 GAP_MAX = 48
 """After a gap of more intervals than this, the demand forecast starts afresh."""
-SHARE, SHARE_MS = 25, 3_600_000
-"""One buyer may supply at most SHARE of the latest KEPT samples within any SHARE_MS."""
+SHARE_MS = 3_600_000
+SHARE = 25
+"""The most of the retained samples that one buyer may supply within that window."""
 RUNS_MIN = 3
 _PROGRESS_FACTS = (Awarded, WorkCommitted, TaskEnded)
 KINDS = (TaskOpened, *_PROGRESS_FACTS)

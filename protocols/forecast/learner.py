@@ -18,10 +18,12 @@ from crdt.facts import Awarded, TaskTerms
 
 SPEED_MAX = 4.0
 """The speed stays between 1/SPEED_MAX and SPEED_MAX, whatever buyers state."""
-FADING, PRIOR_RUNS, AVERAGED_RUNS = 0.01, 2, 20
-"""Each lost auction moves the speed towards 1 by the fraction FADING. The initial speed of 1 weighs
-as much as PRIOR_RUNS runs; later the speed is an average over about AVERAGED_RUNS runs.
-"""
+FADING = 0.01
+"""Each lost auction moves the speed towards 1 by this fraction."""
+PRIOR_RUNS = 2
+"""The initial speed of 1 weighs as much as this many runs."""
+AVERAGED_RUNS = 20
+"""The speed is a moving average over about this many runs."""
 ERRORS_MIN = 3
 """The price follows the speed only once that has moved by this many standard errors. Run times
 scatter, and each new price costs a fee.
@@ -123,7 +125,7 @@ class Learner:
             pay = markup * rate * auction.seconds if auction.at_bid else auction.rival
             return pay - rate * auction.seconds
 
-        def count_gain(markup: float) -> float:
+        def sum_profits(markup: float) -> float:
             won = (
                 auction
                 for auction in self._awards
@@ -131,7 +133,7 @@ class Learner:
             )
             return sum(compute_profit(auction, markup) for auction in won)
 
-        return max(MARKUPS, key=count_gain)
+        return max(MARKUPS, key=sum_profits)
 
     def revise(self, fee: int, now_ms: int, oldest_ms: int) -> bool:
         """Change `posted` if a change is due, and return whether it changed. `fee` is the cost of
@@ -143,7 +145,8 @@ class Learner:
             self.rate * self._priced_speed * self.choose_markup(), self.posted / RAISE_MAX
         )
         new_price = min(new_price, self.posted * RAISE_MAX)
-        if oldest_ms <= self._raised_ms:
+        has_task_from_before_raise = oldest_ms <= self._raised_ms
+        if has_task_from_before_raise:
             is_overdue = now_ms >= self._raised_ms + HOLD_MS
             new_price = min(new_price, max(self.posted, self.rate if is_overdue else 0))
         # Round to two digits, so that sellers with similar prices share a bucket in the committee's

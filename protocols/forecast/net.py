@@ -44,6 +44,7 @@ class Net:
         ]
 
     def _activate(self, inputs: Sequence[float]) -> list[float]:
+        """The output layer's inputs: the hidden units' values, the net's inputs, and a bias."""
         with_bias = [*inputs, 1.0]
         return [
             *(tanh(sum(map(mul, weights, with_bias))) for weights in self._hidden_weights),

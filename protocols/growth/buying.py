@@ -106,15 +106,17 @@ def compute_lump_sum(
     credits already there, since small transfers are not worth their fees.
     """
     me = consent.me
-    rules = main.parameters
+    parameters = main.parameters
     amount = min(
         _count_sum_tasks(queue) * cost_max,
         consent.credits_max // committees - count_held(me, grown),
-        (main.stake.get(me, "free") - compute_reserve(rules)) // (committees + 1),
+        (main.stake.get(me, "free") - compute_reserve(parameters)) // (committees + 1),
         allowance,
     )
     in_use = count_spendable(consent, grown) + grown.stake.get(me, "escrow")
-    amount_min = max(cost_max + 2 * rules.operation_fee, in_use // 2, compute_reserve(rules))
+    amount_min = max(
+        cost_max + 2 * parameters.operation_fee, in_use // 2, compute_reserve(parameters)
+    )
     return amount if amount >= amount_min else 0
 
 

@@ -38,14 +38,14 @@ class Consent:
     queue_tasks: int
     queue_ms: int
 
-    def compute_share(self, rules: Parameters) -> tuple[int, int]:
+    def compute_share(self, parameters: Parameters) -> tuple[int, int]:
         """The bond and the free credits of a member or a worker, raised to what the rules need."""
-        return max(self.bond, rules.bond_min, 1), max(self.free, compute_reserve(rules))
+        return max(self.bond, parameters.bond_min, 1), max(self.free, compute_reserve(parameters))
 
 
-def compute_reserve(rules: Parameters) -> int:
+def compute_reserve(parameters: Parameters) -> int:
     """The free credits that an account keeps for fees."""
-    return max(1, RESERVED_FEES * rules.operation_fee)
+    return max(1, RESERVED_FEES * parameters.operation_fee)
 
 
 def can_spare(consent: Consent, main: EconomyState, allowance: int, amount: int) -> bool:

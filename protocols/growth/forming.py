@@ -69,16 +69,16 @@ class Founder:
                 proposal for proposal in pending if self._is_acceptable(main, proposal, allowance)
             )
             return next((ConsentCommittee(proposal.committee) for proposal in acceptable), None)
-        grown = [reports.get(formed.committee) for formed in list_grown(consent, main)]
-        is_long = all(report is not None and report.is_long for report in grown)
-        is_long = is_long and count_waiting(main) >= consent.queue_tasks
+        grown_reports = [reports.get(formed.committee) for formed in list_grown(consent, main)]
+        all_queues_long = all(report is not None and report.is_long for report in grown_reports)
+        all_queues_long = all_queues_long and count_waiting(main) >= consent.queue_tasks
         candidates = self._list_candidates(main, seated)
         turn = candidates.index(consent.me) if consent.me in candidates else 0
         backoff_ms = consent.queue_ms << min(self._failures, DOUBLINGS_MAX)
         wait_ms = backoff_ms + turn * TURN_MS
-        change_ms = elapsed_ms if is_long else -elapsed_ms
+        change_ms = elapsed_ms if all_queues_long else -elapsed_ms
         self.pressure_ms = max(0, min(self.pressure_ms + change_ms, wait_ms))
-        if self.pressure_ms < wait_ms or not is_long or len(grown) >= GROWN_MAX:
+        if self.pressure_ms < wait_ms or not all_queues_long or len(grown_reports) >= GROWN_MAX:
             return None
         return self._propose(main, candidates, allowance)
 

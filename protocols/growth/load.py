@@ -47,9 +47,8 @@ def merge_reports(committee: bytes, reports: Iterable[Report]) -> Report | None:
     if not matching:
         return None
     workers = sorted(report.workers for report in matching)[len(matching) // 2]
-    return Report(
-        committee, workers, 2 * sum(report.is_long for report in matching) >= len(matching)
-    )
+    half_report_long = 2 * sum(report.is_long for report in matching) >= len(matching)
+    return Report(committee, workers, half_report_long)
 
 
 def count_waiting(state: EconomyState) -> int:
@@ -77,14 +76,16 @@ class Gauge:
 
     consent: Consent
     _pressure_ms: int = 0
+    """Grows while the queue is long, and shrinks at the same rate otherwise."""
     _is_long: bool = False
 
     def read(self, state: EconomyState, elapsed_ms: int) -> Report:
-        """The report, `elapsed_ms` after the last one."""
+        """Sample the queue, `elapsed_ms` after the last sample, and return the new report."""
         pressure_ms_max = self.consent.queue_ms
         is_long = count_waiting(state) >= self.consent.queue_tasks
         pressure_ms = self._pressure_ms + (elapsed_ms if is_long else -elapsed_ms)
         self._pressure_ms = max(0, min(pressure_ms, pressure_ms_max))
         stays_long = self._is_long and pressure_ms > 0
-        self._is_long = 2 * pressure_ms >= pressure_ms_max or stays_long
+        becomes_long = 2 * pressure_ms >= pressure_ms_max
+        self._is_long = becomes_long or stays_long
         return Report(state.committee.id, count_workers(state), self._is_long)

@@ -15,8 +15,9 @@ from protocols.economy.state import EconomyState
 from protocols.growth.consent import Consent, can_spare, has_joined, list_grown
 from protocols.growth.load import Report, count_workers
 
-WORKER_MS, FILL_MS_MAX = 4_000, 120_000
-"""Workers' turns are WORKER_MS apart, or less if filling a committee would exceed FILL_MS_MAX."""
+FILL_MS_MAX = 120_000
+WORKER_MS = 4_000
+"""Workers' turns are this far apart, or less if filling a committee would exceed FILL_MS_MAX."""
 DISTANCE_FACTOR = 20
 """A worker's turn is delayed by this many times its round-trip time to the committee, so that
 nearby workers join first.

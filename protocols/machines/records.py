@@ -1,6 +1,7 @@
 """The signed records that add a machine to an owner's group, or remove one.
 
-A record is signed for the group's id in place of a network's, so it stays valid in a successor.
+A record is signed for the group's id in place of a network's, so it stays valid in a network that
+succeeds the present one.
 """
 
 from typing import Annotated

@@ -14,7 +14,8 @@ from identity.schema import Digest, Key
 from protocols.machines.records import MACHINES_MAX, MachineAdded, MachineRemoved, read_change
 
 RECORDS_MAX = 3 * MACHINES_MAX
-"""A machine is added, dropped with another, and removed by name."""
+"""The most records with an effect. Each machine accounts for three: it is added, dropped along with
+another machine, and removed by name."""
 
 
 class MachineGroup(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -97,6 +98,8 @@ class Roster:
         return is_new or bool(leaving)
 
     def _must_leave(self, machine: bytes, change: MachineRemoved) -> bool:
+        """Whether a removal drops `machine`: it is the one named, or it joined through that one or
+        through an exposed invitation, without the removal's signer knowing of it."""
         if machine == change.machine:
             return True
         for addition in self.machines[machine]:

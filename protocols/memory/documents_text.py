@@ -150,6 +150,7 @@ class Text:
         self._delete(stretch for _, _, splice in splices for stretch in splice.deleted)
 
     def _exists(self, anchor: Anchor) -> bool:
+        """Whether the anchor's character exists. An unknown insertion is recorded as missing."""
         if anchor.id not in self._texts:
             self._missing_ids.add(anchor.id)
         return anchor.offset < len(self._texts.get(anchor.id, ""))
@@ -177,7 +178,7 @@ class Text:
             is_after = False
         siblings.insert(index, (is_first_choice, id_))
         block = neighbour.block if neighbour else self._blocks[0]
-        piece = _Piece(id_, 0, len(self._texts[id_]), True, block)
+        piece = _Piece(id_, 0, len(self._texts[id_]), is_shown=True, block=block)
         self._pieces[id_] = [piece]
         self._resize(block, piece.end)
         position = block.pieces.index(neighbour) if neighbour else 0
@@ -231,18 +232,18 @@ class Text:
         block.value = None
 
     def _delete(self, stretches: Iterable[Stretch]) -> None:
-        reached: dict[bytes, int] = {}
+        deleted_up_to: dict[bytes, int] = {}
         for id_, start, end in sorted(
             (stretch.id, stretch.start, stretch.end) for stretch in stretches
         ):
-            first = max(start, reached.get(id_, 0))  # overlapping stretches cost nothing more
+            first = max(start, deleted_up_to.get(id_, 0))  # overlapping stretches cost nothing more
             if id_ not in self._texts:
                 self._missing_ids.add(id_)
             elif id_ in self._pieces and first < end:
-                reached[id_] = end
-                for piece in self._pieces[id_][
-                    self._split_at(id_, first) : self._split_at(id_, end)
-                ]:
+                deleted_up_to[id_] = end
+                first_index = self._split_at(id_, first)
+                end_index = self._split_at(id_, end)
+                for piece in self._pieces[id_][first_index:end_index]:
                     if piece.is_shown:
                         piece.is_shown = False
                         self._resize(piece.block, piece.start - piece.end)
@@ -282,19 +283,20 @@ class Text:
         """
         if not position:
             return tuple(
-                Anchor(piece.id, piece.start, False) for piece in self._blocks[0].pieces[:1]
+                Anchor(piece.id, piece.start, is_after=False)
+                for piece in self._blocks[0].pieces[:1]
             )
         piece, offset, _ = next(self._iterate_visible(position - 1, 1))
         block_index = self._blocks.index(piece.block)
         index = piece.block.pieces.index(piece)
-        after = Anchor(piece.id, offset, True)
+        after = Anchor(piece.id, offset, is_after=True)
         if offset + 1 < piece.end:
-            first = Anchor(piece.id, offset + 1, False)
+            first = Anchor(piece.id, offset + 1, is_after=False)
         elif offset + 1 == len(self._texts[piece.id]) and after not in self._children:
             first = after
         else:
             rest = piece.block.pieces[index + 1 :] or self._blocks[block_index + 1].pieces
-            first = Anchor(rest[0].id, rest[0].start, False)
+            first = Anchor(rest[0].id, rest[0].start, is_after=False)
         anchors = {self._authors[first.id]: first}
         anchors.setdefault(self._authors[piece.id], after)
         for block in self._blocks[block_index::-1]:
@@ -302,6 +304,7 @@ class Text:
                 preceding = block.pieces[:index] if block is piece.block else block.pieces
                 for earlier in reversed(preceding):
                     anchors.setdefault(
-                        self._authors[earlier.id], Anchor(earlier.id, earlier.end - 1, True)
+                        self._authors[earlier.id],
+                        Anchor(earlier.id, earlier.end - 1, is_after=True),
                     )
         return tuple(anchors.values())[:ANCHORS_MAX]

@@ -136,10 +136,10 @@ class CatchUp:
             step.wake(now_ms + STATUS_IDLE_MS)
             if now_ms >= self._next_status_ms:
                 self._next_status_ms = now_ms + STATUS_IDLE_MS
-                step.sends.append(Send(None, self._make_status(False, now_ms)))
+                step.sends.append(Send(None, self._make_status(is_stuck=False, now_ms=now_ms)))
                 self.notify_followers(now_ms, step)
         elif not self._core.committee.is_member(peer):
-            step.sends.append(Send(peer, self._make_status(False, now_ms)))
+            step.sends.append(Send(peer, self._make_status(is_stuck=False, now_ms=now_ms)))
         return step
 
     def has_heard(self) -> bool:
@@ -233,7 +233,7 @@ class CatchUp:
             return step
         put_newest(self._resend_after_ms, peer, now_ms + RESEND_MS, FOLLOWERS_MAX)
         if self._must_answer(peer, status):
-            step.sends.append(Send(peer, self._make_status(False, now_ms)))
+            step.sends.append(Send(peer, self._make_status(is_stuck=False, now_ms=now_ms)))
         if core.committee.is_member(peer) and status.epoch == epoch and status.waiting:
             self._resend(peer, status, step)
         return step
@@ -270,7 +270,7 @@ class CatchUp:
     def notify_followers(self, now_ms: int, step: Step) -> None:
         """Send this member's `Status` to its followers, after a batch, a pause or its end."""
         if followers := self._followers.list_present(now_ms):
-            status = self._make_status(False, now_ms)
+            status = self._make_status(is_stuck=False, now_ms=now_ms)
             step.sends += [Send(peer, status) for peer in followers]
 
     def _lacks_certificate(self, status: Status) -> bool:
@@ -292,7 +292,7 @@ class CatchUp:
             self._start_fetch(peer, now_ms, step)
         elif now_ms >= self._resend_after_ms.get(peer, 0):
             put_newest(self._resend_after_ms, peer, now_ms + RESEND_MS, FOLLOWERS_MAX)
-            step.sends.append(Send(peer, self._make_status(False, now_ms)))
+            step.sends.append(Send(peer, self._make_status(is_stuck=False, now_ms=now_ms)))
         return step
 
     def follow(self, former: "CatchUp", now_ms: int, step: Step) -> None:
@@ -367,17 +367,17 @@ class CatchUp:
     def on_chunk(self, peer: bytes, given: GiveState, now_ms: int) -> Step:
         """Handle a chunk of the state being fetched. Once the state is loaded, fetch the batches
         after it."""
-        before = self._core.executed
+        executed_before = self._core.executed
         step = self.transfer.on_chunk(peer, given, now_ms)
-        self._fetch_after_transfer(before, now_ms, step)
+        self._fetch_after_transfer(executed_before, now_ms, step)
         return step
 
     def on_offer(self, peer: bytes, offer: OfferState, now_ms: int) -> Step:
         """Handle a member's offer of a state. Raises InvalidBytes if the offer's proof is
         invalid."""
-        before = self._core.executed
+        executed_before = self._core.executed
         step = self.transfer.on_offer(peer, offer, now_ms)
-        self._fetch_after_transfer(before, now_ms, step)
+        self._fetch_after_transfer(executed_before, now_ms, step)
         return step
 
     def _fetch_after_transfer(self, executed_before: int, now_ms: int, step: Step) -> None:
@@ -425,10 +425,14 @@ class CatchUp:
         core = self._core
         leads = {peer: self._guide_claims.get(peer, 0) - core.executed for peer in self.guides}
         ahead = {peer for peer, lead in leads.items() if lead > 0}
-        is_lacking = bool(ahead) and ahead <= self._failed_sources
-        if is_lacking or (core.end is None and max(leads.values()) > self.transfer_batches_min):
+        all_ahead_failed = bool(ahead) and ahead <= self._failed_sources
+        if all_ahead_failed or (
+            core.end is None and max(leads.values()) > self.transfer_batches_min
+        ):
             self.transfer.followers = self.guides
-            gain_min = 1 if is_lacking else min(core.checkpoints.window, self.transfer_batches_min)
+            gain_min = (
+                1 if all_ahead_failed else min(core.checkpoints.window, self.transfer_batches_min)
+            )
             self.transfer.seek(gain_min, now_ms, step)
 
     def _waits_for_claims(self, now_ms: int) -> bool:

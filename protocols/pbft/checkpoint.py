@@ -50,6 +50,7 @@ class Checkpoints:
         self._states: dict[int, bytes] = {}
         self._adopted_position: int | None = None
         self.low = core.committee.start
+        """The low watermark: the position of the last stable checkpoint."""
         self.certificate: Certificate | None = None
 
     @property
@@ -91,9 +92,8 @@ class Checkpoints:
         """Sign the checkpoints up to `durable`, the last position that the ledger has stored
         durably."""
         core = self._core
-        for position in [
-            seq for seq in sorted(self._own) if self._signed_position < seq <= durable
-        ]:
+        unsigned = [seq for seq in sorted(self._own) if self._signed_position < seq <= durable]
+        for position in unsigned:
             self._signed_position = position
             if core.is_member:
                 statement = core.sign(CHECKPOINT_KIND, self._own[position])

@@ -97,6 +97,7 @@ class Core:
         self.views = ViewChanger(self)
         self.suspicion = Suspicion(self)
         self.again = Reproposals(self)
+        """The batches of earlier views that this member, as a new primary, must propose again."""
         self.memory = Memory(self)
         self.checkpoints = Checkpoints(self, checkpoint_batches, snapshot_checkpoints)
         self.heads = Heads(self)
@@ -219,12 +220,12 @@ class Core:
                 if until_ms is not None:
                     step.wake(until_ms)
                     return
-            oldest = self.next_position - self.checkpoints.window
-            reading = self.clock.propose(oldest)
-            if reading is None or self.clock.is_stale(oldest, now_ms):
+            oldest_position = self.next_position - self.checkpoints.window
+            reading = self.clock.propose(oldest_position)
+            if reading is None or self.clock.is_stale(oldest_position, now_ms):
                 if in_flight:
                     return
-                requests: list[Request] = []
+                requests: list[Request] = []  # an empty batch brings fresh clock readings
             else:
                 requests = self.pool.take(BATCH_OPERATIONS_MAX, BATCH_BYTES_MAX)
                 if not requests and (in_flight or not is_due):

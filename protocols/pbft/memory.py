@@ -150,7 +150,7 @@ class Memory:
             committee=core.committee.id,
             epoch=core.committee.epoch,
             highest=max((core.executed, *core.slots)),
-            statements=tuple(newest[:3]),
+            statements=tuple(newest[:3]),  # PRE-PREPARE, PREPARE and COMMIT at most
             view_change=b"" if change is None else change.data,
         )
         step.sends.append(Send(peer, answer))
@@ -180,6 +180,7 @@ class Memory:
                 return step
             if has_forgotten:
                 claims = sorted((reply.highest for reply in self._answers.values()), reverse=True)
+                # The f highest claims may be lies.
                 credible = claims[min(core.committee.f, len(claims) - 1)]
                 self._observe_until = max(credible, self._forgotten_position) + BEYOND_MAX
             core.speak(now_ms, step)

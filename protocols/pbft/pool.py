@@ -15,7 +15,9 @@ POOL_OPERATIONS_MAX = 20_000
 TURN_OPERATIONS_MAX = 64
 GATHER_MS = 12
 """How long the primary waits for related operations of other accounts, to batch them together."""
-GATHER_BYTES_PER_MS, GATHER_BYTES_MIN, GATHER_MS_MAX = 4, 400, 150
+GATHER_BYTES_PER_MS = 4
+GATHER_BYTES_MIN = 400
+GATHER_MS_MAX = 150
 """Other accounts need longer to respond about many tasks. So the wait grows by 1 ms for every
 GATHER_BYTES_PER_MS that an operation, waiting or in the last batch, has beyond GATHER_BYTES_MIN
 (the size of an operation about one task), up to GATHER_MS_MAX.
@@ -97,8 +99,10 @@ class Pool:
         if len(requests) > GATHER_OPERATIONS_MAX:
             return None
         recent = (*self._last_batch[:GATHER_OPERATIONS_MAX], *requests)
-        size = sum(max(0, len(request.data) - GATHER_BYTES_MIN) for request in recent)
-        until_ms = self._wait_start_ms + min(GATHER_MS + size // GATHER_BYTES_PER_MS, GATHER_MS_MAX)
+        excess_bytes = sum(max(0, len(request.data) - GATHER_BYTES_MIN) for request in recent)
+        until_ms = self._wait_start_ms + min(
+            GATHER_MS + excess_bytes // GATHER_BYTES_PER_MS, GATHER_MS_MAX
+        )
         if now_ms < until_ms and awaits_company(requests):
             return until_ms
         return None

@@ -34,6 +34,5 @@ class Turns:
         """Count a request of the member `peer`. True when it is this member's turn."""
         self._request_counts[peer] += 1
         own_index = sum(member < self._me for member in self._members)
-        return (
-            own_index + self._members.index(peer) + self._request_counts[peer]
-        ) % self._period == 0
+        turn = own_index + self._members.index(peer) + self._request_counts[peer]
+        return turn % self._period == 0

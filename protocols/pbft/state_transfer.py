@@ -230,7 +230,7 @@ class StateTransfer:
         ):
             return
         self._idle_until_ms = now_ms + SEEK_PAUSE_MS
-        member = core.committee.get_primary(now_ms // SEEK_PAUSE_MS)
+        member = core.committee.get_primary(now_ms // SEEK_PAUSE_MS)  # round robin by time
         ask = AskState(committee=core.committee.id, after=core.checkpoints.low)
         step.sends.append(Send(member, ask))
 

@@ -33,7 +33,7 @@ STANDSTILL_MS_MAX = 3_000
 """How long a primary may go on with batches whose time stays before a deadline that has come. By
 old clock readings it could otherwise fake an outage (`protocols/economy/outages.py`)."""
 LAG_MS_MAX = 1_000
-"""Passing one deadline ends no standstill while the next is overdue by more than this."""
+"""The most by which the next deadline may be overdue for a standstill to count as ended."""
 
 
 class _Standstill(NamedTuple):
@@ -126,11 +126,11 @@ class Suspicion:
         if deadline_ms is None:
             self._standstill = None
         elif not self._is_standing_still():
-            since_ms = now_ms
+            began_ms = now_ms
             is_lagging = core.clock.estimate_ms(now_ms) - deadline_ms > LAG_MS_MAX
             if is_lagging and self._standstill and self._standstill.view == core.view:
-                since_ms = self._standstill.since_ms
-            self._standstill = _Standstill(core.view, deadline_ms, since_ms)
+                began_ms = self._standstill.since_ms
+            self._standstill = _Standstill(core.view, deadline_ms, began_ms)
 
     def _is_standing_still(self) -> bool:
         if self._standstill is None:

@@ -112,7 +112,7 @@ def decode_manifest(data: bytes) -> list[Entry]:
         if entry.path <= previous or not is_valid_path(entry.path):
             raise InvalidSchema(f"expected sorted relative paths, got {entry.path[:80]!r}")
         previous = entry.path
-        count_bytes(entry.recipe)
+        count_bytes(entry.recipe)  # raises for a malformed recipe
         has_valid_target = (
             0 < len(entry.content) <= _TARGET_BYTES_MAX and b"\0" not in entry.content
         )

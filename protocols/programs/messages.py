@@ -17,6 +17,7 @@ from protocols.compression import expand, read_plain_size
 
 FEATURE = "commands"
 WARE = hashlib.sha256(b"econode/commands/1").digest()
+"""The id under which sellers offer to run commands."""
 BATCH_BYTES = 1 << 20
 """The content that one message carries, give or take a chunk."""
 MESSAGE_BYTES_MAX = 4 << 20

@@ -1,4 +1,5 @@
-"""Carries payments for calls into a successor, where signatures for the former network are void.
+"""Carries debts for direct calls into a successor: a network that replaces one that lost its
+quorum. Signatures for the former network are void there.
 
 A tab's escrow goes back to its buyer. The part that the seller had earned but could not claim
 becomes a debt on account, which the buyer's node settles like any other.
@@ -24,19 +25,26 @@ def carry_debts(
     key: PrivateKey,
     successor: Committee,
 ) -> list[Account]:
-    """The accounts of the node with `key` in the successor. `books` is the state that is taken
-    over, and `totals` has the buyer and the latest total of each of the node's tabs."""
-    accounts = {
+    """The debts to and from the node with `key` in the successor. `books` is the inherited
+    state, and `totals` has the buyer and the latest total of each of the node's tabs."""
+    debts_by_pair = {
         (account.buyer, account.seller): drop_lost_payments(account, books) for account in debts
     }
     for buyer, total in totals:
         pair = (buyer, total.seller)
         tab = books.tabs.get(*pair)
-        if tab and tab.number == total.tab and (due := compute_due(tab, total.amount) * MICRO):
-            debt = accounts.get(pair, Account(*pair))
-            accounts[pair] = replace(debt, amount=debt.amount + due, billed=debt.billed + due)
+        if (
+            tab
+            and tab.number == total.tab
+            and (unclaimed_micro := compute_due(tab, total.amount) * MICRO)
+        ):
+            debt = debts_by_pair.get(pair, Account(*pair))
+            debts_by_pair[pair] = replace(
+                debt, amount=debt.amount + unclaimed_micro, billed=debt.billed + unclaimed_micro
+            )
     return [
-        replace(account, statement=_sign(account, key, successor)) for account in accounts.values()
+        replace(account, statement=_sign(account, key, successor))
+        for account in debts_by_pair.values()
     ]
 
 

@@ -124,7 +124,7 @@ def is_same_inheritance(former: Genesis, own: Books, offered: Books) -> bool:
     """Whether two states give a successor the same genesis and debts, and have the same bans."""
 
     def summarize(books: Books) -> tuple[object, ...]:
-        carried = replace(_make_predecessor(former, books, b"", b""), position=0)
+        carried = replace(_make_predecessor(former, books, head=b"", founder=b""), position=0)
         holdings = dict(count_holdings(books))
         tabs = {(tab.buyer, tab.seller): tab for tab in books.tabs}
         return carried, holdings, books.parameters, tabs, list_banned(books)

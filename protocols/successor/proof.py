@@ -102,7 +102,7 @@ def replay_proof(proof: FinalProof, genesis: Genesis) -> History:
         chain.load_state(proof.snapshot.state, proven.position, proven.head)
         _check_signers(proven.committee, chain)
     heads = {}
-    for batch in (None, *proof.batches):
+    for batch in (None, *proof.batches):  # None records the state before the first batch
         if batch is not None:
             _execute(chain, batch)
         heads[chain.get_position()] = chain.get_head()
@@ -113,19 +113,21 @@ def replay_proof(proof: FinalProof, genesis: Genesis) -> History:
 def judge_history(own: History, offered: History) -> Standing:
     """Compare an offered history with this node's. It "conflicts" if it has other entries, states
     or members, and is "outdated" if it lacks later changes of what a successor takes over."""
-    shared = own.heads.keys() & offered.heads.keys()
-    if any(
-        own.heads[position] != offered.heads[position] for position in shared
-    ) or not _signers_were_members(own, offered):
+    shared_positions = own.heads.keys() & offered.heads.keys()
+    heads_differ = any(
+        own.heads[position] != offered.heads[position] for position in shared_positions
+    )
+    if heads_differ or not _signers_were_members(own, offered):
         return "conflicts"
     # Neither heads nor COMMITs cover the state, so true batches may follow a false snapshot.
-    if shared and own.compute_digest(max(shared)) != offered.compute_digest(max(shared)):
+    if shared_positions and own.compute_digest(max(shared_positions)) != offered.compute_digest(
+        max(shared_positions)
+    ):
         return "conflicts"
     own_books = own.chain.state.books
     offered_books = offered.chain.state.books
-    if own_books.position > offered_books.position and not is_same_inheritance(
-        own.genesis, own_books, offered_books
-    ):
+    is_offer_behind = own_books.position > offered_books.position
+    if is_offer_behind and not is_same_inheritance(own.genesis, own_books, offered_books):
         return "outdated"
     return "agrees"
 

@@ -194,5 +194,6 @@ def _format_answer(form: AnswerForm, answer: Answer) -> str:
 def _normalise(line: str) -> str:
     """Normalise a line: Unicode NFC, and single spaces."""
     parts = _AFTER_UNICODE_14.split(line.replace("\0", " "))
+    # The matched characters are at the odd indexes, and stay unchanged.
     parts[::2] = [unicodedata.normalize("NFC", part) for part in parts[::2]]
     return " ".join("".join(parts).split())

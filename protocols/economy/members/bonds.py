@@ -62,9 +62,9 @@ def release_due(books: Books) -> None:
             return
         account = unbonding.account
         amount = unbonding.amount
-        is_short = books.get_standing_bond(account) < books.parameters.bond_min
+        is_below_minimum = books.get_standing_bond(account) < books.parameters.bond_min
         books.unbondings.remove(unbonding)
-        if is_short and account in parties:
+        if is_below_minimum and account in parties:
             later_ms = books.time_ms + books.parameters.inventory_phase_ms
             books.unbondings.add(Unbonding(later_ms, account, unbonding.nonce, amount))
         else:

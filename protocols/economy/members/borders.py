@@ -223,10 +223,10 @@ def _check_transfers(
 
 def _check_cover(books: Books, border: Border, amount: int) -> None:
     """Raises _Contradiction when the other committee sends more than it can have."""
-    cover = books.stake.get(compute_transit_account(border.committee), "transit")
+    available = books.stake.get(compute_transit_account(border.committee), "transit")
     if border.is_parent:
-        cover += books.supply - books.stake.get(COMMON, "minted")
-    if amount > cover:
+        available += books.supply - books.stake.get(COMMON, "minted")
+    if amount > available:
         raise _Contradiction("overdrawn")
 
 

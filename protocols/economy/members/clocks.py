@@ -17,7 +17,7 @@ from protocols.economy.outages import move_long_deadlines, shift
 from protocols.pbft.clock import compute_median
 
 LEAD_MS_MIN = 86_400_000
-"""A smaller lead goes away by itself within eight days."""
+"""The smallest lead of the agreed time that is corrected. Less vanishes within eight days."""
 REPORT_MS = 3_600_000
 """How long a report counts."""
 

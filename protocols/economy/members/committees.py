@@ -231,8 +231,8 @@ def _check_terms(books: Books, body: FormCommittee) -> None:
         raise Refused("unknown_member")
     if any(books.is_banned(key) for key in body.members):
         raise Refused("banned_member")
-    rules = books.parameters
-    if body.bond < rules.bond_min or body.free < rules.operation_fee:
+    parameters = books.parameters
+    if body.bond < parameters.bond_min or body.free < parameters.operation_fee:
         raise Refused("share_too_small")
     if body.duration_ms > FORMATION_MS_MAX:
         raise Refused("formation_too_long")

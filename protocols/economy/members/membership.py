@@ -23,7 +23,7 @@ def join(books: Books, ordered: OrderedOperation, body: JoinCommittee | Voluntee
     """Make the signer a member from the next epoch on, or an applicant where seats need consent.
     Raises Refused."""
     signer = ordered.signer
-    rules = books.parameters
+    parameters = books.parameters
     if books.is_banned(signer):
         raise Refused("banned")
     if books.committee.is_member(signer) or signer in books.joining:
@@ -32,7 +32,7 @@ def join(books: Books, ordered: OrderedOperation, body: JoinCommittee | Voluntee
         raise Refused("committee_full")
     if body.semantics < books.semantics:
         raise Refused("semantics_missing")
-    if books.get_standing_bond(signer) + body.bond < rules.member_bond_min:
+    if books.get_standing_bond(signer) + body.bond < parameters.member_bond_min:
         raise Refused("bond_too_small")
     if books.has_seats_by_consent or isinstance(body, Volunteer):
         seats.apply(books, signer, body)
@@ -80,15 +80,15 @@ def end_batch(books: Books) -> None:
     next_members = set(former.members).union(books.joining) - books.leaving
     expelled = _expel(books, next_members)
     members = tuple(sorted(next_members))
-    semantics = upgrades.find_due(books, members)
-    if must_end_epoch or (members, semantics) != (former.members, former.semantics):
+    rules_version = upgrades.find_due(books, members)
+    if must_end_epoch or (members, rules_version) != (former.members, former.semantics):
         committee = Committee(
             former.network,
             former.id,
             former.epoch + 1,
             members,
             books.position,
-            semantics=semantics,
+            semantics=rules_version,
         )
         books.set_committee(committee)
         upgrades.forget_passed(books)

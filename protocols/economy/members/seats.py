@@ -45,10 +45,15 @@ def apply(books: Books, signer: bytes, body: JoinCommittee | Volunteer) -> None:
         withdraw(books, displaced)
 
 
-def admit(books: Books, successor: bytes, semantics: int) -> None:
+def admit(books: Books, successor: bytes, rules_version: int) -> None:
     """Make a removed member's successor a candidate: a quorum has already voted for it."""
     books.seating.applicants[successor] = Applicant(
-        successor, books.time_ms, semantics, False, is_admitted=True, sponsor=successor
+        successor,
+        books.time_ms,
+        rules_version,
+        is_volunteer=False,
+        is_admitted=True,
+        sponsor=successor,
     )
 
 
@@ -139,11 +144,11 @@ def enact(books: Books) -> None:
         for candidate in list_candidates(books)
         if votes_to_seat[candidate.account] >= committee.q
     ]
-    replaced = [key for key in committee.members if votes_to_replace[key] >= committee.q][
-        : len(joining)
-    ]
+    voted_out = [key for key in committee.members if votes_to_replace[key] >= committee.q]
+    replaced = voted_out[: len(joining)]
     new_size = committee.n + len(joining) - len(replaced)
-    if new_size > MEMBERS_MAX or committee.n < new_size < BYZANTINE_MEMBERS_MIN:
+    grows_too_little = committee.n < new_size < BYZANTINE_MEMBERS_MIN
+    if new_size > MEMBERS_MAX or grows_too_little:
         return
     for candidate in joining:
         books.joining.add(candidate.account)

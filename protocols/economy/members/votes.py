@@ -40,16 +40,17 @@ def vote(books: Books, ordered: OrderedOperation, body: VoteMember) -> None:
     if signer == member:
         raise Refused("own_membership")
     succession = books.seating.successions.get(member)
-    if succession is not None and successor == member and signer in succession.voters:
+    is_withdrawal = successor == member
+    if succession is not None and is_withdrawal and signer in succession.voters:
         _withdraw_vote(books, succession, signer)
         return
     if not books.committee.is_member(member) or member in books.closed:
         raise Refused("no_such_member")
-    if successor != member and successor is not None and books.committee.is_member(successor):
+    if not is_withdrawal and successor is not None and books.committee.is_member(successor):
         raise Refused("already_member")
     if books.votes.get((signer, member), member) == successor:
         raise Refused("already_voted")
-    if successor == member:
+    if is_withdrawal:
         del books.votes[signer, member]
     else:
         books.votes[signer, member] = successor
@@ -109,7 +110,8 @@ def end_due(books: Books) -> None:
         staying = members - books.leaving
         is_eligible = successor not in members and succession.semantics >= books.semantics
         is_barred = any(books.is_banned(key) or key in books.closed for key in (account, successor))
-        if is_barred or (staying == {account} and not is_eligible):
+        would_empty_committee = staying == {account} and not is_eligible
+        if is_barred or would_empty_committee:
             _cancel_succession(books, succession, is_vetoed=False)
             continue
         del books.seating.successions[account]
@@ -148,10 +150,10 @@ def _cancel_succession(books: Books, succession: Succession, *, is_vetoed: bool)
     books.emit(SuccessionCancelled(account=account, successor=successor, vetoed=is_vetoed))
 
 
-def _give_seat(books: Books, member: bytes, successor: bytes, semantics: int) -> None:
+def _give_seat(books: Books, member: bytes, successor: bytes, rules_version: int) -> None:
     books.joining.add(successor)
     books.leaving.add(member)
-    upgrades.note_joiner(books, successor, semantics)
+    upgrades.note_joiner(books, successor, rules_version)
 
 
 def _close(books: Books, account: bytes, successor: bytes) -> None:

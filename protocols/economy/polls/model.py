@@ -40,16 +40,18 @@ class Poll(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=T
         """Whether all its voters have been named."""
         return len(self.choices) >= self.terms.voters
 
-    def get_key(self, number: int) -> bytes:
-        return self.keys[number * PUBLIC_KEY_BYTES : (number + 1) * PUBLIC_KEY_BYTES]
+    def get_key(self, voter_index: int) -> bytes:
+        return self.keys[voter_index * PUBLIC_KEY_BYTES : (voter_index + 1) * PUBLIC_KEY_BYTES]
 
-    def get_weight(self, number: int) -> int:
-        return int.from_bytes(self.weights[number * WEIGHT_BYTES : (number + 1) * WEIGHT_BYTES])
+    def get_weight(self, voter_index: int) -> int:
+        return int.from_bytes(
+            self.weights[voter_index * WEIGHT_BYTES : (voter_index + 1) * WEIGHT_BYTES]
+        )
 
     def find(self, key: bytes) -> int | None:
         """The index of `key` among the poll's voters; None if it is not a voter."""
-        number = bisect_left(range(len(self.choices)), key, key=self.get_key)
-        return number if self.get_key(number) == key else None
+        voter_index = bisect_left(range(len(self.choices)), key, key=self.get_key)
+        return voter_index if self.get_key(voter_index) == key else None
 
     def list_waiting(self) -> list[bytes]:
         """The voters without a counted ballot."""
@@ -93,8 +95,8 @@ def count(poll: Poll, delegates: Mapping[bytes, bytes]) -> PollEnded:
     tally = [0] * len(terms.options)
     total_weight = 0
     delegated = 0
-    for number, key in enumerate(keys):
-        voter_weight = poll.get_weight(number)
+    for voter_index, key in enumerate(keys):
+        voter_weight = poll.get_weight(voter_index)
         total_weight += voter_weight
         delegate_choice = cast.get(delegates.get(key, b""))
         choice = cast.get(key, delegate_choice)
@@ -104,10 +106,11 @@ def count(poll: Poll, delegates: Mapping[bytes, bytes]) -> PollEnded:
                 delegated += 1
     leading_weight = max(tally)
     voted_weight = sum(tally)
-    is_enough = (
+    meets_thresholds = (
         leading_weight * PPM >= voted_weight * terms.threshold_ppm
         and voted_weight * PPM >= total_weight * terms.turnout_ppm
     )
+    has_winner = meets_thresholds and tally.count(leading_weight) == 1
     return PollEnded(
         poll=poll.id,
         opener=poll.opener,
@@ -118,7 +121,5 @@ def count(poll: Poll, delegates: Mapping[bytes, bytes]) -> PollEnded:
         ballots=len(cast),
         delegated=delegated,
         tally=tuple(tally),
-        winner=tally.index(leading_weight)
-        if is_enough and tally.count(leading_weight) == 1
-        else None,
+        winner=tally.index(leading_weight) if has_winner else None,
     )

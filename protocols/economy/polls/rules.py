@@ -52,7 +52,7 @@ NAMING_MS = 600_000
 
 
 def execute(books: Books, ordered: OrderedOperation) -> list[tuple[int, str]]:
-    """An operation about polls. Returns a refused ballot as (index, reason). Raises Refused."""
+    """Execute a poll operation. Returns a refused ballot as (index, reason). Raises Refused."""
     match ordered.operation.body:
         case OpenPoll() as body:
             _open(books, ordered, body)
@@ -98,7 +98,7 @@ def _open(books: Books, ordered: OrderedOperation, body: OpenPoll) -> None:
     if len(set(terms.options)) < len(terms.options):
         raise Refused("options_repeat")
     id_ = compute_poll_id(books.committee, opener, ordered.operation.nonce)
-    poll = Poll(id_, opener, terms, now_ms, now_ms + body.duration_ms, 0)
+    poll = Poll(id_, opener, terms, now_ms, now_ms + body.duration_ms, deposit=0)
     _check_voters(books, poll, body.voters)
     weights = (
         dict.fromkeys(body.voters, 1) if terms.voters else _compute_bond_weights(books, opener)
@@ -160,17 +160,17 @@ def _count_ballots(books: Books, poll: Poll, body: CarryBallots) -> list[tuple[i
     counted = dict[bytes, int]()
     refused = list[tuple[int, str]]()
     for index, ballot in enumerate(body.ballots):
-        number = None if ballot.voter in books.closed else poll.find(ballot.voter)
-        if number is not None and choices[number] != NO_BALLOT:
+        voter_index = None if ballot.voter in books.closed else poll.find(ballot.voter)
+        if voter_index is not None and choices[voter_index] != NO_BALLOT:
             continue
         if books.ballots_checked >= SIGNATURES_MAX:
             refused.append((index, "polls_busy"))
             break
         books.ballots_checked += 1
-        if number is None or not is_valid(ballot, books.committee, poll):
-            refused.append((index, "not_a_voter" if number is None else "invalid_ballot"))
+        if voter_index is None or not is_valid(ballot, books.committee, poll):
+            refused.append((index, "not_a_voter" if voter_index is None else "invalid_ballot"))
             break
-        choices[number] = counted[ballot.voter] = ballot.choice
+        choices[voter_index] = counted[ballot.voter] = ballot.choice
     if not counted:
         return refused or [(0, "ballot_counted")]
     ends_ms = poll.ends_ms if NO_BALLOT in choices else books.time_ms

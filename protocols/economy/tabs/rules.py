@@ -54,7 +54,7 @@ def execute(books: Books, ordered: OrderedOperation) -> None:
     claimed = tab if body.total is None else _claim(books, tab, body.total)
     if isinstance(body, CloseTab):
         _close(books, claimed)
-    elif claimed is tab:
+    elif claimed is tab:  # the claim paid nothing
         raise Refused("nothing_to_claim")
 
 
@@ -110,7 +110,16 @@ def _open(books: Books, buyer: bytes, seller: bytes) -> HeldTab:
     if cell := books.cells.get(buyer, cells.name_prepaid(seller, PURPOSE)):
         cells.end_cell(books, cell, buyer)
     number = prepaid.tab or _FIRST_TAB_NUMBER + books.position
-    return HeldTab(buyer, seller, number, prepaid.credits, prepaid.credits, 0, 0, 0)
+    return HeldTab(
+        buyer,
+        seller,
+        number,
+        cover=prepaid.credits,
+        paid=prepaid.credits,
+        total=0,
+        ends_ms=0,
+        closes_ms=0,
+    )
 
 
 def _claim(books: Books, tab: HeldTab, statement: bytes) -> HeldTab:

@@ -130,38 +130,40 @@ def count_holders(books: Books, receipts: Iterable[bytes]) -> dict[bytes, set[by
 
 def _check_spec(books: Books, requester: bytes, spec: TaskSpec) -> Verification:
     """Validate a new task, and return how its result will be checked. Raises Refused."""
-    rules = books.parameters
+    parameters = books.parameters
     terms = spec.terms
-    check_terms(rules, terms, spec.duration_ms, spec.budget)
+    check_terms(parameters, terms, spec.duration_ms, spec.budget)
     check_pack_terms(terms)
     if read_checking(terms).admits_any_pair:
         if not has_comparers(books, spec.capability, requester, terms):
             raise Refused("too_few_to_compare")
         return "exact"
     verification = terms.verification
-    needed = max(terms.panel + 1, terms.votes.seats if terms.votes else 1)
+    sellers_needed = max(terms.panel + 1, terms.votes.seats if terms.votes else 1)
     query = (books, spec.capability, requester, terms)
-    eligible = room.count_eligible(*query, needed)
-    if not eligible and books.is_offered_otherwise(spec.capability, verification):
+    eligible_count = room.count_eligible(*query, sellers_needed)
+    if not eligible_count and books.is_offered_otherwise(spec.capability, verification):
         raise Refused("offered_otherwise")
     if WAYS[verification].reruns:
         if books.has_verifiers(spec.capability, requester, terms) or terms.checks:
-            bond_min = compute_bond_min(rules, terms, spec.budget)
-            if not room.count_eligible(*query, 1, bond_min):
+            bond_min = compute_bond_min(parameters, terms, spec.budget)
+            if not room.count_eligible(*query, count_max=1, bond_min=bond_min):
                 raise Refused("bonds_too_small_to_sample")
         elif terms.or_judged and not room.requires_member_checks(*query):
             verification = "judged"
         else:
             raise Refused("too_few_verifiers")
-    if WAYS[verification].is_scored and (eligible <= terms.panel or not room.has_panel(*query)):
+    if WAYS[verification].is_scored and (
+        eligible_count <= terms.panel or not room.has_panel(*query)
+    ):
         raise Refused("too_few_judges")
-    if not eligible:
+    if not eligible_count:
         raise Refused("not_offered")
     invited = (terms.votes.invited or ()) if terms.votes else ()
     voters = books.select_eligible(invited, spec.capability, requester, "votes")
     if len(books.select_able(voters, spec.capability, terms)) < len(invited):
         raise Refused("invited_cannot_vote")
-    if terms.votes and eligible < terms.votes.seats:
+    if terms.votes and eligible_count < terms.votes.seats:
         raise Refused("too_few_voters")
     return verification
 
@@ -169,12 +171,12 @@ def _check_spec(books: Books, requester: bytes, spec: TaskSpec) -> Verification:
 def _open_task(
     books: Books, ordered: OrderedOperation, id_: bytes, spec: TaskSpec, verification: Verification
 ) -> None:
-    rules = books.parameters
+    parameters = books.parameters
     terms = spec.terms
     requester = ordered.signer
-    escrow = compute_escrow(rules, books.committee.n, spec.budget, terms, verification)
+    escrow = compute_escrow(parameters, books.committee.n, spec.budget, terms, verification)
     books.opened_count += 1
-    is_sampled = WAYS[verification].reruns
+    is_rerun = WAYS[verification].reruns
     task = Task(
         number=books.opened_count,
         id=id_,
@@ -189,13 +191,15 @@ def _open_task(
         deposit=0,
         verification=verification,
         terms=terms,
-        bond_min=compute_bond_min(rules, terms, spec.budget) if is_sampled else rules.bond_min,
+        bond_min=compute_bond_min(parameters, terms, spec.budget)
+        if is_rerun
+        else parameters.bond_min,
         semantics=books.semantics if books.rules.kept_by_tasks else FIRST,
         key_fees=_count_key_fees(books, spec),
     )
     task.opening = ordered.digest if task.rules.drawn_bidders else b""
-    task.deposit = compute_bid_deposit(rules, task)
-    task.draws_max = count_draws(rules, books.committee.n, task)
+    task.deposit = compute_bid_deposit(parameters, task)
+    task.draws_max = count_draws(parameters, books.committee.n, task)
     books.emit(
         TaskOpened(
             task=id_,

@@ -37,20 +37,20 @@ def begin_checks(
     task: Task,
     stage: Phase,
     drawn: tuple[bytes, ...],
-    time_ms: int,
+    duration_ms: int,
     *,
     has_substitutes: bool = False,
 ) -> None:
-    """Wait at least `time_ms` for the `drawn` checkers to commit to their results.
+    """Wait at least `duration_ms` for the `drawn` checkers to commit to their results.
     `has_substitutes` says that enough others can be drawn if these give no result, which allows a
     shorter wait."""
     if not task.rules.heartbeats:
-        books.enter_stage(task, stage, drawn, time_ms)
+        books.enter_stage(task, stage, drawn, duration_ms)
         return
     if not task.checking.is_voted or task.has_open_lease:
         full_wait_ms = 0 if has_substitutes else min(task.deadline_ms - task.opened_ms, WAIT_MS_MAX)
-        time_ms = max(time_ms, full_wait_ms, _compute_timeout_ms(books, task))
-    task.checks_ms = books.time_ms + time_ms
+        duration_ms = max(duration_ms, full_wait_ms, _compute_timeout_ms(books, task))
+    task.checks_ms = books.time_ms + duration_ms
     task.beats = dict.fromkeys(
         drawn, books.time_ms + compute_key_ms(books.get_parameters(task), task.terms)
     )
@@ -61,14 +61,14 @@ def ask_drawn(
     books: Books,
     task: Task,
     drawn: tuple[bytes, ...],
-    time_ms: int,
+    duration_ms: int,
     *,
     escalated: bool,
     has_substitutes: bool = False,
 ) -> None:
     """Begin the checks of the checkers, judges or voters in `drawn`, and record the draw."""
     stage: Phase = "extra_commit" if escalated else "work_commit"
-    begin_checks(books, task, stage, drawn, time_ms, has_substitutes=has_substitutes)
+    begin_checks(books, task, stage, drawn, duration_ms, has_substitutes=has_substitutes)
     books.emit(
         VerifiersDrawn(
             task=task.id,
@@ -171,10 +171,12 @@ def _compute_timeout_ms(books: Books, task: Task) -> int:
     """The time limit for a dispensable checker. A voted task has no single run, so the time since
     its opening is used as the run time.
     """
-    rules = books.get_parameters(task)
+    parameters = books.get_parameters(task)
     ended_ms = task.committed_ms
     run_ms = books.time_ms - task.opened_ms if ended_ms is None else ended_ms - task.awarded_ms
-    return TIMEOUT_RUNS * max(run_ms, rules.work_phase_ms) + compute_key_ms(rules, task.terms)
+    return TIMEOUT_RUNS * max(run_ms, parameters.work_phase_ms) + compute_key_ms(
+        parameters, task.terms
+    )
 
 
 def _wait_for(books: Books, task: Task, stage: Phase, parties: tuple[bytes, ...]) -> None:

@@ -37,10 +37,9 @@ def invite_all(books: Books, task: Task) -> Invited:
     # Open only as many auctions as two bidders each have capacity for. Otherwise an auction could
     # end with one bid because the other bidder filled up meanwhile.
     auctions_max = min(sorted(free_slots)[-2:])
-    active = sum(not books.agents[key].paused for key in eligible)
-    awaits_second_bidder = len(invited) < min(2, active) and books.time_ms < books.lone_bidding_ms(
-        task
-    )
+    unpaused_count = sum(not books.agents[key].paused for key in eligible)
+    is_second_busy = len(invited) < min(2, unpaused_count)
+    awaits_second_bidder = is_second_busy and books.time_ms < books.lone_bidding_ms(task)
     if awaits_second_bidder or len(books.bidding) >= auctions_max:
         return "full"
     task.round += 1

@@ -32,7 +32,8 @@ from protocols.genesis import PPM
 CLOCK_SLACK_MS = 2_000
 """A reported run may be this much longer than the time that passed by the committee's clock,
 because a batch's time lags behind real time."""
-SLOWER_MAX, START_US = 2, 1_000_000
+SLOWER_MAX = 2
+START_US = 1_000_000
 """A party is paid for at most SLOWER_MAX times the slowest other run, plus START_US for startup."""
 UNEVEN_MAX = 2
 """A sample is paid as if its items were at most this many times as long as the task's mean."""
@@ -79,7 +80,9 @@ def needs_witnesses(books: Books, task: Task) -> bool:
         times = _list_other_times(books, task, party)
         if reading.rate and times and not _are_enough(books, task, times):
             allowed_us = min(reading.run_us, _compute_allowed_us(max(times)))
-            if reading.rate * (reading.run_us - allowed_us) > PPM * PPM:
+            excess_us = reading.run_us - allowed_us
+            one_credit = PPM * PPM  # millionths of a credit, times microseconds in a second
+            if reading.rate * excess_us > one_credit:
                 return True
     return False
 
@@ -129,7 +132,8 @@ def bill_sample(
     """The fee of a checker that has run `runs` items, for which `flat_fee` is the flat fee."""
     if task.rules.measured_checks and is_timed(task, party):
         reading = task.readings[party]
-        if not (runs and reading.run_us) and reading.billed is None:
+        has_measured_time = bool(runs and reading.run_us)
+        if not has_measured_time and reading.billed is None:
             reading.fixed = reading.fixed if runs else 0
             stated_us = min(
                 runs * (task.terms.run_us or 0), _compute_elapsed_us(books, task, party)

@@ -91,8 +91,8 @@ def close_delivery(books: Books, task: Task) -> None:
         settle_undisputed(books, task, compute_verdict(books, task))
 
 
-def announce_held(books: Books, task: Task, answer_ms: int | None) -> None:
-    """Record that members hold the seller's output. `answer_ms` is the buyer's deadline."""
+def announce_held(books: Books, task: Task, answer_deadline_ms: int | None) -> None:
+    """Record that members hold the seller's output. `answer_deadline_ms` is for the buyer."""
     result = get_result(task)
     assert result is not None
     output, output_bytes = result
@@ -103,7 +103,7 @@ def announce_held(books: Books, task: Task, answer_ms: int | None) -> None:
             output=output,
             output_bytes=output_bytes,
             holders=task.holders,
-            deadline_ms=answer_ms,
+            deadline_ms=answer_deadline_ms,
         )
     )
 
@@ -124,11 +124,11 @@ def accept_work(books: Books, signer: bytes, item: AcceptWork) -> None:
 
 def close_acceptance(books: Books, task: Task) -> None:
     """Settle by the buyer's answer. A silent buyer pays in full, but without the bonus."""
-    answer = task.answer_ppm
-    if answer is None:
+    accepted_ppm = task.answer_ppm
+    if accepted_ppm is None:
         announce_answer(books, task, PPM, silent=True)
-    verdict = compute_verdict(books, task, is_excellent=answer is not None)
-    settle_undisputed(books, task, verdict.dispute(PPM if answer is None else answer))
+    verdict = compute_verdict(books, task, is_excellent=accepted_ppm is not None)
+    settle_undisputed(books, task, verdict.dispute(PPM if accepted_ppm is None else accepted_ppm))
 
 
 def announce_answer(books: Books, task: Task, paid_ppm: int, *, silent: bool) -> None:

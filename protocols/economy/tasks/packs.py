@@ -36,7 +36,8 @@ def check_opening(task: Task, pack: PackRoot | UnsetType, *, is_rejection: bool)
     root and at least one item that ran. A rejection, or the result of any other task, must have no
     root."""
     needs_root = bool(task.terms.items) and not is_rejection
-    if needs_root != (pack is not UNSET) or (pack and pack.left_out >= task.items):
+    has_root = pack is not UNSET
+    if needs_root != has_root or (pack and pack.left_out >= task.items):
         raise Refused("commitment_mismatch")
 
 
@@ -48,13 +49,13 @@ def summarize_leaves(leaves: Sequence[bytes]) -> PackRoot:
     return PackRoot(compute_root(leaves), left_out, digest)
 
 
-def is_lie(work: Work, right: Work) -> bool:
-    """Whether a result that differs from the `right` one is an offence. A machine with other limits
+def is_lie(work: Work, agreed: Work) -> bool:
+    """Whether a result that differs from the `agreed` one is an offence. A node with other limits
     may reject or leave out other items. So a differing pack is a lie only if it has the same gaps
     as the right one, or the same output bytes under a different root."""
-    if work.pack is None or right.pack is None:
+    if work.pack is None or agreed.pack is None:
         return True
-    return work.pack.gaps == right.pack.gaps or work.output == right.output
+    return work.pack.gaps == agreed.pack.gaps or work.output == agreed.output
 
 
 def prorate(task: Task, pack: PackRoot | None, amount: int) -> int:

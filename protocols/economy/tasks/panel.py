@@ -32,8 +32,8 @@ def draw(books: Books, task: Task, *, escalated: bool) -> None:
         count = min(count, _count_seats(books, task, candidates))
     drawn = tuple(sorted(candidates[:count]))
     task.verifiers += drawn
-    time_ms = compute_check_ms(books.get_parameters(task), task)
-    ask_drawn(books, task, drawn, time_ms, escalated=escalated)
+    duration_ms = compute_check_ms(books.get_parameters(task), task)
+    ask_drawn(books, task, drawn, duration_ms, escalated=escalated)
 
 
 def reveal_score(books: Books, signer: bytes, item: ScoreOpening) -> None:
@@ -95,10 +95,10 @@ def _count_seats(books: Books, task: Task, candidates: list[bytes]) -> int:
     Otherwise a member could fail on purpose, at little cost, to seat a non-member that it controls.
     """
     is_member = books.committee.is_member
-    panel = task.terms.panel
+    panel_size = task.terms.panel
     members = sum(map(is_member, candidates))
     failed = sum(is_member(key) and key != task.executor for key in task.excluded)
-    return max(members, panel - failed, panel // 2 + 1)
+    return max(members, panel_size - failed, panel_size // 2 + 1)
 
 
 def _list_candidates(books: Books, task: Task) -> list[bytes]:

@@ -138,10 +138,10 @@ def _update_price(
     price = market.price
     used_ppm = _compute_use(agreements, capacity)
     for _ in range(1 + min(intervals - 1, INTERVALS_MAX)):
-        former = price
+        previous_price = price
         price = compute_price(price, used_ppm, target_ppm)
         if books.rules.bounded_prices:
-            price = bound_price(price, former, budget_max)
+            price = bound_price(price, previous_price, budget_max)
         used_ppm = _compute_use(in_force, capacity)
     updated = replace(market, price=price)
     if price != market.price:

@@ -167,7 +167,7 @@ def can_be_checked(books: Books, task: Task) -> bool:
     if task.checking.is_scored:
         judges = task.terms.panel // 2 + 1
         return has_panel(books, *query) and count_eligible(books, *query, judges + 1) > judges
-    return not task.checking.draws_workers or count_eligible(books, *query, 2) > 1
+    return not task.checking.draws_workers or count_eligible(books, *query, count_max=2) > 1
 
 
 def has_panel(books: Books, capability: bytes, requester: bytes, terms: TaskTerms) -> bool:
@@ -290,6 +290,7 @@ def _list_barred(books: Books, task: Task) -> set[bytes]:
 
 
 def _has(books: Books, task: Task, statuses: Iterable[Status], barred: Container[bytes]) -> bool:
+    """Whether a seller with one of these statuses fits the task and is not barred."""
     fit = partial(fits, task)
     needs = task.terms.needs
     return books.get_sellers().has(task.capability, statuses, fit, barred, task.requester, needs)
@@ -332,9 +333,9 @@ def draw_shortlist(
 
 
 def _offer_matches(
-    verification: Way | None, bond_min: int, packs: bool, seller: Seller, bond: int
+    verification: Way | None, bond_min: int, needs_packs: bool, seller: Seller, bond: int
 ) -> bool:
-    is_able = bool(seller.offered.packs or not packs)
+    is_able = bool(seller.offered.packs or not needs_packs)
     return is_able and verification in (None, seller.offered.way) and bond >= bond_min
 
 

@@ -45,20 +45,20 @@ def give_key(books: Books, signer: bytes, item: TaskKey) -> None:
         raise Refused("needs_no_key")
     if item.reader in task.keys:
         raise Refused("key_given")
-    rules = books.get_parameters(task)
+    parameters = books.get_parameters(task)
     terms = task.terms
-    key_ms = compute_key_ms(rules, terms)
+    key_timeout_ms = compute_key_ms(parameters, terms)
     begun_ms = task.awarded_ms
     if task.stage != "lease" and task.rules.heartbeats:
-        begun_ms = task.beats[item.reader] - key_ms
+        begun_ms = task.beats[item.reader] - key_timeout_ms
     elif task.stage != "lease":
-        begun_ms = task.stage_deadline_ms - compute_check_ms(rules, task)
+        begun_ms = task.stage_deadline_ms - compute_check_ms(parameters, task)
     # Only a stage's own deadline stands still in an outage.
-    if books.time_ms > begun_ms + key_ms and not books.rules.paused_deadlines:
+    if books.time_ms > begun_ms + key_timeout_ms and not books.rules.paused_deadlines:
         raise Refused("too_late")  # the reader would have too little time left
     task.keys[item.reader] = item.box
     if task.stage == "lease":
-        begin_lease(books, task, item.reader, compute_lease_ms(rules, terms) - key_ms)
+        begin_lease(books, task, item.reader, compute_lease_ms(parameters, terms) - key_timeout_ms)
     elif task.rules.heartbeats:
         task.beats[item.reader] = books.time_ms
         reschedule(books, task)
@@ -92,15 +92,14 @@ def end_withheld(books: Books, task: Task) -> bool:
         return False
     executor = task.executor
     assert executor is not None
-    rules = books.get_parameters(task)
-    fee = compute_check_fee(rules, task.terms, task.budget)
+    parameters = books.get_parameters(task)
+    fee = compute_check_fee(parameters, task.terms, task.budget)
     committed = [key for key in task.verifiers if (work := task.works.get(key)) and work.commitment]
     parts: list[Part] = [(task.requester, "escrow", executor, "free", task.price)]
     task.escrow -= task.price
     parts += metering.pay_checkers(books, task, committed, fee)
-    burned = compute_bonus(rules, task.terms, task.price) + fee * (
-        len(task.verifiers) - len(committed)
-    )
+    unearned_fees = fee * (len(task.verifiers) - len(committed))
+    burned = compute_bonus(parameters, task.terms, task.price) + unearned_fees
     if task.is_metered:
         burned = min(burned, task.escrow)
     parts.append((task.requester, "escrow", COMMON, "burned", burned))

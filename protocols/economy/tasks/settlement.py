@@ -49,7 +49,7 @@ class Verdict:
 
     def degrade(self, rules: Parameters) -> "Verdict":
         """The same result graded poor, and paid in part."""
-        return Verdict("poor", rules.poor_pay_ppm, 0, rules.failure_slash_ppm)
+        return Verdict("poor", paid_ppm=rules.poor_pay_ppm, slash_ppm=rules.failure_slash_ppm)
 
     def dispute(self, paid_ppm: int) -> "Verdict":
         """The verdict if the buyer pays only `paid_ppm`, without proof of a fault. The rest of the
@@ -107,10 +107,10 @@ def settle_undelivered(books: Books, task: Task) -> None:
     fine, slash_ppm = task.checking.compute_withholding(books.parameters, task)
     if not fine and task.rules.excused_lateness:  # where a lie is not fined, silence hides nothing
         slash_ppm = 0
-    locked = min(fine, task.deposit)
-    task.deposit -= locked
-    moves = compute_moves((executor, "locked", COMMON, "burned", locked))
-    moves += compute_fine_moves(books, executor, fine - locked)
+    from_deposit = min(fine, task.deposit)
+    task.deposit -= from_deposit
+    moves = compute_moves((executor, "locked", COMMON, "burned", from_deposit))
+    moves += compute_fine_moves(books, executor, fine - from_deposit)
     _pay(books, task, Verdict("poor", paid_ppm=0, slash_ppm=slash_ppm), moves)
 
 
@@ -127,7 +127,7 @@ def settle_refused(books: Books, task: Task) -> None:
     the output, so the price burns.
     """
     _pay(books, task, compute_verdict(books, task).dispute(0))
-    _end_settled(books, task, None, [], None)
+    _end_settled(books, task, output=None, right=[], winner=None)
 
 
 def settle_unreproduced(books: Books, task: Task, *, is_outvoted: bool) -> None:
@@ -143,7 +143,7 @@ def settle_unreproduced(books: Books, task: Task, *, is_outvoted: bool) -> None:
     elif verdict.grade == "excellent":
         verdict = Verdict("satisfactory", burns_bonus=True)
     _pay(books, task, verdict)
-    _end_settled(books, task, None, [], None)
+    _end_settled(books, task, output=None, right=[], winner=None)
 
 
 def fail_round(books: Books, task: Task, slash_ppm: int) -> None:
@@ -245,7 +245,7 @@ def end_rejected(books: Books, task: Task, code: str) -> None:
     moves = compute_moves((executor, "locked", executor, "free", task.deposit))
     _reject(books, task, code, (executor,), checked=False)
     books.emit(Undecided(task=task.id, round=task.round, executor=executor, moves=moves))
-    _end_settled(books, task, None, [], None)
+    _end_settled(books, task, output=None, right=[], winner=None)
 
 
 def settle_undisputed(

@@ -33,11 +33,11 @@ def pause(books: Books, key: bytes) -> None:
         books.emit(Paused(agent=key))
 
 
-def compute_fine_moves(books: Books, account: bytes, due: int) -> tuple[Move, ...]:
-    """Burn `due` credits of the account, or as many as it has: its free credits first, then the
-    bond that it is not taking back."""
-    free = min(due, books.stake.get(account, "free"))
-    bonded = min(due - free, books.get_standing_bond(account))
+def compute_fine_moves(books: Books, account: bytes, fine: int) -> tuple[Move, ...]:
+    """The moves that burn `fine` credits of the account, or as many as it has: its free credits
+    first, then the bond that it is not taking back."""
+    free = min(fine, books.stake.get(account, "free"))
+    bonded = min(fine - free, books.get_standing_bond(account))
     return compute_moves(
         (account, "free", COMMON, "burned", free), (account, "bonded", COMMON, "burned", bonded)
     )

@@ -47,21 +47,23 @@ _Votes = dict[int, dict[bytes, bytes]]
 # --- openings ----------------------------------------------------------------------------------
 
 
-def open_sample(books: Books, signer: bytes, item: SampleOpening) -> None:
+def open_sample(books: Books, signer: bytes, opening: SampleOpening) -> None:
     """Record a checker's revealed sample, after verifying its proof for one item. Raises
     Refused."""
-    task = _find_opening(books, signer, item, item.root)
+    task = _find_opening(books, signer, opening, opening.root)
     if task.checking.is_recheck(task):
         raise Refused("too_late")
-    compared = item.compared
-    sample = task.checking.list_run(task, item.salt)
-    check = task.checking.read_check(task, signer, item, sample)
+    compared = opening.compared
+    sample = task.checking.list_run(task, opening.salt)
+    check = task.checking.read_check(task, signer, opening, sample)
     if compared is UNSET:
         if sample:
             raise Refused("item_not_proven")
-    elif not _is_proven(task, item, compared, sample, is_close=bool(check and not check.differing)):
+    elif not _is_proven(
+        task, opening, compared, sample, is_close=bool(check and not check.differing)
+    ):
         raise Refused("item_not_proven")
-    task.works[signer].output = item.root
+    task.works[signer].output = opening.root
     if compared is not UNSET:
         assert task.executor is not None
         _record_leaf(task, signer, compared.item, compared.found)
@@ -76,27 +78,27 @@ def open_sample(books: Books, signer: bytes, item: SampleOpening) -> None:
             task=task.id,
             round=task.round,
             party=signer,
-            salt=item.salt,
+            salt=opening.salt,
             sampled=len(sample),
             compared=compared,
-            comparison=item.comparison,
+            comparison=opening.comparison,
         )
     )
     books.hear(task, signer)
 
 
-def open_recheck(books: Books, signer: bytes, item: RecheckOpening) -> None:
-    """Take a checker's results for the disputed items. Raises Refused."""
-    root = compute_root(item.leaves)
-    task = _find_opening(books, signer, item, root)
-    if len(item.leaves) != len(task.spot.disputed) or task.checking.compares_values:
+def open_recheck(books: Books, signer: bytes, opening: RecheckOpening) -> None:
+    """Record a checker's results for the disputed items. Raises Refused."""
+    root = compute_root(opening.leaves)
+    task = _find_opening(books, signer, opening, root)
+    if len(opening.leaves) != len(task.spot.disputed) or task.checking.compares_values:
         raise Refused("commitment_mismatch")
     task.works[signer].output = root
-    for number, leaf in zip(task.spot.disputed, item.leaves, strict=True):
+    for number, leaf in zip(task.spot.disputed, opening.leaves, strict=True):
         _record_leaf(task, signer, number, leaf)
-    if runs := sum(leaf[0] != LEFT_OUT for leaf in item.leaves):
+    if runs := sum(leaf[0] != LEFT_OUT for leaf in opening.leaves):
         task.spot.rechecked += ((signer, runs),)
-    books.emit(RecheckOpened(task=task.id, round=task.round, party=signer, leaves=item.leaves))
+    books.emit(RecheckOpened(task=task.id, round=task.round, party=signer, leaves=opening.leaves))
     books.hear(task, signer)
 
 
@@ -112,23 +114,23 @@ def make_claimed_leaf(task: Task) -> bytes:
 
 
 def _find_opening(
-    books: Books, signer: bytes, item: SampleOpening | RecheckOpening, root: bytes
+    books: Books, signer: bytes, opening: SampleOpening | RecheckOpening, root: bytes
 ) -> Task:
     """Find the task for a checker's reveal, and check that `root` matches the checker's commitment.
     Raises Refused."""
-    task = find_round(books, item.task, item.round)
+    task = find_round(books, opening.task, opening.round)
     if task.checking.opening != "open_sample" or task.stage not in REVEAL_STAGES:
         raise Refused("too_early")
     if signer not in task.waiting:
         raise Refused("nothing_to_reveal")
     context = (books.committee.network, books.committee.id, task.id, task.round, signer)
-    if compute_work_commitment(*context, root, 0, item.salt) != task.works[signer].commitment:
+    if compute_work_commitment(*context, root, 0, opening.salt) != task.works[signer].commitment:
         raise Refused("commitment_mismatch")
     return task
 
 
 def _is_proven(
-    task: Task, item: SampleOpening, compared: ComparedItem, sample: list[int], *, is_close: bool
+    task: Task, opening: SampleOpening, compared: ComparedItem, sample: list[int], *, is_close: bool
 ) -> bool:
     """Whether the Merkle paths prove both the checker's and the seller's result for the compared
     item. `is_close` means that the checker finds all results within the tolerance, even if the
@@ -139,18 +141,18 @@ def _is_proven(
     work = _get_delivery(task)
     assert work.output is not None
     differs = sampling.is_contradiction(checker_leaf, seller_leaf) and not is_close
-    if number == task.terms.items:
+    if number == task.terms.items:  # one past the last item: the leaf that binds output and root
         return differs and checker_leaf[0] == OUTPUT and seller_leaf == make_claimed_leaf(task)
     if number not in sample:
         return False
     index = sample.index(number)
-    if not differs and index != sampling.choose_challenge(work.output, item.salt, len(sample)):
+    if not differs and index != sampling.choose_challenge(work.output, opening.salt, len(sample)):
         return False
-    if not verify_path(checker_leaf, index, len(sample), item.found_path, item.root):
+    if not verify_path(checker_leaf, index, len(sample), opening.found_path, opening.root):
         return False
     if work.pack is None:
         return seller_leaf == make_claimed_leaf(task)
-    return verify_path(seller_leaf, number, task.items, item.claimed_path, work.pack.root)
+    return verify_path(seller_leaf, number, task.items, opening.claimed_path, work.pack.root)
 
 
 def _get_delivery(task: Task) -> Work:
@@ -243,8 +245,8 @@ def evaluate_workers(books: Books, task: Task) -> None:
     if votes:
         if not task.spot.disputed and _request_rechecks(books, task, votes, tuple(votes)):
             return
-        time_ms = compute_accept_ms(books.get_parameters(task), task.terms)
-        books.enter_stage(task, "acceptance", (task.requester,), time_ms)
+        duration_ms = compute_accept_ms(books.get_parameters(task), task.terms)
+        books.enter_stage(task, "acceptance", (task.requester,), duration_ms)
         due_ms = task.stage_deadline_ms
         books.emit(
             ItemsDisputed(task=task.id, round=task.round, items=(*votes,), deadline_ms=due_ms)
@@ -281,7 +283,7 @@ def close_acceptance(books: Books, task: Task) -> None:
     if is_accepted:
         settlement.settle_undisputed(books, task, settlement.compute_verdict(books, task))
     elif outvoted:
-        settlement.fail_round(books, task, 0)
+        settlement.fail_round(books, task, slash_ppm=0)
     else:
         settlement.settle_refused(books, task)
 
@@ -323,15 +325,15 @@ def _find_agreed(books: Books, leaves: dict[bytes, bytes]) -> bytes | None:
 
 
 def _counts(books: Books, key: bytes) -> bool:
+    """Whether the party's result counts towards agreement."""
     return books.committee.is_member(key) and not books.is_banned(key)
 
 
 def _request_rechecks(books: Books, task: Task, votes: _Votes, items: tuple[int, ...]) -> bool:
     """Ask the checkers that have not run all disputed `items` to run them. False if there are
     none."""
-    new_checkers = verification.list_pool(books, task)[
-        : max(0, task.draws_max - len(task.verifiers))
-    ]
+    draws_left = max(0, task.draws_max - len(task.verifiers))
+    new_checkers = verification.list_pool(books, task)[:draws_left]
     earlier_checkers = [
         key for key in task.verifiers if key in task.works and task.works[key].output
     ]

@@ -44,4 +44,4 @@ def assign_checks(books: Books, requester: bytes, spec: TaskSpec) -> TaskSpec:
 
 def has_comparers(books: Books, capability: bytes, requester: bytes, terms: TaskTerms) -> bool:
     """Whether one seller could run a task, and another check it."""
-    return count_eligible(books, capability, requester, terms, 2) > 1
+    return count_eligible(books, capability, requester, terms, count_max=2) > 1

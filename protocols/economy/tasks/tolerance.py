@@ -141,8 +141,8 @@ def _decide(books: Books, task: Task) -> None:
     """After the reveals or answers: ask for a comparison or for more checks, or settle."""
     if pending := list_pending_checks(task):
         task.answer_ppm = None
-        time_ms = task.checking.opening_phases * books.get_parameters(task).delivery_phase_ms
-        books.enter_stage(task, "acceptance", (_choose_comparer(task),), time_ms)
+        duration_ms = task.checking.opening_phases * books.get_parameters(task).delivery_phase_ms
+        books.enter_stage(task, "acceptance", (_choose_comparer(task),), duration_ms)
         items = tuple(sorted({check.item for check in pending}))
         due_ms = task.stage_deadline_ms
         books.emit(ItemsDisputed(task=task.id, round=task.round, items=items, deadline_ms=due_ms))
@@ -229,15 +229,17 @@ def _recheck(books: Books, task: Task, tally: _Tally) -> bool:
     dissented is asked again, to compare its result with that of the first dissent.
     """
     doubters = _list_doubters(task, tally)
-    done = {doubters[0].party, *(check.party for check in doubters if check.state != "differs")}
+    not_asked_again = {
+        doubters[0].party,
+        *(check.party for check in doubters if check.state != "differs"),
+    }
     earlier_checkers = [
         key
         for key, confirmed in tally.ayes.items()
-        if key not in done and not tally.doubted <= confirmed
+        if key not in not_asked_again and not tally.doubted <= confirmed
     ]
-    new_checkers = verification.list_pool(books, task)[
-        : max(0, task.draws_max - len(task.verifiers))
-    ]
+    draws_left = max(0, task.draws_max - len(task.verifiers))
+    new_checkers = verification.list_pool(books, task)[:draws_left]
     candidates = [key for key in (*new_checkers, *earlier_checkers) if not books.is_banned(key)]
     if not candidates:
         return False
@@ -266,7 +268,7 @@ def _settle(books: Books, task: Task, tally: _Tally) -> None:
         _announce_doubt(books, task, tally)
     task.spot = sampling.Spot()
     if is_retried:
-        settlement.fail_round(books, task, 0)
+        settlement.fail_round(books, task, slash_ppm=0)
     elif tally.doubted:
         settlement.settle_unreproduced(books, task, is_outvoted=bool(tally.wrong))
     else:
@@ -322,10 +324,12 @@ def _pay_verifiers(books: Books, task: Task, tally: _Tally) -> None:
 
 def _announce_doubt(books: Books, task: Task, tally: _Tally) -> None:
     result = get_result(task)
-    first = _list_doubters(task, tally)[0]
+    first_doubter = _list_doubters(task, tally)[0]
     assert result is not None
     assert task.executor is not None
-    is_whole = task.terms.checks == "all_within_tolerance" and task.items not in tally.doubted
+    all_items_checked = (
+        task.terms.checks == "all_within_tolerance" and task.items not in tally.doubted
+    )
     books.emit(
         NotReproduced(
             task=task.id,
@@ -335,10 +339,10 @@ def _announce_doubt(books: Books, task: Task, tally: _Tally) -> None:
             output_bytes=result[1],
             holders=task.holders,
             items=encode_item_set(tally.doubted),
-            others_confirmed=is_whole and not tally.wrong,
-            verifier=first.party,
-            item=first.item,
-            found=first.found,
-            found_bytes=first.found_bytes,
+            others_confirmed=all_items_checked and not tally.wrong,
+            verifier=first_doubter.party,
+            item=first_doubter.item,
+            found=first_doubter.found,
+            found_bytes=first_doubter.found_bytes,
         )
     )

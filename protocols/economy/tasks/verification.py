@@ -237,7 +237,7 @@ def drop_unsealed(books: Books, task: Task) -> None:
         note_refusal(books, task, verifier)
 
 
-def await_openings(books: Books, task: Task, time_ms: int) -> None:
+def await_openings(books: Books, task: Task, duration_ms: int) -> None:
     """Begin the reveal stage, for everybody who has committed to a result and not revealed it."""
     parties = [
         party
@@ -245,7 +245,7 @@ def await_openings(books: Books, task: Task, time_ms: int) -> None:
         if work.commitment is not None and work.output is None and not books.is_banned(party)
     ]
     stage: Phase = "extra_reveal" if task.stage == "extra_commit" else "work_reveal"
-    books.enter_stage(task, stage, parties, time_ms)
+    books.enter_stage(task, stage, parties, duration_ms)
     books.emit(WorkClosed(task=task.id, round=task.round, deadline_ms=task.stage_deadline_ms))
 
 
@@ -315,8 +315,8 @@ def ask_verifiers(
     """Add the `drawn` accounts to the task's checkers, and wait for their commitments."""
     task.verifiers += tuple(key for key in drawn if key not in task.verifiers)
     # A checker does the seller's work again.
-    time_ms = compute_check_ms(books.get_parameters(task), task)
-    ask_drawn(books, task, drawn, time_ms, escalated=escalated, has_substitutes=has_substitutes)
+    duration_ms = compute_check_ms(books.get_parameters(task), task)
+    ask_drawn(books, task, drawn, duration_ms, escalated=escalated, has_substitutes=has_substitutes)
 
 
 def _is_audited(books: Books, task: Task) -> bool:

@@ -182,8 +182,8 @@ def _get_terms(task: Task) -> VoteTerms:
 def _draw_voters(books: Books, task: Task, count: int, *, escalated: bool) -> None:
     drawn = tuple(sorted(_list_candidates(books, task)[:count]))
     task.verifiers += drawn
-    time_ms = compute_lease_ms(books.get_parameters(task), task.terms)
-    ask_drawn(books, task, drawn, time_ms, escalated=escalated)
+    duration_ms = compute_lease_ms(books.get_parameters(task), task.terms)
+    ask_drawn(books, task, drawn, duration_ms, escalated=escalated)
 
 
 def _list_candidates(books: Books, task: Task) -> list[bytes]:
