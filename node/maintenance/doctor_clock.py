@@ -70,12 +70,12 @@ def judge_clocks(
     elif _is_near(0, median_ms):
         yield Finding("clock", "ok", f"{agreeing} of {clock_count} members' clocks agree")
     else:
-        message = f"this clock is {_describe_offset(-median_ms)} of most members' clocks"
+        message = f"this clock is {_describe_relation(-median_ms)} most members' clocks"
         yield Finding("clock", "fail", message, _SET_CLOCK)
     for peer, offset_ms in offsets.items():
         if not _is_near(offset_ms, median_ms):
             message = (
-                f"the clock of member {peer} is {_describe_offset(offset_ms - median_ms)} of"
+                f"the clock of member {peer} is {_describe_relation(offset_ms - median_ms)}"
                 " most others"
             )
             yield Finding("clock", "warn", message, f"tell its operator: {_SET_CLOCK}")
@@ -87,8 +87,7 @@ def judge_agreed(ahead_ms: int) -> Finding:
         recovery_hours = ahead_ms * SLOWER_SHARE / 3_600_000
         message = (
             f"the agreed time is {_describe_offset(ahead_ms)} of this clock,"
-            " because clocks were ahead"
-            " earlier"
+            " because clocks were ahead earlier"
         )
         remedy = (
             "correct this clock if it is wrong; once all clocks are right, no action is needed:"
@@ -110,6 +109,12 @@ def judge_agreed(ahead_ms: int) -> Finding:
 
 def _is_near(one_ms: int, other_ms: int) -> bool:
     return abs(one_ms - other_ms) <= DIFFERENCE_MS_MAX
+
+
+def _describe_relation(ahead_ms: int) -> str:
+    """Such as "3.0 s ahead of" or "3.0 s behind"."""
+    offset = _describe_offset(ahead_ms)
+    return f"{offset} of" if ahead_ms > 0 else offset
 
 
 def _describe_offset(ahead_ms: int) -> str:
