@@ -71,9 +71,9 @@ def _check_can_attest(here: Place, there: Place) -> None:
 async def _attest(here: Place, there: Place) -> Reopening:
     committee = there.committee
     body = ReopenBorder(there.id, committee.epoch, committee.start, committee.members)
-    ordered = await purse.submit(here, body)
+    operation = await purse.submit(here, body)
     try:
-        await ordered.wait()
+        await operation.wait()
     except Rejection as rejection:
         if rejection.reason != "already_consented":
             raise explain_refusal(rejection) from None

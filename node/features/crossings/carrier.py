@@ -57,8 +57,8 @@ class _Backlog:
     """The pending transfers of credits from one committee to another, which this node may have to
     deliver.
 
-    `number` is the first pending transfer, 0 for none; `since` is when this node first saw it;
-    `senders` are the accounts that sent the pending transfers.
+    Holds the number of the first pending transfer (0 for none), the time when this node first saw
+    it, and the accounts that sent the pending transfers.
     """
 
     number: int = 0
@@ -118,7 +118,8 @@ class Carrier:
         assert border is not None
         waiting = count_waiting(source, target)
         number = border.imported + 1 if waiting else 0
-        if number != backlog.number or not (waiting or is_old(target, border.time_ms)):
+        has_work = waiting > 0 or is_old(target, border.time_ms)
+        if number != backlog.number or not has_work:
             backlog.number = number
             backlog.since = trio.current_time()
             backlog.refusals = 0
@@ -159,17 +160,18 @@ class Carrier:
     async def _import(self, source: Place, target: Place, backlog: _Backlog) -> None:
         me = source.node.key.public
         body = await _prove(source, target)
-        ordered = None if body is None else target.account.try_submit(body)
-        if ordered is None:
+        operation = None if body is None else target.account.try_submit(body)
+        if operation is None:
             if (
                 body is None
                 and await _exports_predate_known_epoch(source, target)
                 and _can_pay(source, me)
             ):
+                # A new transfer of one credit links to the older ones, and so proves them.
                 source.account.try_submit(Export(target.id, me, 1))
             await trio.sleep(PROOF_SECONDS)
         else:
-            await self._await_import(source, target, ordered, backlog)
+            await self._await_import(source, target, operation, backlog)
 
     async def _renew(self, source: Place, target: Place, backlog: _Backlog) -> None:
         backlog.renew_not_before = trio.current_time() + RENEW_PAUSE_SECONDS
@@ -180,9 +182,9 @@ class Carrier:
                 source.name,
                 extra=about("crossing_waits", committee=source.name),
             )
-            ordered = source.account.try_submit(Transfer(me, 1))
+            operation = source.account.try_submit(Transfer(me, 1))
             while (
-                ordered is not None
+                operation is not None
                 and is_old(source, source.chain.get_time_ms())
                 and not count_waiting(source, target)
             ):
@@ -190,10 +192,10 @@ class Carrier:
         await self._import(source, target, backlog)
 
     async def _await_import(
-        self, source: Place, target: Place, ordered: Ordered, backlog: _Backlog
+        self, source: Place, target: Place, operation: Ordered, backlog: _Backlog
     ) -> None:
         try:
-            await ordered.wait()
+            await operation.wait()
         except Rejection as rejection:
             # Usually another node has delivered the transfer first. If the cause is another, a
             # retry would be refused again for a fee, so wait longer after each refusal.

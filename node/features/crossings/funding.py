@@ -112,33 +112,33 @@ class Funder:
             for part in list_parts(source, body)
         ]
         async with reserving(source, parts) as hold:
-            ordered = source.account.prepare(body)
-            if ordered is None:
+            operation = source.account.prepare(body)
+            if operation is None:
                 detail = (
                     "the tasks cannot be paid for now: too many operations of this account are in"
                     " progress"
                 )
                 raise Problem("too-many-operations", detail, status=409)
             funding = Funding(
-                id=ordered.request.digest,
+                id=operation.request.digest,
                 source=source.id,
                 target=target.id,
                 tasks=tuple(tasks),
                 amount=amount,
                 created_ms=read_clock_ms(),
                 stage="leaving",
-                statement=ordered.request.data,
+                statement=operation.request.data,
                 signed_at=source.chain.get_position(),
             )
             self._pin(funding)
-            with self._sending(funding, source, ordered):
-                await hold(ordered)
-                await once.note(source, ordered)
+            with self._sending(funding, source, operation):
+                await hold(operation)
+                await once.note(source, operation)
                 await self._store(funding)
         return funding
 
     @contextmanager
-    def _sending(self, funding: Funding, place: Place, ordered: Ordered) -> Iterator[None]:
+    def _sending(self, funding: Funding, place: Place, operation: Ordered) -> Iterator[None]:
         """Send the operation after the `with` block that stores it, even if the block fails.
 
         The operation has taken a nonce, and a nonce that is never sent would block the account's
@@ -156,8 +156,8 @@ class Funder:
         finally:
             if not is_exiting:
                 self._open[funding.id] = funding
-                self._pending_operations[funding.id] = ordered
-                place.account.release(ordered)
+                self._pending_operations[funding.id] = operation
+                place.account.release(operation)
                 self._wake()
 
     # --- running ------------------------------------------------------------------------------
@@ -181,9 +181,9 @@ class Funder:
             self._pin(funding)
             place = self._find_signer(funding)
             if funding.statement and place is not None:
-                ordered = place.account.resume(funding.statement)
-                if ordered is not None:
-                    self._pending_operations[funding.id] = ordered
+                operation = place.account.resume(funding.statement)
+                if operation is not None:
+                    self._pending_operations[funding.id] = operation
 
     async def run(self) -> None:
         """Advance all open fundings until cancelled. Raises LedgerError.
@@ -335,23 +335,23 @@ class Funder:
     async def _submit_once(self, funding: Funding, place: Place, body: AnyBody) -> tuple[Fact, int]:
         """Submit or resume this stage's operation; return its ledger event and log position.
 
-        Raises Rejection or _Failed.
+        Raises Rejection or _StepFailed.
         """
         while True:
-            ordered = self._pending_operations.get(funding.id)
-            if ordered is None and not funding.statement:
-                ordered = await _prepare(place, body)
+            operation = self._pending_operations.get(funding.id)
+            if operation is None and not funding.statement:
+                operation = await _prepare(place, body)
                 funding = replace(
                     self._open[funding.id],
-                    statement=ordered.request.data,
+                    statement=operation.request.data,
                     signed_at=place.chain.get_position(),
                     returned=funding.returned,
                 )
-                with self._sending(funding, place, ordered):
+                with self._sending(funding, place, operation):
                     await self._store(funding)
-            if ordered is not None:
+            if operation is not None:
                 try:
-                    await ordered.wait()
+                    await operation.wait()
                 except Rejection:
                     del self._pending_operations[funding.id]
                     raise
@@ -383,7 +383,7 @@ class Funder:
     async def _find_outcome(self, funding: Funding, place: Place) -> tuple[Fact, int] | None:
         """Find the stored operation's event and position in the log; None if it never took effect.
 
-        Raises Rejection if it was refused, and _Failed if this node lacks that part of the log.
+        Raises Rejection if it was refused, _StepFailed if this node lacks that part of the log.
         """
         ledger = self._node.ledger
         me = self._node.key.public
@@ -418,7 +418,8 @@ class Funder:
     def _compute_ids(self, funding: Funding, place: Place) -> tuple[bytes, ...]:
         """The ids that the tasks get if the stored operation is the one that opens them."""
         stored = self._open[funding.id]
-        nonce = parse_request(stored.statement, place.committee)[0].operation.nonce
+        request, _ = parse_request(stored.statement, place.committee)
+        nonce = request.operation.nonce
         network = self._node.network
         me = self._node.key.public
         return tuple(
@@ -461,7 +462,7 @@ class Funder:
         return tuple(await target.receipts.gather(inputs, others))
 
     async def _wait_arrival(self, source: Place, target: Place, number: int) -> None:
-        """Wait until transfer `number` has arrived. Raises _Failed if the bridge freezes first."""
+        """Wait until transfer `number` has arrived. Raises _StepFailed if the bridge freezes."""
 
         def is_over() -> bool:
             border = target.chain.state.get_border(source.id)
@@ -494,7 +495,8 @@ class Funder:
         place = self._find_signer(funding)
         if place is None or not funding.statement:
             return 0
-        return parse_request(funding.statement, place.committee)[0].operation.nonce
+        request, _ = parse_request(funding.statement, place.committee)
+        return request.operation.nonce
 
     def _pin(self, funding: Funding) -> None:
         """Keep the tasks' inputs in the blob store until the funding ends."""
@@ -511,9 +513,9 @@ class Funder:
 
 
 async def _prepare(place: Place, body: AnyBody) -> Ordered:
-    while (ordered := place.account.prepare(body)) is None:
+    while (operation := place.account.prepare(body)) is None:
         await trio.sleep(PREPARE_PAUSE_SECONDS)
-    return ordered
+    return operation
 
 
 def _get_final_stage(funding: Funding) -> Stage:

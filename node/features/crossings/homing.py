@@ -80,8 +80,8 @@ class Homing:
             extra=about("credits_sent_home", committee=place.name, amount=amount),
         )
         try:
-            ordered = await place.account.submit(Export(home.id, self._node.key.public, amount))
-            await ordered.wait()
+            operation = await place.account.submit(Export(home.id, self._node.key.public, amount))
+            await operation.wait()
         except EconodeError as error:
             logger.warning(
                 "this node's earnings in committee %s could not be sent to its account in"

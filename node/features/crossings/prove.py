@@ -64,6 +64,8 @@ def prove_renewal(path: Path, network: bytes, source: bytes, border: Border) -> 
 
 
 class _Prover:
+    """Builds imports from one snapshot of the ledger, starting at the epoch that `border` knows."""
+
     def __init__(
         self,
         connection: sqlite3.Connection,

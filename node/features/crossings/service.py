@@ -56,15 +56,15 @@ class CrossingService:
         target = find_neighbour(self._place, wanted.to_committee)
         _check_open(place, target)
         body = Export(target.id, parse_peer_id(wanted.to), wanted.amount)
-        ordered = await finish(place, await once.submit(place, body))
+        executed = await finish(place, await once.submit(place, body))
         await place.flush()  # the next request may read the transfer from the ledger
-        digest = ordered.request.digest
+        digest = executed.request.digest
         exports = (
             fact
-            for fact in ordered.facts
+            for fact in executed.facts
             if isinstance(fact, Exported) and fact.operation == digest
         )
-        return await self._describe(next(exports), ordered.position)
+        return await self._describe(next(exports), executed.position)
 
     async def show(self, operation: str) -> Crossing:
         """Describe the outgoing transfer whose operation has the id `operation`. Problem:

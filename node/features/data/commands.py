@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from node.client.client import NodeClient
 
 SHOWN_CHARS_MAX = 120
+_SHOWN_BYTES_MAX = 4 * SHOWN_CHARS_MAX  # a character has up to 4 bytes in UTF-8
 PEER_CHARS = 16
 
 app = make_app("Publish and read public key-value data.")
@@ -142,12 +143,12 @@ def get(
         document = {"file": str(out), "bytes": len(data), "position": values[0].position}
         show(document, json, lambda: [f"{len(data)} bytes in {out}"])
         return
-    head = ("peer", "position", "bytes", "value")
+    columns = ("peer", "position", "bytes", "value")
     rows = [
         (_shorten_peer(value.peer_id), value.position, value.size_bytes, _render_value(value))
         for value in values
     ]
-    show({"values": values}, json, lambda: render_table(head, rows) if rows else ["no value"])
+    show({"values": values}, json, lambda: render_table(columns, rows) if rows else ["no value"])
 
 
 @app.command("list")
@@ -172,12 +173,12 @@ def list_keys(
     """
     with open_client(home) as client:
         page = client.list_data(_require_utf8(namespace), peer, cursor, limit)
-    head = ("peer", "key", "bytes", "position")
+    columns = ("peer", "key", "bytes", "position")
     rows = [
         (_shorten_peer(entry.peer_id), entry.key, entry.size_bytes, entry.position)
         for entry in page.keys
     ]
-    show(page, json, lambda: render_table(head, rows) if rows else ["no keys"])
+    show(page, json, lambda: render_table(columns, rows) if rows else ["no keys"])
     if page.next is not None:
         hint_next("--cursor", page.next, json)
 
@@ -205,15 +206,15 @@ def watch(
     Example:
       econode data watch chess opening
     """
-    lines = 0
+    printed_lines = 0
     with open_client(home) as client:
         for change in client.watch_data(
             _require_utf8(namespace), _require_utf8(key), peer, wildcard
         ):
             if not change.ready:
                 _print_change(change, json)
-                lines += 1
-            if lines == count:
+                printed_lines += 1
+            if printed_lines == count:
                 return
 
 
@@ -280,10 +281,10 @@ def _render_value(value: DataValue) -> str:
 
     from node.logger.lines import escape
 
-    data: Any = base64.b64decode(value.base64)[: 4 * SHOWN_CHARS_MAX]
+    data: Any = base64.b64decode(value.base64)[:_SHOWN_BYTES_MAX]
     text = data.replace(b"\\", b"\\\\").decode("utf-8", "backslashreplace")
     escaped = escape(text)
-    is_cut = len(escaped) > SHOWN_CHARS_MAX or value.size_bytes > 4 * SHOWN_CHARS_MAX
+    is_cut = len(escaped) > SHOWN_CHARS_MAX or value.size_bytes > _SHOWN_BYTES_MAX
     if is_cut:
         escaped = escaped[:SHOWN_CHARS_MAX] + "…"
     if value.frozen:

@@ -98,18 +98,18 @@ def sift_changes(
     missing = set(shown)
     for change in changes:
         if change.ready:
-            for slot in sorted(missing):
-                del shown[slot]
-                peer, _, key = slot.partition(" ")
+            for peer_and_key in sorted(missing):
+                del shown[peer_and_key]
+                peer, _, key = peer_and_key.partition(" ")
                 yield DataChange(peer_id=peer, key=key or None)
             missing.clear()
             yield change
             continue
-        slot = " ".join(filter(None, (change.peer_id, change.key)))
-        missing.discard(slot)
+        peer_and_key = " ".join(filter(None, (change.peer_id, change.key)))
+        missing.discard(peer_and_key)
         if change.value is None:
-            if shown.pop(slot, None) is not None:
+            if shown.pop(peer_and_key, None) is not None:
                 yield change
-        elif shown.get(slot) != change.value:
-            shown[slot] = change.value
+        elif shown.get(peer_and_key) != change.value:
+            shown[peer_and_key] = change.value
             yield change

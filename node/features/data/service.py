@@ -224,12 +224,12 @@ class DataWatch:
             return
         for place in touched.data:
             if place.namespace == self._place.namespace and self._is_watched(place.key):
-                slot = (touched.author, place.key)
-                if slot in self._reported or self._data.look(touched.author, place):
-                    self._pending[slot] = None
+                author_and_key = (touched.author, place.key)
+                if author_and_key in self._reported or self._data.look(touched.author, place):
+                    self._pending[author_and_key] = None
                     self._changed.set()
                 else:  # removed before it was reported: do not let such keys pile up
-                    self._pending.pop(slot, None)
+                    self._pending.pop(author_and_key, None)
 
     async def next(self) -> tuple[schemas.DataChange, ...]:
         """Wait for changes and return them. A cancelled call loses none."""
@@ -247,15 +247,15 @@ class DataWatch:
     def _pop_changes(self) -> list[schemas.DataChange]:
         changes: list[schemas.DataChange] = []
         while self._pending and len(changes) < CHANGES_PER_READ:
-            author, key = slot = next(iter(self._pending))
-            del self._pending[slot]
+            author, key = author_and_key = next(iter(self._pending))
+            del self._pending[author_and_key]
             value = self._data.look(author, Place(self._place.namespace, key))
             if value is not None:
-                self._reported.add(slot)
-            elif slot not in self._reported:
-                continue
+                self._reported.add(author_and_key)
+            elif author_and_key in self._reported:
+                self._reported.discard(author_and_key)
             else:
-                self._reported.discard(slot)
+                continue  # removed before the reader saw it
             reported_key = key if self._wildcard else None
             changes.append(
                 schemas.DataChange(peer_id=compute_peer_id(author), value=value, key=reported_key)

@@ -224,24 +224,26 @@ class EvidenceService:
         claim = case.claim
         place = self._node.places.get(claim.committee)
         name = claim.committee.hex() if place is None else place.name
-        punished = self._list_punishments(claim, slashes)
-        is_fork = claim.kind == "committee"
+        punishments = self._list_punishments(claim, slashes)
+        is_committee_fork = claim.kind == "committee"
         signer_proofs = (
-            evidence.list_double_signers(case.evidence, self._node.network) if is_fork else ()
+            evidence.list_double_signers(case.evidence, self._node.network)
+            if is_committee_fork
+            else ()
         )
         claims = [evidence.read_claim(proof, self._node.network) for proof in signer_proofs]
         return EvidenceItem(
             id=claim.id.hex(),
             kind=claim.kind,
-            state=self._compute_state(claim, bool(punished)),
-            offender=name if is_fork else compute_peer_id(claim.offender),
+            state=self._compute_state(claim, bool(punishments)),
+            offender=name if is_committee_fork else compute_peer_id(claim.offender),
             committee="" if claim.kind == "log" else name,
             epoch=claim.epoch,
             statement=claim.statement,
             slot=claim.slot,
             seen_ms=case.seen_ms,
-            punished=tuple(punished),
-            halted=is_fork and place is not None and place.seat.is_halted,
+            punished=tuple(punishments),
+            halted=is_committee_fork and place is not None and place.seat.is_halted,
             double_signers=tuple(compute_peer_id(signer.offender) for signer in claims),
         )
 

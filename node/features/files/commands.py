@@ -36,8 +36,8 @@ def _put(
     """
     with open_client(home) as client, show_transfer() as on_progress:
         file = client.put_file(path, sealed, on_progress)
-    name = f"{file.root.hex()}-{file.size}"
-    show({"id": name, "root": file.root.hex(), "size_bytes": file.size}, json, lambda: [name])
+    file_id = f"{file.root.hex()}-{file.size}"
+    show({"id": file_id, "root": file.root.hex(), "size_bytes": file.size}, json, lambda: [file_id])
 
 
 @app.command("get")
@@ -135,9 +135,9 @@ def _remove(
     show({"removed": removed, "freed_bytes": freed}, json, lambda: [line])
 
 
-def _read_id(name: str) -> tuple[str, int]:
-    if not (match := re.fullmatch(r"([0-9a-f]{64})-([0-9]{1,12})", name)):
-        raise typer.BadParameter(f"expected ROOT-SIZE, as `file put` prints it, got {name!r}")
+def _read_id(file_id: str) -> tuple[str, int]:
+    if not (match := re.fullmatch(r"([0-9a-f]{64})-([0-9]{1,12})", file_id)):
+        raise typer.BadParameter(f"expected ROOT-SIZE, as `file put` prints it, got {file_id!r}")
     return match[1], int(match[2])
 
 

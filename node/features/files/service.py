@@ -37,6 +37,7 @@ from protocols.named_rules import SINCE
 FETCH_SECONDS_MAX = 20.0
 """The longest that a fetch request waits before it responds; the fetch itself goes on."""
 _BRIEF_SECONDS = 0.9
+"""The longest wait of a `brief` fetch request, whose client shows progress."""
 _KEY_BYTES = 32
 REQUEST_FILES_MAX = 1_024
 """The most files that the tasks of one request may name; those tasks share one operation."""
@@ -70,16 +71,17 @@ class FileService:
     def remove(self, file: FileRef) -> schemas.RemovedFile:
         store = self._files.store
         if file not in store.entries:
-            return schemas.RemovedFile(False, 0)
+            return schemas.RemovedFile(removed=False, freed_bytes=0)
         if file in store.list_busy():
             detail = "an open task or a transfer needs the file"
             remedy = "let it end, or cancel the task; `econode task list` shows the open ones"
             raise Problem("file-in-use", detail, where=_name(file), remedy=remedy, status=409)
         freed_bytes = self._describe(file).held_bytes
         store.remove(file)
-        return schemas.RemovedFile(True, freed_bytes)
+        return schemas.RemovedFile(removed=True, freed_bytes=freed_bytes)
 
     def announce(self, request: schemas.UploadRequest, sealed: bool) -> schemas.UploadPlan:
+        """Return the file if one was uploaded with the same digest (`mark`), or else free space."""
         store = self._files.store
         known = self._files.marks.get(request.mark)
         if known is not None and store.find(known):
@@ -106,7 +108,7 @@ class FileService:
         node = self._node
         file = FileRef(bytes.fromhex(request.root), request.size_bytes)
         places = list(node.places.values())
-        parties = list[bytes]()
+        sources = list[bytes]()
         if request.task is not None and self._files.store.find(file) is None:
             await node.ledger.flush()
             for place in tuple(places):
@@ -116,13 +118,14 @@ class FileService:
                         for offset in range(0, len(row.holders), _KEY_BYTES)
                     )
                     places = [place]
-                    parties = [*filter(None, [row.winner]), *holders]
+                    sources = [row.winner, *holders] if row.winner else list(holders)
         if request.seller is not None:
             places = []
-            parties = [read_peer_id(request.seller, "seller")]
+            sources = [read_peer_id(request.seller, "seller")]
         seconds = _BRIEF_SECONDS if brief else FETCH_SECONDS_MAX
+        unreachable_wait = inf if patient else 0.0
         with trio.move_on_after(seconds), _errors_as_problems("cannot get the file"):
-            await self._files.fetch(file, places, parties, node.key.public, inf if patient else 0.0)
+            await self._files.fetch(file, places, sources, node.key.public, unreachable_wait)
         if patient:
             return replace(self._describe(file), unreachable=self._files.transfers.is_cut_off(file))
         return self._describe(file)
@@ -136,7 +139,8 @@ class FileService:
                 pieces = read_sealed(path, file.size, self._node.seals.derive_file_key(head))
             else:
                 pieces = _read_plain(path)
-            return chain([next(pieces)], pieces)
+            first_piece = next(pieces)  # read now, so that errors come before the response starts
+            return chain([first_piece], pieces)
 
     def _describe(self, file: FileRef) -> schemas.StoredFile:
         entry = self._files.store.entries.get(file)
@@ -153,7 +157,7 @@ def add_file_keys(node: NodeContext, data: bytes) -> bytes:
     keys = {}
     for file in find_files(data):
         head = _read_head(node.services[Files], file)
-        _check_sealed(file, head, True)
+        _check_sealed(file, head, is_task_sealed=True)
         keys[file.root] = node.seals.derive_file_key(head)
     return join_keys(keys, data)
 
@@ -174,16 +178,16 @@ async def name_files(place: Place, digest: bytes, items: int | None, terms: Task
         inputs = [await blobs.get(digest)]
     else:
         return terms
-    named = {(file.root, file.size): file for data in inputs for file in find_files(data)}
-    if not named:
+    named_files = {(file.root, file.size): file for data in inputs for file in find_files(data)}
+    if not named_files:
         return terms
     require_rules(place, SINCE.files, "a task may name files")
-    if len(named) > FILES_MAX:
-        detail = f"expected at most {FILES_MAX} files in one task, got {len(named)}"
+    if len(named_files) > FILES_MAX:
+        detail = f"expected at most {FILES_MAX} files in one task, got {len(named_files)}"
         raise Problem("too-many-files", detail, where=digest.hex(), remedy="make smaller packs")
-    for file in named.values():
+    for file in named_files.values():
         _check_sealed(file, _read_head(place.services[Files], file), bool(terms.sealed))
-    return replace(terms, files=tuple(FileRef(root, size) for root, size in sorted(named)))
+    return replace(terms, files=tuple(FileRef(root, size) for root, size in sorted(named_files)))
 
 
 def cut_by_files(specs: Sequence[TaskSpec], may_cut: bool) -> list[TaskSpec]:
@@ -208,8 +212,8 @@ async def spread_files(place: Place, specs: Iterable[TaskSpec]) -> None:
 
     Raises Problem if no member takes a file.
     """
-    named = [file for spec in specs for file in spec.terms.files or ()]
-    if named and (faults := await place.services[Files].spread(place, named)):
+    named_files = [file for spec in specs for file in spec.terms.files or ()]
+    if named_files and (faults := await place.services[Files].spread(place, named_files)):
         connected = (link.peer for link in place.node.transport.links() if link.connected)
         if not any(map(place.committee.is_member, connected)):
             detail = "no member of the committee is connected"

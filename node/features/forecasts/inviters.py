@@ -54,7 +54,7 @@ async def _find_first_payer(
         for move in load_own_fact(row.data).moves:
             if only_gifts and move.source_bucket == "escrow":
                 continue
-            if move.target == account != move.source:
+            if move.target == account and move.source != account:
                 is_account = move.source != COMMON and move.source_bucket != "transit"
                 return move.source if is_account else None
     return None

@@ -19,9 +19,11 @@ from protocols.economy.tasks.packs import is_packable
 def forecast_job(
     place: Place, supply: Supply, demand: Demand, plan: TaskPlan, size: int
 ) -> JobForecast:
+    """Forecast `demand.count` tasks with inputs of `size` bytes; times need earlier such tasks."""
     books = place.chain.state.books
     me = place.node.key.public
-    checks_per_task = (plan.verifiers_min or 0) / (ONE_IN if plan.checks.startswith("spot") else 1)
+    check_interval = ONE_IN if plan.checks.startswith("spot") else 1
+    checks_per_task = (plan.verifiers_min or 0) / check_interval
     forecast = JobForecast(credits=_count_credits(supply, demand, plan, size, checks_per_task))
     if forecast.credits:
         shortfall = _describe_shortfall(
@@ -33,8 +35,8 @@ def forecast_job(
     track = history.choose_track()
     forecast = replace(forecast, failed=sum(track.failed), ended=len(track.failed))
     median_ms = track.median.forecast(size)
-    upper_ms = track.p90.forecast(size)
-    if median_ms is None or upper_ms is None:
+    p90_ms = track.p90.forecast(size)
+    if median_ms is None or p90_ms is None:
         return forecast
     run_us = track.find_run_us(size) or track.find_run_us()
     run_ms = max(1, run_us / 1_000 if run_us else median_ms)
@@ -42,14 +44,15 @@ def forecast_job(
     slots = (agent.slots.get(demand.capability, 1) for agent in agents)
     slots_per_worker = 1 + PREFETCH_MS // run_ms
     workers = sum(max(1, count // slots_per_worker) for count in slots) or 1
+    after_first_ms = (demand.count - 1) * run_ms * (1 + checks_per_task) / workers
     whose = "your own" if track is history.own else "all buyers'"
     return replace(
         forecast,
         half_ms=round(median_ms),
-        most_ms=round(max(median_ms, upper_ms)),
+        most_ms=round(max(median_ms, p90_ms)),
         held=sum(track.p90.held),
         judged=len(track.p90.held),
-        job_ms=round(median_ms + (demand.count - 1) * run_ms * (1 + checks_per_task) / workers),
+        job_ms=round(median_ms + after_first_ms),
         why=f"by {whose} tasks; what erred least lately: {track.p90.contest.best}",
     )
 
@@ -60,9 +63,9 @@ def _describe_shortfall(credits: int, count: int, available: int) -> str:
     remedy = "credits come in"
     if (asker := ASKER.get()) and (grant := asker.grant).limit is not None:
         grant.begin_period(read_clock_ms())
-        if (left := max(0, grant.limit - grant.spent)) < available:
-            available = left
-            funds_text = f"the API token {grant.name!r} has {left} left"
+        if (token_credits := max(0, grant.limit - grant.spent)) < available:
+            available = token_credits
+            funds_text = f"the API token {grant.name!r} has {token_credits} left"
             remedy = f"a new {grant.period} begins" if grant.period else "it gets another token"
     if credits <= available:
         return ""
@@ -83,8 +86,7 @@ def _count_credits(
     if plan.price is None or (is_packed and not terms.run_us):
         return None
     if not is_packed:
-        return (
-            int(demand.count * (plan.price + checks_per_task * (plan.check_fee or 0))) + plan.fees
-        )
+        cost_per_task = plan.price + checks_per_task * (plan.check_fee or 0)
+        return int(demand.count * cost_per_task) + plan.fees
     asks = supply.with_flat_prices(size, replace(terms, items=demand.count)).list_asks(0)
     return int(expect_award(asks, terms, demand.count * demand.budget) * (1 + checks_per_task))

@@ -145,7 +145,8 @@ class SellerRecords:
     async def run(self) -> None:
         while True:
             while self._untraced:
-                await self._trace_inviters(self._untraced.popitem()[0])
+                seller, _ = self._untraced.popitem()
+                await self._trace_inviters(seller)
             await self._save()
             with trio.move_on_at(find_beat(_SAVE_SECONDS)):
                 await self._wake.wait()
@@ -175,7 +176,7 @@ class SellerRecords:
             lost_votes.append((at_ms, seller))
         at_ms, blamed = max(lost_votes, default=(0, None))
         if at_ms > entry.counted_after_ms:
-            return _Entry(0, at_ms, entry.forgiven_ms, blamed)
+            return replace(entry, passed=0, counted_after_ms=at_ms, blamed=blamed)
         return replace(entry, blamed=blamed)
 
     def _put(self, seller: bytes, entry: _Entry) -> None:

@@ -65,13 +65,13 @@ class Forecasts(Woken):
             await await_beat(_POLL_SECONDS)
             self._history.pass_time(place.estimate_agreed_ms())
             books = place.chain.state.books
-            busy = 0.0
+            busy_workers = 0.0
             for offer in place.chain.state.get_offer(self._me) or ():
                 if stats := self._history.stats.get(offer.id):
                     needed_workers = _forecast_busy_workers(stats)
                     sellers = books.list_eligible(offer.id, b"", None)
-                    busy += needed_workers / max(1, len(sellers))
-            place.node.executor.keep_workers(ceil(busy))
+                    busy_workers += needed_workers / max(1, len(sellers))
+            place.node.executor.keep_workers(ceil(busy_workers))
 
     def on_executed(self, executed: Executed) -> None:
         if facts := executed.find(*KINDS):
@@ -123,36 +123,38 @@ class Forecasts(Woken):
         if place.light:
             return
         state = place.chain.state
-        inputs = Counter[tuple[bytes, int, int]]()
+        inputs = Counter[tuple[bytes, int, int]]()  # by capability, size bucket and run time
         self._history.pass_time(place.estimate_agreed_ms())
         names = {
             offer.id: offer.name
             for agent in state.books.agents.values()
             for offer in agent.capabilities
         }
-        shown = {*stats, *(offer.id for offer in state.get_offer(self._me) or ())} & names.keys()
-        waiting = {names[capability]: 0.0 for capability in shown}
-        busy = dict(waiting)
+        reported = {*stats, *(offer.id for offer in state.get_offer(self._me) or ())} & names.keys()
+        waiting_seconds = {names[capability]: 0.0 for capability in reported}
+        busy_workers = dict(waiting_seconds)
         for task in state.books.tasks.values():
-            if task.executor is None and not task.verifiers and task.capability in shown:
+            if task.executor is None and not task.verifiers and task.capability in reported:
                 size = compute_item_bytes(task.input_bytes, task.items)
                 # A task with one input that is billed by run time must state a run time even if the
                 # buyer knows none, so its stated time is ignored.
                 stated_us = 0 if task.is_metered and task.items == 1 else task.terms.run_us or 0
                 inputs[task.capability, size.bit_length(), stated_us] += task.items
         for (capability, size_bits, run_us), count in inputs.items():
-            item_us = run_us or _guess_run_us(stats.get(capability), (1 << size_bits) - 1)
-            waiting[names[capability]] += count * item_us / 1e6
-        for capability in shown & stats.keys():
-            busy[names[capability]] += _forecast_busy_workers(stats[capability])
-        for name, seconds in waiting.items():
+            bucket_bytes_max = (1 << size_bits) - 1
+            item_us = run_us or _guess_run_us(stats.get(capability), bucket_bytes_max)
+            waiting_seconds[names[capability]] += count * item_us / 1e6
+        for capability in reported & stats.keys():
+            busy_workers[names[capability]] += _forecast_busy_workers(stats[capability])
+        for name, seconds in waiting_seconds.items():
             yield "econode_work_waiting_seconds", (place.name, name), seconds
-            yield "econode_demand_forecast", (place.name, name), busy[name]
+            yield "econode_demand_forecast", (place.name, name), busy_workers[name]
 
 
 def _guess_run_us(stats: CapabilityStats | None, size: int | None = None) -> int:
-    run_us = stats and (stats.public.find_run_us(size) or stats.public.find_run_us())
-    return run_us or UNKNOWN_RUN_US
+    if stats is None:
+        return UNKNOWN_RUN_US
+    return stats.public.find_run_us(size) or stats.public.find_run_us() or UNKNOWN_RUN_US
 
 
 def _forecast_busy_workers(stats: CapabilityStats) -> float:

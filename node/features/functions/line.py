@@ -46,7 +46,7 @@ _MESSAGE_BYTES = 1 << 20
 
 
 class Shop(Protocol):
-    """Answers a line's packs, as `Purchases` does."""
+    """Gets each pack run and returns its output. `Purchases` implements it."""
 
     async def buy(self, purchase: Purchase) -> list[bytes]: ...
 
@@ -64,8 +64,9 @@ async def serve_line(services: ServiceSet, scope: Scope, receive: Receive, send:
 
 
 async def serve_packs(shop: Shop, run: str, native: bytes, receive: Receive, send: Send) -> None:
+    """Accept the WebSocket, and buy its packs for the job's `run` with the capability `native`."""
     line = _Line(shop, run, native, send)
-    await receive()
+    await receive()  # the `websocket.connect` event
     await send({"type": "websocket.accept", "subprotocol": SUBPROTOCOL})
     async with trio.open_nursery() as nursery:
         await line.read(receive, nursery)
@@ -94,7 +95,8 @@ class _Line:
                     elif kind != CANCEL:
                         purchase = self._admit(kind, number, body)
                         purchase.on_notice = partial(self._start_notice, nursery, number)
-                        nursery.start_soon(self._serve_pack, number, TARGET.unpack_from(body)[0])
+                        seller_peer_id = TARGET.unpack_from(body)[0]
+                        nursery.start_soon(self._serve_pack, number, seller_peer_id)
         except InvalidPack:
             return
 

@@ -47,6 +47,7 @@ _QUOTES_SECONDS, _REQUOTE_SECONDS = 1.0, 1.0
 again.
 """
 _COVER_MS_MIN = 1_000
+"""While the committee is not trading, a seller is used only if its tab pays for this run time."""
 
 
 def rank_sellers(
@@ -95,16 +96,20 @@ class Sellers:
 
     def _list_by_price(self, native: bytes) -> Sequence[bytes]:
         prices = self._listings.list_second_prices(native)
-        timed = {key: price for key, price in prices.items() if price}
+        second_prices = {key: price for key, price in prices.items() if price}
         state = self._node.main.chain.state
         # Sellers that have stopped keep their listings, but must not set the usual price.
         active_prices = [
-            timed[key] for key in timed if state.get_offer(key) or self._wire.can_reach(key)
+            second_prices[key]
+            for key in second_prices
+            if state.get_offer(key) or self._wire.can_reach(key)
         ]
-        if timed:
-            median_price = median_low(active_prices or timed.values())
-            self._rates_max[native] = -(-RATE_FACTOR * median_price // 1_000)
-        return sorted(timed, key=lambda key: (not self._wire.can_reach(key), timed[key]))
+        if second_prices:
+            median_price = median_low(active_prices or second_prices.values())
+            self._rates_max[native] = (RATE_FACTOR * median_price + 999) // 1_000  # rounded up
+        return sorted(
+            second_prices, key=lambda key: (not self._wire.can_reach(key), second_prices[key])
+        )
 
     def judge(self, native: bytes, seller: bytes, rates: Rates) -> str:
         """Why a seller's quote is not acceptable; empty if it is."""
@@ -165,6 +170,7 @@ class Sellers:
             self._ratings.note_wrong(seller)
 
     async def describe(self, request: SellersRequest) -> FunctionSellers:
+        """Record the request's check results, and list the sellers that meet its needs."""
         needs = read_needs(request.needs)
         main = self._node.main
         require_tabs(main, "calls can be paid")
@@ -223,22 +229,23 @@ class Sellers:
         is_trading: bool,
     ) -> FunctionSeller:
         record = market.records.get(seller)
-        note = ""
+        obstacle = ""
         rates = record.rates if record else None
         if not price:
-            note = "it has flat prices"
+            obstacle = "it has flat prices"
         elif not self._buyer.scout.allows(seller):
-            note = "[calls] in config.toml rules it out"
+            obstacle = "[calls] in config.toml rules it out"
         elif not self._wire.can_reach(seller):
-            note = UNREACHED
+            obstacle = UNREACHED
         elif record is None or rates is None or record.paused_until_ms > read_trio_ms():
-            note = (record and record.note) or "it has not quoted a price"
-        elif not (note := self.judge(native, seller, rates)) and not is_trading:
+            obstacle = (record and record.note) or "it has not quoted a price"
+        elif not (obstacle := self.judge(native, seller, rates)) and not is_trading:
             tab = self._buyer.deals.get(seller).tab
             is_free = seller in self._node.own_machines and not rates.per_output
-            if not is_free and tab.left + tab.credit < max(1, rates.per_output * _COVER_MS_MIN):
-                note = "its tab has no cover left, and it does not work on account now"
-        slots = self.count_slots(record, needs) if record and not note else 0
+            cover_needed = max(1, rates.per_output * _COVER_MS_MIN)
+            if not is_free and tab.left + tab.credit < cover_needed:
+                obstacle = "its tab has no cover left, and it does not work on account now"
+        slots = self.count_slots(record, needs) if record and not obstacle else 0
         if rates and record and record.bills_cores:
             rates = rates.scale_to_cores(self.count_paid_cores(market, needs))
         rate = rates.per_output * 1_000 / MICRO if rates else price / MICRO
@@ -246,7 +253,7 @@ class Sellers:
             compute_peer_id(seller),
             slots,
             rate,
-            note,
+            obstacle,
             *self._records.read(seller),
             keeps_runs=bool(record and record.quote and record.quote.keeps_runs),
             bytes_per_s=self._node.transport.estimate_speed(seller),

@@ -47,19 +47,19 @@ class Turns:
         self._grant()
 
     def _grant(self) -> None:
-        counts = Counter(self._running.values())
+        running_counts = Counter(self._running.values())
         while self._waiting and len(self._running) < self.slots:
-            buyer = min(self._waiting, key=counts.__getitem__)
+            buyer = min(self._waiting, key=running_counts.__getitem__)
             queue = self._waiting.pop(buyer)
             turn, granted = queue.popleft()
             if queue:
                 self._waiting[buyer] = queue
             self._running[turn] = buyer
-            counts[buyer] += 1
+            running_counts[buyer] += 1
             granted.set()
         if self._waiting:
-            fewest = min(counts[buyer] for buyer in self._waiting)
-            most = max(counts.values())
+            fewest = min(running_counts[buyer] for buyer in self._waiting)
+            most = max(running_counts.values())
             for turn, buyer in self._running.items():  # ask all its packs: one may be busy
-                if counts[buyer] == most > fewest:
+                if most > fewest and running_counts[buyer] == most:
                     turn.must_end.set()

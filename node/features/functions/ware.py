@@ -85,7 +85,8 @@ class FunctionSales:
         if offered.name != NATIVE or not second_price:
             return {}
         cost = self._offers.costs[offered.id]
-        per_ms = -(-second_price * (PPM + cost.margin_ppm) // (PPM * 1_000))
+        with_margin_ppm = second_price * (PPM + cost.margin_ppm)
+        per_ms = -(-with_margin_ppm // (PPM * 1_000))  # rounded up
         rates = Rates(0, make_rates(cost).per_input, min(per_ms, RATE_MAX))
         self._turns.slots = self._node.executor.get_load(offered.id).workers
         ware = _Functions(self._node, offered.id, rates, self._turns)
@@ -132,7 +133,8 @@ class _Functions:
         finally:
             self._turns.leave(work.buyer, turn)
         if turn.used_s:
-            work.units = (sum(map(len, items[: len(results.collected)])), 0)
+            input_bytes_run = sum(map(len, items[: len(results.collected)]))
+            work.units = (input_bytes_run, 0)
         for part in results.encode():
             await work.emit(part)
 
@@ -144,18 +146,19 @@ class _Functions:
         timeout_s = head.patience_ms / 1_000
         assert turn is not None
         while not (results.is_full or turn.is_over or turn.used_s > PACK_SECONDS_MAX):
-            done = len(results.collected)
+            done_count = len(results.collected)
             used_s = turn.used_s
-            with trio.move_on_after(timeout_s) as waiting:
-                turn.on_worker = lambda: setattr(waiting, "deadline", math.inf)
-                if done and turn.must_end.is_set():
+            with trio.move_on_after(timeout_s) as wait_scope:
+                # The timeout covers only the wait for a worker, not the run.
+                turn.on_worker = lambda: setattr(wait_scope, "deadline", math.inf)
+                if done_count and turn.must_end.is_set():
                     self._turns.leave(buyer, turn)
-                if not done or turn.must_end.is_set():
-                    await self._turns.enter(buyer, turn, has_begun=done > 0)
+                if not done_count or turn.must_end.is_set():
+                    await self._turns.enter(buyer, turn, has_begun=done_count > 0)
                 outcome = await self._node.executor.execute_turn(
-                    self._native, items[done:], context
+                    self._native, items[done_count:], context
                 )
-            if waiting.cancelled_caught:
+            if wait_scope.cancelled_caught:
                 return
             if isinstance(outcome, Failed) and outcome.is_handed_back:
                 turn.rewind(used_s)

@@ -151,13 +151,16 @@ class Chooser:
         if capability.form is not None:  # a committee with fewer sellers would have fewer voters
             return []
         me = self._node.key.public
-        work = me, capability.id, max(task.items or 0 for task in batch.tasks)
-        needs_members = buying.has_verifiers(self._node.main.chain.state, *work)
+        items_max = max(task.items or 0 for task in batch.tasks)
+        needs_checkers = buying.has_verifiers(
+            self._node.main.chain.state, me, capability.id, items_max
+        )
         terms = batch.options.make_terms(capability.verification)
         queues = (
             self._read_queue(place, capability)
             for place in self._list_places()
-            if not needs_members or buying.has_verifiers(place.chain.state, *work)
+            if not needs_checkers
+            or buying.has_verifiers(place.chain.state, me, capability.id, items_max)
             if find_misfit(place.chain.state.books, capability.id, me, terms) is None
             if self._fits_budget(place, batch, capability)
         )
@@ -192,9 +195,9 @@ class Chooser:
         grown = self._grown
         main = self._node.main
         state = place.chain.state
-        if grown.transfer_lock.locked() or not buying.needs_top_up(
-            grown.consent, state, queue, cost_max
-        ):
+        if grown.transfer_lock.locked():
+            return
+        if not buying.needs_top_up(grown.consent, state, queue, cost_max):
             return
         async with grown.transfer_lock:
             funds = await grown.read_funds()
@@ -204,12 +207,12 @@ class Chooser:
             amount = buying.compute_lump_sum(
                 grown.consent, main.chain.state, state, queue, cost_max, committees, allowance
             )
-            if not amount or (ordered := await self._send(place, amount)) is None:
+            if not amount or (transfer := await self._send(place, amount)) is None:
                 return
-        self._last_transfers[place.id] = ordered
+        self._last_transfers[place.id] = transfer
         with trio.move_on_after(_ARRIVAL_SECONDS):
             while (
-                ordered.rejected is None
+                transfer.rejected is None
                 and main.chain.state.books.tasks
                 and buying.count_spendable(grown.consent, state) < cost_max
             ):
@@ -217,14 +220,14 @@ class Chooser:
 
     def _note_refused_transfers(self) -> None:
         """Avoid committees to which a transfer was refused: a retry would only cost another fee."""
-        for committee, ordered in list(self._last_transfers.items()):
-            if ordered.rejected is not None:
+        for committee, transfer in list(self._last_transfers.items()):
+            if transfer.rejected is not None:
                 del self._last_transfers[committee]
                 self._avoided_until[committee] = trio.current_time() + _AVOIDED_SECONDS
                 logger.warning(
                     "this node %s, but that failed: %s",
                     f"sends credits to {self._node.places[committee].name} to pay for tasks there",
-                    Rejection(ordered.rejected),
+                    Rejection(transfer.rejected),
                     extra=about("growth_step_failed", step="sent"),
                 )
 
@@ -236,12 +239,12 @@ class Chooser:
         main = self._node.main
         fees = _ROUND_TRIP_FEES * main.chain.state.parameters.operation_fee
         async with reserving(main, [Part("fee", fees)] if fees else []) as hold:
-            ordered = main.account.prepare(Export(place.id, self._node.key.public, amount))
-            if ordered is None:
+            transfer = main.account.prepare(Export(place.id, self._node.key.public, amount))
+            if transfer is None:
                 return None
             with trio.CancelScope(shield=True):  # a nonce that is never sent would stop the account
-                await hold(ordered)
-                main.account.release(ordered)
+                await hold(transfer)
+                main.account.release(transfer)
         self._grown.steps["sent"] += 1
         self._grown.used_at[place.id] = trio.current_time()
         logger.info(
@@ -250,7 +253,7 @@ class Chooser:
             place.name,
             extra=about("growth_sum_sent", committee=place.name, amount=amount),
         )
-        return ordered
+        return transfer
 
     def note_refusal(self, place: Place, problem: Problem) -> None:
         if problem.type not in ("must-wait", "limit-reached", "job-cancelled", "job-replaced"):

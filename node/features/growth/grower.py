@@ -81,7 +81,8 @@ class Grower:
 
     async def _take_step(self, reports: dict[bytes, Report], funds: Funds) -> None:
         """Plan and submit at most one operation, as a member, a seller or a buyer. A second one
-        would be planned with `funds` that the first has made out of date.
+        would be planned with `funds` that the first has made out of date. The steps as a member and
+        as a seller return whether they submitted one.
         """
         settings = self._settings
         if settings.serve and await self._serve(reports, funds):
@@ -126,8 +127,8 @@ class Grower:
         me = self._consent.me
         main = self._node.main
         followed = self._grown.list_followed()
-        settled = {place.id for place in followed if has_joined(me, place.chain.state)}
-        self._selling_in |= settled
+        joined = {place.id for place in followed if has_joined(me, place.chain.state)}
+        self._selling_in |= joined
         if not self._settings.buy:  # a buyer's credits there may be meant for tasks instead
             self._selling_in.update(
                 place.id for place in followed if count_held(me, place.chain.state)
@@ -140,15 +141,13 @@ class Grower:
         for place in self._grown.list_usable():
             if place.id in self._selling_in and await self._fund_and_bond(place, funds):
                 return True
-        if self._selling_in <= settled:
+        if self._selling_in <= joined:
             state = main.chain.state
             trusted_reports = {
                 id_: report for id_, report in reports.items() if id_ not in untrusted
             }
             self._choose(
-                self._mover.list_joinable(
-                    state, trusted_reports, settled, funds.allowance, _POLL_MS
-                )
+                self._mover.list_joinable(state, trusted_reports, joined, funds.allowance, _POLL_MS)
             )
         elif node.sought_peers and all(id_ in node.places for id_ in self._selling_in):
             self._connect_to_members([])
@@ -184,7 +183,8 @@ class Grower:
         round_trips_ms = {}
         for formed in candidates:
             times_ms = sorted(measured[key] for key in formed.members if key in measured)
-            if 3 * len(times_ms) > 2 * len(formed.members):
+            is_mostly_measured = 3 * len(times_ms) > 2 * len(formed.members)  # over two thirds
+            if is_mostly_measured:
                 round_trips_ms[formed.committee] = times_ms[len(times_ms) // 2]
         if (chosen := self._mover.choose(round_trips_ms)) is not None:
             self._selling_in.add(chosen)
@@ -212,11 +212,16 @@ class Grower:
             is_joining = place.id in self._selling_in and plan_move(
                 self._consent, *states, funds.allowance, 0
             )
-            is_held = state.stake.get(me, "escrow") or funds.in_transit[place.id]
-            is_leaving = any(
+            has_locked_credits = state.stake.get(me, "escrow") or funds.in_transit[place.id]
+            is_exporting = any(
                 isinstance(operation.body, Export) for operation in place.account.get_pending()
             )
-            if is_joining or is_held or is_leaving or node.services[Funder].is_busy(place.id):
+            if (
+                is_joining
+                or has_locked_credits
+                or is_exporting
+                or node.services[Funder].is_busy(place.id)
+            ):
                 used_at[place.id] = now
             is_idle = now >= used_at.setdefault(place.id, now) + IDLE_MS / 1_000
             amount = compute_return(self._consent, state)
@@ -245,13 +250,13 @@ class Grower:
         """Submit an operation and wait for it; False if it was not submitted."""
         if trio.current_time() < self._paused_until.get(step, float("-inf")):
             return False
-        if (ordered := place.account.try_submit(body)) is None:
+        if (operation := place.account.try_submit(body)) is None:
             return False
         self._grown.steps[step] += 1
         logger.info("this node %s", description, extra=about("growth_step", step=step))
         try:
             with trio.move_on_after(_ORDER_SECONDS):
-                await ordered.wait()
+                await operation.wait()
         except EconodeError as error:
             self._paused_until[step] = trio.current_time() + _REFUSED_PAUSE_SECONDS
             logger.warning(

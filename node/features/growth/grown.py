@@ -124,34 +124,35 @@ class GrownCommittees:
         if any(isinstance(body, Export | ConsentCommittee) for body in bodies):
             return None
         places = self.list_followed()
-        unopened = (
+        unfollowed = (
             formed for formed in self.list_formed() if formed.committee not in self._node.places
         )
-        shares = sum(formed.bond + formed.free for formed in unopened if me in formed.members)
+        founding_stakes = sum(
+            formed.bond + formed.free for formed in unfollowed if me in formed.members
+        )
         # Read all states before any await, so that a transfer counts once: as arrived or in
         # transit.
         states = [place.chain.state for place in places]
-        allowance = compute_allowance(self.consent, main.chain.state, states, shares)
+        allowance = compute_allowance(self.consent, main.chain.state, states, founding_stakes)
         borders = [
             (place, place.chain.state.get_border(main.id))
             for place in places
             if count_waiting(main, place)
         ]
-        on_the_way = Counter[bytes]()
+        in_transit = Counter[bytes]()
         for place, border in borders:
             assert border is not None
             outgoing = main.chain.state.get_border(place.id)
             await main.flush()
             exports = await list_exports(main, place, border.imported + 1)
             numbers = [fact.number for _, fact in exports]
-            if outgoing is None or numbers != list(
-                range(border.imported + 1, outgoing.exported + 1)
-            ):
+            first_pending = border.imported + 1
+            if outgoing is None or numbers != list(range(first_pending, outgoing.exported + 1)):
                 # The ledger did not yield every pending transfer. A missing one may be this node's,
                 # so send no more credits until all have arrived.
                 allowance = 0
-            on_the_way[place.id] = sum(fact.amount for _, fact in exports if fact.to == me)
-        return Funds(max(0, allowance - on_the_way.total()), on_the_way)
+            in_transit[place.id] = sum(fact.amount for _, fact in exports if fact.to == me)
+        return Funds(max(0, allowance - in_transit.total()), in_transit)
 
 
 def read_report(node: NodeContext, formed: Formed) -> Report | None:

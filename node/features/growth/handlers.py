@@ -44,20 +44,20 @@ class GrowthHandlers(Handlers):
         """
         cursors = {name: id_ for name, _, id_ in (cursor.rpartition("@") for cursor in after)}
         starts = {name: _parse_start(id_) for name, id_ in cursors.items()}
-        nodes = {name: self._node.at(name) for name in cursors}
+        committees = {name: self._node.at(name) for name in cursors}
 
         async def wait(name: str, scope: trio.CancelScope) -> None:
-            await nodes[name].news.wait_entry(starts[name].position)
+            await committees[name].news.wait_entry(starts[name].position)
             scope.cancel()
 
         with trio.move_on_after(seconds):
             async with trio.open_nursery() as nursery:
-                for name in nodes:
+                for name in committees:
                     nursery.start_soon(wait, name, nursery.cancel_scope)
         events = []
         for name, start in starts.items():
-            if nodes[name].news.has_entry(start.position):
-                page = await nodes[name].wait_facts(start.position, ENTRIES_PER_READ)
+            if committees[name].news.has_entry(start.position):
+                page = await committees[name].wait_facts(start.position, ENTRIES_PER_READ)
                 documents = (
                     event.document
                     for entry in page.entries

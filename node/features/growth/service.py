@@ -50,9 +50,8 @@ class SpreadService:
         """
         main = self._node.main
         earlier_committee = once.get_begun_committee()
-        if (
-            earlier_committee is not None and earlier_committee != main.id
-        ):  # a retry: elsewhere they would open twice
+        if earlier_committee is not None and earlier_committee != main.id:
+            # A retry must go to the same committee, or its tasks would be opened twice.
             capability = self._chooser.choose_capability(batch)
             return await self._open(self._node.places[earlier_committee], batch, capability)
         if earlier_committee or not self._chooser.may_spread(batch):

@@ -123,9 +123,10 @@ class HistoryService:
         return schemas.Found(found=tuple(matches))
 
     def _find_ids(self, prefix: str) -> tuple[list[bytes], list[bytes]]:
-        where = (self._node.home.ledger_path, self._place.id)
-        tasks = find_ids(*where, TaskRow, prefix, schemas.FOUND_MAX)
-        return tasks, find_ids(*where, AuctionRow, prefix, schemas.FOUND_MAX)
+        path = self._node.home.ledger_path
+        tasks = find_ids(path, self._place.id, TaskRow, prefix, schemas.FOUND_MAX)
+        auctions = find_ids(path, self._place.id, AuctionRow, prefix, schemas.FOUND_MAX)
+        return tasks, auctions
 
     async def prove_entry(self, position: int) -> bytes:
         """Prove all events of a log entry, in the format of `econode ledger prove --position`.

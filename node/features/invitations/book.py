@@ -182,8 +182,8 @@ class InvitationBook:
         node.driver.add_listener(place.id, account)
         try:
             with trio.move_on_after(REPEAT_SECONDS):
-                ordered = await account.submit(Transfer(to=node.key.public, amount=amount))
-                await ordered.wait()
+                transfer = await account.submit(Transfer(to=node.key.public, amount=amount))
+                await transfer.wait()
                 return True
         except Rejection as rejection:
             raise explain_refusal(rejection) from None
@@ -224,8 +224,9 @@ class InvitationBook:
 
     def _has_expired(self, expires_ms: int) -> bool:
         left_ms = expires_ms - self._node.main.estimate_agreed_ms()
-        # One that was made in a wrong year would otherwise stay open for years.
-        return not 0 < left_ms <= 2 * DURATION_MS_MAX
+        # An invitation made while the clock was far ahead would otherwise stay open for years.
+        is_implausibly_far = left_ms > 2 * DURATION_MS_MAX
+        return left_ms <= 0 or is_implausibly_far
 
     def _is_finished(self, invitation: Invitation) -> bool:
         """Whether the invitation's account is empty, and will stay so."""

@@ -110,7 +110,7 @@ async def _move_credits(place: Place, source: bytes, to: bytes, share: int | Non
                 return await _read_free(place, to)
             with trio.move_on_at(deadline):
                 await _transfer(place, to, amount)
-        for alarm in place.light.list_alarms() if place.light else ():
+        if place.light and (alarm := next(iter(place.light.list_alarms()), None)) is not None:
             raise Problem("not-following", alarm, status=503)
         if trio.current_time() >= deadline:
             raise Problem(
@@ -142,9 +142,9 @@ async def _read_free(place: Place, account: bytes) -> int:
 
 
 async def _transfer(place: Place, to: bytes, amount: int) -> None:
-    ordered = await place.account.submit(Transfer(to, amount))
+    transfer = await place.account.submit(Transfer(to, amount))
     try:
-        await ordered.wait()
+        await transfer.wait()
     except Rejection as rejection:
         raise explain_refusal(rejection) from None
     except EconodeError:

@@ -35,7 +35,8 @@ LINE_BYTES_MAX = 1_024
 class Founder(msgspec.Struct, frozen=True):
     """The message by which a node introduces itself to the others with which it founds a network.
 
-    `network` is the id of the genesis that it has written, if any.
+    `network` is the id of the genesis that it has written, if any. `made_ms` is the modification
+    time of its key file.
     """
 
     peer: str
@@ -59,7 +60,7 @@ def read_founders(text: str) -> Founders:
         remedy = "such as village=a.example:4710,b.example:4710"
         detail = f"expected NAME=ADDRESS,ADDRESS, got {text!r}"
         raise Problem("invalid-founders", detail, where=where, remedy=remedy)
-    for address in filter(is_websocket, addresses):
+    if (address := next(filter(is_websocket, addresses), None)) is not None:
         remedy = "name their TCP ports, or make the genesis with `econode genesis`"
         detail = f"founders meet over plain TCP, and {address} is a WebSocket"
         raise Problem("invalid-founders", detail, where=where, remedy=remedy)
@@ -93,7 +94,7 @@ class Meeting:
 
     async def run(self, listen: str) -> None:
         """Answer and ask the other founders until all agree. Raises Problem and OSError."""
-        _, _, host, _, port, *_ = listen.split("/")
+        _, _, host, _, port, *_ = listen.split("/")  # /ip4/HOST/tcp/PORT
         async with trio.open_nursery() as nursery:
             serve = partial(trio.serve_tcp, self._answer, int(port), host=host)
             await nursery.start(serve)

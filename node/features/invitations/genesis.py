@@ -50,11 +50,11 @@ async def fetch_genesis(
     A newcomer whom the inviter is to dial gives its own `listen`, and waits up to `connect_s`.
     """
     with tempfile.TemporaryDirectory(prefix="econode-join-") as folder:
-        data = await _fetch(invitation, Path(folder), listen, connect_s or CONNECT_SECONDS)
-    if isinstance(data, Problem):
-        raise data
+        result = await _fetch(invitation, Path(folder), listen, connect_s or CONNECT_SECONDS)
+    if isinstance(result, Problem):
+        raise result
     try:
-        return decode_genesis(data)
+        return decode_genesis(result)
     except InvalidGenesis as error:
         raise Problem(
             "invalid-genesis",
@@ -119,7 +119,7 @@ async def _fetch(
 
 
 def explain_silence(links: list[LinkInfo]) -> Problem:
-    """Why none of these peers gave the genesis."""
+    """Return the Problem that says why none of these connections delivered the genesis."""
     if any(link.frames_in for link in links):
         return Problem(
             "no-genesis",

@@ -1,4 +1,7 @@
-"""Makes a newcomer's reply to an invitation whose nodes it cannot dial, if that can help."""
+"""Makes the reply that a newcomer sends to its inviter when it cannot dial the invitation's nodes.
+
+The reply lists the newcomer's public addresses, so that both sides can dial each other at once.
+"""
 
 from ipaddress import ip_address
 
@@ -50,6 +53,7 @@ def _find_inviter_hosts(invitation: Invitation) -> dict[Distance, str]:
 
 
 def _find_own_hosts() -> dict[Distance, str]:
+    """This machine's first public IPv4 and IPv6 address, as far as it has them."""
     hosts = {find_host_distance(host): host for host in reversed(list_hosts())}
     return {
         distance: hosts[distance]

@@ -154,9 +154,8 @@ def _rank_nodes(node: NodeContext) -> list[bytes]:
     dialable: dict[bytes, bool | None] = {me: node.transport.reach.is_dialable}
     for peer in (*connected, *confirmed):
         if peer != me and (confirmed.get(peer) or (is_member(peer) and peer in connected)):
-            dialable[peer] = confirmed.get(
-                peer, True if node.transport.find_dialled(peer) else None
-            )
+            seen_dialable = True if node.transport.find_dialled(peer) else None  # None: untested
+            dialable[peer] = confirmed.get(peer, seen_dialable)
 
     def rank(peer: bytes) -> tuple[int, bool, bool, bool]:
         is_running = peer == me or peer in connected
@@ -187,9 +186,8 @@ def _list_addresses(node: NodeContext, peer: bytes) -> list[str]:
         card = node.logs.directory.get_card(peer)
         source = entry or card
         addresses = list(source.addresses) if source else []
-        addresses += [known.multiaddr for known in node.list_peers() if known.public_key == peer][
-            :1
-        ]
+        dialled = [known.multiaddr for known in node.list_peers() if known.public_key == peer]
+        addresses += dialled[:1]
     return [
         address
         for address in addresses

@@ -56,7 +56,7 @@ class Settling:
         job: Job,
         place: Place,
         marks: Sequence[bytes],
-        ordered: Ordered,
+        operation: Ordered,
         is_copy: bool = False,
         names: Sequence[CapabilityName] = (),
     ) -> None:
@@ -67,7 +67,7 @@ class Settling:
         budget, the record is written to disk before the operation is sent.
         """
         record = job.record
-        request = ordered.request
+        request = operation.request
         node = self._node
         body = request.operation.body
         nonce = request.operation.nonce
@@ -75,18 +75,18 @@ class Settling:
         record.undecided[request.digest] = once.Begun(
             place.id, place.chain.get_position(), request.data
         )
-        self._signed[request.digest] = ordered
+        self._signed[request.digest] = operation
         record.paid += place.chain.state.parameters.operation_fee + body.pool
         for index, spec in enumerate(body.tasks):
             id_ = compute_task_id(node.network, place.id, node.key.public, nonce, index).hex()
             times = place.estimate_agreed_ms(), None, None
-            shown = JobTask(
+            task = JobTask(
                 id_, spec.terms.items or 1, "open", 0, None, *times, *marks[index : index + 1]
             )
             record.numbered += 1
             record.tasks += 1
             cost_max = compute_task_cost_max(place, spec)
-            entry = TaskEntry(record.numbered, shown, place.id, request.digest, cost_max, is_copy)
+            entry = TaskEntry(record.numbered, task, place.id, request.digest, cost_max, is_copy)
             entry.capability = spec.capability
             if index < len(names):
                 named = names[index]
@@ -103,15 +103,15 @@ class Settling:
         job: Job,
         place: Place,
         marks: Sequence[bytes],
-        ordered: Ordered,
+        operation: Ordered,
         names: Sequence[CapabilityName] = (),
     ) -> None:
         """Like `record`, for a request that is repeated after the node restarted. Does nothing if
         the operation was already recorded before the restart.
         """
         with suppress(Problem):  # its tasks are open, so the request must succeed
-            if not await self._store.has_request(job.record.id, ordered.request.digest):
-                await self.record(job, place, marks, ordered, names=names)
+            if not await self._store.has_request(job.record.id, operation.request.digest):
+                await self.record(job, place, marks, operation, names=names)
 
     async def settle(self, job: Job) -> None:
         """Update the job from the ledger, without waiting for any committee."""
@@ -137,7 +137,8 @@ class Settling:
                 self.busy.discard(job)
 
     async def rewind(self, job: Job, cut: Cut) -> None:
-        """Drop the job's lost tasks, and reopen those whose end is lost.
+        """After the ledger was rolled back to `cut`, drop the job's tasks that it no longer has,
+        and reopen those whose end it no longer has.
 
         Other tasks will get the lost ones' ids, and a resumed job would take their results.
         """
@@ -149,14 +150,17 @@ class Settling:
                     self._store.put(record.id, record)
             if not cut.is_exact:
                 return
-            lost = set[bytes]()
+            lost_requests = set[bytes]()
             after = 0
-            while page := (await self._store.read_tasks(record.id, after, _REWIND_PAGE_SIZE))[0]:
+            while True:
+                page, _ = await self._store.read_tasks(record.id, after, _REWIND_PAGE_SIZE)
+                if not page:
+                    break
                 after = page[-1].number
                 for entry in page:
                     if entry.committee == cut.place.id and entry.request not in record.undecided:
-                        if entry.request in lost or await self._is_lost(entry.shown, cut):
-                            lost.add(entry.request)
+                        if entry.request in lost_requests or await self._is_lost(entry.shown, cut):
+                            lost_requests.add(entry.request)
                             self._rewind_task(job, entry, is_running=False)
                         elif bytes.fromhex(entry.shown.id) in cut.place.chain.state.books.tasks:
                             self._rewind_task(job, entry, is_running=True)
@@ -187,28 +191,29 @@ class Settling:
     async def _resolve_operation(self, job: Job, digest: bytes, pending: once.Begun) -> None:
         if (place := self._node.places.get(pending.committee)) is None:
             return
-        ordered = self._signed.get(digest)
+        operation = self._signed.get(digest)
         request = (
-            ordered.request if ordered else parse_request(pending.statement, place.committee)[0]
+            operation.request if operation else parse_request(pending.statement, place.committee)[0]
         )
-        if not (ordered and ordered.position):
+        is_seen_executed = bool(operation and operation.position)
+        if not is_seen_executed:
             is_nonce_used = place.chain.get_next_nonce(request.signer) > request.operation.nonce
             if not is_nonce_used or place.seat.catch_up.is_behind():
-                if ordered is None:
+                if operation is None:
                     place.account.resume(pending.statement)
                 return
             try:
-                ordered = await once.recall(place, pending)
+                operation = await once.recall(place, pending)
             except Problem:  # this node lacks the log: the state will show the tasks
-                ordered = Ordered(request)
+                operation = Ordered(request)
         record = job.record
         body = request.operation.body
         del record.undecided[digest]
         self._signed.pop(digest, None)
         self._store.put(record.id, record)
-        if (ordered is None or ordered.rejected) and isinstance(body, OpenTasks):
+        if (operation is None or operation.rejected) and isinstance(body, OpenTasks):
             record.paid -= body.pool
-            if ordered is None:  # never executed, so it cost no fee
+            if operation is None:  # never executed, so it cost no fee
                 record.paid -= place.chain.state.parameters.operation_fee
             for entry in [entry for entry in job.open.values() if entry.request == digest]:
                 record.tasks -= 1
@@ -242,6 +247,7 @@ class Settling:
         self._untrack(job, entry, entry)
 
     def _untrack(self, job: Job, entry: TaskEntry, to_store: TaskEntry | None) -> None:
+        """Remove an open task; its stored entry becomes `to_store`, or is deleted for None."""
         del job.open[entry.number]
         # If an operation was never executed, a later one may have reused its nonce, and so its task
         # ids. The id may therefore belong to another entry by now.

@@ -86,13 +86,13 @@ class JobRecord(msgspec.Struct):
     reason: str = ""
     undecided: dict[bytes, Begun] = {}
     meanings: dict[str, ResolvedName] = {}
-    """The capability that each requested name resolves to in this job, by `Named.key`."""
+    """The capability that each requested name resolves to in this job, by `CapabilityName.key`."""
     unnamed: bytes = b""
     """The capability id of the job's last reusable task, if an earlier release recorded that task
     without the capability's name.
     """
     machines: dict[str, MachineUsage] = {}
-    """The calls without a task, by the seller's PeerId; `machines.OWN` is the program's machine."""
+    """The calls without a task, by the seller's PeerId; the empty key is the program's machine."""
     notes: tuple[str, ...] = ()
     """The last report's notes. Release 0.3.0 could not read a `report` that contains them."""
     command: JobCommand | None = None
@@ -165,8 +165,8 @@ class Job:
         state = self._compute_state(total, done, failed, now_ms)
         began_ms, done_before = record.began
         left_ms = None
-        waits = self._explain_wait(now_ms) if state == "running" else ""
-        if state == "running" and total is not None and done > done_before and not waits:
+        wait_reason = self._explain_wait(now_ms) if state == "running" else ""
+        if state == "running" and total is not None and done > done_before and not wait_reason:
             left_ms = (
                 max(0, now_ms - began_ms) * max(0, total - done - failed) // (done - done_before)
             )
@@ -187,7 +187,7 @@ class Job:
             record.changed_ms,
             left_ms,
             reason="" if state == "done" else report.reason or record.reason,
-            waits=waits,
+            waits=wait_reason,
             machines=tuple(usage.describe(name) for name, usage in record.machines.items()),
             notes=record.notes,
             command=record.command,

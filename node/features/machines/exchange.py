@@ -69,7 +69,7 @@ class MachineExchange:
             return
         for peer, connection in self._node.transport.list_connected().items():
             if peer in roster.machines or peer in roster.former:
-                # A former machine learns that it is out, and nothing later.
+                # A former machine gets only the records up to its removal.
                 records = tuple(roster.records[: roster.former.get(peer)])
                 message = messages.MachinesRecords(roster.group.id, records)
                 if self._sent.get(connection) != message and self.send(peer, message):
@@ -126,8 +126,8 @@ class MachineExchange:
         if peer not in self._node.own_machines:  # it may have joined while this machine was off
             await self._pace.wait(len(message.records) + len(book.roster.records))
         book.merge(message.records)
-        is_awaited = peer in self._node.own_machines and peer not in book.stored.informed
-        if is_awaited and book.roster.removed <= Roster(group, message.records).removed:
+        awaits_confirmation = peer in self._node.own_machines and peer not in book.stored.informed
+        if awaits_confirmation and book.roster.removed <= Roster(group, message.records).removed:
             book.change(informed=book.stored.informed | {peer})
             self._forget_sent(peer)  # a new machine has ignored records that came before its own
         self.send_records()

@@ -42,7 +42,7 @@ class MachinesFile(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def read_machines(home: Home) -> tuple[MachinesFile, Roster | None]:
-    """Raises Problem."""
+    """Read machines.json, and build its roster if there is a group. Raises Problem."""
     path = home.path / FILE
     stored = read_json(path, MachinesFile, FILE_BYTES_MAX, _EFFECT_OF_DAMAGE) or MachinesFile()
     try:
@@ -54,10 +54,10 @@ def read_machines(home: Home) -> tuple[MachinesFile, Roster | None]:
 
 
 def read_ticket(home: Home) -> MachineTicket | None:
-    """Raises Problem."""
+    """Read the pending ticket, if there is one. Raises Problem."""
     return read_json(home.path / TICKET_FILE, MachineTicket, TICKET_BYTES_MAX, _EFFECT_OF_DAMAGE)
 
 
 def write_ticket(home: Home, ticket: MachineTicket) -> None:
-    """Raises Problem."""
+    """Store a ticket for the node to present to its inviter. Raises Problem."""
     write_json(home.path / TICKET_FILE, ticket)

@@ -51,7 +51,7 @@ class Joining:
         roster = Roster(ticket.group, [*known, *message.records])
         if self._node.key.public in roster.machines:
             self._book.adopt(roster)
-            self._discard_ticket("")
+            self._discard_ticket(refusal="")
 
     def handle_refusal(self, peer: bytes, message: MachinesRefuse) -> None:
         ticket = self.ticket

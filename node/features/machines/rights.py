@@ -45,6 +45,7 @@ def delete_removed(config_path: Path, roster: Roster) -> None:
 
 
 def _drop_removed(sharing: Sharing, roster: Roster) -> dict[str, tuple[str, ...]]:
+    """The lists of `[sharing]` by key, without the entries (`PEERID[:...]`) of removed machines."""
     removed = set(map(compute_peer_id, roster.removed))
     return {
         key: tuple(

@@ -22,7 +22,7 @@ class Encoder:
     tokenizer.json and model.safetensors.
     """
 
-    def __init__(self, folder: Path, pools_first: bool) -> None:
+    def __init__(self, folder: Path, uses_cls_pooling: bool) -> None:
         config = json.loads((folder / "config.json").read_text())
         architecture = config.get("model_type"), config.get("hidden_act")
         if architecture != ("bert", "gelu"):
@@ -30,7 +30,7 @@ class Encoder:
         self._layers = config["num_hidden_layers"]
         self._heads = config["num_attention_heads"]
         self._epsilon = config["layer_norm_eps"]
-        self._uses_cls_pooling = pools_first
+        self._uses_cls_pooling = uses_cls_pooling
         self._weights = {
             name.removeprefix("bert."): numpy.asarray(values, numpy.float32)
             for name, values in load_file(folder / "model.safetensors").items()
@@ -46,50 +46,50 @@ class Encoder:
         tokens = [self._tokenizer.encode(text).ids for text in texts]
         spans = list(pairwise([0, *accumulate(map(len, tokens))]))
         positions = numpy.concatenate([numpy.arange(len(ids)) for ids in tokens])
-        state = self._normalise(
+        hidden = self._normalise(
             "embeddings",
             self._weights["embeddings.word_embeddings.weight"][numpy.concatenate(tokens)]
             + self._weights["embeddings.position_embeddings.weight"][positions]
             + self._weights["embeddings.token_type_embeddings.weight"][0],
         )
         for number in range(self._layers):
-            state = self._run_layer(f"encoder.layer.{number}", state, spans)
+            hidden = self._run_layer(f"encoder.layer.{number}", hidden, spans)
         pooled = numpy.stack(
             [
-                state[start] if self._uses_cls_pooling else state[start:end].mean(0)
+                hidden[start] if self._uses_cls_pooling else hidden[start:end].mean(0)
                 for start, end in spans
             ]
         )
         return pooled / numpy.linalg.norm(pooled, axis=1, keepdims=True)
 
-    def _run_layer(self, layer: str, state: _Floats, spans: list[tuple[int, int]]) -> _Floats:
+    def _run_layer(self, layer: str, hidden: _Floats, spans: list[tuple[int, int]]) -> _Floats:
         queries, keys, values = (
-            self._project(f"{layer}.attention.self.{name}", state)
-            .reshape(len(state), self._heads, -1)
+            self._project(f"{layer}.attention.self.{name}", hidden)
+            .reshape(len(hidden), self._heads, -1)
             .swapaxes(0, 1)
             for name in ("query", "key", "value")
         )
-        attended = numpy.empty_like(state)
+        attended = numpy.empty_like(hidden)
         for start, end in spans:
             scores = queries[:, start:end] @ keys[:, start:end].swapaxes(1, 2)
             scores = numpy.exp((scores - scores.max(2, keepdims=True)) / keys.shape[2] ** 0.5)
             mixed = scores / scores.sum(2, keepdims=True) @ values[:, start:end]
             attended[start:end] = mixed.swapaxes(0, 1).reshape(end - start, -1)
         output = f"{layer}.attention.output"
-        state = self._normalise(output, state + self._project(f"{output}.dense", attended))
-        intermediate = self._project(f"{layer}.intermediate.dense", state)
+        hidden = self._normalise(output, hidden + self._project(f"{output}.dense", attended))
+        intermediate = self._project(f"{layer}.intermediate.dense", hidden)
         # The GELU activation, by its tanh approximation, because numpy lacks `erf`.
         intermediate *= 0.5 + 0.5 * numpy.tanh(
             intermediate * (0.7978845608 + 0.0356774081 * intermediate * intermediate)
         )
         output = f"{layer}.output"
-        return self._normalise(output, state + self._project(f"{output}.dense", intermediate))
+        return self._normalise(output, hidden + self._project(f"{output}.dense", intermediate))
 
-    def _project(self, name: str, state: _Floats) -> _Floats:
-        return state @ self._weights[f"{name}.weight"].T + self._weights[f"{name}.bias"]
+    def _project(self, name: str, hidden: _Floats) -> _Floats:
+        return hidden @ self._weights[f"{name}.weight"].T + self._weights[f"{name}.bias"]
 
-    def _normalise(self, name: str, state: _Floats) -> _Floats:
-        state = state - state.mean(1, keepdims=True)
-        state /= numpy.sqrt((state * state).mean(1, keepdims=True) + self._epsilon)
+    def _normalise(self, name: str, hidden: _Floats) -> _Floats:
+        hidden = hidden - hidden.mean(1, keepdims=True)
+        hidden /= numpy.sqrt((hidden * hidden).mean(1, keepdims=True) + self._epsilon)
         weights = self._weights
-        return state * weights[f"{name}.LayerNorm.weight"] + weights[f"{name}.LayerNorm.bias"]
+        return hidden * weights[f"{name}.LayerNorm.weight"] + weights[f"{name}.LayerNorm.bias"]

@@ -38,11 +38,13 @@ class _VectorIndex:
         import numpy
 
         for author in {author for _, author, vector in rows if vector}:
-            own = [(id_, vector) for id_, owner, vector in rows if owner == author and vector]
-            data = b"".join(vector for _, vector in own)
-            vectors = numpy.frombuffer(data, "int8").reshape(len(own), -1)
+            author_rows = [
+                (id_, vector) for id_, owner, vector in rows if owner == author and vector
+            ]
+            data = b"".join(vector for _, vector in author_rows)
+            vectors = numpy.frombuffer(data, "int8").reshape(len(author_rows), -1)
             norms = numpy.linalg.norm(vectors.astype("float32"), axis=1)
-            columns: Any = numpy.array([id_ for id_, _ in own]), vectors, norms
+            columns: Any = numpy.array([id_ for id_, _ in author_rows]), vectors, norms
             chunks = self._chunks_by_author.setdefault(author, [])
             if chunks:
                 columns = tuple(map(numpy.concatenate, zip(chunks.pop(), columns, strict=True)))

@@ -30,6 +30,7 @@ class Card(msgspec.Struct, frozen=True):
     question_prefix: str
     note_prefix: str
     pools_first: bool
+    """Whether a text's vector is that of its first token (CLS pooling), not the mean of all."""
 
 
 def read_card(home: Path) -> Card | None:

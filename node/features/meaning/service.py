@@ -66,6 +66,7 @@ class _Embedder:
         cancellation, so that its reply cannot reach the next caller."""
         async with self._lock:
             if self.failure is None:
+                # Set in advance: it remains only if the call times out.
                 self.failure = f"the worker took longer than {CALL_S_MAX:.0f} s"
                 with trio.move_on_after(CALL_S_MAX, shield=True):
                     data = msgspec.msgpack.encode((method, arguments))
@@ -186,10 +187,10 @@ class Meaning:
         embedder = _Embedder(process, card)
         try:
             await embedder.call("load", str(self._home.absolute() / model.FOLDER), card.pools_first)
-            after = 0
-            while page := await self._store.run(vectors.read_page, after):
+            last_id = 0
+            while page := await self._store.run(vectors.read_page, last_id):
                 await embedder.add_vectors(page)
-                after = page[-1][0]
+                last_id, _, _ = page[-1]
             self._embedder = embedder
             self._failure = None
             await self._sync_vectors(embedder)

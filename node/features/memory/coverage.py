@@ -14,7 +14,7 @@ _COMMON_NOTES = 10_000
 
 class Coverage:
     """Compares notes with one question. Only insiders' notes decide a word's weight, and repeating
-    a word adds nothing.
+    a word adds nothing. Insiders are the authors whose share of the results is not capped.
 
     `tables` has each word table's number, whether it is the insiders', and its count of notes.
     """

@@ -71,7 +71,8 @@ class Episodes:
                 if trio.current_time() >= trim_at:
                     trim_at = trio.current_time() + _TRIM_SECONDS
                     await self._memory.store.run(_trim, private, read_clock_ms())
-                if self._ended != [] and not await self._memory.store.run(Tables.is_full):
+                may_have_new = self._ended is None or len(self._ended) > 0
+                if may_have_new and not await self._memory.store.run(Tables.is_full):
                     ended = self._ended
                     self._ended = []
                     try:
@@ -93,7 +94,7 @@ class Episodes:
         for start in range(0, len(rows), _BATCH):
             notes = [
                 _make_episode(row, self._waits.get_name(row.capability))
-                for row in rows[start:][:_BATCH]
+                for row in rows[start : start + _BATCH]
             ]
             await run(_store_episodes, private, notes, self._progress_setting)
 
@@ -152,8 +153,8 @@ def _trim(tables: Tables, private: HeldSpace, now_ms: int) -> None:
     )
     old = [
         row
-        for i, (row, ms) in enumerate(newest_first)
-        if i >= EPISODES_MAX or ms < now_ms - KEEP_MS
+        for i, (row, written_ms) in enumerate(newest_first)
+        if i >= EPISODES_MAX or written_ms < now_ms - KEEP_MS
     ]
     if old:
         with tables.change():

@@ -43,6 +43,8 @@ it has announced no change.
 BATCH_BYTES = 256 * 1024
 """Once a message has reached this size, no further entry or body is read and added to it."""
 
+_NO_VERSION = -1
+
 Outgoing = list[tuple[bytes, m.SpaceMessage]]
 Cite = Callable[[Note], fold.Citation | None]
 
@@ -79,9 +81,9 @@ class _SyncState:
     """
     followers: dict[bytes, None] = field(default_factory=dict)
     announced: dict[bytes, tuple[int, float]] = field(default_factory=dict)
-    """By peer: the version last announced to it (-1 for none), and when it was last contacted."""
+    """By peer: the version last announced to it, and when it was last contacted."""
     held: dict[bytes, m.SpaceHeld] = field(default_factory=dict)
-    heads: tuple[int, bytes] = (-1, b"")
+    heads: tuple[int, bytes] = (_NO_VERSION, b"")
 
     def get_skipped_rows(self, peer: bytes, now: float) -> tuple[int, float]:
         """The peer's entry in `skipped_rows`, or a fresh one if that entry has expired."""
@@ -132,9 +134,8 @@ class Exchange:
             is_known = peer in space.members or space.may_read(peer)
             if is_known and message.digest == space.digest and space.roster is not None:
                 answer = m.SpaceRoster(space.id, schema.encode(space.roster))
-                self._get_sync_state(space).announced.pop(
-                    peer, None
-                )  # it ignored announcements so far
+                # Announce again: without the roster, the peer has ignored announcements.
+                self._get_sync_state(space).announced.pop(peer, None)
         elif space.may_read(peer):
             answer = self._answer(space, peer, message, now)
         return ([(peer, answer)] if answer else []) + self._advance(space, now, reachable)
@@ -202,8 +203,10 @@ class Exchange:
         outgoing = []
         for peer in dict.fromkeys([space.keeper, *self._list_members(space)]):
             version, sent_at = announced.get(peer, (0, now))
-            if peer in reachable and (version != -1 or now - sent_at >= STALLED_SECONDS / 2):
-                announced[peer] = (-1, now)
+            if peer in reachable and (
+                version != _NO_VERSION or now - sent_at >= STALLED_SECONDS / 2
+            ):
+                announced[peer] = (_NO_VERSION, now)
                 outgoing.append((peer, m.SpaceWantRoster(space.id, space.recorded)))
         return list(outgoing)
 
@@ -232,9 +235,9 @@ class Exchange:
                 has_progressed = self._store_entries(space, entries)
                 if has_progressed:
                     pull.progressed_at = now
-                return self._make_next_request(
-                    space, peer, now, None if has_progressed and message.has_more else 0
-                )
+                wants_entries = has_progressed and message.has_more
+                bodies_after = None if wants_entries else 0
+                return self._make_next_request(space, peer, now, bodies_after)
             case m.SpaceBodies() if pull and pull.rows:
                 bodies, _ = _cut_batch(message.bodies)
                 rows = pull.rows[: len(bodies)] or pull.rows
@@ -268,15 +271,14 @@ class Exchange:
             if peer in sync.pulls or peer not in reachable:
                 continue
             del sync.news[peer]
-            version, retry_at = sync.pulled.get(peer, (-1, now))
+            version, retry_at = sync.pulled.get(peer, (_NO_VERSION, now))
             if version != announcement.version or now >= retry_at:
                 sync.pulls[peer] = _Pull(announcement.version, now, now, now)
                 has_same_heads = (
                     announcement.heads == hashlib.sha256(self._pack_heads(space)).digest()
                 )
-                if request := self._make_next_request(
-                    space, peer, now, 0 if has_same_heads else None
-                ):
+                bodies_after = 0 if has_same_heads else None  # None: request entries first
+                if request := self._make_next_request(space, peer, now, bodies_after):
                     outgoing.append((peer, request))
         return outgoing
 
@@ -287,7 +289,7 @@ class Exchange:
             peer for peer in (*self._list_members(space), *sync.followers) if peer in reachable
         ]
         sync.announced = {
-            peer: sync.announced.get(peer, (-1, now))
+            peer: sync.announced.get(peer, (_NO_VERSION, now))
             for peer in peers[: MEMBERS_MAX + FOLLOWERS_MAX]
         }
         due = [

@@ -163,12 +163,12 @@ def find_row(tables: Tables, space: HeldSpace, prefix: str, condition: str = _RE
 def has_arrived(tables: Tables, space: HeldSpace, prefix: str) -> bool:
     """Whether the write with this id prefix has arrived: its body is here or was erased, and no
     other body of its log entry is missing."""
-    for row in _list_by_prefix(tables, space, prefix, "(is_held OR is_erased)"):
+    if rows := _list_by_prefix(tables, space, prefix, "(is_held OR is_erased)"):
         return not tables.one(
             "SELECT 1 FROM notes n CROSS JOIN notes e INDEXED BY notes_missing WHERE n.row = ? AND"
             " e.space = n.space AND e.is_counted AND NOT e.is_held AND NOT e.is_erased"
             " AND e.log = n.log AND e.position = n.position LIMIT 1",
-            row,
+            rows[0],
         )
     return False
 
@@ -313,6 +313,7 @@ _VERSIONS = (
     " notes {other} ON {other}.space = m.space AND {second} JOIN logs l ON l.number = n.log"
     f" JOIN logs w ON w.number = m.log WHERE {{start}}.row {IN_LIST} AND {fold.VALID_MARK}"
 )
+"""Selects pairs of a successor `s` and the note `n` that it replaced, starting from either side."""
 _EARLIER = _VERSIONS.format(
     start="s", other="n", first="m.successor = s.id", second="n.id = m.target"
 )
@@ -451,14 +452,14 @@ def measure_depth(value: Any) -> int:
 def count_notes(tables: Tables, space: HeldSpace) -> tuple[int, int, int]:
     """How many notes are live, how many bodies are missing, and how many notes are in conflict."""
     count = "SELECT count(*) FROM notes n INDEXED BY notes_{} WHERE space = ? AND {}".format
-    rivalled = f"is_live AND {_IN_CONFLICT}"
+    in_conflict = f"is_live AND {_IN_CONFLICT}"
     live, missing, *conflicts = (
         tables.one(query, space.number)
         for query in (
             count("live", "is_live"),
             count("missing", MISSING),
-            count("live_by_key", f"key IS NOT NULL AND {rivalled}"),
-            count("live_by_origin", f"origin IS NOT NULL AND key IS NULL AND {rivalled}"),
+            count("live_by_key", f"key IS NOT NULL AND {in_conflict}"),
+            count("live_by_origin", f"origin IS NOT NULL AND key IS NULL AND {in_conflict}"),
         )
     )
     return live, missing, sum(conflicts)

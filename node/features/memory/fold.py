@@ -2,8 +2,7 @@
 
 A space is a shared set of notes, and its roster lists the members and their roles. A log entry
 lists notes, whose bodies arrive separately, and marks: statements that a note is forgotten,
-replaced or useful. A note counts if its author was allowed to write it and is within its quota. To
-settle notes is to recompute their state.
+replaced or useful. A note counts if its author was allowed to write it and is within its quota.
 
 The outcome depends on which entries are held, not on their order of arrival. Only erasure is never
 undone. Each function runs in its caller's transaction.
@@ -154,18 +153,27 @@ def _settle_batch(
     forgotten = []
     to_index = list[int]()
     to_unindex = list[int]()
-    for row, was_counted, was_replaced, was_live, is_held, is_change, is_counted, mark in states:
+    for (
+        row,
+        was_counted,
+        was_replaced,
+        was_live,
+        is_held,
+        is_document_change,
+        is_counted,
+        mark,
+    ) in states:
         # The query gives 1 for a mark that forgets, 0 for one that replaces, and None for neither.
         is_forgotten = mark == 1
         is_replaced = mark == 0
-        is_live = bool(is_counted and is_held and not is_change and not is_replaced)
+        is_live = bool(is_counted and is_held and not is_document_change and not is_replaced)
         if is_forgotten:
             forgotten.append(row)
         elif (is_counted, is_replaced, is_live) != (was_counted, was_replaced, was_live):
             changed.append((is_counted, is_replaced, is_live, row))
             if was_live or was_replaced:
                 to_unindex.append(row)
-            if is_change:
+            if is_document_change:
                 space.touch([row])
         became_live = is_live and not was_live
         if is_held and not is_forgotten and (is_replaced or became_live):

@@ -259,11 +259,8 @@ class Index:
             searched_words += words
             measure = partial(coverage.measure, words)
             for matches in self._match(table, is_insider, notes, words):
-                rankings = list(
-                    islice(
-                        self._rank(groups, matches, similar, question_words, k, keep, measure), k
-                    )
-                )
+                by_group = self._rank(groups, matches, similar, question_words, k, keep, measure)
+                rankings = list(islice(by_group, k))
                 if sum(map(len, rankings)) >= k:
                     break
             if is_insider:
@@ -425,7 +422,7 @@ class Index:
 
     def _insert_notes(self, space: bytes, author: int, is_insider: bool, threads: _Threads) -> None:
         table = self._open_table(space, is_insider)
-        circle = -table if is_insider else author
+        circle = -table if is_insider else author  # negative, to differ from all authors' numbers
         self._rewrite(table, circle, threads, is_adding=True)
         self._db.executemany(
             f"INSERT INTO search_notes (circle, thread, {_INDEXED}) VALUES (?,?,?,?,?,?,?,?,?)",
@@ -435,7 +432,8 @@ class Index:
     def _delete_notes(self, space: bytes, author: int, is_insider: bool, threads: _Threads) -> str:
         """Remove one author's notes from a word table. Returns their rows, as JSON."""
         table = self._open_table(space, is_insider)
-        self._rewrite(table, -table if is_insider else author, threads, is_adding=False)
+        circle = -table if is_insider else author
+        self._rewrite(table, circle, threads, is_adding=False)
         self._db.execute("UPDATE search_tables SET has_deleted = 1 WHERE id = ?", (table,))
         removed_json = json.dumps([note.row for notes in threads.values() for note in notes])
         self._db.execute(f"DELETE FROM search_notes WHERE row {_IN_LIST}", (removed_json,))

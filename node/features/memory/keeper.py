@@ -99,7 +99,7 @@ class Keeper:
             )
             try:
                 await self._publish_roster(
-                    space, _apply_settings(space.roster or first_roster, request), 0
+                    space, _apply_settings(space.roster or first_roster, request), revision=0
                 )
             except Problem as problem:
                 if space.roster is None and problem.status < 500:

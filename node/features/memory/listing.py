@@ -101,7 +101,8 @@ def list_folders(
     while len(folders) <= limit and (
         key := tables.one(select, space.number, start, sort_prefix, *values)
     ):
-        folders.append("".join(f"{name}/" for name in key.split("/")[:-1][:depth]))
+        folder_names = key.split("/")[:-1]
+        folders.append("".join(f"{name}/" for name in folder_names[:depth]))
         start = _step_over(folders[-1], depth)
     next_cursor = folders[limit - 1] if len(folders) > limit else None
     return schemas.Folders(tuple(folders[:limit]), next_cursor)
@@ -118,5 +119,6 @@ def _step_over(folder: str, depth: int | None) -> str:
     """
     sortable = _make_sortable(folder)
     if folder.count("/") == depth:
+        # \x01 stands for a slash, so \x02 in its place sorts after all subfolders.
         return f"{sortable[:-1]}\x02"
     return f"{sortable}\x01"

@@ -97,9 +97,7 @@ def list_lacking(
     """
     authors = dict(tables.all("SELECT id, author FROM logs WHERE space = ?", space.number))
     heads = list_heads(tables, space)
-    heads.sort(
-        key=lambda peer_head: (authors[peer_head.log] in at_limit, peer_head.log not in peer_heads)
-    )
+    heads.sort(key=lambda head: (authors[head.log] in at_limit, head.log not in peer_heads))
     select = "SELECT data FROM entries WHERE log = ? AND position = ?"
     for own_head in heads:
         peer_head = peer_heads.get(own_head.log) or LogHead(own_head.log, 0, FIRST, False)
@@ -129,12 +127,15 @@ def accept_entry(tables: Tables, space: HeldSpace, signed: Signed) -> bool:
     """
     member = space.members.get(signed.author)
     position = signed.entry.position
-    if member is None or position >= member.count_valid(signed.log)[0]:
+    if member is None:
         return False
-    logs, ids = _count_logs(tables, space, signed.author)
+    valid_writes, _ = member.count_valid(signed.log)
+    if position >= valid_writes:
+        return False
+    log_count, id_count = _count_logs(tables, space, signed.author)
     log = find_log(tables, space, signed.log)
     if log is None:
-        if position or logs >= LOGS_MAX:
+        if position or log_count >= LOGS_MAX:
             return False
         log = _open_log(tables, space, signed.author, signed.entry.nonce)
     if position < log.length:
@@ -142,7 +143,7 @@ def accept_entry(tables: Tables, space: HeldSpace, signed: Signed) -> bool:
             return False
         _end_at_fork(tables, space, log, signed)
         return True
-    if position > log.length or log.is_forked or ids >= IDS_MAX:
+    if position > log.length or log.is_forked or id_count >= IDS_MAX:
         return False
     if signed.entry.previous != _get_digest(tables, log, position - 1):
         return False
@@ -152,8 +153,8 @@ def accept_entry(tables: Tables, space: HeldSpace, signed: Signed) -> bool:
 
 def _count_logs(tables: Tables, space: HeldSpace, author: bytes) -> tuple[int, int]:
     sums = "SELECT count(*), coalesce(sum(ids), 0) FROM logs WHERE space = ? AND author = ?"
-    ((logs, ids),) = tables.all(sums, space.number, author)
-    return logs, ids
+    ((log_count, id_count),) = tables.all(sums, space.number, author)
+    return log_count, id_count
 
 
 def _open_log(tables: Tables, space: HeldSpace, author: bytes, nonce: bytes) -> Log:
@@ -212,12 +213,12 @@ def _append(tables: Tables, space: HeldSpace, log: Log, signed: Signed) -> None:
     for table, rows in (("marks", marks), ("successors", replaced)):
         insert = f"INSERT OR IGNORE INTO {table} VALUES (?, ?, ?, ?, ?)"
         tables.db.executemany(insert, [(space.number, *values, *entry_key) for values in rows])
-    ids = sum(map(entries.count_ids, signed.entry.items))
+    id_count = sum(map(entries.count_ids, signed.entry.items))
     tables.all(
         "UPDATE logs SET length = ?, ids = ids + ?, notes = notes + ?, bytes = bytes + ?,"
         " is_changed = 1 WHERE number = ?",
         position + 1,
-        ids,
+        id_count,
         len(new_rows),
         sum(added[id_].size for id_ in new_rows),
         log.number,
@@ -235,13 +236,13 @@ def open_own_log(tables: Tables, space: HeldSpace, now_ms: int) -> Log:
     running out of logs continues the last one that was begun in this database.
     """
     me = tables.key.public
-    count, ids = _count_logs(tables, space, me)
+    count, id_count = _count_logs(tables, space, me)
     if space.nonce is None and (space.is_private or count >= LOGS_MAX - SPARE_LOGS):
         last = "SELECT max(nonce) FROM logs WHERE space = ? AND author = ? AND (is_own OR ?)"
         space.nonce = tables.one(last, space.number, me, space.is_private)
     log = None if space.nonce is None else _open_log(tables, space, me, space.nonce)
     is_usable = log is not None and not log.is_forked
-    if (ids >= IDS_MAX and not space.is_private) or (count >= LOGS_MAX and not is_usable):
+    if (id_count >= IDS_MAX and not space.is_private) or (count >= LOGS_MAX and not is_usable):
         raise Problem(
             "log-full",
             f"this account has used up its {LOGS_MAX} logs or {IDS_MAX} items in {space.name}",
@@ -269,13 +270,13 @@ def write_items(tables: Tables, space: HeldSpace, log: Log, items: Sequence[Item
 
 def _split_into_batches(items: Sequence[Item]) -> Iterator[list[Item]]:
     batch: list[Item] = []
-    ids = 0
+    id_count = 0
     for item in items:
         batch.append(item)
-        ids += entries.count_ids(item)
-        if len(batch) == entries.ITEMS_MAX or ids >= _IDS_PER_ENTRY:
+        id_count += entries.count_ids(item)
+        if len(batch) == entries.ITEMS_MAX or id_count >= _IDS_PER_ENTRY:
             yield batch
             batch = []
-            ids = 0
+            id_count = 0
     if batch:
         yield batch

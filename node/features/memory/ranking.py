@@ -17,8 +17,8 @@ _SLOTS_PER_OUTSIDER = 5
 _JUDGED_MATCHES = 10
 _PROTECTED_MATCHES = 3
 _PROTECTED_WEIGHT = 0.9 * _MEANING_WEIGHT
-"""The best few matches by words stay close behind the nearest note by meaning: the model may not
-know their word or their language, or may not have embedded them yet."""
+"""The least weight of the best few matches by words. It keeps them just behind the nearest note by
+meaning, as the model may not know their words or language, or may not have embedded them yet."""
 
 
 class Overlap(NamedTuple):
@@ -124,7 +124,7 @@ def merge_results(
     insiders' notes as match the question at least as well, according to `coverages`, which gives by
     row the weighted share of the question's words in a note.
     """
-    outsider_slots = 0 if k == 1 else -(-k // _SLOTS_PER_OUTSIDER)
+    outsider_slots = 0 if k == 1 else -(-k // _SLOTS_PER_OUTSIDER)  # rounded up
     # Sorted by slot, then outsiders (0) before the insider (1), then the best coverage first.
     placed = [((slot, 1, 0.0), candidate) for slot, candidate in enumerate(insiders)]
     for candidate in outsiders[: max(outsider_slots, k - len(insiders))]:

@@ -85,7 +85,7 @@ class Memory:
             await self._renew_index()
 
     async def rewind(self, cut: Cut) -> None:
-        """Accept the other history's rosters, although lost ones had higher revisions."""
+        """After a rollback of the ledger, lower the known revisions so that its rosters apply."""
         if cut.is_main:
             await self.store.run(_lower_revisions, cut.place.chain.state.books.cells)
 

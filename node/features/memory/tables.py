@@ -210,7 +210,8 @@ class Tables:
     def _read_spaces(self) -> None:
         spaces = {}
         for *columns, roster in self.all("SELECT * FROM spaces"):
-            space = self.spaces.get(columns[1]) or HeldSpace(*columns)
+            space_id = columns[1]
+            space = self.spaces.get(space_id) or HeldSpace(*columns)
             if roster is None:
                 space.roster = None
                 space.members = {}

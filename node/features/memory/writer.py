@@ -31,6 +31,8 @@ REQUESTS_KEPT_MAX = 256
 responds."""
 PROPOSALS_MAX = 16
 _ID_BYTES = 32
+_IN_ANY_STATE = "1"
+"""An SQL condition that all notes meet."""
 
 
 class Draft(NamedTuple):
@@ -207,7 +209,7 @@ def _inherit_file_thread(tables: Tables, row: int) -> str | None:
 
 def forget(tables: Tables, space: HeldSpace, choice: NoteChoice, now_ms: int) -> Written:
     """Forget notes, and those earlier versions that this account may forget. Raises Problem."""
-    rows = [finder.find_row(tables, space, prefix, "1") for prefix in choice.ids]
+    rows = [finder.find_row(tables, space, prefix, _IN_ANY_STATE) for prefix in choice.ids]
     _check_editable(tables, space, rows, "forget")
     for key in choice.keys:
         _check_key(tables, space, key, "forget", now_ms)

@@ -37,8 +37,10 @@ def split_texts(body: bytes) -> list[tuple[int, bytes]]:
         texts = msgspec.json.decode(fields.get("input", b""), type=list[msgspec.Raw])
     except (ValueError, RecursionError):  # the input is a single text
         return [(0, body)]
-    has_large_rest = len(body) - len(fields["input"]) > BATCH_BYTES_MAX // 10
-    if not texts or has_large_rest or not bytes(texts[0]).startswith((b'"', b"[")):
+    has_large_other_fields = len(body) - len(fields["input"]) > BATCH_BYTES_MAX // 10
+    # A list of numbers is a single input, given as token ids.
+    is_list_of_inputs = bool(texts) and bytes(texts[0]).startswith((b'"', b"["))
+    if has_large_other_fields or not is_list_of_inputs:
         return [(0, body)]
     return [
         (first_index, msgspec.json.encode(fields | {"input": part}))

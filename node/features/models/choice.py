@@ -1,4 +1,4 @@
-"""One request's choice between the owner's server and the sellers, each time their load changes."""
+"""Chooses who serves a model request: the owner's own server, or one of the sellers."""
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -17,7 +17,7 @@ from protocols.calls.routing import SellerRecord
 
 
 class OwnServerChosen(Exception):
-    """Ends the search for a seller."""
+    """Raised to end the search for a seller, because the owner's own server takes the request."""
 
 
 class Choice:
@@ -65,15 +65,15 @@ class Choice:
         """Whether no seller need be asked: the owner's server suits as well as any, and is free."""
         if (own := self._describe_own()) is None:
             return False
-        is_free = not (self._needs_slot and own.count_ahead())
+        has_free_slot = not (self._needs_slot and own.count_ahead())
         return not self.sellers or (
-            is_free and self._grades[self._me] == min(self._grades.values())
+            has_free_slot and self._grades[self._me] == min(self._grades.values())
         )
 
     def choose(
         self, priced: Sequence[tuple[SellerRecord, int]], now_ms: int, previous_seller: bytes | None
     ) -> SellerRecord | None:
-        """See `Order.choose`. Raises OwnServerChosen."""
+        """Return the seller to call now, or None to keep waiting. Raises OwnServerChosen."""
         self._awaited_seller = None
         if not self._needs_slot:
             return routing.choose(priced, now_ms)

@@ -27,7 +27,8 @@ KEY_VARIABLE = "ECONODE_MODEL_KEY"
 JOBS_USUAL = 4
 JOBS_OF_BATCHING = 64
 _JOBS_BY_ENGINE = {"vllm": JOBS_OF_BATCHING, "sglang": JOBS_OF_BATCHING, "ollama": 1}
-"""By default Ollama runs one request of a model at a time, and its own queue knows no owner."""
+"""The default number of concurrent requests. Ollama runs one per model, and its own queue would not
+put the owner's requests first."""
 LIST_SECONDS = 5.0
 """The pause between two requests for the model list of a running server."""
 _ANSWER_SECONDS = 10.0
@@ -49,12 +50,12 @@ class Inventory(NamedTuple):
     jobs: int
 
 
-def make_offer(table: ModelServer, key: str, stock: Inventory) -> ModelOfferRequest:
+def make_offer(table: ModelServer, key: str, inventory: Inventory) -> ModelOfferRequest:
     """Build the offer of a server's models, with the prices and limits of its settings `table`."""
     prices = (table.price_in, table.price_out)
-    jobs = table.jobs or stock.jobs
+    concurrency = table.jobs or inventory.jobs
     return ModelOfferRequest(
-        table.url, stock.models, key, *prices, jobs, table.buyers, table.price_cached
+        table.url, inventory.models, key, *prices, concurrency, table.buyers, table.price_cached
     )
 
 
@@ -119,9 +120,9 @@ class Discovery:
             self._describe(model, listed[model.id], tags.get(model.id), properties)
             for model in plain
         ]
-        default_jobs = _JOBS_BY_ENGINE.get(models[0].engine, JOBS_USUAL)
-        jobs = min(_read_number(properties, "total_slots") or default_jobs, JOBS_MAX)
-        return Inventory(tuple(models), tuple(left_out), jobs)
+        default_concurrency = _JOBS_BY_ENGINE.get(models[0].engine, JOBS_USUAL)
+        concurrency = min(_read_number(properties, "total_slots") or default_concurrency, JOBS_MAX)
+        return Inventory(tuple(models), tuple(left_out), concurrency)
 
     def _fetch_tags(self, listed: dict[str, Any]) -> dict[str, Any]:
         """Ollama's own descriptions of its models, by id; empty for other servers."""

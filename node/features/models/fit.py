@@ -43,7 +43,7 @@ def list_fitting(meter: TokenMeter, sources: Mapping[bytes, Source]) -> dict[byt
     eligible = list_required(meter.asked.model, sources)
     tokens = estimate_prompt(meter)
     fitting = {key: source for key, source in eligible.items() if may_fit(tokens, source.context)}
-    # A seller that never cuts a prompt knows better than our estimate.
+    # The estimate may be too high, so fall back on sellers with traits: they never cut a prompt.
     fitting = fitting or {key: source for key, source in eligible.items() if source.traits}
     if eligible and not fitting:
         raise ServerRejection(

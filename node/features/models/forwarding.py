@@ -158,6 +158,6 @@ def _check_addresses(request: Json) -> None:
 
 
 def _is_address(key: str, value: str) -> bool:
-    if f"_{key}".endswith("_url") or key in _MEDIA_KEYS:
+    if key == "url" or key.endswith("_url") or key in _MEDIA_KEYS:
         return not value.startswith("data:")
     return key in _BASE64_KEYS and _ADDRESS.match(value) is not None

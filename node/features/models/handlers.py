@@ -125,8 +125,8 @@ class ModelHandlers(Handlers):
     async def _relay(self, path: Path, request: Request) -> Response:
         meter, headers = await self._prepare_request(path, await request.body(), [])
         options = parse(meter.body, _Streamed).stream_options if meter.is_streamed else None
-        form = Events(bool(options and options.include_usage))
-        return self._make_relay(request, meter, form, headers)
+        response_format = Events(bool(options and options.include_usage))
+        return self._make_relay(request, meter, response_format, headers)
 
     async def _prepare_request(
         self, path: Path, body: bytes, dropped: list[str]
@@ -145,33 +145,41 @@ class ModelHandlers(Handlers):
         return meter, {DROPPED_HEADER: header_value} if header_value else {}
 
     def _make_relay(
-        self, request: Request, meter: TokenMeter, form: ResponseFormat, headers: dict[str, str]
+        self,
+        request: Request,
+        meter: TokenMeter,
+        response_format: ResponseFormat,
+        headers: dict[str, str],
     ) -> Response:
-        respond = partial(self._call_and_respond, request.scope["path"], meter, form)
+        respond = partial(self._call_and_respond, request.scope["path"], meter, response_format)
         return Relay(respond, EVENTS if meter.is_streamed else _JSON, headers)
 
     async def _call_and_respond(
-        self, path: str, meter: TokenMeter, form: ResponseFormat, outlet: Outlet
+        self, path: str, meter: TokenMeter, response_format: ResponseFormat, outlet: Outlet
     ) -> None:
         try:
             if meter.is_streamed:
-                await self._stream(meter, form, outlet)
+                await self._stream(meter, response_format, outlet)
             else:
                 await outlet.end(
-                    form.make_whole(await self._node.services[ModelService].answer(meter))
+                    response_format.make_whole(
+                        await self._node.services[ModelService].answer(meter)
+                    )
                 )
         except Problem as problem:
             status, error = describe_error(problem)
             if outlet.has_begun:
-                await outlet.end(form.fail(status, error))
+                await outlet.end(response_format.fail(status, error))
             elif isinstance(problem, ServerRejection):
                 body = msgspec.json.encode(wrap_error(path, status, error))
                 await outlet.end(body, {"content-type": _JSON}, status)
             else:
                 raise
 
-    async def _stream(self, meter: TokenMeter, form: ResponseFormat, outlet: Outlet) -> None:
-        stream = Stream(outlet, form)
+    async def _stream(
+        self, meter: TokenMeter, response_format: ResponseFormat, outlet: Outlet
+    ) -> None:
+        stream = Stream(outlet, response_format)
         problem = None
         async with trio.open_nursery() as nursery:
             nursery.start_soon(stream.keep_alive)
@@ -182,7 +190,7 @@ class ModelHandlers(Handlers):
             await stream.stop(nursery.cancel_scope)
         if problem is not None:
             raise problem
-        await outlet.end(form.end(receipt))
+        await outlet.end(response_format.end(receipt))
 
     @handles(routes.ANTHROPIC_LIST)
     async def _list_for_anthropic(self) -> Response:

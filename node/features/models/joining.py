@@ -38,6 +38,7 @@ class Joiner:
                 _merge(message, delta)
 
     def finish(self) -> Json:
+        # The keys are numbers as text, so sorting by length first gives numeric order.
         choices = [
             self._choices[key]
             for key in sorted(self._choices, key=lambda index: (len(index), index))

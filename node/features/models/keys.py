@@ -18,8 +18,10 @@ class _Keys(msgspec.Struct, frozen=True):
 
 def read_keys(home: Path) -> dict[str, str]:
     """The keys by the servers' addresses. Raises Problem."""
-    loss = "each server that has a key then needs `econode serve --openai URL --permanent` again"
-    stored = read_json(home / FILE, _Keys, FILE_BYTES_MAX, loss)
+    effect_of_damage = (
+        "each server that has a key then needs `econode serve --openai URL --permanent` again"
+    )
+    stored = read_json(home / FILE, _Keys, FILE_BYTES_MAX, effect_of_damage)
     return {} if stored is None else stored.keys
 
 

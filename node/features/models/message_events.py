@@ -56,7 +56,7 @@ class MessageEvents:
         if kind == "message_start" and self._unsent_start_event:
             self._unsent_start_event = frame_named(event)
         elif kind == "message_delta" and isinstance(event.get("delta"), dict):
-            self._native_end = event["delta"]  # it waits for the bill
+            self._native_end = event["delta"]  # `end` sends it, with the billed usage
         elif kind in _BLOCK_EVENTS:
             block = event.get("content_block")
             if isinstance(block, dict) and block.get("type") == "tool_use":
@@ -89,6 +89,7 @@ class MessageEvents:
         return msgspec.json.encode(self._head | self._make_stop_fields() | rest)
 
     def _frame(self, steps: list[Step]) -> bytes:
+        """Encode the steps as events, preceded by `message_start` if that is still unsent."""
         events = [self._unsent_start_event]
         self._unsent_start_event = b""
         for action, part, text in steps:

@@ -87,9 +87,8 @@ def make_message(meter: TokenMeter, model: ServedModel, chat: Json) -> Json | No
     if fields.keys() - _PASSED or "max_tokens" not in chat or "response_format" in chat:
         return None
     messages = [_simplify_message(message) for message in fields["messages"]]
-    if any(
-        message["role"] == "system" for message in messages
-    ):  # many templates reject a later one
+    # Many chat templates reject a system message in the middle of a conversation.
+    if any(message["role"] == "system" for message in messages):
         return None
     if model.engine == "llamacpp" and _needs_chat_at_llamacpp(model, messages, chat):
         return None

@@ -15,7 +15,7 @@ from protocols.calls.metering import measure_message_line, read_message_line
 
 
 class MessageReader(Reader):
-    """Passes events on as they are, but for the model's name."""
+    """Forwards the server's events to the buyer, and changes only the model's name in them."""
 
     @cached_property
     def _open_blocks(self) -> set[int]:

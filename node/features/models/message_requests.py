@@ -119,8 +119,8 @@ def translate_message(fields: Json, unreadable: Collection[str] = ()) -> Transla
             "enable_thinking": request.thinking.get("type") != "disabled"
         }
     output = request.output_config or _Output(request.output_format)
-    if form := output.format or request.output_format:
-        schema = {"name": "answer", "schema": form.schema}
+    if output_format := output.format or request.output_format:
+        schema = {"name": "answer", "schema": output_format.schema}
         chat["response_format"] = {"type": "json_schema", "json_schema": schema}
     if output.effort:  # Ollama rejects an effort for a model that does not reason
         dropped.append("output_config.effort")
@@ -193,8 +193,8 @@ def _choose_tools(request: _Request, dropped: list[str]) -> Json:
         tools, chosen = force_tool(tools, choice.name)
     else:
         chosen = _CHOICES[choice.type]
-    is_parallel = False if choice.disable_parallel_tool_use else None
-    return {"tools": tools, "tool_choice": chosen, "parallel_tool_calls": is_parallel}
+    parallel_tool_calls = False if choice.disable_parallel_tool_use else None
+    return {"tools": tools, "tool_choice": chosen, "parallel_tool_calls": parallel_tool_calls}
 
 
 def _make_messages(

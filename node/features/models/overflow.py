@@ -24,7 +24,7 @@ Post = Callable[[str, Json], Awaitable[tuple[int, bytes]]]
 
 
 def estimate_prompt(meter: TokenMeter) -> int:
-    """The likely tokens of one prompt; 0 if the request is not for an answer."""
+    """The likely tokens of one prompt; 0 if the request generates no text, as for embeddings."""
     if meter.outputs_max:
         return meter.estimate_inputs() // meter.asked.count_prompts()
     return 0

@@ -33,7 +33,7 @@ class Pace:
     def may_outrun_budget(self) -> bool:
         asked = self.meter.asked
         outputs = asked.count_choices() * (asked.get_limit() or OUTPUT_TOKENS_USUAL)
-        if outputs > SHORTFALL_TOKENS_MAX:  # the budget is only the buyer's word
+        if outputs > SHORTFALL_TOKENS_MAX:  # too many to rely on the buyer's stated budget
             return True
         return self.rates.compute_price(self.usage.inputs, outputs) > self.ceiling.budget
 

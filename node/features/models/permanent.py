@@ -73,7 +73,8 @@ class PermanentOffers:
         for entry in self._scopes.keys() - set(entries):
             self._scopes.pop(entry).cancel()
             self._warnings.pop(entry, None)
-            self._shelf.withdraw(entry[0].url)
+            removed_table, _ = entry
+            self._shelf.withdraw(removed_table.url)
         for entry in entries:
             if entry not in self._scopes:
                 self._scopes[entry] = trio.CancelScope()
@@ -106,12 +107,12 @@ class PermanentOffers:
                         await await_beat(_RENEW_SECONDS)
                         self._warnings[entry] = self._renew(entry, poller.stock)
 
-    def _renew(self, entry: _Entry, stock: Inventory) -> tuple[str, ...]:
+    def _renew(self, entry: _Entry, inventory: Inventory) -> tuple[str, ...]:
         """Renew the offer of a server's models. Returns the reasons why any of them is not
         offered."""
-        offer = make_offer(*entry, stock)
+        offer = make_offer(*entry, inventory)
         try:
-            return (*stock.left_out, *self._shelf.offer(offer, is_permanent=True).left_out)
+            return (*inventory.left_out, *self._shelf.offer(offer, is_permanent=True).left_out)
         except Problem as problem:
             return (_explain(problem),)
 

@@ -38,4 +38,5 @@ class ItemCache:
 
 def _make_key(id_: str) -> tuple[int, str]:
     asker = ASKER.get()
-    return 0 if asker is None else asker.grant.id, id_
+    token_id = 0 if asker is None else asker.grant.id  # 0 stands for the owner
+    return token_id, id_

@@ -83,10 +83,12 @@ def translate_request(fields: Json, find_item: FindItem) -> tuple[Translation, T
     return Translation(encode_chat(chat), [*tools.skipped, *skipped]), tools
 
 
-def _make_format(form: Json | None) -> Json | None:
-    if not form or form.get("type") != "json_schema":
-        return form
-    schema = {key: value for key, value in form.items() if key != "type" and value is not None}
+def _make_format(text_format: Json | None) -> Json | None:
+    if not text_format or text_format.get("type") != "json_schema":
+        return text_format
+    schema = {
+        key: value for key, value in text_format.items() if key != "type" and value is not None
+    }
     return {"type": "json_schema", "json_schema": schema}
 
 

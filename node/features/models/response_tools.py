@@ -97,9 +97,8 @@ class Tools:
         if choice.get("type") == "allowed_tools":
             allowed = convert(choice.get("tools"), list[Json], "tool_choice")
             names = {self._name_chosen(entry) for entry in allowed}
-            return [
-                tool for tool in self.functions if tool["function"]["name"] in names
-            ], choice.get("mode")
+            functions = [tool for tool in self.functions if tool["function"]["name"] in names]
+            return functions, choice.get("mode")
         if choice.get("type") not in _RUN_BY_CLIENT:
             raise refuse("function", choice.get("type"), "tool_choice")
         return force_tool(self.functions, self._name_chosen(choice))

@@ -43,6 +43,7 @@ _ABOUT_SERVER = re.compile(
     r"|secret|password|quota|budget|rate.?limit|deadline|errno|connection|retries|upstream",
     re.IGNORECASE,
 )
+# Matches a URL, a Unix or Windows path, or an IPv4 address such as 10.0.0.1:8080.
 _ADDRESS_OR_PATH = re.compile(
     r"\w+://\S+|(?<![\w/])(/[\w.@+-]+){2,}|\b[A-Z]:\\\S+|\b\d+(\.\d+){3}(:\d+)?"
 )

@@ -13,6 +13,8 @@ from node.features.calls.wares import CallFailed
 
 @dataclass(frozen=True, slots=True)
 class SlotRules:
+    """Callbacks that say which buyers go first or are refused, and that report changes of load."""
+
     is_owner: Callable[[bytes], bool] = lambda _: False
     find_refusal: Callable[[bytes], str] = lambda _: ""
     """Why no call of this buyer may begin now; empty if one may."""
@@ -27,6 +29,9 @@ class _Waiter:
 
 
 class Slots:
+    """A semaphore for `total` concurrent calls. A free slot goes to the owner, or else to the buyer
+    with the fewest running calls, and among those to the one that was served longest ago."""
+
     def __init__(self, total: int, rules: SlotRules) -> None:
         self.total = total
         self._rules = rules

@@ -17,7 +17,7 @@ _MEASURABLE_OUTPUTS_MIN = 16
 
 
 class _Average:
-    """Seconds for one unit. Recent and large samples count more."""
+    """A decaying average of the time per token or call. Recent and large samples count more."""
 
     def __init__(self) -> None:
         self._seconds = 0.0
@@ -36,6 +36,8 @@ class _Average:
 
 
 class Speed:
+    """One model's average time per call, per input token and per output token."""
+
     def __init__(self) -> None:
         self._call = _Average()
         self._input = _Average()

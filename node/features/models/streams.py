@@ -26,9 +26,9 @@ class Stream:
     """One streamed response. The call passes its output to `take`, while `keep_alive` runs
     concurrently and fills long silences."""
 
-    def __init__(self, outlet: Outlet, form: ResponseFormat) -> None:
+    def __init__(self, outlet: Outlet, response_format: ResponseFormat) -> None:
         self._outlet = outlet
-        self._form = form
+        self._form = response_format
         self._write_lock = trio.Lock()
         self._keep_alive_at = trio.current_time() + BEGIN_SECONDS
 

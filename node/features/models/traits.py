@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from node.features.models.schemas import Ability, ServedModel
 
+# Matches the Q4_K_M in "qwen3-8b-Q4_K_M.gguf".
 _QUANTIZATION_IN_FILE_NAME = re.compile(
     r"[-_.]([IT]?Q\d(?:_[A-Z0-9]{1,3})*|B?F16|F32|MXFP4)(?=[-.])", re.IGNORECASE
 )

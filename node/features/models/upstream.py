@@ -179,8 +179,9 @@ class SoldModel:
     def _tally(self, work: Work, meter: TokenMeter, usage: Usage) -> None:
         """Bring the call's units, discount and report up to date."""
         work.units, work.report = (usage.inputs, usage.outputs), usage.report(meter)
-        billed = meter.limit(*work.units)[0]
-        cached = min(billed, max(0, billed - (usage.inputs - usage.cached)))
+        billed, _ = meter.limit(*work.units)
+        uncached = usage.inputs - usage.cached
+        cached = min(billed, max(0, billed - uncached))
         work.discount = cached * (self.rates.per_input - self.per_cached)
 
     def _record_usage(self, work: Work, meter: TokenMeter, usage: Usage, seconds: float) -> None:

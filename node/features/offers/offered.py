@@ -43,12 +43,11 @@ def list_offered(
 
 def _describe_largest_resources(resources: Iterable[Resources | None]) -> str:
     machines = [Resources(), *filter(None, resources)]
+    labels = sorted({label for machine in machines for label in machine.labels})
     largest = Resources(
         memory_bytes=max(machine.memory_bytes for machine in machines),
         cores=max(machine.cores for machine in machines),
         gpus=max(machine.gpus for machine in machines),
-        labels=tuple(sorted({label for machine in machines for label in machine.labels}))[
-            :LABELS_MAX
-        ],
+        labels=tuple(labels[:LABELS_MAX]),
     )
     return format_resources(largest)

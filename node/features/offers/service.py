@@ -45,7 +45,7 @@ class OfferService:
     """Makes, renews, lists and withdraws the offers of local programs to run tasks for the network.
     It also restores an offer that was withdrawn because of a wrong result.
 
-    NodeService's conventions apply.
+    A `Loan` is the record of one such offer. NodeService's conventions apply.
     """
 
     def __init__(self, node: NodeContext) -> None:

@@ -56,7 +56,8 @@ def settle_volunteering(home: "Home", volunteer: bool | None, *, may_ask: bool) 
     needs_consent = bool(genesis.complete_parameters().seats_by_consent)
     if volunteer is None:
         is_founder = home.load_public_key() in genesis.get_member_keys()
-        if seats.has_asked_owner or seats.request or is_light or is_founder or not needs_consent:
+        can_volunteer = needs_consent and not is_light and not is_founder
+        if seats.has_asked_owner or seats.request or not can_volunteer:
             return
         typer.echo(_QUESTION.format(bond=genesis.parameters.member_bond_min), err=True)
         question = "Is this machine usually on, and may it help to keep the ledger?"
@@ -64,13 +65,13 @@ def settle_volunteering(home: "Home", volunteer: bool | None, *, may_ask: bool) 
         if volunteer is None:
             return
         if not volunteer:
-            hint("to help later: econode up --volunteer", False)
+            hint("to help later: econode up --volunteer", as_json=False)
     elif volunteer and not needs_consent:
-        hint("this network began with open seats, which `econode member join` takes", False)
+        hint("this network began with open seats, which `econode member join` takes", as_json=False)
     elif not volunteer and home.has_history():
         hint(
             "this node no longer volunteers; a seat that it has ends by: econode member leave",
-            False,
+            as_json=False,
         )
     request = seats.request
     if request is None or request.is_volunteer:

@@ -129,12 +129,12 @@ def _list(home: HomeOption = None, json: JsonOption = False) -> None:
 
     with open_client(home) as client:
         listing = client.call_pages(routes.SPACES, "spaces")
-    head = ("name", "kind", "role", "notes", "conflicts", "address")
+    columns = ("name", "kind", "role", "notes", "conflicts", "address")
     rows = [
         (space.name, space.kind, space.role, space.notes, space.conflicts, space.address)
         for space in listing.spaces
     ]
-    show(listing, json, lambda: render_table(head, rows))
+    show(listing, json, lambda: render_table(columns, rows))
 
 
 @app.command("show")
@@ -213,6 +213,8 @@ def _add_removal_command(verb: str, role: str, effect: str) -> None:
 
 
 def _add_regard_command(verb: str, regard: str, summary: str) -> None:
+    """Add a command that sets how this node treats an author: muted, trusted or distrusted."""
+
     @app.command(verb, help=_make_help(verb, summary))
     def set_regard(
         name: _Name,
@@ -237,12 +239,13 @@ _add_regard_command("distrust", "distrusted", "Cap an author's share of the resu
 def _make_settings(
     name: str, public: bool | None, keep: str | None, notes: int | None, mib: int | None
 ) -> dict[str, Any]:
-    order = {"name": name, "public": public, "notes_max": notes, "bytes_max": mib and mib << 20}
+    bytes_max = None if mib is None else mib << 20
+    settings = {"name": name, "public": public, "notes_max": notes, "bytes_max": bytes_max}
     if keep is not None:
-        order["keep_ms"] = (
+        settings["keep_ms"] = (
             0 if keep == "forever" else parse_duration(keep, most_ms=_LIFETIME_MS_MAX)
         )
-    return order
+    return settings
 
 
 def _call_and_show(
@@ -276,7 +279,7 @@ def _render(space: "Space") -> list[str]:
         if member.role != "closed"
         and (member.notes > space.notes_max or member.used_bytes > space.bytes_max)
     ]
-    head = ("account", "role", "notes", "bytes", "regard", "connected")
+    columns = ("account", "role", "notes", "bytes", "regard", "connected")
     rows = [
         (
             member.account,
@@ -288,4 +291,4 @@ def _render(space: "Space") -> list[str]:
         )
         for member in space.members
     ]
-    return [*render_pairs(pairs), "", *render_table(head, rows)]
+    return [*render_pairs(pairs), "", *render_table(columns, rows)]

@@ -70,7 +70,9 @@ def _import(
         elif prune or name is not None:
             raise typer.BadParameter("--prune and --as do not apply to an export with --lossless")
         else:
-            counts = import_archive(memory, path, read_clock_ms(), lambda text: hint(text, False))
+            counts = import_archive(
+                memory, path, read_clock_ms(), lambda text: hint(text, as_json=False)
+            )
     summary = (
         f"notes: {counts.written} written, {counts.unchanged} unchanged,"
         f" {counts.forgotten} forgotten"

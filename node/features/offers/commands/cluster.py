@@ -103,8 +103,8 @@ class Cluster:
             raise CannotServe(f"{failed}; {_VERSION_HINT}") from None
         if isinstance(program, CannotServe):
             raise CannotServe(f"on a worker of the Dask cluster: {program}")
-        judge = partial(self._run, True) if len(self._recipe.targets) > 1 else None
-        return replace(program, run=partial(self._run, False), judge=judge)
+        judge = partial(self._run, is_judge=True) if len(self._recipe.targets) > 1 else None
+        return replace(program, run=partial(self._run, is_judge=False), judge=judge)
 
     def admit_workers(self, sample: bytes, digest: str | None) -> None:
         """From now on, use only Dask workers that succeed on the input `sample`. If `digest` is
@@ -137,7 +137,7 @@ class Cluster:
 
     # -- runs ----------------------------------------------------------------------------------
 
-    def _run(self, is_judge: bool, data: bytes) -> bytes:
+    def _run(self, data: bytes, *, is_judge: bool) -> bytes:
         """Run the owner's program on one input in the cluster; with `is_judge`, run the program
         that scores other sellers' results instead. Raises RunFailed.
         """

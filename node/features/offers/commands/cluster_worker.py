@@ -141,13 +141,13 @@ class _SharedProgram:
                     self._stack = stack.pop_all()
             return self._program
 
-    def end_when_idle(self, name: tuple[str, str]) -> None:
+    def end_when_idle(self, program_key: tuple[str, str]) -> None:
         while True:
             time.sleep(_REPORT_SECONDS)
             with _lock:
                 is_worker_closing = self._worker.status.name in _CLOSING_STATUSES
                 if not self.users and (is_worker_closing or time.monotonic() > self.needed_until):
-                    del _started[name]
+                    del _started[program_key]
                     break
         self._stack.close()
 
@@ -159,12 +159,14 @@ _lock = threading.Lock()
 
 @contextmanager
 def _use_program(recipe: Recipe, worker: Any) -> Iterator[Program]:
-    name = recipe.session, worker.address
+    program_key = recipe.session, worker.address
     with _lock:
-        if name not in _started:
-            _started[name] = _SharedProgram(recipe, worker)
-            threading.Thread(target=_started[name].end_when_idle, args=[name], daemon=True).start()
-        started = _started[name]
+        if program_key not in _started:
+            _started[program_key] = _SharedProgram(recipe, worker)
+            threading.Thread(
+                target=_started[program_key].end_when_idle, args=[program_key], daemon=True
+            ).start()
+        started = _started[program_key]
         started.users += 1
     try:
         yield started.start()

@@ -11,7 +11,7 @@ from node.home.folder import Home
 from node.problem import Problem
 from node.work.limits import Limits, read_limits
 
-_KEYS = tuple(each.name for each in fields(Limits))
+_KEYS = tuple(field.name for field in fields(Limits))
 
 
 def read_own_limits(home: Home, kind: str, options: list[str]) -> dict[str, Any]:

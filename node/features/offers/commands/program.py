@@ -377,9 +377,9 @@ async def _run_watched(
     context: RunContext,
 ) -> Outcome:
     """Run one input. Its standard error and progress go to `control`, and `scope` cancels it."""
-    name = secrets.token_bytes(16)
-    control.read_progress = partial(executor.read_progress, name)
-    with scope, executor.logs.open(name) as log:
+    run_id = secrets.token_bytes(16)
+    control.read_progress = partial(executor.read_progress, run_id)
+    with scope, executor.logs.open(run_id) as log:
         log.errors = control.errors
-        return await executor.execute(capability, data, name, context=context)
+        return await executor.execute(capability, data, run_id, context=context)
     return Failed(Reason.CRASHED, "the run was cancelled")

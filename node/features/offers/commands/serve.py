@@ -278,7 +278,8 @@ def serve(
 
     file_command = read_file_command(command, param or [])
     source = _ProgramOptions(kind, target, judge, tool, dask, limit or [], file_command, sample)
-    return show(_offer(open_home(home), source, terms, sample_input, json), json, list)
+    summary = _offer(open_home(home), source, terms, sample_input, json)
+    return show(summary, json, list)  # no lines of text: only --json prints the summary
 
 
 def _complete_terms(
