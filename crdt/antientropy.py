@@ -117,23 +117,23 @@ _MARK_BYTES = 34
 class _Peer:
     """The state of our exchange with one peer.
 
-    `stack` has the ranges to ask for, and `asked` the ranges that await a response. `pulls` maps an
-    author to the position to pull from and the number of entries that the peer has. `again` is the
-    tick from which another descent may begin, and `delivered_tick` the last tick that brought
-    entries. `received_root` and `sent_root` are the last roots received and sent. `started_tick` is
-    the tick when the exchange began, and `last_message_tick` that of the peer's last message.
-    `equal_ticks` counts the ticks for which the roots have been equal.
+    `ranges_to_ask` has the ranges to ask for, and `asked_ranges` the ranges that await a response.
+    `pulls` maps an author to the position to pull from and the number of entries that the peer has.
+    `again` is the tick from which another descent may begin, and `delivered_tick` the last tick
+    that brought entries. `received_root` and `sent_root` are the last roots received and sent.
+    `started_tick` is the tick when the exchange began, and `last_message_tick` that of the peer's
+    last message. `equal_ticks` counts the ticks for which the roots have been equal.
     """
 
     again: int
-    stack: list[str] = field(default_factory=list)
-    asked: list[str] = field(default_factory=list)
+    ranges_to_ask: list[str] = field(default_factory=list)
+    asked_ranges: list[str] = field(default_factory=list)
     asked_tick: int = 0
     salt: bytes = b""
     pulls: dict[bytes, tuple[int, int]] = field(default_factory=dict)
     open: int = 0
     open_wants_max: int = WANTS_OPEN_FIRST
-    pause: int = 0
+    pause_ticks: int = 0
     has_delivered: bool = False
     delivered_tick: int = 0
     bytes_sent: int = 0
@@ -145,11 +145,11 @@ class _Peer:
     equal_ticks: int = 0
 
     def is_busy(self) -> bool:
-        return bool(self.stack or self.asked or self.pulls or self.open)
+        return bool(self.ranges_to_ask or self.asked_ranges or self.pulls or self.open)
 
     def stop_descent(self) -> None:
-        self.stack.clear()
-        self.asked.clear()
+        self.ranges_to_ask.clear()
+        self.asked_ranges.clear()
 
 
 class AntiEntropy:
@@ -165,9 +165,9 @@ class AntiEntropy:
         self._seed = seed
         self._salt_counter = 0
         self._peers: dict[bytes, _Peer] = {}
-        self._strangers = _Peer(0)
+        self._slotless_state = _Peer(0)
         """One state that all peers without a slot share."""
-        self._open: dict[bytes, tuple[bytes, int]] = {}
+        self._open_wants: dict[bytes, tuple[bytes, int]] = {}
         """For each author with an unanswered want, the peer that was asked and the tick."""
         self._ticks = 0
         self._waiting: dict[bytes, int] = {}
@@ -230,13 +230,13 @@ class AntiEntropy:
 
     def remove_peer(self, peer: bytes) -> None:
         self._peers.pop(peer, None)
-        for author in [wanted for wanted, (owner, _) in self._open.items() if owner == peer]:
-            del self._open[author]
+        for author in [wanted for wanted, (owner, _) in self._open_wants.items() if owner == peer]:
+            del self._open_wants[author]
 
     def tick(self) -> Sends:
         """Return the messages that are due for each peer. Call it about once a second."""
         self._ticks += 1
-        self._strangers.bytes_sent = 0
+        self._slotless_state.bytes_sent = 0
         self._rotate_peers()
         oldest = self._ticks - WANT_TICKS
         self._close_overdue()
@@ -244,9 +244,9 @@ class AntiEntropy:
         sends: Sends = []
         for key, peer in self._peers.items():
             peer.bytes_sent = 0
-            if peer.asked and peer.asked_tick <= oldest:
-                peer.stack += peer.asked
-                peer.asked = []
+            if peer.asked_ranges and peer.asked_tick <= oldest:
+                peer.ranges_to_ask += peer.asked_ranges
+                peer.asked_ranges = []
             is_equal = peer.received_root == peer.sent_root == heads.root
             peer.equal_ticks = peer.equal_ticks + 1 if is_equal else 0
             if not is_equal or self._ticks >= peer.root_sent_tick + self._choose_interval(peer):
@@ -278,7 +278,7 @@ class AntiEntropy:
     def handle(self, peer: bytes, message: AntiEntropyMessage) -> Sends:
         """Take a message of `peer`. Raises InvalidBytes for one that no honest peer sends; the
         entries before the fault have been merged."""
-        state = self._peers.get(peer, self._strangers)
+        state = self._peers.get(peer, self._slotless_state)
         state.last_message_tick = self._ticks
         match message:
             case LogAsk():
@@ -287,7 +287,7 @@ class AntiEntropy:
                 return [(peer, answer) for answer in self._answer_wants(state, message)]
             case LogEntries():
                 return self._handle_entries(peer, state, message)
-        if state is self._strangers:
+        if state is self._slotless_state:
             return []
         if isinstance(message, LogHeads):
             return self._handle_heads(peer, state, message)
@@ -300,7 +300,7 @@ class AntiEntropy:
         if message.root == root:
             state.stop_descent()
             state.again = self._ticks
-            state.pause = 0
+            state.pause_ticks = 0
             state.has_delivered = False
         elif not state.is_busy():
             ours = self._replica.get_weight()
@@ -315,13 +315,18 @@ class AntiEntropy:
         """Start a descent at the range of all authors. If the previous descent brought no entries,
         the pause before the next one is doubled.
         """
-        state.pause = 0 if state.has_delivered else min(2 * state.pause + 1, PAUSE_TICKS_MAX)
-        state.again = self._ticks + state.pause
+        state.pause_ticks = (
+            0 if state.has_delivered else min(2 * state.pause_ticks + 1, PAUSE_TICKS_MAX)
+        )
+        state.again = self._ticks + state.pause_ticks
         state.has_delivered = False
-        state.stack, state.salt = [""], self._make_salt()  # the empty prefix covers all authors
+        state.ranges_to_ask, state.salt = (
+            [""],
+            self._make_salt(),
+        )  # the empty prefix covers all authors
 
     def _handle_ranges(self, peer: bytes, state: _Peer, message: LogRanges) -> Sends:
-        asked = set(state.asked)
+        asked = set(state.asked_ranges)
         sends = Sends()
         for peer_range in message.ranges:
             if peer_range.prefix not in asked:
@@ -335,9 +340,9 @@ class AntiEntropy:
                 raise InvalidSchema("a line outside of its range")
             else:
                 sends += self._compare_lines(peer, state, peer_range.lines)
-        if len(asked) < len(state.asked):
-            state.stack += [prefix for prefix in state.asked if prefix in asked]
-            state.asked = []
+        if len(asked) < len(state.asked_ranges):
+            state.ranges_to_ask += [prefix for prefix in state.asked_ranges if prefix in asked]
+            state.asked_ranges = []
         return [*sends, *self._advance(peer, state)]
 
     def _compare(self, state: _Peer, peer_range: Range) -> None:
@@ -346,8 +351,8 @@ class AntiEntropy:
         ours = shorten(state.salt, self._replica.get_ranges().split(peer_range.prefix))
         for index, digit in enumerate(DIGITS):
             span = slice(index * SHORT_BYTES, (index + 1) * SHORT_BYTES)
-            if ours[span] != peer_range.shorts[span] and len(state.stack) < STACK_MAX:
-                state.stack.append(peer_range.prefix + digit)
+            if ours[span] != peer_range.shorts[span] and len(state.ranges_to_ask) < STACK_MAX:
+                state.ranges_to_ask.append(peer_range.prefix + digit)
 
     def _compare_lines(self, peer: bytes, state: _Peer, lines: tuple[HeadLine, ...]) -> Sends:
         """Compare a peer's lines with our logs, and queue the entries to pull from it. If some of
@@ -402,12 +407,12 @@ class AntiEntropy:
         is_half_empty = 2 * state.open <= state.open_wants_max
         if state.pulls and is_half_empty and (wants := self._pick_wants(peer, state)):
             sends.append((peer, LogWant(tuple(wants))))
-        if state.stack and not state.asked and len(state.pulls) < PULLS_PAUSE:
-            state.asked = state.stack[-RANGES_MAX:]
-            del state.stack[-RANGES_MAX:]
+        if state.ranges_to_ask and not state.asked_ranges and len(state.pulls) < PULLS_PAUSE:
+            state.asked_ranges = state.ranges_to_ask[-RANGES_MAX:]
+            del state.ranges_to_ask[-RANGES_MAX:]
             state.asked_tick = self._ticks
             ranges = self._replica.get_ranges()
-            asks = tuple(RangeAsk(prefix, ranges.count(prefix)) for prefix in state.asked)
+            asks = tuple(RangeAsk(prefix, ranges.count(prefix)) for prefix in state.asked_ranges)
             sends.append((peer, LogAsk(state.salt, asks)))
         return sends
 
@@ -418,18 +423,20 @@ class AntiEntropy:
             start, count = state.pulls.pop(author)
             if count != _UNCONDITIONAL:
                 start = max(start, self._replica.get_count(author))
-            if (count == _UNCONDITIONAL or start < count) and self._open_want(peer, state, author):
+            if (count == _UNCONDITIONAL or start < count) and self._try_open_want(
+                peer, state, author
+            ):
                 wants.append(Want(author, start))
         return wants
 
-    def _open_want(self, peer: bytes, state: _Peer, author: bytes) -> bool:
+    def _try_open_want(self, peer: bytes, state: _Peer, author: bytes) -> bool:
         """Record an open want.
 
         Returns False if the author is already requested, or the peer is at its limit.
         """
-        if author in self._open or state.open >= state.open_wants_max:
+        if author in self._open_wants or state.open >= state.open_wants_max:
             return False
-        self._open[author] = (peer, self._ticks)
+        self._open_wants[author] = (peer, self._ticks)
         state.open += 1
         return True
 
@@ -437,8 +444,8 @@ class AntiEntropy:
         """Expire overdue wants, so that any peer may be asked, and adjust each peer's limit of
         wants.
         """
-        overdue = [author for author in self._open if self._is_overdue(author)]
-        late = {self._open[author][0] for author in overdue}
+        overdue = [author for author in self._open_wants if self._is_overdue(author)]
+        late = {self._open_wants[author][0] for author in overdue}
         for author in overdue:
             self._close(author)
         for key, peer in self._peers.items():
@@ -448,14 +455,14 @@ class AntiEntropy:
                 peer.open_wants_max = min(2 * peer.open_wants_max, WANTS_OPEN_MAX)
 
     def _is_overdue(self, author: bytes) -> bool:
-        peer, tick = self._open[author]
+        peer, tick = self._open_wants[author]
         last_progress_tick = max(tick, self._peers[peer].delivered_tick)
         return (
             last_progress_tick <= self._ticks - WANT_TICKS or tick <= self._ticks - WANT_TICKS_MAX
         )
 
     def _close(self, author: bytes) -> None:
-        peer, _ = self._open.pop(author)
+        peer, _ = self._open_wants.pop(author)
         self._peers[peer].open -= 1
 
     def _make_salt(self) -> bytes:
@@ -519,22 +526,24 @@ class AntiEntropy:
     def _handle_entries(self, peer: bytes, state: _Peer, message: LogEntries) -> Sends:
         author = message.author
         replica = self._replica
-        if author in self._open and self._open[author][0] == peer:
+        if author in self._open_wants and self._open_wants[author][0] == peer:
             self._close(author)
         count_before = replica.get_count(author)
         try:
             if message.fork is not None:
                 self._merge_fork(author, message.fork, state)
             if message.begin is not None:
-                self._announce(replica.merge_begin(_unwrap_entry(author, message.begin)), state)
+                self._report_change(
+                    replica.merge_begin(_unwrap_entry(author, message.begin)), state
+                )
             for carried in message.entries:
-                self._announce(replica.merge(_unwrap_entry(author, carried)), state)
+                self._report_change(replica.merge(_unwrap_entry(author, carried)), state)
         except ReplicaFull:  # not the peer's fault: just stop pulling
             return []
-        if state is self._strangers:
+        if state is self._slotless_state:
             return []
         start = self._find_next_position(message, count_before)
-        if start is not None and self._open_want(peer, state, author):
+        if start is not None and self._try_open_want(peer, state, author):
             return [(peer, LogWant((Want(author, start),))), *self._advance(peer, state)]
         return self._advance(peer, state)
 
@@ -557,9 +566,9 @@ class AntiEntropy:
     def _merge_fork(self, author: bytes, fork: bytes, state: _Peer) -> None:
         known = self._replica.get_fork(author)
         if known is None or known.encode() != fork:
-            self._announce(self._replica.merge_fork(fork, author), state)
+            self._report_change(self._replica.merge_fork(fork, author), state)
 
-    def _announce(self, change: Change, state: _Peer) -> None:
+    def _report_change(self, change: Change, state: _Peer) -> None:
         if change != Change():
             state.has_delivered = True
             state.delivered_tick = self._ticks

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from itertools import islice
 
 
-class Ascending:
+class SortedKeysCache:
     """Caches the sorted keys of one dict, from which no key is ever deleted."""
 
     def __init__(self) -> None:

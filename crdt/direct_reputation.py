@@ -20,14 +20,14 @@ from identity import schema
 from identity.errors import InvalidSchema
 from identity.schema import U63, U63_MAX, Key, TimeMs
 
-SUMMARY = Place("econode", "direct-work")
+SUMMARY_ADDRESS = Place("econode", "direct-work")
 """The namespace and the key of a summary. Earlier releases replicate it without reading it."""
 TALLIES_MAX = 64
 SUMMARY_BYTES_MAX = 6 * 1024
 HALF_LIFE_MS = 30 * 86_400_000
-CALLS_COUNTED = 16
+COUNTED_CALLS_MAX = 16
 """A tally weighs as much as this many calls at most, so a long record cannot hide wrong work."""
-OWN_ALLOWANCE, SHARED_ALLOWANCE = CALLS_COUNTED * PPM, 4 * PPM
+OWN_ALLOWANCE, SHARED_ALLOWANCE = COUNTED_CALLS_MAX * PPM, 4 * PPM
 """The most mass that a seller gets from a node's own experience, and from all others together."""
 
 
@@ -62,9 +62,9 @@ class WorkTally(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fie
     def weigh(self, allowance: int) -> Masses:
         """The tally's masses, scaled down to `allowance`. A unit of good mass takes a delivered
         call and a paid credit, so trivial calls earn little."""
-        calls = max(self.delivered + self.failed, CALLS_COUNTED)
-        good = min(PPM * self.delivered * CALLS_COUNTED // calls, self.paid)
-        bad = BAD_POOR * self.failed * CALLS_COUNTED // calls + BAD_OFFENCE * self.wrong
+        calls = max(self.delivered + self.failed, COUNTED_CALLS_MAX)
+        good = min(PPM * self.delivered * COUNTED_CALLS_MAX // calls, self.paid)
+        bad = BAD_POOR * self.failed * COUNTED_CALLS_MAX // calls + BAD_OFFENCE * self.wrong
         divisor = max(good + bad, allowance, 1)
         return Masses(good * allowance // divisor, bad * allowance // divisor)
 

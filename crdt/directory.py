@@ -106,13 +106,13 @@ class Touched:
 
 
 @dataclass(slots=True)
-class _Author:
+class _AuthorState:
     count: int = 0
     is_frozen: bool = False
     offer: Offer | None = None
     receipts: list[tuple[int, WorkReceipt]] = field(default_factory=list)
     data: dict[str, dict[str, Register]] = field(default_factory=dict)
-    data_keys: int = 0
+    data_key_count: int = 0
     data_bytes: int = 0
 
     def list_places(self) -> Iterator[Place]:
@@ -124,7 +124,7 @@ class Directory:
     """The cards, receipts and data of all peers, computed from their logs' entries."""
 
     def __init__(self) -> None:
-        self._authors: dict[bytes, _Author] = {}
+        self._authors: dict[bytes, _AuthorState] = {}
 
     def follow(self, replica: Replica, change: Change) -> Iterator[Touched]:
         """Apply the latest change of `replica` step by step, yielding the effect of each."""
@@ -150,7 +150,7 @@ class Directory:
         header = entry.header
         if not is_peer(header.author):
             return Touched(header.author)
-        author = self._authors.setdefault(header.author, _Author())
+        author = self._authors.setdefault(header.author, _AuthorState())
         if header.position < author.count:
             return Touched(header.author)
         if header.position != author.count:
@@ -178,7 +178,7 @@ class Directory:
         """Record that `author` has discarded its log before `position`, and forget the card,
         receipts and data from that part.
         """
-        state = self._authors.setdefault(author, _Author())
+        state = self._authors.setdefault(author, _AuthorState())
         card_changed, places = _forget(state, position)
         state.count = max(state.count, position)
         return Touched(author, card_changed, frozenset(places))
@@ -191,7 +191,7 @@ class Directory:
             if index == 0:
                 self.begin(author, entry.header.position)
             self.apply(entry)
-        frozen = self._authors.setdefault(author, _Author())
+        frozen = self._authors.setdefault(author, _AuthorState())
         frozen.is_frozen = True
         return Touched(author, True, frozenset(places.union(frozen.list_places())))
 
@@ -262,7 +262,7 @@ class Directory:
         """The author's current card and data as log items, each with the position of the entry that
         wrote it, sorted by that position.
         """
-        state = self._authors.get(author) or _Author()
+        state = self._authors.get(author) or _AuthorState()
         items: list[tuple[int, Item]] = [
             (register.position, Data(namespace, key, register.value))
             for namespace, keys in state.data.items()
@@ -274,23 +274,23 @@ class Directory:
 
     def has_room(self, author: bytes, place: Place, size: int) -> bool:
         """Whether a value of `size` bytes at `place` is within the author's limits."""
-        return _is_within_limits(self._authors.get(author) or _Author(), place, size)
+        return _is_within_limits(self._authors.get(author) or _AuthorState(), place, size)
 
 
 def _rank_offer(offer: Offer, standing: Standing) -> tuple[int, int, bytes]:
     return -standing.score_ppm, offer.card.price_hint, offer.agent
 
 
-def _is_within_limits(author: _Author, place: Place, size: int) -> bool:
+def _is_within_limits(author: _AuthorState, place: Place, size: int) -> bool:
     keys = author.data.get(place.namespace, {})
     former = keys.get(place.key)
     if former is None:
-        is_full = len(keys) >= DATA_KEYS_NAMESPACE_MAX or author.data_keys >= DATA_KEYS_MAX
+        is_full = len(keys) >= DATA_KEYS_NAMESPACE_MAX or author.data_key_count >= DATA_KEYS_MAX
         return not is_full and author.data_bytes + size <= DATA_BYTES_MAX
     return author.data_bytes - len(former.value) + size <= DATA_BYTES_MAX
 
 
-def _apply_item(author: _Author, item: AnyItem, header: log.Header) -> None:
+def _apply_item(author: _AuthorState, item: AnyItem, header: log.Header) -> None:
     match item:
         case Card():
             author.offer = Offer(header.author, item, header.position)
@@ -298,18 +298,18 @@ def _apply_item(author: _Author, item: AnyItem, header: log.Header) -> None:
             author.receipts.append((header.position, item))
             del author.receipts[:-RECEIPTS_MAX]
         case Data(value=None):
-            _remove(author, Place(item.namespace, item.key))
+            _remove_value(author, Place(item.namespace, item.key))
         case Data(value=bytes(value)):
             place = Place(item.namespace, item.key)
             if _is_within_limits(author, place, len(value)):
-                _remove(author, place)
+                _remove_value(author, place)
                 register = Register(value, header.position, header.time_ms)
                 author.data.setdefault(place.namespace, {})[place.key] = register
-                author.data_keys += 1
+                author.data_key_count += 1
                 author.data_bytes += len(value)
 
 
-def _forget(author: _Author, position: int) -> tuple[bool, set[Place]]:
+def _forget(author: _AuthorState, position: int) -> tuple[bool, set[Place]]:
     """Drop the items before `position`. Returns whether the card was dropped, and which values."""
     card_dropped = author.offer is not None and author.offer.position < position
     if card_dropped:
@@ -324,15 +324,15 @@ def _forget(author: _Author, position: int) -> tuple[bool, set[Place]]:
         if register.position < position
     }
     for place in places:
-        _remove(author, place)
+        _remove_value(author, place)
     return card_dropped, places
 
 
-def _remove(author: _Author, place: Place) -> None:
+def _remove_value(author: _AuthorState, place: Place) -> None:
     keys = author.data.get(place.namespace, {})
     register = keys.pop(place.key, None)
     if register is not None:
-        author.data_keys -= 1
+        author.data_key_count -= 1
         author.data_bytes -= len(register.value)
         if not keys:
             del author.data[place.namespace]

@@ -50,7 +50,7 @@ class Document:
             for name in ("stake", "reputation", "tasks", "directory", "data")
         }
         self._rows: dict[tuple[str, str], Map[Any]] = {}
-        self._values: dict[tuple[str, str], dict[str, str]] = {}
+        self._row_values: dict[tuple[str, str], dict[str, str]] = {}
         self._stake = StakeView()
         self._tasks: dict[bytes, TaskRow] = {}
         self._data: dict[tuple[str, str], dict[str, bytes | str]] = {}
@@ -104,7 +104,7 @@ class Document:
                 task_id for task_id, shown in self._tasks.items() if shown.state not in ENDED_STATES
             ]:
                 del self._tasks[task]
-                self._remove("tasks", task.hex())
+                self._remove_row("tasks", task.hex())
             open_tasks = {row.task: row for row in tasks}
             self._tasks.update(open_tasks)
             self._write_tasks(open_tasks)
@@ -115,10 +115,10 @@ class Document:
             return
         with self._doc.transaction():
             if card is None:
-                self._remove("directory", agent.hex())
+                self._remove_row("directory", agent.hex())
                 return
             fields = {"price_hint": str(card.price_hint), "expires_ms": str(card.expires_ms)}
-            self._write("directory", agent.hex(), fields)
+            self._write_row("directory", agent.hex(), fields)
             row = self._rows[("directory", agent.hex())]
             row["addresses"] = Array(list(card.addresses))
             row["capabilities"] = Array(
@@ -143,7 +143,7 @@ class Document:
             else:
                 known = self._data.setdefault(namespace_path, known)
                 known[key] = shown
-                self._get_data_map(namespace_path)[key] = shown
+                self._ensure_data_map(namespace_path)[key] = shown
 
     def list_data(self) -> list[tuple[bytes, str, str]]:
         """Author, namespace and key of each value shown, ascending."""
@@ -193,18 +193,18 @@ class Document:
             amount = str(self._stake.get(account, bucket))
             changed.setdefault(account, {})[bucket] = amount
         for account, fields in changed.items():
-            self._write("stake", "common" if account == COMMON else account.hex(), fields)
+            self._write_row("stake", "common" if account == COMMON else account.hex(), fields)
 
     def _write_tasks(self, touched: Iterable[bytes]) -> None:
         for task in touched:
             values = msgspec.structs.asdict(self._tasks[task])
             fields = {name: _format_field(value) for name, value in values.items()}
             del fields["task"]
-            self._write("tasks", task.hex(), fields)
+            self._write_row("tasks", task.hex(), fields)
         while len(self._tasks) > TASKS_MAX:
             oldest = next(iter(self._tasks))
             del self._tasks[oldest]
-            self._remove("tasks", oldest.hex())
+            self._remove_row("tasks", oldest.hex())
 
     def _write_scores(self, scores: Iterable[Score]) -> None:
         for score in scores:
@@ -213,9 +213,9 @@ class Document:
                 "bad": str(score.bad),
                 "score_ppm": str(score.score_ppm),
             }
-            self._write("reputation", score.agent.hex(), fields)
+            self._write_row("reputation", score.agent.hex(), fields)
 
-    def _write(self, root: str, key: str, fields: _Fields) -> None:
+    def _write_row(self, root: str, key: str, fields: _Fields) -> None:
         """Write those fields of a row whose values have changed, in the given order. The row is
         created if it is new.
         """
@@ -224,17 +224,17 @@ class Document:
         if row is None:
             row = self._rows[row_key] = Map()
             self._roots[root][key] = row
-        known = self._values.setdefault(row_key, {})
+        known = self._row_values.setdefault(row_key, {})
         for name, value in fields.items():
             if known.get(name) != value:
                 known[name] = value
                 row[name] = value
 
-    def _get_data_map(self, path: tuple[str, ...]) -> Map[Any]:
+    def _ensure_data_map(self, path: tuple[str, ...]) -> Map[Any]:
         """The map at (author,) or (author, namespace), made where it is missing."""
         data_map = self._data_maps.get(path)
         if data_map is None:
-            parent = self._roots["data"] if len(path) == 1 else self._get_data_map(path[:-1])
+            parent = self._roots["data"] if len(path) == 1 else self._ensure_data_map(path[:-1])
             data_map = self._data_maps[path] = Map()
             parent[path[-1]] = data_map
         return data_map
@@ -256,9 +256,9 @@ class Document:
         if not len(self._data_maps[(author,)]):
             del self._data_maps[(author,)], self._roots["data"][author]
 
-    def _remove(self, root: str, key: str) -> None:
+    def _remove_row(self, root: str, key: str) -> None:
         if self._rows.pop((root, key), None) is not None:
-            del self._values[(root, key)]
+            del self._row_values[(root, key)]
             del self._roots[root][key]
 
 

@@ -30,10 +30,10 @@ from crdt.upkeep import AGAIN_BYTES_MAX
 from identity.keys import PrivateKey
 
 RENEWALS_MAX = 3
-"""The most new logs that one process begins within RENEWALS_MS. An accident needs one or two, but
-two running copies of the author would go on for ever.
+"""The most new logs that one process begins within RENEWAL_WINDOW_MS. An accident needs one or two,
+but two running copies of the author would go on for ever.
 """
-RENEWALS_MS = 86_400_000
+RENEWAL_WINDOW_MS = 86_400_000
 _ITEMS_PER_ENTRY = 256
 _NO_PREVIOUS = b"\xff" * 32
 """The link of a restarted log's first entry. Only position 0 may link to zeros."""
@@ -117,7 +117,7 @@ class OwnLog:
         """Whether another renewal is within RENEWALS_MAX. `monotonic_ms` is a monotonic time."""
         return (
             len(self._renewed_ms) < RENEWALS_MAX
-            or monotonic_ms >= self._renewed_ms[0] + RENEWALS_MS
+            or monotonic_ms >= self._renewed_ms[0] + RENEWAL_WINDOW_MS
         )
 
     def renew(self, now_ms: int, monotonic_ms: int) -> None:
@@ -125,7 +125,7 @@ class OwnLog:
         self.restart((self._replica.get_generation(self._me) + 1) * GENERATION_POSITIONS, now_ms)
         self._renewed_ms.append(monotonic_ms)
 
-    def release(self, position: int) -> list[LogEntries]:
+    def mark_stored(self, position: int) -> list[LogEntries]:
         """Note that the entries up to `position` are on disk, and return their announcements."""
         messages = []
         while self.unstored and self.unstored[0].entry.header.position <= position:
@@ -134,7 +134,7 @@ class OwnLog:
             messages.append(LogEntries(self._me, proven.entry.header.position + 1, (carried,)))
         return messages
 
-    def withhold(self, message: AntiEntropyMessage) -> AntiEntropyMessage:
+    def without_unstored(self, message: AntiEntropyMessage) -> AntiEntropyMessage:
         """An outgoing message without the signatures of entries that are not on disk yet."""
         if not (self.unstored and isinstance(message, LogEntries) and message.author == self._me):
             return message

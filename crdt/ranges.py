@@ -63,10 +63,10 @@ class _Node:
         for child in self.children:
             child.split(depth + 1)
 
-    def iterate(self) -> Iterator[bytes]:
+    def iterate_authors(self) -> Iterator[bytes]:
         """Authors in order of place."""
         for child in self.children:
-            yield from child.iterate()
+            yield from child.iterate_authors()
         for _, (author, _) in sorted(self.lines.items()):
             yield author
 
@@ -100,10 +100,10 @@ class Ranges:
         node.split(depth)
 
     def count(self, prefix: str) -> int:
-        return self._find(prefix).count
+        return self._find_node(prefix).count
 
     def fingerprint(self, prefix: str) -> bytes:
-        return self._find(prefix).compute_digest()
+        return self._find_node(prefix).compute_digest()
 
     def split(self, prefix: str) -> list[bytes]:
         """Fingerprints of the sixteen ranges below `prefix`, which has less than 64 digits."""
@@ -111,9 +111,9 @@ class Ranges:
 
     def list_authors(self, prefix: str) -> list[bytes]:
         """The authors of a range, in order of place."""
-        return list(self._find(prefix).iterate())
+        return list(self._find_node(prefix).iterate_authors())
 
-    def _find(self, prefix: str) -> _Node:
+    def _find_node(self, prefix: str) -> _Node:
         node = self._root
         for digit in prefix:
             if not node.children:

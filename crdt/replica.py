@@ -113,9 +113,10 @@ class Change:
 class _AuthorLog:
     """The held part of one author's log.
 
-    `chain[i]` is the entry at position `start + i`. `sizes[i]` is a running total of the entries'
-    bytes up to that one, and `size_before` is that total before `chain[0]`. `begin` is the entry
-    that says where the log begins, if there is one. `orphans` has at most one entry per position.
+    `chain[i]` is the entry at position `start + i`. `cumulative_bytes[i]` is a running total of the
+    entries' bytes up to that one, and `size_before` is that total before `chain[0]`. `begin` is the
+    entry that says where the log begins, if there is one. `orphans` has at most one entry per
+    position.
     """
 
     start: int = 0
@@ -126,7 +127,7 @@ class _AuthorLog:
     """
     chain: list[ProvenEntry] = field(default_factory=list)
     hashes: list[bytes] = field(default_factory=list)
-    sizes: list[int] = field(default_factory=list)
+    cumulative_bytes: list[int] = field(default_factory=list)
     size_before: int = 0
     fork: ForkProof | None = None
     former_fork: ForkProof | None = None
@@ -158,7 +159,7 @@ class _AuthorLog:
     def count_bytes(self, position: int) -> int:
         """Bytes of the entries before `position`."""
         index = position - self.start
-        return self.sizes[index - 1] - self.size_before if index > 0 else 0
+        return self.cumulative_bytes[index - 1] - self.size_before if index > 0 else 0
 
     def get_hash(self, position: int) -> bytes | None:
         """The hash of the proven head known at `position`."""
@@ -195,19 +196,21 @@ class _AuthorLog:
         size = proven.count_bytes()
         self.chain.append(proven)
         self.hashes.append(digest)
-        self.sizes.append((self.sizes[-1] if self.sizes else self.size_before) + size)
+        self.cumulative_bytes.append(
+            (self.cumulative_bytes[-1] if self.cumulative_bytes else self.size_before) + size
+        )
 
     def truncate(self, position: int) -> None:
         """Drop the entries from `position` on."""
         index = position - self.start
-        del self.chain[index:], self.hashes[index:], self.sizes[index:]
+        del self.chain[index:], self.hashes[index:], self.cumulative_bytes[index:]
 
     def discard_before(self, position: int) -> None:
         """Drop the entries before `position`."""
         index = min(position, self.count) - self.start
         if index > 0:
-            self.size_before = self.sizes[index - 1]
-        del self.chain[:index], self.hashes[:index], self.sizes[:index]
+            self.size_before = self.cumulative_bytes[index - 1]
+        del self.chain[:index], self.hashes[:index], self.cumulative_bytes[:index]
         self.start = position
 
     def clear(self) -> None:
@@ -217,7 +220,7 @@ class _AuthorLog:
         self.begin = None
         self.begin_bytes = 0
 
-    def weigh(self) -> int:
+    def compute_weight(self) -> int:
         """The log's share of the replica's weight. Every change raises it: a fork at a lower
         position adds more weight than the entries that it cuts off had.
         """
@@ -250,7 +253,7 @@ class Replica:
         self._orphan_bytes = 0
         self._weight = 0
         self._ranges = Ranges()
-        self._changed: set[bytes] = set()
+        self._changed_authors: set[bytes] = set()
         self.preferred: Collection[bytes] = frozenset()
         """Authors whose logs are accepted even when other authors have filled the replica."""
 
@@ -310,9 +313,9 @@ class Replica:
             self._drop_orphan(author, position)
         if author.get_hash(header.position) is None:
             if author.is_next(header):  # must not depend on space among the orphans
-                self._link(author, proven, head.hash)
+                self._append_to_chain(author, proven, head.hash)
                 return Change((proven, *self._link_orphans(author)), begun=proven)
-            self._buffer(author, proven, head.hash)
+            self._buffer_orphan(author, proven, head.hash)
         return Change(tuple(self._link_orphans(author)), begun=proven)
 
     def merge_fork(self, data: bytes, wanted: bytes | None = None) -> Change:
@@ -344,9 +347,9 @@ class Replica:
         """The tree of fingerprints over ranges of authors, brought up to date. The caller must not
         change it.
         """
-        for author_id in self._changed:
+        for author_id in self._changed_authors:
             self._ranges.put(author_id, self._authors[author_id].digest(author_id))
-        self._changed.clear()
+        self._changed_authors.clear()
         return self._ranges
 
     def describe_shortage(self) -> str:
@@ -401,7 +404,7 @@ class Replica:
         entries and `bytes_max` bytes.
         """
         author_log = self._authors.get(author) or _AuthorLog()
-        ends = [author_log.size_before, *author_log.sizes]
+        ends = [author_log.size_before, *author_log.cumulative_bytes]
         index = bisect_left(ends, ends[-1] - bytes_max)
         return max(author_log.start + index, author_log.count - entries_max)
 
@@ -496,12 +499,12 @@ class Replica:
     def _insert(self, author: _AuthorLog, proven: ProvenEntry, digest: bytes) -> Change:
         header = proven.entry.header
         if not author.is_next(header):
-            self._buffer(author, proven, digest)
+            self._buffer_orphan(author, proven, digest)
             return Change()
         if not self._has_capacity_for(author, proven):
             raise ReplicaFull("the logs are full")
         self._admit(header.author, author)
-        self._link(author, proven, digest)
+        self._append_to_chain(author, proven, digest)
         return Change((proven, *self._link_orphans(author)))
 
     def _link_orphans(self, author: _AuthorLog) -> Iterator[ProvenEntry]:
@@ -513,7 +516,7 @@ class Replica:
             self._drop_orphan(author, author.count)
             if not self._has_capacity_for(author, proven):
                 return
-            self._link(author, proven, digest)
+            self._append_to_chain(author, proven, digest)
             yield proven
 
     def _has_capacity_for(self, author: _AuthorLog, proven: ProvenEntry) -> bool:
@@ -538,14 +541,14 @@ class Replica:
     @contextmanager
     def _updating_totals(self, author_id: bytes, author: _AuthorLog) -> Iterator[None]:
         """Update the replica's total weight and size around a change to `author`'s chain."""
-        weight = author.weigh()
+        weight = author.compute_weight()
         size = author.chain_bytes
         yield
-        self._weight += author.weigh() - weight
+        self._weight += author.compute_weight() - weight
         self._bytes += author.chain_bytes - size
-        self._changed.add(author_id)
+        self._changed_authors.add(author_id)
 
-    def _link(self, author: _AuthorLog, proven: ProvenEntry, digest: bytes) -> None:
+    def _append_to_chain(self, author: _AuthorLog, proven: ProvenEntry, digest: bytes) -> None:
         with self._updating_totals(proven.entry.header.author, author):
             begin = author.find_begin(proven.entry)
             author.add(proven, digest)
@@ -556,7 +559,7 @@ class Replica:
             elif author.begin is not None and author.begin.entry == proven.entry:
                 author.begin_bytes = 0
 
-    def _buffer(self, author: _AuthorLog, proven: ProvenEntry, digest: bytes) -> None:
+    def _buffer_orphan(self, author: _AuthorLog, proven: ProvenEntry, digest: bytes) -> None:
         """Buffer an entry that cannot join the chain yet. If full, drop the one farthest ahead."""
         header = proven.entry.header
         size = proven.count_bytes()

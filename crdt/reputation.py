@@ -27,7 +27,7 @@ from typing import TYPE_CHECKING, Any, get_args
 
 import msgspec
 
-from crdt.ascending import Ascending
+from crdt.ascending import SortedKeysCache
 from crdt.facts import Fact, Grade, Minted, Score, Settled, Slashed, Snapshot
 from crdt.log import compute_root
 from econode.legacy import find_former
@@ -257,7 +257,7 @@ class ReputationView:
         self._next_snapshot: Snapshot | None = None
         self._pending_parts: list[Snapshot] = []
         """The parts of a split snapshot that are still to come."""
-        self._ascending = Ascending()
+        self._sorted_sellers = SortedKeysCache()
         self._keeps_counted = True
         self._packed_uncounted = bytearray()
 
@@ -282,7 +282,7 @@ class ReputationView:
         if isinstance(fact, Settled):
             self.settled_since += 1
         if (rated := make_rating(fact)) is not None:
-            self._add(*rated)
+            self._add_rating(*rated)
         elif isinstance(fact, Snapshot):
             self._apply_snapshot(fact)
         elif isinstance(fact, Minted) and fact.founder:
@@ -372,7 +372,7 @@ class ReputationView:
 
     def list_columns(self) -> tuple[list[bytes], list[int], list[int], list[int]]:
         """`scores` as columns: agents, good masses, bad masses and scores."""
-        agents = self._ascending.list_keys(self._records)
+        agents = self._sorted_sellers.list_keys(self._records)
         records = [self._records[agent] for agent in agents]
         good = [record.good for record in records]
         bad = [record.bad for record in records]
@@ -398,7 +398,7 @@ class ReputationView:
         self._records = {
             score.agent: _SellerRecord(score.good, score.bad, score.score_ppm) for score in scores
         }
-        self._ascending = Ascending()
+        self._sorted_sellers = SortedKeysCache()
         self.forget_counted()
         for row in _RATING_STRUCT.iter_unpack(uncounted):
             agent, task, rater, round_, grade, good, bad, allowance = row
@@ -406,9 +406,11 @@ class ReputationView:
                 raise InvalidSchema(f"a rating has grade {grade}, and there are {len(_GRADES)}")
             task = None if task == _NO_ID else task
             rater = None if rater == _NO_ID else rater
-            self._add(agent, Rating(task, round_, _GRADES[grade], good, bad, rater, allowance))
+            self._add_rating(
+                agent, Rating(task, round_, _GRADES[grade], good, bad, rater, allowance)
+            )
 
-    def _add(self, agent: bytes, rating: Rating) -> None:
+    def _add_rating(self, agent: bytes, rating: Rating) -> None:
         self._records.setdefault(agent, _SellerRecord()).since.append(rating)
         if not self._keeps_counted:
             self._packed_uncounted += _pack_rating(agent, rating)

@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Container, Iterable, Mapping
 from itertools import repeat
 
-from crdt.ascending import Ascending
+from crdt.ascending import SortedKeysCache
 from crdt.facts import COMMON, Bucket, Fact, Move, is_transit_account
 from identity.errors import EconodeError
 
@@ -29,7 +29,7 @@ class StakeView:
     def __init__(self) -> None:
         self._balances: defaultdict[tuple[bytes, Bucket], int] = defaultdict(int)
         self._accounts: dict[bytes, None] = {}
-        self._ascending = Ascending()
+        self._sorted_accounts = SortedKeysCache()
         self._totals: dict[str, int] = dict.fromkeys((*OWNED_BUCKETS, *COMMON_BUCKETS), 0)
 
     def get(self, account: bytes, bucket: Bucket) -> int:
@@ -39,7 +39,7 @@ class StakeView:
         """The accounts that have ever held credits, sorted by key. The account of the treasury and
         those for credits sent to other committees are left out.
         """
-        return self._ascending.list_keys(self._accounts)
+        return self._sorted_accounts.list_keys(self._accounts)
 
     def count_accounts(self) -> int:
         return len(self._accounts)
@@ -52,7 +52,7 @@ class StakeView:
         applied: list[Move] = []
         try:
             for move in fact.moves:
-                self._apply(move)
+                self._apply_move(move)
                 applied.append(move)
         except Unbalanced:
             for move in reversed(applied):
@@ -87,7 +87,7 @@ class StakeView:
         self._balances = defaultdict(
             int, {(account, bucket): value for account, bucket, value in balances}
         )
-        self._accounts, self._ascending = dict.fromkeys(accounts), Ascending()
+        self._accounts, self._sorted_accounts = dict.fromkeys(accounts), SortedKeysCache()
         self._totals = self.totals()
 
     def get_total(self, bucket: Bucket) -> int:
@@ -107,7 +107,7 @@ class StakeView:
         minted = totals.pop("minted")
         return sum(totals.values()) == minted
 
-    def _apply(self, move: Move) -> None:
+    def _apply_move(self, move: Move) -> None:
         source = (move.source, move.source_bucket)
         target = (move.target, move.target_bucket)
         balances = self._balances

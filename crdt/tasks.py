@@ -85,7 +85,7 @@ NOT_REPRODUCIBLE = "not reproducible: runs of the same input differ beyond the t
 NO_BID = "no bid that counts"
 
 _NO_SELLER_FREE = "no agent was free before the deadline"
-_SILENT = "the executor gave no result in time"
+_SELLER_SILENT = "the executor gave no result in time"
 _RUN_FAILED = "the executor's capability failed: "
 _TOO_FEW_ANSWERS = "too few agents gave answers"
 _LAST_ANSWER = f"{_TOO_FEW_ANSWERS}; the last one: "
@@ -96,14 +96,14 @@ _WRONG_RESULT = "checks found a wrong result"
 _LOW_SCORE = "the judges' median is "
 _KEY_WITHHELD = "its requester gave agents no key to the sealed input"
 _CANCELLED = "cancelled by its requester"
-_DESERTED = "the agents that could do it, or check it, have stopped or withdrawn their offers"
+_SELLERS_LEFT = "the agents that could do it, or check it, have stopped or withdrawn their offers"
 _CODES = {
     REJECTED: failure_codes.INPUT_REJECTED,
     NOT_REPRODUCIBLE: failure_codes.NOT_REPRODUCIBLE,
     NO_BID: failure_codes.NO_BID,
     _NO_SELLER_FREE: failure_codes.NO_SELLER_FREE,
-    _DESERTED: failure_codes.SELLERS_LEFT,
-    _SILENT: failure_codes.SELLER_SILENT,
+    _SELLERS_LEFT: failure_codes.SELLERS_LEFT,
+    _SELLER_SILENT: failure_codes.SELLER_SILENT,
     _RUN_FAILED + "withdrawn": failure_codes.SELLER_WITHDREW,
     _RUN_FAILED + "unreachable": failure_codes.SELLER_UNREACHABLE,
     _RUN_FAILED + "crashed": failure_codes.RUN_CRASHED,
@@ -124,7 +124,7 @@ _PERCENT_PPM = 10_000
 _SCORE_BYTES = 33
 
 
-def find_code(row: TaskRow) -> str:
+def find_failure_code(row: TaskRow) -> str:
     """The stable failure code for the row's `reason`; empty if the task had no failure. Also
     recognises the wordings that earlier releases stored.
     """
@@ -232,7 +232,7 @@ def _explain_end(row: TaskRow, fact: facts.TaskEnded) -> str:
     if fact.outcome != "failed":
         return _CANCELLED if fact.outcome == "cancelled" else ""
     if fact.deserted:
-        return _DESERTED
+        return _SELLERS_LEFT
     if row.verification == "votes":
         return row.reason or _TOO_FEW_ANSWERS
     return row.reason or _NO_SELLER_FREE
@@ -243,7 +243,7 @@ def _explain(row: TaskRow, fact: facts.Settled) -> str:
     if fact.grade != "poor":
         return ""
     if row.output is None:
-        return _SILENT
+        return _SELLER_SILENT
     if row.score is not None:
         return f"{_LOW_SCORE}{row.score}"
     return ""

@@ -530,7 +530,9 @@ class AsyncNode:
         body = {"capability": capability, "count": count, "input_bytes": input_bytes}
         return cast(
             responses.TaskPlan,
-            await self.ask("POST", "/v1/tasks/plan", body=body | work.name_limits(budget, seconds)),
+            await self.ask(
+                "POST", "/v1/tasks/plan", body=body | work.make_limit_fields(budget, seconds)
+            ),
         )
 
     def actor(self, address: str, *, seconds: float = CALL_S, key: str | None = None) -> ActorRef:

@@ -87,7 +87,7 @@ class Connection(Node):
 
     def __enter__(self) -> Node:
         self._block_callers.append(finish(self._open(Blocking(self._make_tls_context()))))
-        return _Entered(self._block_callers[-1], self)
+        return _WithBlockNode(self._block_callers[-1], self)
 
     def __exit__(self, *_: object) -> None:
         finish(self._block_callers.pop().close())
@@ -111,7 +111,7 @@ class Connection(Node):
         return caller
 
 
-class _Entered(Node):
+class _WithBlockNode(Node):
     """The client of a `with` block."""
 
     def __init__(self, caller: Caller, connection: Connection) -> None:
@@ -122,7 +122,7 @@ class _Entered(Node):
 def connect_anew(node: Node | None) -> Connection:
     """Return a new client of the same node as `node`, or of the default node if that is None. The
     new client stays usable after `node` is closed."""
-    connection = node._connection if isinstance(node, _Entered) else node
+    connection = node._connection if isinstance(node, _WithBlockNode) else node
     if connection is not None and not isinstance(connection, Connection):
         type_name = type(connection).__name__
         raise TypeError(f"expected `econode.connect()` as `node`, without `await`, got {type_name}")

@@ -112,7 +112,7 @@ def list_files(graph: Mapping[str, Any], folder: Path) -> Iterator[Named]:
             yield file
 
 
-def check_names(paths: Iterable[Path], where: str) -> None:
+def check_unique_names(paths: Iterable[Path], where: str) -> None:
     """Raise Error if two files that are sent along with a script have the same name, because the
     script receives all of them in one directory."""
     path_by_name: dict[str, Path] = {}
@@ -144,7 +144,7 @@ def _list_mentioned_files(graph: Mapping[str, Any], folder: Path) -> Iterator[Na
                     for attachment in value
                     if isinstance(attachment, str)
                 ]
-                check_names((attachment.path for attachment in attached), where)
+                check_unique_names((attachment.path for attachment in attached), where)
                 yield from attached
             elif key == "files" and isinstance(value, str):
                 yield from (

@@ -90,7 +90,7 @@ class EconodeStore(BaseStore):
 
     def _read(self, op: Op) -> Result:
         if isinstance(op, GetOp):
-            notes = self._memory.get(_join((*op.namespace, op.key)))
+            notes = self._memory.get(_encode_key((*op.namespace, op.key)))
             return NoteItem(notes[0]) if notes else None
         if isinstance(op, SearchOp):
             return self._search(op)
@@ -99,7 +99,7 @@ class EconodeStore(BaseStore):
         return None
 
     def _put(self, ops: list[PutOp]) -> None:
-        last_op_by_key = {_join((*op.namespace, op.key)): op for op in ops}
+        last_op_by_key = {_encode_key((*op.namespace, op.key)): op for op in ops}
         self._memory.remember_all(
             {
                 "key": key,
@@ -123,7 +123,7 @@ class EconodeStore(BaseStore):
         The others are listed newest first, but notes of trusted authors come before the rest, since
         any author could claim a later date.
         """
-        prefix = f"{_join(op.namespace_prefix)}/" if op.namespace_prefix else None
+        prefix = f"{_encode_key(op.namespace_prefix)}/" if op.namespace_prefix else None
         hits = list[Note]()
         seen = set[str]()
         if op.query:
@@ -172,7 +172,7 @@ class EconodeStore(BaseStore):
         """The namespaces that begin with `start`, in order, and cut to `depth` labels."""
         params: dict[str, Any] = {
             "space": self._space,
-            "key_prefix": f"{_join(start)}/" if start else None,
+            "key_prefix": f"{_encode_key(start)}/" if start else None,
         }
         params |= {"depth": depth, "limit": _FIRST_PAGE}
         while True:
@@ -183,7 +183,7 @@ class EconodeStore(BaseStore):
             params |= {"cursor": page["next"], "limit": _HITS_MAX}
 
 
-def _join(labels: Sequence[str]) -> str:
+def _encode_key(labels: Sequence[str]) -> str:
     return "/".join(label.replace("%", "%25").replace("/", "%2F") for label in labels)
 
 

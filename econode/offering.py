@@ -59,7 +59,7 @@ def _call_until_cancelled(function: Callable[..., Any], data: bytes) -> bytes:
         return call(function, data)
 
 
-class _ErrorCopier:
+class _StderrTee:
     """A replacement for sys.stderr that also copies each run's output into that run's log."""
 
     def __init__(self, stream: Any) -> None:
@@ -74,11 +74,11 @@ class _ErrorCopier:
 
 
 @contextmanager
-def _copying_errors() -> Iterator[None]:
-    if sys.stderr is None or isinstance(sys.stderr, _ErrorCopier):
+def _tee_stderr() -> Iterator[None]:
+    if sys.stderr is None or isinstance(sys.stderr, _StderrTee):
         yield
         return
-    sys.stderr = copier = _ErrorCopier(sys.stderr)
+    sys.stderr = copier = _StderrTee(sys.stderr)
     try:
         yield
     finally:
@@ -150,7 +150,7 @@ class Capability(Generic[P, R]):
         host.start()
         with (
             closing(host),
-            _copying_errors(),
+            _tee_stderr(),
             Connection(home, url=None, token=None, committee="main") as node,
         ):
             offer = self._renew(node, host)

@@ -24,11 +24,11 @@ from econode.formats.pack_format import (
     OUTPUT,
     InvalidPack,
     ItemResult,
+    compute_price_share,
     decode_results,
-    share_price,
 )
 from econode.jobs.feeder import Item
-from econode.selling.calling import make_code
+from econode.selling.calling import make_rejection_code
 
 REJECTED = "the input was rejected: "
 _NOT_REPRODUCIBLE = "not reproducible: "
@@ -123,7 +123,7 @@ class OpenTask:
     """Whether the task failed as not reproducible."""
     is_from_earlier_attempt: bool = False
     """Whether an earlier attempt at the job opened the task."""
-    seen_until: int = 0
+    handled_position: int = 0
     """The log position up to which the task's deliveries of a result were already handled, so that
     events up to there are ignored."""
 
@@ -189,7 +189,7 @@ class OpenTask:
                 raise
         self.is_answered = True
 
-    async def end(self, caller: Caller) -> Result:
+    async def fetch_result(self, caller: Caller) -> Result:
         """Fetch the result of a task that has ended. Raises TaskFailed if it has none."""
         if self.is_invalid:
             detail = "the seller delivered no valid result, and was not paid"
@@ -232,7 +232,7 @@ class OpenTask:
                 return await self._unpack_disputed(caller)
             if len(self.inputs) > 1 and self.state == "settled" and not self.is_invalid:
                 return await self._unpack(caller)
-            outcome = await self.end(caller)
+            outcome = await self.fetch_result(caller)
         except TaskFailed as failed:
             outcome = failed
         except (InvalidPack, Refused) as error:
@@ -258,7 +258,7 @@ class OpenTask:
                 left_out.append(item)
                 continue
             if status != OUTPUT:
-                reason = reasons.get(str(index)) or REJECTED + make_code(
+                reason = reasons.get(str(index)) or REJECTED + make_rejection_code(
                     payload.decode(errors="replace")
                 )
                 outcome = _explain_rejection(name, reason)
@@ -266,7 +266,7 @@ class OpenTask:
                 outcome = TaskFailed(name, _NOT_ACCEPTED, failure_codes.NOT_ACCEPTED)
             else:
                 outcome = self._make_result(
-                    payload, name, share_price(self.price, len(results), index)
+                    payload, name, compute_price_share(self.price, len(results), index)
                 )
             outcomes.append(Done(item.number, item.given, outcome))
         return outcomes, left_out
@@ -292,10 +292,10 @@ class OpenTask:
                     name, index, dispute, payload if status == OUTPUT else None
                 )
             elif status == OUTPUT:
-                price = share_price(self.price, len(results), index)
+                price = compute_price_share(self.price, len(results), index)
                 outcome = self._make_result(payload, name, price)
             else:
-                code = make_code(payload.decode(errors="replace"))
+                code = make_rejection_code(payload.decode(errors="replace"))
                 outcome = _explain_rejection(name, REJECTED + code)
             outcomes.append(Done(item.number, item.given, outcome))
         return outcomes, left_out

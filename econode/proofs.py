@@ -14,7 +14,7 @@ from typing import Any
 from econode.errors import Error
 from econode.formats.subject import Subject as Subject  # its former location
 
-_PACKAGES = Path(__file__).parents[1]
+_INSTALL_ROOT = Path(__file__).parents[1]
 
 
 def check_proof(
@@ -80,7 +80,7 @@ def _check_installation() -> None:
                 f"checking a proof needs all of Econode, but {name} is not installed",
                 remedy="use the command instead: econode proof verify FILE --genesis FILE",
             )
-        if name != "msgspec" and Path(spec.origin or "").parent.parent != _PACKAGES:
+        if name != "msgspec" and Path(spec.origin or "").parent.parent != _INSTALL_ROOT:
             raise Error(
                 "name-taken",
                 f"a module called {name} hides Econode's own {name}, which checks proofs",

@@ -21,7 +21,7 @@ from econode.errors import Error, TaskFailed
 from econode.formats import failure_codes
 from econode.jobs.driver import drive, submit_all
 from econode.jobs.feeder import TASKS_PER_REQUEST as TASKS_PER_REQUEST
-from econode.jobs.feeder import Feeder, Parcel, is_away
+from econode.jobs.feeder import Feeder, Parcel, is_unanswered
 from econode.jobs.follower import FINAL_STATES as FINAL_STATES
 from econode.jobs.follower import Follower
 from econode.jobs.record import MARK_BYTES, JobRecord
@@ -168,7 +168,7 @@ async def _await_seller(caller: Caller, capability: str, terms: Terms) -> None:
         await wait_for_seller(caller, wish, seconds)
 
 
-def name_limits(budget: int | None, seconds: float | None) -> dict[str, int]:
+def make_limit_fields(budget: int | None, seconds: float | None) -> dict[str, int]:
     """Convert `budget` and `seconds` to the request fields `budget` and `duration_ms`, omitting
     None."""
     fields = {"budget": budget, "duration_ms": None if seconds is None else round(seconds * 1000)}
@@ -225,7 +225,7 @@ async def work_off(
     may_pack = is_unconstrained and (total is None or total > AHEAD)
     first_tasks = AHEAD if total is None else FIRST_TASKS
     scheduler = Scheduler(Pace(may_pack, first_tasks, ahead=ahead, is_lazy=True))
-    feeder.join(record, scheduler, _make_marker(capability, terms) if key else None)
+    feeder.join(record, scheduler, _make_input_digester(capability, terms) if key else None)
     progress: dict[str, Any] = {"done": 0, "failed": 0}
     try:
         async with aclosing(drive(feeder, Follower(caller))) as events:
@@ -241,7 +241,7 @@ async def work_off(
                     yield outcome
                 await record.report(**progress)
     except Error as error:
-        if not is_away(error):
+        if not is_unanswered(error):
             await record.report(total=total or feeder.count, closed=True, **progress)
         raise
     with suppress(Error):  # all results were delivered, so a failed report does not matter
@@ -265,7 +265,7 @@ async def _collect_outcomes(
     return [outcome for outcome in outcomes if outcome.number >= 0]
 
 
-def _make_marker(capability: str, terms: Terms) -> Callable[[Input], bytes]:
+def _make_input_digester(capability: str, terms: Terms) -> Callable[[Input], bytes]:
     """Return a function that computes an input's mark, by which a resumed job finds its task.
 
     A mark is a digest of the capability, the terms, the input, and the number of equal inputs
@@ -303,7 +303,7 @@ def make_feeder(
     key: str | None,
     anywhere: bool = False,
 ) -> Feeder[Input]:
-    limits = name_limits(terms.get("budget"), terms.get("seconds"))
+    limits = make_limit_fields(terms.get("budget"), terms.get("seconds"))
     request = {**limits, "options": _select_options(terms)}
     read = read_questions if terms.get("questions", 1) > 1 else read_input
     return Feeder(
@@ -341,7 +341,7 @@ async def wait_behind(
         follower.add(OpenTask(task), start)
         while (opened := await follower.next()).state not in FINAL_STATES:
             await opened.answer(caller, accept)
-    return await opened.end(caller)
+    return await opened.fetch_result(caller)
 
 
 def read_input(given: Input) -> bytes:

@@ -26,7 +26,7 @@ ITEMS_MAX = 1 << 17
 """The most CBOR items (arrays, maps, keys and other values) in a message from a peer. This is twice
 as many as any honest message holds.
 """
-_LEAVES = frozenset((bytes, str, bool, type(None)))
+_LEAF_TYPES = frozenset((bytes, str, bool, type(None)))
 INT_MIN = -(1 << 63)
 INT_MAX = (1 << 63) - 1
 USUAL_UINT = rb"([\0-\x17]|\x18[\x18-\xff]|\x19[^\0].|\x1a(?!\0\0).{4}|\x1b(?!\0{4})[\0-\x7f].{7})"
@@ -110,7 +110,7 @@ def decode(data: bytes, *, size_max: int) -> Any:
 
 def check_spelling(value: Any, data: bytes) -> None:
     """Raise InvalidCbor unless `data`, loaded as `value`, is its deterministic encoding."""
-    _check_plain(value, is_ordered=True)
+    _check_allowed_types(value, is_ordered=True)
     if encode_ordered(value) != data:
         raise InvalidCbor("not the deterministic encoding (RFC 8949 section 4.2.1)")
 
@@ -118,16 +118,16 @@ def check_spelling(value: Any, data: bytes) -> None:
 def decode_wide(data: bytes, *, size_max: int, keys: Collection[str] | None = None) -> Any:
     """Like `decode`, but allow integers of any size: anywhere, or only under the map's `keys`."""
     value = load(data, size_max, _REFUSE_TAGS_WIDE)
-    _check_plain(value, is_ordered=True, is_wide=True)
+    _check_allowed_types(value, is_ordered=True, is_wide=True)
     if keys is not None and isinstance(value, dict):
         others = {key: item for key, item in value.items() if key not in keys}
-        _check_plain(others, is_ordered=True)
+        _check_allowed_types(others, is_ordered=True)
     if encode_ordered(value) != data:
         raise InvalidCbor("not the deterministic encoding (RFC 8949 section 4.2.1)")
     return value
 
 
-def _check_plain(value: Any, *, is_ordered: bool, is_wide: bool = False) -> None:  # noqa: C901 (one branch for each type)
+def _check_allowed_types(value: Any, *, is_ordered: bool, is_wide: bool = False) -> None:  # noqa: C901 (one branch for each type)
     kind = type(value)
     if kind is bytes or kind is str or kind is bool or value is None:
         return
@@ -137,13 +137,15 @@ def _check_plain(value: Any, *, is_ordered: bool, is_wide: bool = False) -> None
     elif kind is list:
         if len(value) > 16:  # check a long list in bulk, which is faster
             kinds = set(map(type, value))
-            if kinds <= _LEAVES:
+            if kinds <= _LEAF_TYPES:
                 return
             if kinds == {int} and min(value) >= INT_MIN and max(value) <= INT_MAX:
                 return
         for item in value:
-            if (kind := type(item)) not in _LEAVES and not (kind is int and 0 <= item <= INT_MAX):
-                _check_plain(item, is_ordered=is_ordered, is_wide=is_wide)
+            if (kind := type(item)) not in _LEAF_TYPES and not (
+                kind is int and 0 <= item <= INT_MAX
+            ):
+                _check_allowed_types(item, is_ordered=is_ordered, is_wide=is_wide)
     elif kind is dict:
         last = (-1, b"")
         for key, item in value.items():
@@ -155,8 +157,10 @@ def _check_plain(value: Any, *, is_ordered: bool, is_wide: bool = False) -> None
                 if order <= last:
                     raise InvalidCbor("map keys out of order (RFC 8949 section 4.2.1)")
                 last = order
-            if (kind := type(item)) not in _LEAVES and not (kind is int and 0 <= item <= INT_MAX):
-                _check_plain(item, is_ordered=is_ordered, is_wide=is_wide)
+            if (kind := type(item)) not in _LEAF_TYPES and not (
+                kind is int and 0 <= item <= INT_MAX
+            ):
+                _check_allowed_types(item, is_ordered=is_ordered, is_wide=is_wide)
     else:
         raise InvalidCbor(f"a value of kind {kind.__name__} is not allowed")
 
@@ -170,7 +174,7 @@ def decode_hop(data: bytes, *, size_max: int) -> Any:
     if len(data) <= size_max and has_more_items(data, ITEMS_MAX):
         raise BrokenCbor(f"more than {ITEMS_MAX} items")
     value = load(data, size_max)
-    _check_plain(value, is_ordered=False)
+    _check_allowed_types(value, is_ordered=False)
     return value
 
 

@@ -38,7 +38,7 @@ _PROTECTED_HEAD = bytes((0x58, _PROTECTED_BYTES))
 _COSE_PREFIX = b"\x84" + _PROTECTED_HEAD + _PROTECTED_PREFIX
 _SIGNATURE1 = b"\x84\x6aSignature1" + _PROTECTED_HEAD
 _LONG_BYTES = rb"\x58[\x18-\xff]|\x59[^\0].|\x5a(?!\0\0).{4}"
-_USUAL_START = re.compile(
+_CANONICAL_PREFIX = re.compile(
     rb"\x84([\x60-\x77]|\x78[\x18-\xff])([a-z_]*)\x50(.{16})%b(%b)%b(.{32})\xa0([\x40-\x57]|%b)"
     % (cbor.USUAL_UINT, _LONG_BYTES, re.escape(_COSE_PREFIX), _LONG_BYTES),
     re.DOTALL,
@@ -109,7 +109,7 @@ def _parse_fast(data: bytes) -> Statement | None:
     Every CBOR head must be the shortest and the lengths must end exactly where `data` ends, so only
     the deterministic encoding is accepted.
     """
-    match = _USUAL_START.match(data)
+    match = _CANONICAL_PREFIX.match(data)
     if match is None:
         return None
     kind_head, kind, committee, epoch, cose_head, signer, payload_head = match.groups()

@@ -50,13 +50,13 @@ def make_result_head(key: bytes, blob: bytes, digest: bytes) -> tuple[bytes, byt
     """
     salt = hmac.digest(key, b"salt" + digest, "sha256")
     seed = blob[len(sealing.LABEL) :][:_KEY_BYTES]
-    return LABEL + seed + salt, _derive(key, salt)
+    return LABEL + seed + salt, _derive_salted_key(key, salt)
 
 
 def derive_file_key(secret: bytes, head: bytes) -> bytes:
     """The key of a file that the owner of `secret` sealed, or that one of its tasks returned."""
     key = sealing.derive_key(secret, sealing.LABEL + head[len(LABEL) : HEAD_BYTES])
-    return _derive(key, head[HEAD_BYTES - _KEY_BYTES : HEAD_BYTES])
+    return _derive_salted_key(key, head[HEAD_BYTES - _KEY_BYTES : HEAD_BYTES])
 
 
 def compute_sealed_size(size: int) -> int:
@@ -70,14 +70,14 @@ def compute_plain_size(sealed_size: int) -> int:
     return max(0, body - _TAG_BYTES * segments)
 
 
-def seal_segments(key: bytes, size: int, segments: Iterable[bytes]) -> Iterator[bytes]:
+def encrypt_segments(key: bytes, size: int, segments: Iterable[bytes]) -> Iterator[bytes]:
     """Encrypt a content of `size` bytes that comes in pieces of SEGMENT_BYTES, at least one."""
     cipher = ChaCha20Poly1305(key)
     for index, segment in enumerate(segments):
         yield cipher.encrypt(_make_nonce(index, size), segment, None)
 
 
-def open_segments(key: bytes, sealed_size: int, segments: Iterable[bytes]) -> Iterator[bytes]:
+def decrypt_segments(key: bytes, sealed_size: int, segments: Iterable[bytes]) -> Iterator[bytes]:
     """Decrypt what follows the head, in pieces of SEALED_SEGMENT_BYTES. Raises InvalidSeal."""
     cipher = ChaCha20Poly1305(key)
     size = compute_plain_size(sealed_size)
@@ -109,7 +109,7 @@ def split_keys(data: bytes) -> tuple[dict[bytes, bytes], bytes]:
     return {pair[:_KEY_BYTES]: pair[_KEY_BYTES:] for pair in pairs}, data[end:]
 
 
-def _derive(key: bytes, salt: bytes) -> bytes:
+def _derive_salted_key(key: bytes, salt: bytes) -> bytes:
     return hmac.digest(key, LABEL + salt, "sha256")
 
 

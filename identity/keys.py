@@ -154,7 +154,7 @@ def dump_private_key(key: PrivateKey, passphrase: str | None = None) -> str:
         return _armor(_PLAIN_LABEL, key.seed)
     salt = os.urandom(_SALT_BYTES)
     nonce = os.urandom(_NONCE_BYTES)
-    box = ChaCha20Poly1305(_derive(passphrase, salt))
+    box = ChaCha20Poly1305(_derive_encryption_key(passphrase, salt))
     sealed = box.encrypt(nonce, key.seed, key.public)
     return _armor(_SEALED_LABEL, salt + nonce + sealed + key.public)
 
@@ -208,13 +208,13 @@ def _open_sealed(data: bytes, passphrase: str | None) -> PrivateKey:
     rest = data[_SALT_BYTES:-PUBLIC_KEY_BYTES]
     public = data[-PUBLIC_KEY_BYTES:]
     try:
-        box = ChaCha20Poly1305(_derive(passphrase, salt))
+        box = ChaCha20Poly1305(_derive_encryption_key(passphrase, salt))
         return PrivateKey(box.decrypt(rest[:_NONCE_BYTES], rest[_NONCE_BYTES:], public))
     except (InvalidTag, ValueError):
         raise InvalidKey("the pass phrase does not open this key file") from None
 
 
-def _derive(passphrase: str, salt: bytes) -> bytes:
+def _derive_encryption_key(passphrase: str, salt: bytes) -> bytes:
     kdf = Argon2id(
         salt=salt, length=32, iterations=_ARGON2_PASSES, lanes=1, memory_cost=_ARGON2_MEMORY_KIB
     )

@@ -84,17 +84,17 @@ def _to_plain(value: msgspec.Struct) -> Any:
             del content[name]
     for name in shape.nested:
         if name in content:
-            content[name] = _convert(content[name])
+            content[name] = _field_to_plain(content[name])
     return list(content.values()) if shape.is_array else content
 
 
-def _convert(value: Any) -> Any:
+def _field_to_plain(value: Any) -> Any:
     kind = type(value)
     if kind in _SCALARS:
         return value
     if kind is not tuple:
         return _to_plain(value)
-    return [item if type(item) in _SCALARS else _convert(item) for item in value]
+    return [item if type(item) in _SCALARS else _field_to_plain(item) for item in value]
 
 
 @cache

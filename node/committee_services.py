@@ -58,7 +58,7 @@ class CommitteeServices:
         """Resend pending operations and run the services, until cancelled."""
         place = self.place
         self.services[Announcer].announce()
-        async with place.node.ledger.troubles.open_parts() as parts:
+        async with place.node.ledger.troubles.open_supervised_nursery() as parts:
             parts.start_vital(place.account.run)
             parts.start_vital(place.payer.run)
             if place.light is not None:

@@ -186,7 +186,7 @@ async def _serve(
         )
         home.write_info(info)
         home.write_port(port)
-        nursery.start_soon(_run_with_api, node, service, stop.asked)
+        nursery.start_soon(_run_api_dependent_services, node, service, stop.asked)
         logger.info(
             "ready: API on %s:%d, peers on %s",
             config.api.address,
@@ -204,7 +204,7 @@ async def _serve(
             server.stop()
 
 
-async def _run_with_api(node: Node, service: NodeService, stop: trio.Event) -> None:
+async def _run_api_dependent_services(node: Node, service: NodeService, stop: trio.Event) -> None:
     async with trio.open_nursery() as nursery:
         for run in node.services.api_runs:
             nursery.start_soon(node.ledger.troubles.supervise, run, service)

@@ -152,7 +152,7 @@ class Node(NodeContext):
 
     async def run(self) -> None:
         """Take part until cancelled. Raises VoteLogError, LedgerError or Diverged."""
-        async with self.ledger.troubles.open_parts() as parts:
+        async with self.ledger.troubles.open_supervised_nursery() as parts:
             parts.start_vital(self.blobs.run)
             parts.start_vital(self.driver.run)
             parts.start_vital(self.logs.run)
@@ -231,7 +231,7 @@ async def open_node(
     _check_single_member(genesis, config, key)
     check_writable(home.path)
     network = genesis.compute_network_id()
-    _note_lost_ledger(home, genesis, key)
+    _mark_restored_if_ledger_lost(home, genesis, key)
     retention_ms = config.ledger.retention_hours * HOUR_MS
     with open_book(home.grants_path) as grants, ExitStack() as stack:
         stores = [
@@ -260,7 +260,7 @@ async def open_node(
                 vote_log.close()
 
 
-def _note_lost_ledger(home: Home, genesis: Genesis, key: PrivateKey) -> None:
+def _mark_restored_if_ledger_lost(home: Home, genesis: Genesis, key: PrivateKey) -> None:
     """If a network's only founding member has lost its ledger, mark it as restored from a backup.
 
     It then fetches the history from its peers. Otherwise it would begin a second, conflicting one.

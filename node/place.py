@@ -28,7 +28,7 @@ from node.consensus.payer import Payer
 from node.consensus.vote_log import VoteLog
 from node.home.addresses import is_wildcard
 from node.home.config import Config
-from node.home.contacts import CONTACT_ADDRESSES_MAX, REPLY_MS, KeptContact
+from node.home.contacts import CONTACT_ADDRESSES_MAX, REPLY_VALID_MS, KeptContact
 from node.home.distance import choose_varied, find_distance
 from node.home.folder import Home
 from node.home.interfaces import expand_wildcards
@@ -36,7 +36,7 @@ from node.ledger.epoch_ends import seek_ends
 from node.ledger.ledger import Ledger
 from node.ledger.replay import Replayed, replay
 from node.ledger.views import Views
-from node.light.following import MARKET_SECONDS, REQUESTERS_MAX, Following
+from node.light.following import MARKET_FRESH_SECONDS, REQUESTERS_MAX, Following
 from node.light.logs import LightLogs
 from node.links.address_book import AddressBook, Standing, is_usable
 from node.links.circuit import is_circuit
@@ -157,7 +157,7 @@ class NodeContext:
             is_member=self._is_member,
             frame_bytes_max=FRAME_BYTES_MAX,
             relay_limits=read_limits(self.config.relay) if self.config.relay.enabled else None,
-            list_own=self._list_direct,
+            list_own=self._list_own_direct_addresses,
             is_bonded=self._is_bonded,
         )
         transport.adds_ipv6 = self.config.network.ipv6
@@ -231,9 +231,9 @@ class NodeContext:
         """The addresses at which others dial this node. Relay addresses, if any, come last."""
         relayed = self.transport.reach.addresses
         direct_max = ADDRESSES_PER_PEER_MAX - 1 - len(relayed)
-        return (*choose_varied(self._list_direct(), direct_max), *relayed)
+        return (*choose_varied(self._list_own_direct_addresses(), direct_max), *relayed)
 
-    def _list_direct(self) -> tuple[str, ...]:
+    def _list_own_direct_addresses(self) -> tuple[str, ...]:
         if self.config.network.announce:
             return tuple(self.config.network.announce)
         listening = (*self.transport.listen_addresses(), *self.transport.ipv6_addresses)
@@ -351,7 +351,9 @@ class NodeContext:
         replies = self.replies.get(peer, [])
         if entry is not None:  # anybody can write a reply that names this peer
             replies = [
-                contact for contact in replies if read_clock_ms() < contact.given_ms + REPLY_MS
+                contact
+                for contact in replies
+                if read_clock_ms() < contact.given_ms + REPLY_VALID_MS
             ]
         contacts = [*replies, *self.contacts.get(peer, ())][:CONTACT_ADDRESSES_MAX]
         newer = [contact.address for contact in contacts if contact.given_ms > signed_ms]
@@ -398,7 +400,7 @@ class Place:
         """On a light node, the follower that replaces its copy of the log; else None."""
         if isinstance(node.logs, LightLogs):
             self.light = Following(chain, core, node.driver, node.transport, node.ledger, node.logs)
-            self.light.on_members = node.update_peers
+            self.light.on_members_changed = node.update_peers
         self.seat = Seat(core) if self.light is None else self.light.seat
         self.views = Views(make_chain, node.ledger, node.logs)
         self.receipts = Receipts(lambda: self.committee, node.key, node.blobs, node.send_to)
@@ -443,7 +445,7 @@ class Place:
             self.seat.ends = await seek_ends(self.node.ledger, self._make_chain, self.committee)
         await self.node.driver.join(self.seat, self._start)
 
-    async def look_at_market(self, age_s_max: float = MARKET_SECONDS) -> None:
+    async def refresh_market(self, age_s_max: float = MARKET_FRESH_SECONDS) -> None:
         """Refresh other sellers' offers and logs; await this before reading them. Raises Problem.
 
         Only a light node has to fetch them, and does so if its copy is older than `age_s_max`.
@@ -491,7 +493,7 @@ async def open_place(
         place = Place(node, name, make_chain, chain, Replayed(None))
         assert place.light is not None
         await place.light.load()
-        place.account.begin_at(chain.get_next_nonce(node.key.public))
+        place.account.set_next_nonce(chain.get_next_nonce(node.key.public))
         return place
     replayed = await replay(node.ledger, node.home.ledger_path, chain)
     await node.ledger.mend_projections(make_chain)

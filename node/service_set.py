@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, TypeVar, cast
 
 from node.consensus.driver import Listener
-from node.ledger.troubles import Parts
+from node.ledger.troubles import SupervisedNursery
 
 T = TypeVar("T")
 Sample = tuple[str, tuple[str, ...], float]
@@ -51,7 +51,7 @@ class ServiceSet:
         self.api_runs: list[Callable[[Any], Awaitable[object]]] = []
         """Like `runs`, but started with the `NodeService` once the API answers. Only a node's set
         has them."""
-        self.leaves: list[Job] = []
+        self.leave_hooks: list[Job] = []
         """The services' `leave` methods, awaited before an orderly stop. Each must return within
         seconds, unless the owner stopped the node with Ctrl-C (`NodeContext.is_stop_attended`).
         """
@@ -88,7 +88,7 @@ class ServiceSet:
         hooks: dict[str, list[Any]] = {
             "load": self.loads,
             "run": self.runs,
-            "leave": self.leaves,
+            "leave": self.leave_hooks,
             "list_alarms": self.alarms,
             "list_warnings": self.warnings,
             "list_samples": self.samplers,
@@ -126,12 +126,12 @@ class ServiceSet:
         for load in (*self.loads, *self.late_loads):
             await load()
 
-    def start(self, parts: Parts) -> None:
+    def start(self, parts: SupervisedNursery) -> None:
         for run in self.runs:
             parts.start_soon(run)
 
     async def leave(self) -> None:
-        for leave in self.leaves:
+        for leave in self.leave_hooks:
             await leave()
 
 

@@ -43,7 +43,7 @@ class AddressRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     time_ms: U63
 
 
-def read_present(frame: bytes) -> frozenset[bytes]:
+def decode_connected_peers(frame: bytes) -> frozenset[bytes]:
     """The keys of the nodes that a peer is connected to. Raises InvalidBytes."""
     if len(frame) % _KEY_BYTES or len(frame) > PRESENCE_BYTES_MAX:
         raise InvalidSchema(f"expected up to {PRESENT_MAX} keys, got {len(frame)} bytes")
@@ -58,7 +58,7 @@ def sign_record(key: PrivateKey, network: bytes, record: AddressRecord) -> bytes
     return envelope.sign(key, context, schema.encode(record)).data
 
 
-def read_record(data: bytes, network: bytes) -> tuple[bytes, AddressRecord]:
+def verify_record(data: bytes, network: bytes) -> tuple[bytes, AddressRecord]:
     """The signer and the content of a signed record. Raises InvalidBytes."""
     statement = envelope.parse(data, size_max=RECORD_BYTES_MAX)
     if (statement.kind, statement.committee, statement.epoch) != (KIND, _NO_COMMITTEE, 0):

@@ -76,11 +76,11 @@ class _Offer:
     size: int
     deadline_ms: int
     attempts: int = 1
-    furthest: int = -1  # highest offset that was asked for
+    highest_offset: int = -1  # highest offset that was asked for
 
 
 @dataclass(slots=True)
-class _Search:
+class _SizeQuery:
     holder: bytes  # who is asked how large the blob is
     deadline_ms: int
     attempts: int = 1
@@ -91,7 +91,7 @@ class BlobTransfers:
 
     def __init__(self) -> None:
         self._fetches: dict[bytes, _Fetch] = {}
-        self._searches: dict[bytes, _Search] = {}
+        self._size_queries: dict[bytes, _SizeQuery] = {}
         self._offers: dict[tuple[bytes, bytes], _Offer] = {}
         self._lookups: dict[tuple[bytes, bytes], int] = {}
         self._reads: dict[bytes, set[tuple[bytes, int, int]]] = {}
@@ -100,7 +100,7 @@ class BlobTransfers:
     def next_ms(self) -> int | None:
         """The earliest time at which `on_timer` must be called, or None."""
         deadlines = [offer.deadline_ms for offer in self._offers.values()]
-        deadlines += [search.deadline_ms for search in self._searches.values()]
+        deadlines += [search.deadline_ms for search in self._size_queries.values()]
         for fetch in self._fetches.values():
             deadlines.extend(deadline for _, deadline in fetch.waiting.values())
         return min(deadlines, default=None)
@@ -119,20 +119,20 @@ class BlobTransfers:
             return []
         if len(self._fetches) >= FETCHES_MAX:
             return [Failed(digest, f"{FETCHES_MAX} blobs are being fetched already")]
-        self._searches.pop(digest, None)
+        self._size_queries.pop(digest, None)
         fetch = self._fetches[digest] = _Fetch(digest, size, [])
         self._add_holders(fetch, holders)
         return [*self._restart(fetch), *self._request_chunks(fetch, now_ms)]
 
     def seek(self, digest: bytes, holder: bytes, now_ms: int) -> list[Action]:
         """Pull a blob of unknown size from a peer that may hold it. Ends as `fetch` does."""
-        if digest in self._searches:
+        if digest in self._size_queries:
             return []
         if digest in self._fetches:
             return self.fetch(digest, self._fetches[digest].size, [holder], now_ms)
-        if len(self._searches) >= FETCHES_MAX:
+        if len(self._size_queries) >= FETCHES_MAX:
             return [Failed(digest, f"{FETCHES_MAX} blobs are being sought already")]
-        self._searches[digest] = _Search(holder, now_ms + OFFER_TIMEOUT_MS)
+        self._size_queries[digest] = _SizeQuery(holder, now_ms + OFFER_TIMEOUT_MS)
         return [_ask_size(digest, holder)]
 
     def cancel(self, digest: bytes) -> list[Action]:
@@ -222,7 +222,7 @@ class BlobTransfers:
         schema."""
         match message:
             case BlobOffer():
-                search = self._searches.get(message.digest)
+                search = self._size_queries.get(message.digest)
                 if search is not None and peer == search.holder:
                     return self.fetch(message.digest, message.size, [peer], now_ms)
                 return self._on_offer(peer, message)
@@ -236,9 +236,9 @@ class BlobTransfers:
             case BlobMissing():
                 if self._offers.pop((peer, message.digest), None):
                     return [OfferEnded(peer, message.digest, held=False)]
-                search = self._searches.get(message.digest)
+                search = self._size_queries.get(message.digest)
                 if search is not None and peer == search.holder:
-                    del self._searches[message.digest]
+                    del self._size_queries[message.digest]
                     return [Failed(message.digest, "it does not hold it")]
                 return self._continue_without(peer, self._fetches.get(message.digest), now_ms)
 
@@ -283,11 +283,11 @@ class BlobTransfers:
             offer.attempts += 1
             offer.deadline_ms = now_ms + OFFER_TIMEOUT_MS
             actions.append(Send(peer, BlobOffer(digest=digest, size=offer.size)))
-        for digest, search in list(self._searches.items()):
+        for digest, search in list(self._size_queries.items()):
             if search.deadline_ms > now_ms:
                 continue
             if search.attempts >= STRIKES_MAX:
-                del self._searches[digest]
+                del self._size_queries[digest]
                 actions.append(Failed(digest, "it does not answer"))
                 continue
             search.attempts += 1
@@ -316,8 +316,8 @@ class BlobTransfers:
         if want.offset == BLOB_BYTES_MAX:  # no chunk starts there: this asks for the size
             return [Measure(peer, want.digest)]
         offer = self._offers.get((peer, want.digest))
-        if offer is not None and want.offset > offer.furthest:  # the transfer makes progress
-            offer.furthest = want.offset
+        if offer is not None and want.offset > offer.highest_offset:  # the transfer makes progress
+            offer.highest_offset = want.offset
             offer.attempts = 1
             offer.deadline_ms = now_ms + OFFER_TIMEOUT_MS
         read = (want.digest, want.offset, want.size)

@@ -27,20 +27,20 @@ class CopyCheck:
     def __init__(self, key: PrivateKey, scope: bytes) -> None:
         self._secret = hmac.digest(key.seed, b"econode/copies" + scope, "sha256")
         self._issued_ms: dict[bytes, int] = {}
-        self.seen_ms: int | None = None
+        self.copy_seen_ms: int | None = None
         """The latest time at or after which a copy is proven to have run."""
 
     def answer(self, token: bytes, nonce: bytes, now_ms: int) -> bytes:
         """Check any bytes as a token, and return the next token. `nonce` must be random."""
         received_nonce = bytes(NONCE_BYTES)
         body = token[: 2 * NONCE_BYTES]
-        if hmac.compare_digest(token, self._authenticate(body)):
+        if hmac.compare_digest(token, self._append_mac(body)):
             received_nonce = body[:NONCE_BYTES]
             echo_issued_ms = self._issued_ms.get(body[NONCE_BYTES:])
             if echo_issued_ms is not None and received_nonce not in self._issued_ms:
-                self.seen_ms = max(echo_issued_ms, self.seen_ms or 0)
+                self.copy_seen_ms = max(echo_issued_ms, self.copy_seen_ms or 0)
         put_newest(self._issued_ms, nonce, now_ms, NONCES_MAX)
-        return self._authenticate(nonce + received_nonce)
+        return self._append_mac(nonce + received_nonce)
 
-    def _authenticate(self, body: bytes) -> bytes:
+    def _append_mac(self, body: bytes) -> bytes:
         return body + hmac.digest(self._secret, body, "sha256")

@@ -87,7 +87,7 @@ def read_claim(evidence: Evidence, network: bytes) -> Claim:
     """Parse the offence that `evidence` alleges, without checking signatures. Raises InvalidBytes
     if the two statements do not contradict each other."""
     if evidence.kind != "votes":
-        return _read_fork(evidence, network)
+        return _parse_fork_claim(evidence, network)
     pair = read_equivocation(evidence.first, evidence.second)
     if pair.committee != evidence.subject:
         raise InvalidSchema("votes of another committee than the one that is named")
@@ -130,7 +130,7 @@ class UnknownMembers(InvalidBytes):
 def list_double_signers(evidence: Evidence, network: bytes) -> Sequence[Evidence]:
     """Split two conflicting certificates into evidence against each member that signed both."""
     first, second = [
-        {vote.signer: vote.data for vote in _read_certificate(data, network).rebuild_statements()}
+        {vote.signer: vote.data for vote in _parse_certificate(data, network).rebuild_statements()}
         for data in (evidence.first, evidence.second)
     ]
     return [
@@ -164,12 +164,12 @@ def _to_fork(evidence: Evidence) -> ForkProof:
     return ForkProof.make(evidence.subject, 0, evidence.first, evidence.second)
 
 
-def _read_fork(evidence: Evidence, network: bytes) -> Claim:
+def _parse_fork_claim(evidence: Evidence, network: bytes) -> Claim:
     subject = evidence.subject
     is_log = evidence.kind == "log"
     if is_peer(subject) != is_log or len(subject) not in (16, 32):
         raise InvalidSchema("a peer has a key of 32 bytes, a committee an id of 16")
-    read_head = _read_peer_head if is_log else _read_committee_head
+    read_head = _parse_peer_head if is_log else _parse_committee_head
     heads_and_epochs = [read_head(data, network) for data in (evidence.first, evidence.second)]
     heads: Collection[log.Head] = [head for head, _ in heads_and_epochs]
     if any(head.author != subject for head in heads):
@@ -185,7 +185,7 @@ def _read_fork(evidence: Evidence, network: bytes) -> Claim:
     return Claim(id_, evidence.kind, subject, committee, epoch, log.HEAD_KIND, (one.position,))
 
 
-def _read_peer_head(data: bytes, network: bytes) -> tuple[log.Head, int]:
+def _parse_peer_head(data: bytes, network: bytes) -> tuple[log.Head, int]:
     """The head and its epoch, which is always 0 for a peer's log."""
     statement = envelope.parse(data, size_max=EVIDENCE_BYTES_MAX)
     if statement.kind != log.HEAD_KIND:
@@ -193,13 +193,13 @@ def _read_peer_head(data: bytes, network: bytes) -> tuple[log.Head, int]:
     return schema.decode(statement.payload, log.Head, size_max=HEAD_BYTES_MAX), 0
 
 
-def _read_committee_head(data: bytes, network: bytes) -> tuple[log.Head, int]:
-    certificate = _read_certificate(data, network)
+def _parse_committee_head(data: bytes, network: bytes) -> tuple[log.Head, int]:
+    certificate = _parse_certificate(data, network)
     head = schema.decode(certificate.payload, log.Head, size_max=HEAD_BYTES_MAX)
     return head, certificate.context.epoch
 
 
-def _read_certificate(data: bytes, network: bytes) -> Certificate:
+def _parse_certificate(data: bytes, network: bytes) -> Certificate:
     certificate = Certificate.decode(data, network, size_max=EVIDENCE_BYTES_MAX)
     if certificate.context.kind != log.HEAD_KIND:
         raise InvalidSchema("not the certificate of a head")

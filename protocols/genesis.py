@@ -272,7 +272,7 @@ class Genesis(Founding, frozen=True, forbid_unknown_fields=True):
         founder's key. Earlier releases left no other sign of how a network was made.
         """
         founders = self.get_member_keys()
-        return len(founders) == 1 and self.name == name_after_founder(founders[0])
+        return len(founders) == 1 and self.name == derive_network_name(founders[0])
 
     def compute_network_id(self) -> bytes:
         return hashlib.sha256(schema.encode(self)).digest()
@@ -284,7 +284,7 @@ class Genesis(Founding, frozen=True, forbid_unknown_fields=True):
         return Committee(network, id_, 0, self.get_member_keys(), semantics=self.get_semantics())
 
 
-def name_after_founder(founder: bytes) -> str:
+def derive_network_name(founder: bytes) -> str:
     """The name of a network that `econode up` makes. Do not change it: `is_made_by_up` recognises
     the name, and so it affects how batches are executed."""
     return f"net-{founder.hex()[:6]}"

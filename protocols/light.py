@@ -163,7 +163,7 @@ def verify_bundle(bundle: Bundle, anchor: Anchor, now_ms: int) -> Proven:
         _, time_ms = followed[-1]
     certified = _check_chain(bundle)
     signers = _check_head(committee, certified, bundle.certificate)
-    facts = _check_items(bundle.entry)
+    facts = _verify_and_decode_facts(bundle.entry)
     return Proven(
         position=bundle.entry.header.position,
         time_ms=bundle.entry.header.time_ms,
@@ -202,7 +202,7 @@ def follow_epochs(
     """Verify the ends of `epochs` from the anchor on. Return the last epoch's committee, and a list
     of every committee after the anchor's with the agreed time at which it began. Raises
     InvalidBytes."""
-    committee = _read_members(anchor)
+    committee = _make_committee(anchor)
     followed: list[tuple[Committee, int]] = []
     for end in epochs:
         began = _read_epoch_began(end)
@@ -213,7 +213,7 @@ def follow_epochs(
     return committee, followed
 
 
-def _read_members(anchor: Anchor) -> Committee:
+def _make_committee(anchor: Anchor) -> Committee:
     try:
         parts = (anchor.network, anchor.committee, anchor.epoch, anchor.members, anchor.start)
         return Committee(*parts, semantics=anchor.semantics)
@@ -222,7 +222,7 @@ def _read_members(anchor: Anchor) -> Committee:
 
 
 def _read_epoch_began(end: EpochEnd) -> EpochBegan:
-    facts = _check_items(end.entry)
+    facts = _verify_and_decode_facts(end.entry)
     if len(facts) != 1 or not isinstance(facts[0], EpochBegan):
         raise InvalidSchema("an epoch is ended by one EpochBegan")
     return facts[0]
@@ -274,7 +274,7 @@ def _check_chain(bundle: Bundle) -> log.Header:
     return last
 
 
-def _check_items(entry: ProvenEntry) -> tuple[AnyFact, ...]:
+def _verify_and_decode_facts(entry: ProvenEntry) -> tuple[AnyFact, ...]:
     for fact in entry.facts:
         if not log.verify_path(fact.data, fact.index, entry.count, fact.path, entry.header.root):
             raise InvalidSchema(f"item {fact.index} is not in the entry")

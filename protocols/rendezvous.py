@@ -52,11 +52,11 @@ def make_relay_pass(network: bytes, sender: bytes, relay: bytes) -> bytes:
     return hmac.digest(network, b"relay-pass" + sender + relay, "sha256")
 
 
-def write_reply(reply: JoinReply, network: bytes) -> str:
+def format_reply(reply: JoinReply, network: bytes) -> str:
     return _encode_line(schema.encode(reply), network)
 
 
-def read_reply(text: str, network: bytes) -> JoinReply:
+def parse_reply(text: str, network: bytes) -> JoinReply:
     """The reply in a line, which a mail program may have broken. Raises InvalidReply."""
     line = "".join(text.split()).strip("\"'`<>")
     if len(line) > REPLY_CHARS_MAX or not line.startswith(REPLY_PREFIX):

@@ -151,11 +151,11 @@ class Seat:
         self.is_halted = True
 
     def pause(self) -> None:
-        """Take no part until `proceed`, because a peer holds a history that contradicts this one.
+        """Take no part until `unpause`, because a peer holds a history that contradicts this one.
         Peers still learn where this node stands, and can fetch its batches and states."""
         self.catch_up.is_paused = True
 
-    def proceed(self, durable: int, now_ms: int) -> Step:
+    def unpause(self, durable: int, now_ms: int) -> Step:
         """End a pause. The ledger has synced everything up to `durable`."""
         self.catch_up.is_paused = False
         step = self.on_durable(durable, now_ms)

@@ -29,30 +29,30 @@ class OwnBatch:
 class Search:
     """A binary search between position 1 and `last`, which both sides have executed.
 
-    Ask the peer for the batches from `position` on, and pass its answer to `take`, until `position`
-    is None. `found` is then the peer's earliest differing batch among those that both sides hold.
-    Its proof is not checked yet.
+    Ask the peer for the batches from `position` on, and pass its answer to `handle_answer`, until
+    `position` is None. `found` is then the peer's earliest differing batch among those that both
+    sides hold. Its proof is not checked yet.
     """
 
     def __init__(self, last: int) -> None:
         self._low, self._high = 0, last + 1
         """Only positions strictly between these two remain to be searched."""
         self._last = last
-        self._agreed = 0
+        self._equal_up_to = 0
         """The highest position up to which the histories are known to be equal."""
         self.position: int | None = last or None
         self.found: CommittedBatch | None = None
 
     def is_equal(self) -> bool:
         """Whether the histories are equal up to `last`."""
-        return self._agreed >= self._last
+        return self._equal_up_to >= self._last
 
     def is_first(self) -> bool:
         """Whether `found` is known to be the first differing batch. If one side has pruned its log,
         the histories may have split earlier."""
-        return self.found is not None and self._agreed == self.found.seq - 1
+        return self.found is not None and self._equal_up_to == self.found.seq - 1
 
-    def take(self, answer: Batches, own: Mapping[int, OwnBatch]) -> None:
+    def handle_answer(self, answer: Batches, own: Mapping[int, OwnBatch]) -> None:
         """Narrow the search by the peer's answer. `own` holds this node's batches from `position`
         on, as far as it has them.
         """
@@ -86,10 +86,10 @@ class Search:
             has_common_past = previous == own[start].previous
         else:
             has_common_past = any(batch.time_ms for batch in equal)
-        if not has_common_past and start > self._agreed + 1:
+        if not has_common_past and start > self._equal_up_to + 1:
             self._high = start
             return
-        self._low = self._agreed = start - 1 + len(equal)
+        self._low = self._equal_up_to = start - 1 + len(equal)
         if len(equal) < len(shared):
             self._high = self._low + 1
         elif self.found is not None and self._high <= self._low + 1:

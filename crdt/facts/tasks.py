@@ -53,7 +53,7 @@ SpotChecks = Literal["spot", "spot_by_workers", "spot_within_tolerance", "all_wi
 TOLERANCE_ONE = 10**15
 Tolerance = Annotated[int, msgspec.Meta(ge=0, le=TOLERANCE_ONE)]
 """By how much the numbers in two results may differ, relative to their size, in units of 10^-15."""
-Way = Verification | Literal["tolerance"]
+CheckMethod = Verification | Literal["tolerance"]
 """How results are checked: a `Verification`, or "tolerance" for comparison within a tolerance. A
 seller can take a task only if its offer has the same method as the task.
 """
@@ -153,7 +153,7 @@ class TaskTerms(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only
     meter: Meter | msgspec.UnsetType = msgspec.UNSET
 
     @property
-    def way(self) -> Way:
+    def way(self) -> CheckMethod:
         """The method of checking that an offer must have in order to take the task."""
         needs_tolerance_offer = (
             self.tolerance is not msgspec.UNSET and self.verification == "judged"
@@ -196,7 +196,7 @@ class OfferedCapability(msgspec.Struct, frozen=True, forbid_unknown_fields=True)
     second_price: Positive | msgspec.UnsetType = msgspec.UNSET
 
     @property
-    def way(self) -> Way:
+    def way(self) -> CheckMethod:
         """The method by which this offer's results are checked."""
         if self.tolerance is msgspec.UNSET:
             return self.verification

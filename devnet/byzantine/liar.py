@@ -31,5 +31,5 @@ def offer_again(honest: Callable[[Agent], None]) -> Callable[[Agent], None]:
 
 if __name__ == "__main__":
     setattr(Agent, "_submit_offer", offer_again(Agent._submit_offer))  # noqa: B010 - replaced on purpose
-    setattr(Trials, "holds_back", lambda *_: False)  # noqa: B010 - it offers what it knows is wrong
+    setattr(Trials, "is_withheld", lambda *_: False)  # noqa: B010 - it offers what it knows is wrong
     main()

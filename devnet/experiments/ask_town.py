@@ -37,7 +37,7 @@ from protocols.economy.operations.operation import (
     StorageReceipt,
     TaskSpec,
 )
-from protocols.economy.operations.receipts import name_with_files
+from protocols.economy.operations.receipts import compute_digest_with_files
 from protocols.economy.operations.tasks import AcceptWork
 from protocols.economy.semantics import SUPPORTED
 from protocols.economy.state import EconomyState
@@ -75,7 +75,7 @@ def _agree(me: bytes, other: bytes) -> bytes:
 
 def _check_receipt(data: bytes) -> tuple[bytes, StorageReceipt]:
     """Read a simulated storage receipt: a member's key and a blob's digest, with no signature."""
-    return data[:32], StorageReceipt((data[32:], name_with_files(data[32:])))
+    return data[:32], StorageReceipt((data[32:], compute_digest_with_files(data[32:])))
 
 
 @dataclass(slots=True)

@@ -43,7 +43,7 @@ from protocols.agents.strategies import Cost, cost_plus
 from protocols.economy.checking.tolerance import list_dissents
 from protocols.economy.model import Duty, Task
 from protocols.economy.operations.operation import AnyBody
-from protocols.economy.operations.receipts import name_with_files
+from protocols.economy.operations.receipts import compute_digest_with_files
 from protocols.economy.semantics import SUPPORTED
 from protocols.named_rules import get_rules
 
@@ -148,11 +148,11 @@ class _Generation(Crowd):
         for duty in duties:
             task = self.state.books.tasks[duty.task]
             if duty.kind in ("sample", "open_sample"):
-                samples[spot.name_run(task)] = self._sample(key, task, duty)
+                samples[spot.make_run_key(task)] = self._sample(key, task, duty)
             elif duty.kind in ("work", "reveal_work", "deliver"):
                 found = self._work(key, task)
                 outcomes[task.id] = Output(found, 1) if found else Failure("crashed")
-                held = [found, name_with_files(found or b"")]
+                held = [found, compute_digest_with_files(found or b"")]
                 signers = self.members if duty.kind == "deliver" else ()
                 receipts[task.id] = tuple(cbor.encode([each, held]) for each in signers)
         findings = Findings(receipts=receipts, samples=samples)

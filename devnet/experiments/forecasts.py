@@ -13,7 +13,7 @@ from collections.abc import Iterable, Sequence
 from datetime import datetime
 from pathlib import Path
 
-from protocols.forecast.demand import AHEAD, Demand
+from protocols.forecast.demand import HORIZON_INTERVALS, Demand
 from protocols.forecast.durations import ALL, Durations, compute_loss
 
 TRACES = ("llm_code", "llm_conv")
@@ -52,7 +52,7 @@ def score_demand(values: Sequence[float], interval_s: int) -> tuple[float, str]:
     error = 0.0
     plain = 0.0
     used = Counter[str]()
-    for value, later in zip(values, values[AHEAD:], strict=False):
+    for value, later in zip(values, values[HORIZON_INTERVALS:], strict=False):
         demand.record(value)
         error = error + abs(demand.forecast - later)
         plain = plain + abs(value - later)

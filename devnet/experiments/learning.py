@@ -29,7 +29,7 @@ from protocols.economy.operations.operation import Offer
 from protocols.economy.operations.tasks import CancelTask
 from protocols.economy.task_terms import compute_time_price
 from protocols.forecast import copies
-from protocols.forecast.history import History, Track
+from protocols.forecast.history import History, TaskStats
 from protocols.forecast.learner import Learner
 from protocols.genesis import PPM, Parameters
 
@@ -77,9 +77,9 @@ class _Timed(Crowd):
         self.seen += facts
 
     @property
-    def track(self) -> Track:
+    def track(self) -> TaskStats:
         known = self.history.stats.get(CAPABILITY.id)
-        return known.own if known else Track()
+        return known.own if known else TaskStats()
 
     def has_run(self, key: bytes, task: bytes) -> bool:
         if (key, task) not in self._ends:
@@ -206,7 +206,7 @@ def hurry(tasks: int, *, has_copies: bool) -> tuple[float, float]:
         return RUN_MS * rng.lognormvariate(0, 0.25) + STALL_MS * is_stalled
 
     crowd = _Timed(0, draw_ms)
-    allowance = copies.Allowance()
+    allowance = copies.CopyBudget()
     stalled = []
     books = crowd.state.books
     cost = Cost(FLAT, second_price=round(RATE * PPM))
@@ -220,12 +220,12 @@ def hurry(tasks: int, *, has_copies: bool) -> tuple[float, float]:
         crowd.open(1, quote.budget, quote.terms)
         (first,) = books.tasks
         allowance.note_awarded()
-        took_ms = _race(crowd, allowance if has_copies else copies.Allowance(0))
+        took_ms = _race(crowd, allowance if has_copies else copies.CopyBudget(0))
         stalled += [took_ms / 1e3] * stalls
     return median(stalled), (before - books.stake.get(crowd.buyer, "free")) / tasks
 
 
-def _race(crowd: _Timed, allowance: copies.Allowance) -> int:
+def _race(crowd: _Timed, allowance: copies.CopyBudget) -> int:
     """Run the one open task, and open a second copy of it if it is slow and `allowance` permits.
 
     Returns the milliseconds until either of the two had a result.

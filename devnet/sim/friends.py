@@ -26,7 +26,7 @@ from protocols.economy.operations.receipts import check_receipt
 from protocols.economy.operations.tabs import ClaimTab, FundTab
 from protocols.economy.semantics import SUPPORTED
 from protocols.economy.state import EconomyState
-from protocols.genesis import Genesis, Member, name_after_founder
+from protocols.genesis import Genesis, Member, derive_network_name
 
 HOUR_PRICE = 11_520
 """The credits for an hour of 32 cores, at the default price."""
@@ -50,7 +50,7 @@ class Pool:
     def __init__(self, free: int = credits.POOL_FREE) -> None:
         self.founder = make_private("founder")
         member = Member(compute_peer_id(self.founder.public), "", credits.FOUNDER_BOND, free)
-        name = name_after_founder(self.founder.public)
+        name = derive_network_name(self.founder.public)
         self.genesis = Genesis(name, CREATED_MS, (member,), semantics=SUPPORTED)
         committee = self.genesis.make_committee()
         self.state = EconomyState(self.genesis, committee, partial(check_receipt, committee))
@@ -65,7 +65,7 @@ class Pool:
         )
         for fact in self.state.execute(self.state.position + 1, self.now_ms, bytes(32), batch):
             for account, earned in self.earned.items():
-                returns.count_work(earned, fact, account)
+                returns.add_work_payments(earned, fact, account)
 
     def get_free(self, key: PrivateKey) -> int:
         return self.state.stake.get(key.public, "free")

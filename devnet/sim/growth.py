@@ -46,7 +46,7 @@ from protocols.growth import buying
 from protocols.growth.consent import Consent, compute_allowance, has_joined
 from protocols.growth.forming import Founder
 from protocols.growth.load import Gauge, Report
-from protocols.growth.working import Mover, plan_move
+from protocols.growth.working import CommitteeChooser, plan_move
 from protocols.light import Bundle, encode_bundle, prove_items
 
 MEMBERS = 4
@@ -149,7 +149,9 @@ class World:
         self._logs = {self._main.id: self._main}
         machines = list(self._machines.values())
         self._founders = [Founder(x.consent) for x in machines[MEMBERS : MEMBERS + spares]]
-        self._movers = [Mover(x.consent) for x in machines[MEMBERS + spares : total - buyers]]
+        self._movers = [
+            CommitteeChooser(x.consent) for x in machines[MEMBERS + spares : total - buyers]
+        ]
         self._buyers = machines[total - buyers :]
         self._gauges: dict[bytes, Gauge] = {}
         self._reports: dict[bytes, Report] = {}
@@ -324,7 +326,7 @@ class World:
         for mover in self._movers:
             self._move(mover, reports)
 
-    def _move(self, mover: Mover, reports: dict[bytes, Report]) -> None:
+    def _move(self, mover: CommitteeChooser, reports: dict[bytes, Report]) -> None:
         me = mover.consent.me
         main = self._main.state
         machine = self._machines[me]
@@ -332,7 +334,7 @@ class World:
         allowance = self._read_allowance(machine)
         there = next((each for each in followed if not has_joined(me, each.state)), None)
         if there is None:
-            due = mover.list_joinable(
+            due = mover.update_joinable(
                 main, reports, [each.id for each in followed], allowance, _LOOK_MS
             )
             if chosen := mover.choose({formed.committee: 1 for formed in due}):

@@ -19,14 +19,14 @@ from devnet.vectors.form import InvalidVectors, Layer, Setting
 from identity import cbor, envelope, keys, schema
 from identity.errors import EconodeError, InvalidBytes, InvalidKey, InvalidSchema, InvalidSignature
 from node.links.framing import FrameSplitter, FrameViolation
-from protocols.addresses import read_record
+from protocols.addresses import verify_record
 from protocols.calls.messages import decode_call_message
-from protocols.calls.tabs import read_total
+from protocols.calls.tabs import verify_total
 from protocols.economy.operations.operation import RECEIPT_KIND, StorageReceipt
 from protocols.files.messages import decode_file_message
 from protocols.machines.messages import decode_machine_message
-from protocols.machines.records import read_change
-from protocols.memory.entries import open_entry
+from protocols.machines.records import verify_change
+from protocols.memory.entries import verify_entry
 from protocols.memory.messages import decode_space_message
 from protocols.memory.notes import decode_body
 from protocols.memory.roster import decode_roster
@@ -107,17 +107,17 @@ def check_call_total(setting: Setting, data: bytes) -> None:
     member is the buyer.
     """
     place = get_place(setting)
-    signer, _ = read_total(data, place.network, place.id)
+    signer, _ = verify_total(data, place.network, place.id)
     if not place.is_member(signer):
         raise InvalidSignature("the signer is not the buyer")
 
 
 def check_space_entry(setting: Setting, data: bytes) -> None:
-    open_entry(data, bytes.fromhex(setting.network))
+    verify_entry(data, bytes.fromhex(setting.network))
 
 
 def _check_address_record(setting: Setting, data: bytes) -> None:
-    read_record(data, bytes.fromhex(setting.network))
+    verify_record(data, bytes.fromhex(setting.network))
 
 
 def check_peer_head(setting: Setting, data: bytes) -> Head:
@@ -182,7 +182,7 @@ CHECKS: dict[str, Check] = {
     "hop": check_hop,
     "file_message": _check_file_message,
     "call_message": lambda _, data: decode_call_message(data),
-    "machine_record": lambda setting, data: read_change(data, bytes.fromhex(setting.network)),
+    "machine_record": lambda setting, data: verify_change(data, bytes.fromhex(setting.network)),
     "machine_message": lambda _, data: decode_machine_message(data),
     "space_message": lambda _, data: decode_space_message(data),
     "frames": check_frames,

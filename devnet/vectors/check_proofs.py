@@ -15,7 +15,7 @@ from devnet.vectors.form import InvalidVectors, Setting
 from identity import schema
 from identity.certificate import Certificate
 from identity.errors import InvalidCertificate
-from node.audit.formed_proofs import read_members
+from node.audit.formed_proofs import verify_members_proof
 from node.audit.imports import load_and_check
 from node.audit.proven import Trust
 from protocols import light, light_state
@@ -102,7 +102,7 @@ def check_formed_proof(setting: Setting, data: bytes) -> None:
     members, facts = decode_formed_proof(case.file)
     bundle = light.decode_bundle(facts)
     trust = Trust(genesis, light.make_anchor(genesis))
-    _, anchor = read_members(members, bundle.committee, trust, setting.now_ms)
+    _, anchor = verify_members_proof(members, bundle.committee, trust, setting.now_ms)
     light.verify_bundle(bundle, anchor, setting.now_ms)
 
 

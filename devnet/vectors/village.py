@@ -24,9 +24,9 @@ from econode.formats.pack_format import LEFT_OUT, OUTPUT, REJECTED, make_leaf
 from identity import keys, schema
 from identity.keys import PrivateKey
 from protocols import light
-from protocols.agents.packs import finish_pack
+from protocols.agents.packs import encode_pack_output
 from protocols.agents.plan import Failure, Findings, Outcome, Output, Planner, Rejection
-from protocols.agents.spot import Finding, Sample, choose_shown, name_run
+from protocols.agents.spot import Finding, Sample, choose_item_to_prove, make_run_key
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.agents.workload import Load
 from protocols.economy.chain import Chain
@@ -43,7 +43,7 @@ from protocols.economy.operations.operation import (
     TaskSpec,
     Transfer,
 )
-from protocols.economy.operations.receipts import check_receipt, name_with_files
+from protocols.economy.operations.receipts import check_receipt, compute_digest_with_files
 from protocols.economy.outages import find_missed_pulse_ms
 from protocols.genesis import Allotment, Genesis, Member, Parameters
 from protocols.messages import compute_batch_digest
@@ -233,7 +233,9 @@ class Village:
     def sign_receipts(self, blob: bytes) -> tuple[bytes, ...]:
         """Let two of the four members sign receipts that say that they store the blob."""
         has_files = self.holds_files and self.chain.state.committee.rules.delivered_files
-        payload = schema.encode(StorageReceipt((blob, name_with_files(blob))[: 1 + has_files]))
+        payload = schema.encode(
+            StorageReceipt((blob, compute_digest_with_files(blob))[: 1 + has_files])
+        )
         return tuple(self.seal(self.keys[name], RECEIPT_KIND, payload) for name in self.members[:2])
 
     def play(self, says: dict[str, str], until: str = "") -> None:
@@ -254,7 +256,9 @@ class Village:
         run_us = self.runs_us.get(name, 0)
         others: dict[str, Outcome] = {FAIL: Failure("crashed"), REJECT: Rejection("KeyError")}
         results = [(OUTPUT, b"ONE"), (REJECTED, b"KeyError"), (LEFT_OUT, b"")]
-        others[PACK] = replace(finish_pack([b"one", b"two", b"three"], results)[1], run_us=1_500)
+        others[PACK] = replace(
+            encode_pack_output([b"one", b"two", b"three"], results)[1], run_us=1_500
+        )
         outcome = others.get(said) or Output(digest(said), OUTPUT_BYTES, None, run_us)
         state = self.chain.state
         outcomes = {task.task: outcome for task in state.tasks() if said != RUNNING}
@@ -271,9 +275,9 @@ class Village:
             finding = None
             if task.checking.compares_values and duty.kind == "open_sample":
                 differing = () if self.is_close else tuple(range(len(found)))
-                shown = choose_shown(task, planner.derive_spot_salt(task), differing)
+                shown = choose_item_to_prove(task, planner.derive_spot_salt(task), differing)
                 finding = Finding(differing, shown, OUTPUT_BYTES)
-            samples[name_run(task)] = Sample(
+            samples[make_run_key(task)] = Sample(
                 found, self._outputs.get(duty.output), finding, run_us=run_us
             )
         rounds = [(duty.task, duty.round) for duty in self.list_duties(name)]

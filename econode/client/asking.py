@@ -9,7 +9,15 @@ from typing import Any, Literal, TypedDict
 
 from econode.client.caller import Caller
 from econode.errors import Refused, TaskFailed
-from econode.work import Accept, Input, Result, name_limits, read_input, read_questions, wait_behind
+from econode.work import (
+    Accept,
+    Input,
+    Result,
+    make_limit_fields,
+    read_input,
+    read_questions,
+    wait_behind,
+)
 
 
 class Wishes(TypedDict, total=False):
@@ -101,6 +109,6 @@ def _make_request(
 ) -> tuple[dict[str, Any], dict[str, Any]]:
     """Return the query parameters and the JSON body for `/v1/ask` or `/v1/ask/plan`."""
     body: dict[str, Any] = {"capability": capability, **wishes}
-    body |= name_limits(body.pop("budget", None), body.pop("seconds", None))
+    body |= make_limit_fields(body.pop("budget", None), body.pop("seconds", None))
     default_committee = None if caller.committee == "main" else caller.committee
     return {"committee": body.pop("committee", default_committee)}, body

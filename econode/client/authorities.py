@@ -7,7 +7,7 @@ import httpx
 
 from econode.errors import Error
 
-VARIABLES = ("SSL_CERT_FILE", "SSL_CERT_DIR")
+CA_ENV_VARIABLES = ("SSL_CERT_FILE", "SSL_CERT_DIR")
 
 
 def make_context(ca_file: str | os.PathLike[str] | None = None) -> ssl.SSLContext:
@@ -19,7 +19,7 @@ def make_context(ca_file: str | os.PathLike[str] | None = None) -> ssl.SSLContex
     file = ca_file
     folder: str | None = None
     if not ca_file:
-        file, folder = (os.environ.get(name) or None for name in VARIABLES)
+        file, folder = (os.environ.get(name) or None for name in CA_ENV_VARIABLES)
     if not file and not folder:
         context = httpx.create_ssl_context(trust_env=False)
         context.load_default_certs()
@@ -28,5 +28,5 @@ def make_context(ca_file: str | os.PathLike[str] | None = None) -> ssl.SSLContex
         return ssl.create_default_context(cafile=file, capath=folder)
     except OSError as error:
         detail = f"the certificate authorities in {file} cannot be read: {error.strerror}"
-        where = "ca_file" if ca_file else VARIABLES[0]
+        where = "ca_file" if ca_file else CA_ENV_VARIABLES[0]
         raise Error("bad-authority", detail, where, "name a file of PEM certificates") from None

@@ -41,7 +41,7 @@ class _Round:
     fence: int
     passed: int
 
-    def render(self) -> str:
+    def to_json(self) -> str:
         return json.dumps(asdict(self), separators=(",", ":"))
 
 
@@ -68,7 +68,7 @@ class Barrier:
         import anyio
 
         try:
-            return await self._cross(Patience(wait))
+            return await self._arrive_and_wait(Patience(wait))
         except anyio.get_cancelled_exc_class():
             with anyio.move_on_after(RELEASE_S_MAX, shield=True), suppress(Error):
                 await self._leave()
@@ -81,13 +81,13 @@ class Barrier:
         A party that is interrupted by Ctrl-C leaves the barrier.
         """
         try:
-            return finish(self._cross(Patience(wait)))
+            return finish(self._arrive_and_wait(Patience(wait)))
         except KeyboardInterrupt:
             with suppress(Error):
                 finish(self._leave())
             raise
 
-    async def _cross(self, timeout: Patience) -> int:
+    async def _arrive_and_wait(self, timeout: Patience) -> int:
         while not self._fencing_token:
             await self._try_register()
         stored = await self._cell.read()
@@ -123,7 +123,7 @@ class Barrier:
             state.waiting.append(self._id)
         if len(state.waiting) == state.parties:
             state = _Round(state.parties, waiting=[], fence=0, passed=fence)
-        if revision := await self._cell.swap(stored["revision"], state.render()):
+        if revision := await self._cell.swap(stored["revision"], state.to_json()):
             self._fencing_token = fence or revision
 
     async def _leave(self) -> bool:
@@ -134,7 +134,7 @@ class Barrier:
             if self._id not in state.waiting or self._fencing_token not in (0, state.fence):
                 return False
             state.waiting.remove(self._id)
-            if await self._cell.swap(stored["revision"], state.render()):
+            if await self._cell.swap(stored["revision"], state.to_json()):
                 return True
 
     def _parse(self, stored: Any) -> _Round:

@@ -18,7 +18,7 @@ import httpx
 SUBPROTOCOL = "econode-calls"
 INPUT_BYTES_MAX = 64 * 1024
 READ_BYTES = 1 << 18
-_BINARY = 0x82
+_FINAL_BINARY_FRAME = 0x82
 _MASKED = 0x80
 _LENGTH_16_BIT = 126
 _LENGTH_64_BIT = 127
@@ -50,7 +50,9 @@ def make_frame(message: bytes) -> bytes:
     length = size.to_bytes(_LENGTH_BYTES[length_code]) if length_code in _LENGTH_BYTES else b""
     repeated_mask = (mask * (size // 4 + 1))[:size]
     masked = int.from_bytes(message) ^ int.from_bytes(repeated_mask)
-    return bytes((_BINARY, _MASKED | length_code)) + length + mask + masked.to_bytes(size)
+    return (
+        bytes((_FINAL_BINARY_FRAME, _MASKED | length_code)) + length + mask + masked.to_bytes(size)
+    )
 
 
 def find_payload(data: bytes | bytearray) -> tuple[int, int] | None:
@@ -97,7 +99,7 @@ class CallSocket:
                 frame.extend(chunk)
 
         await fill(2)
-        if frame[0] != _BINARY:
+        if frame[0] != _FINAL_BINARY_FRAME:
             raise httpx.ReadError("the node closed the connection")
         while (payload := find_payload(frame)) is None:
             await fill(len(frame) + 1)

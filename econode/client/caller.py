@@ -30,7 +30,7 @@ PATIENCE_S = 60.0
 """Seconds for which a request is retried while the node is down, busy or still processing it."""
 REPEAT_S = 0.2
 """Seconds between two attempts."""
-NO_STREAM = "too-many-streams"
+TOO_MANY_STREAMS = "too-many-streams"
 """The type of the refusal when the API token has too many open event streams."""
 _MUTATING_METHODS = frozenset({"POST", "PUT", "DELETE"})
 _EARLY_REFUSAL_STATUSES = frozenset({401, 403, 421})
@@ -110,7 +110,7 @@ class Caller:
                 answer = await self._transport.ask(request)
                 if answer.status < 400:
                     return answer
-                raise _read_failure(request, answer)
+                raise _convert_error_response(request, answer)
             except (NotRunning, NoAnswer, Refused) as failure:
                 if isinstance(failure, NoAnswer):
                     lost_response = failure
@@ -137,7 +137,7 @@ class Caller:
         assert isinstance(self._transport, Blocking)
         request = await self._build_request("GET", path, params, make_handshake(subprotocol), b"")
         if isinstance(opened := self._transport.upgrade(request), Answer):
-            raise _read_failure(request, opened)
+            raise _convert_error_response(request, opened)
         return opened
 
     async def download(
@@ -193,7 +193,7 @@ class Caller:
             except NoAnswer:
                 break
             except (NotRunning, Refused) as failure:
-                if failure.type == NO_STREAM and not queues:
+                if failure.type == TOO_MANY_STREAMS and not queues:
                     raise
                 if isinstance(failure, Refused) and _is_proxy_error(failure):
                     break
@@ -266,7 +266,7 @@ def _is_proxy_error(refusal: Refused) -> bool:
     return refusal.type == "unexpected-answer" and (refusal.status >= 500 or refusal.status == 408)
 
 
-def _read_failure(request: Request, answer: Answer) -> Refused | NoAnswer:
+def _convert_error_response(request: Request, answer: Answer) -> Refused | NoAnswer:
     """Convert an HTTP error response to an exception: `NoAnswer` if the request may still take
     effect, otherwise `Refused`."""
     refusal = read_refusal(answer.status, answer.content)

@@ -15,8 +15,9 @@ PATH = "/v1/cells/value"
 _PEER_ID_PREFIX = "12D3Koo"
 WATCH_S_MAX = 20
 SHOWN_CHARS_MAX = 40
-TURN_S, TURN_S_MAX = 0.01, 1.0
-"""A queued waiter sleeps TURN_S seconds per waiter ahead of it, and at most TURN_S_MAX."""
+QUEUE_POLL_S, QUEUE_POLL_S_MAX = 0.01, 1.0
+"""A queued waiter sleeps QUEUE_POLL_S seconds per waiter ahead of it, and at most
+QUEUE_POLL_S_MAX."""
 
 
 class _Queues:
@@ -48,11 +49,11 @@ class Patience:
     """A timeout that expires `seconds` from now, or never if `seconds` is None."""
 
     def __init__(self, seconds: float | None) -> None:
-        self._until = float("inf") if seconds is None else time.monotonic() + seconds
+        self._expires_at = float("inf") if seconds is None else time.monotonic() + seconds
 
     @property
     def left_s(self) -> float:
-        return max(0.0, self._until - time.monotonic())
+        return max(0.0, self._expires_at - time.monotonic())
 
 
 class Cell:
@@ -96,7 +97,9 @@ class Cell:
             waiting.append(ticket)
         try:
             while (ahead := waiting.index(ticket)) and patience.left_s:
-                await self._caller.sleep(min(ahead * TURN_S, TURN_S_MAX, patience.left_s))
+                await self._caller.sleep(
+                    min(ahead * QUEUE_POLL_S, QUEUE_POLL_S_MAX, patience.left_s)
+                )
             yield
         finally:
             with _queues.lock:

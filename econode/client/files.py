@@ -135,7 +135,7 @@ async def upload(
     return _name(json.loads(answer.content), name)
 
 
-async def has_fetched(
+async def try_fetch(
     caller: Caller,
     file: NamedFile,
     task: str | None,
@@ -162,7 +162,7 @@ async def download(
     tell: ProgressCallback | None = None,
 ) -> None:
     """Have the node fetch a file, and pass its content to `write` in pieces."""
-    while not await has_fetched(caller, file, task, tell):
+    while not await try_fetch(caller, file, task, tell):
         continue
     params = {"root": file.root.hex(), "size_bytes": file.size}
     saved_bytes = 0
@@ -183,7 +183,7 @@ async def takes_files(caller: Caller, capability: str) -> bool:
     return bool(response["takes_files"])
 
 
-class FileCalls:
+class InputUploader:
     """Uploads inputs as files, if the capability is a command that takes its input as a file."""
 
     def __init__(
@@ -193,7 +193,7 @@ class FileCalls:
         self._capability = capability
         self._sealed = sealed
         texts = {name: str(value) for name, value in (params or {}).items()}
-        self._body = json.dumps(texts, sort_keys=True).encode() if texts else b""
+        self._encoded_params = json.dumps(texts, sort_keys=True).encode() if texts else b""
         self._takes_files: bool | None = None
         self.uploaded_bytes = 0
         """The size of all files that were copied to the node."""
@@ -202,13 +202,13 @@ class FileCalls:
         """Return the task's input for `given`: a reference to its uploaded file, or else the bytes
         that `read` returns.
         """
-        if not self._body and (type(given) is bytes or not isinstance(given, PathLike)):
+        if not self._encoded_params and (type(given) is bytes or not isinstance(given, PathLike)):
             return read(given)
         if self._takes_files is None:
             self._takes_files = await takes_files(self._caller, self._capability)
         client = AsyncFiles(self._caller)
         if not self._takes_files:
-            if not self._body:
+            if not self._encoded_params:
                 return read(given)
             detail = f"nobody offers {self._capability} as a command with files and parameters"
             raise Refused(400, "no-parameters", detail, "", "check the name, or give no parameters")
@@ -217,7 +217,7 @@ class FileCalls:
         else:
             file = await client.put_bytes(read(given), "input", sealed=self._sealed)
         self.uploaded_bytes += file.size
-        return encode_with_files([file], self._body)
+        return encode_with_files([file], self._encoded_params)
 
 
 def _name(stored: Any, name: str) -> NamedFile:

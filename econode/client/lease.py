@@ -181,7 +181,7 @@ async def keep(lease: Lease) -> AsyncGenerator[None, None]:
 
     try:
         async with anyio.create_task_group() as group:
-            group.start_soon(_renew, lease)
+            group.start_soon(_renew_periodically, lease)
             yield
             group.cancel_scope.cancel()
         await lease.conclude()
@@ -195,7 +195,7 @@ async def keep(lease: Lease) -> AsyncGenerator[None, None]:
                 await lease.release()
 
 
-async def _renew(lease: Lease) -> None:
+async def _renew_periodically(lease: Lease) -> None:
     import anyio
 
     while True:

@@ -15,11 +15,11 @@ from econode.client.notes import (
     Moment,
     Note,
     NoteFields,
-    is_long,
-    list_texts,
+    as_list,
+    is_too_long_for_url,
     make_draft,
-    rank_note,
-    read_note,
+    note_sort_key,
+    parse_note,
     to_ms,
 )
 from econode.errors import Error
@@ -81,7 +81,7 @@ class AsyncMemory:
         """
         notes = [notes] if isinstance(notes, str | Mapping) else notes
         drafts = [make_draft({"text": note} if isinstance(note, str) else note) for note in notes]
-        return await self._write("notes", "notes", drafts, copies)
+        return await self._post_in_batches("notes", "notes", drafts, copies)
 
     async def recall(
         self,
@@ -113,16 +113,16 @@ class AsyncMemory:
         Returns:
             The notes, best first.
         """
-        params: dict[str, Any] = {"limit": limit, "tag": list_texts(tags), "key_prefix": key_prefix}
+        params: dict[str, Any] = {"limit": limit, "tag": as_list(tags), "key_prefix": key_prefix}
         params |= {"author": author, "at_ms": to_ms("at", at), "after": after}
         params |= {"since_ms": to_ms("since", since), "before_ms": to_ms("before", before)}
-        if not is_long(question):
-            return await self._read("search", q=question, **params)
+        if not is_too_long_for_url(question):
+            return await self._fetch_notes("search", q=question, **params)
         params["space"] = self._space
         response = await self._caller.ask_json(
             "POST", "/v1/memory/search", params, body={"q": question}
         )
-        return [read_note(note_json) for note_json in response["notes"]]
+        return [parse_note(note_json) for note_json in response["notes"]]
 
     async def show(self, note: str, *, after: str | None = None) -> Note:
         """Read one note, live or replaced.
@@ -135,7 +135,7 @@ class AsyncMemory:
             The note.
         """
         params = {"space": self._space, "id": note, "after": after}
-        return read_note(await self._caller.ask_json("GET", "/v1/memory/note", params))
+        return parse_note(await self._caller.ask_json("GET", "/v1/memory/note", params))
 
     async def get(self, key: str, *, after: str | None = None) -> list[Note]:
         """Read the live notes under a key.
@@ -148,7 +148,7 @@ class AsyncMemory:
             No note, one, or several in conflict: trusted ones first, then the newest.
         """
         notes = [note async for note in self._list(key=key, after=after)]
-        return sorted(notes, key=rank_note)
+        return sorted(notes, key=note_sort_key)
 
     async def notes(
         self,
@@ -186,7 +186,7 @@ class AsyncMemory:
         params: dict[str, Any] = {
             "key_prefix": key_prefix,
             "thread": thread,
-            "tag": list_texts(tags),
+            "tag": as_list(tags),
         }
         params |= {"since_ms": to_ms("since", since), "before_ms": to_ms("before", before)}
         params |= {"trusted": trusted, "replaced": replaced or None, "newest": newest or None}
@@ -206,7 +206,7 @@ class AsyncMemory:
         Returns:
             The notes, nearest first.
         """
-        return await self._read("related", start=start, steps=steps, kind=kind)
+        return await self._fetch_notes("related", start=start, steps=steps, kind=kind)
 
     async def history(self, note: str) -> list[Note]:
         """Read the versions of a note.
@@ -217,7 +217,7 @@ class AsyncMemory:
         Returns:
             The versions, each after those that it replaced.
         """
-        return await self._read("history", start=note)
+        return await self._fetch_notes("history", start=note)
 
     async def forget(
         self,
@@ -239,8 +239,8 @@ class AsyncMemory:
         Returns:
             The ids of all that was forgotten.
         """
-        ids = await self._write("forgotten", "ids", list_texts(notes), copies)
-        ids += await self._write("forgotten", "keys", list_texts(keys), copies)
+        ids = await self._post_in_batches("forgotten", "ids", as_list(notes), copies)
+        ids += await self._post_in_batches("forgotten", "keys", as_list(keys), copies)
         if history:
             space = {"space": self._space}
             body = {"history": True, "copies": copies}
@@ -255,7 +255,7 @@ class AsyncMemory:
         Args:
             notes: One id or several.
         """
-        await self._write("useful", "ids", list_texts(notes), 0)
+        await self._post_in_batches("useful", "ids", as_list(notes), 0)
 
     async def changes(self) -> AsyncGenerator[int, None]:
         """Follow the space.
@@ -274,7 +274,7 @@ class AsyncMemory:
         Returns:
             Its address, roster, quotas and counts.
         """
-        return await self._manage("GET", "/show")
+        return await self._request_space("GET", "/show")
 
     async def create(self, *, public: bool = False, keep_s: int | None = None) -> responses.Space:
         """Create the space, with this node as its keeper. That locks 288 credits.
@@ -287,7 +287,9 @@ class AsyncMemory:
             The space. Others join it by its `address`.
         """
         keep_ms = None if keep_s is None else round(keep_s * 1000)
-        return await self._manage("POST", "", name=self._space, public=public, keep_ms=keep_ms)
+        return await self._request_space(
+            "POST", "", name=self._space, public=public, keep_ms=keep_ms
+        )
 
     async def join(self, keeper: str | None = None) -> responses.Space:
         """Hold a copy of another account's space from now on.
@@ -300,13 +302,13 @@ class AsyncMemory:
             The space, once it has a connected writer's notes or five seconds have passed.
         """
         if keeper is None:
-            return await self._manage("POST", "/joined", address=self._space)
+            return await self._request_space("POST", "/joined", address=self._space)
         address = keeper if "/" in keeper else f"{keeper}/{self._space}"
-        return await self._manage("POST", "/joined", address=address, name=self._space)
+        return await self._request_space("POST", "/joined", address=address, name=self._space)
 
     async def leave(self) -> None:
         """Erase this node's copy of the space."""
-        await self._manage("DELETE", "/joined")
+        await self._request_space("DELETE", "/joined")
 
     async def allow(
         self, account: str, role: Literal["reader", "writer", "editor"] | None = None
@@ -318,12 +320,12 @@ class AsyncMemory:
             role: Editors may replace and forget anybody's notes. Default: a member's present role,
                 or else `"writer"`.
         """
-        await self._manage(
+        await self._request_space(
             "POST", "/roles", account=account, role=role or await self._find_role(account)
         )
 
     async def _find_role(self, account: str) -> str:
-        members = (await self._manage("GET", "/show"))["members"]
+        members = (await self._request_space("GET", "/show"))["members"]
         roles = (member["role"] for member in members if member["account"] == account)
         return next((role for role in roles if role not in ("removed", "closed")), "writer")
 
@@ -333,7 +335,7 @@ class AsyncMemory:
         Args:
             account: A PeerId.
         """
-        await self._manage("POST", "/roles", account=account, role="removed")
+        await self._request_space("POST", "/roles", account=account, role="removed")
 
     async def close_author(self, account: str) -> None:
         """Take an account off the roster, and withdraw all that it wrote or replaced.
@@ -341,7 +343,7 @@ class AsyncMemory:
         Args:
             account: A PeerId.
         """
-        await self._manage("POST", "/roles", account=account, role="closed")
+        await self._request_space("POST", "/roles", account=account, role="closed")
 
     async def regard(
         self, account: str, regard: Literal["trusted", "distrusted", "muted", "neutral"]
@@ -352,30 +354,32 @@ class AsyncMemory:
             account: A PeerId.
             regard: `"neutral"` undoes each.
         """
-        await self._manage("POST", "/regards", account=account, regard=regard)
+        await self._request_space("POST", "/regards", account=account, regard=regard)
 
-    async def _manage(self, method: str, path: str, **body: Any) -> responses.Space:
+    async def _request_space(self, method: str, path: str, **body: Any) -> responses.Space:
         response: responses.Space = await self._caller.ask_json(
             method, f"/v1/spaces{path}", {"space": self._space}, body=body or None
         )
         return response
 
-    async def _read(self, path: str, **params: Any) -> list[Note]:
+    async def _fetch_notes(self, path: str, **params: Any) -> list[Note]:
         params["space"] = self._space
         response = await self._caller.ask_json("GET", f"/v1/memory/{path}", params)
-        return [read_note(note_json) for note_json in response["notes"]]
+        return [parse_note(note_json) for note_json in response["notes"]]
 
     async def _list(self, **params: Any) -> AsyncGenerator[Note, None]:
         params |= {"space": self._space, "limit": _FIRST_PAGE_NOTES}
         while True:
             page = await self._caller.ask_json("GET", "/v1/memory/notes", params)
             for note_json in page["notes"]:
-                yield read_note(note_json)
+                yield parse_note(note_json)
             if page["next"] is None:
                 return
             params |= {"cursor": page["next"], "limit": min(4 * params["limit"], _PAGE_NOTES)}
 
-    async def _write(self, path: str, field: str, items: list[Any], copies: int) -> list[str]:
+    async def _post_in_batches(
+        self, path: str, field: str, items: list[Any], copies: int
+    ) -> list[str]:
         ids: list[str] = []
         confirmed = copies
         for batch in _split_into_batches(items):

@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 from decimal import Decimal
 from pathlib import PurePosixPath
 
-from econode.client.memory_paragraphs import read_number
+from econode.client.memory_paragraphs import parse_paragraph_number
 from econode.client.notes import IMPORTED_TAG, Note
 
 _FILE_NAME_BYTES_MAX = 200
@@ -26,7 +26,9 @@ def _group_threads(notes: Iterable[Note]) -> dict[str, list[Note]]:
     """Group notes by thread: imported paragraphs in file order, then other notes by time."""
 
     def sort_key(note: Note) -> tuple[int, Decimal | int]:
-        number = read_number(note.key) if IMPORTED_TAG in note.tags or note.replaces else None
+        number = (
+            parse_paragraph_number(note.key) if IMPORTED_TAG in note.tags or note.replaces else None
+        )
         return (1, note.written_ms) if number is None else (0, number)
 
     threads = defaultdict[str, list[Note]](list)

@@ -29,7 +29,7 @@ from econode.plain_text import NotText, decode
 FILE_BYTES_MAX = 64 * 1024 * 1024
 _TEXT_BYTES_MAX = 16 * 1024
 _NAME_CHARS_MAX = 400
-_WORD_CHARS_MAX = 64
+_LABEL_CHARS_MAX = 64
 _LINKS_MAX = 64
 _HEADINGS_CHARS_MAX = 512
 _TAGS_MAX = 32
@@ -74,7 +74,7 @@ def read_source(path: Path, name: str | None = None) -> Source:
     """Read a folder of Markdown, one such file, or a memory server's file. The keys begin with
     `name`, by default the folder's. Raises Error."""
     if name is not None:
-        _check_name("--as", name, _WORD_CHARS_MAX)
+        _check_name("--as", name, _LABEL_CHARS_MAX)
     if path.is_dir():
         files, skipped = wikis.list_pages(path)
         if not files:
@@ -270,17 +270,17 @@ def _split_long_text(text: str) -> Iterator[str]:
 
 
 def _read_markdown(folder: Path, files: list[Path], title: str | None) -> Source:
-    title = title or _check_text(str(folder), folder.resolve().name[:_WORD_CHARS_MAX])
+    title = title or _check_text(str(folder), folder.resolve().name[:_LABEL_CHARS_MAX])
     source = Source(f"{title}/", folder.resolve(), is_markdown=True)
     names = {file: _check_name(str(file), file.relative_to(folder).as_posix()) for file in files}
     threads = {file: name.rpartition(".")[0] or name for file, name in names.items()}
     texts = {file: _read_text(file) for file in files}
     properties = {threads[file]: wikis.read_properties(texts[file]) for file in files}
-    links = wikis.Links(properties)
+    links = wikis.LinkResolver(properties)
     for file, thread in threads.items():
         source.parts.add(names[file])
         page_tags = (tag for key in ("tags", "tag") for tag in properties[thread].get(key, ()))
-        tags = list(dict.fromkeys([IMPORTED_TAG, *(tag[:_WORD_CHARS_MAX] for tag in page_tags)]))
+        tags = list(dict.fromkeys([IMPORTED_TAG, *(tag[:_LABEL_CHARS_MAX] for tag in page_tags)]))
         date = wikis.read_date(properties[thread])
         paragraphs = wikis.list_paragraphs(texts[file])
         pieces = (
@@ -392,5 +392,5 @@ def _read_relation(where: str, record: dict[str, Any]) -> Iterator[tuple[str, st
     name, to, kind = (
         _read_name_field(where, record, field_name) for field_name in ("from", "to", "relationType")
     )
-    extra_fields = {"value": {"relationType": kind}, "links": [(kind[:_WORD_CHARS_MAX], to)]}
+    extra_fields = {"value": {"relationType": kind}, "links": [(kind[:_LABEL_CHARS_MAX], to)]}
     yield name, _short_digest(kind, to), f"{name} {kind} {to}", extra_fields

@@ -21,7 +21,7 @@ Match = tuple[Decimal, Note | None]
 """A paragraph's number, and its note if it has one."""
 
 
-def read_number(key: str | None) -> Decimal | None:
+def parse_paragraph_number(key: str | None) -> Decimal | None:
     match = _KEY.fullmatch(key or "")
     return Decimal(match[1]) if match else None
 
@@ -36,8 +36,8 @@ def match_paragraphs(
     disappeared from the same position, but never the number of a corrected note.
     """
     notes_by_text = defaultdict[str, deque[tuple[Decimal, Note]]](deque)
-    for note in (*sorted(live, key=lambda note: read_number(note.key) or 0), *corrected):
-        if (number := read_number(note.key)) is not None:
+    for note in (*sorted(live, key=lambda note: parse_paragraph_number(note.key) or 0), *corrected):
+        if (number := parse_paragraph_number(note.key)) is not None:
             notes_by_text[note.text].append((number, note))
     matches: dict[int, Match] = {
         position: notes_by_text[text].popleft()
@@ -45,7 +45,9 @@ def match_paragraphs(
         if notes_by_text[text]
     }
     taken = {number for number, _ in matches.values()}
-    taken |= {number for note in corrected if (number := read_number(note.key)) is not None}
+    taken |= {
+        number for note in corrected if (number := parse_paragraph_number(note.key)) is not None
+    }
     reusable = sorted(
         {number for unmatched in notes_by_text.values() for number, _ in unmatched} - taken
     )

@@ -18,8 +18,8 @@ _WIKI_LINK = re.compile(r"\[\[([^\[\]|#\n]+?)\\?(?:[|#][^\[\]\n]*)?\]\]")
 """Captures `page` in `[[page]]`, `[[page|label]]` and `[[page#heading]]`."""
 _PAGE_LINK = re.compile(r"\]\(<?([^()<>#:\n]{1,400}\.md)(?:#[^()\n]*)?>?\)")
 """Captures `page.md` in `[label](page.md#heading)`."""
-_CODE = re.compile(r"`[^`\n]*`")
-_FENCE = re.compile(r"\s*(`{3,}(?!.*`)|~{3,})")
+_INLINE_CODE = re.compile(r"`[^`\n]*`")
+_CODE_FENCE = re.compile(r"\s*(`{3,}(?!.*`)|~{3,})")
 _HEADING = re.compile(r" {0,3}(#{1,6})\s")
 _FRONT_MATTER = re.compile(r"---[ \t]*\n(.*?)\n---[ \t]*(?:\n|\Z)", re.DOTALL)
 _FIELD = re.compile(r"^([A-Za-z]+):(.*(?:\n *- .*)*)", re.MULTILINE)
@@ -101,7 +101,7 @@ def list_paragraphs(text: str) -> Iterator[tuple[str, list[str]]]:
     fence = ""
     has_body = False
     for line in text.split("\n"):
-        fence_match = _FENCE.match(line)
+        fence_match = _CODE_FENCE.match(line)
         if fence:
             is_end = (
                 fence_match and fence_match[1].startswith(fence) and line.strip() == fence_match[1]
@@ -126,7 +126,7 @@ def list_paragraphs(text: str) -> Iterator[tuple[str, list[str]]]:
     yield "\n".join(lines).rstrip("\n"), list(headings.values())
 
 
-class Links:
+class LinkResolver:
     """Resolves links between pages. `pages` maps each page's path, without its suffix, to the
     page's properties, such as its title and aliases."""
 
@@ -148,7 +148,7 @@ class Links:
     def list_targets(self, page: str, paragraph: str) -> list[str]:
         """List the pages that a paragraph of `page` links to. A link to a missing page is listed by
         its name. Links inside code are ignored."""
-        prose = "\n".join(_CODE.sub("", line) for line in _list_prose(paragraph))
+        prose = "\n".join(_INLINE_CODE.sub("", line) for line in _list_prose(paragraph))
         wiki = (self._resolve(page, name) for name in _WIKI_LINK.findall(prose))
         paths = (
             self._resolve(page, unquote(link), is_path=True) for link in _PAGE_LINK.findall(prose)
@@ -167,7 +167,7 @@ class Links:
 def _list_prose(paragraph: str) -> Iterator[str]:
     fence = ""
     for line in paragraph.split("\n"):
-        fence_match = _FENCE.match(line)
+        fence_match = _CODE_FENCE.match(line)
         if not fence and not fence_match:
             yield line
         elif fence_match and not fence:

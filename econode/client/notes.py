@@ -124,7 +124,7 @@ class Note:
     similarity: float | None = None
 
 
-def read_note(shown: Mapping[str, Any]) -> Note:
+def parse_note(shown: Mapping[str, Any]) -> Note:
     """Convert a note of an API response."""
     values = {field.name: shown[field.name] for field in fields(Note) if field.name in shown}
     values |= {name: tuple(shown[name]) for name in ("tags", "replaces", "conflicts")}
@@ -132,12 +132,12 @@ def read_note(shown: Mapping[str, Any]) -> Note:
     return Note(**values)
 
 
-def is_long(question: str) -> bool:
+def is_too_long_for_url(question: str) -> bool:
     """Whether a question is too long for a URL, and must go into the request's body."""
     return len(question.encode(errors="replace")) > _URL_QUESTION_BYTES_MAX
 
 
-def rank_note(note: Note) -> tuple[bool, int, str, str]:
+def note_sort_key(note: Note) -> tuple[bool, int, str, str]:
     """A sort key: trusted notes first, since any author can claim a later date; then the newest."""
     return not note.trusted, -note.written_ms, note.author, note.id
 
@@ -161,7 +161,7 @@ def to_ms(name: str, moment: Moment | None) -> int | None:
     )
 
 
-def list_texts(given: str | Iterable[str]) -> list[str]:
+def as_list(given: str | Iterable[str]) -> list[str]:
     """Convert to a list of strings. A single string becomes one item."""
     return [given] if isinstance(given, str) else list(given)
 
@@ -179,11 +179,11 @@ def make_draft(note: Mapping[str, Any]) -> dict[str, Any]:
         if name in ("valid_from", "valid_until", "expires"):
             draft[f"{name}_ms"] = to_ms(name, value)
         elif name in ("tags", "replaces"):
-            draft[name] = list_texts(value)
+            draft[name] = as_list(value)
         elif name == "links":
             draft[name] = [
                 {"to": link} if isinstance(link, str) else {"kind": link[0], "to": link[1]}
-                for link in list_texts(value)
+                for link in as_list(value)
             ]
         elif name == "source" and isinstance(value, Result):
             draft["task"] = value.task

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 
-_IS_OURS = ContextVar("econode_is_requesting", default=False)
+_IS_OWN_REQUEST = ContextVar("econode_is_requesting", default=False)
 
 
 @contextmanager
@@ -19,17 +19,17 @@ def unlogged() -> Iterator[None]:
 
     A generator must not yield within the block, or its consumer's own requests would be hidden too.
     """
-    token = _IS_OURS.set(True)
+    token = _IS_OWN_REQUEST.set(True)
     try:
         yield
     finally:
-        _IS_OURS.reset(token)
+        _IS_OWN_REQUEST.reset(token)
 
 
 def _is_wanted(record: logging.LogRecord) -> bool:
     library = logging.getLogger(record.name.partition(".")[0])
     is_explicitly_enabled = logging.NOTSET < library.level <= record.levelno
-    return not _IS_OURS.get() or is_explicitly_enabled
+    return not _IS_OWN_REQUEST.get() or is_explicitly_enabled
 
 
 for _name in ("httpx", "httpcore.connection", "httpcore.http11"):

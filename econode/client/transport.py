@@ -131,7 +131,7 @@ class _Pools(Generic[Http]):
     def __reduce__(self) -> tuple[Any, ...]:
         return type(self), (self._client_class, self._verify)
 
-    def choose(self, request: Request, is_stream: bool = False) -> Http:
+    def get_client(self, request: Request, is_stream: bool = False) -> Http:
         """Return the httpx client for a request.
 
         Ordinary requests share CONNECTIONS_MAX connections. Three kinds of requests use a separate
@@ -238,13 +238,13 @@ class Waiting:
         with _translate_errors(request):
             if socket_answer := await self._sockets.ask(request):
                 return socket_answer
-            client = self._pools.choose(request)
+            client = self._pools.get_client(request)
             answer = await client.request(**_to_httpx_arguments(request, is_async=True))
             return Answer(answer.status_code, answer.content, answer.headers)
 
     async def stream(self, request: Request) -> AsyncGenerator[bytes | Answer, None]:
         with _translate_errors(request):
-            async with self._pools.choose(request, is_stream=True).stream(
+            async with self._pools.get_client(request, is_stream=True).stream(
                 **_to_httpx_arguments(request)
             ) as answer:
                 if answer.status_code >= 400:
@@ -284,11 +284,11 @@ class Blocking:
         with _translate_errors(request):
             if socket_answer := await self._sockets.ask(request):
                 return socket_answer
-            answer = self._pools.choose(request).request(**_to_httpx_arguments(request))
+            answer = self._pools.get_client(request).request(**_to_httpx_arguments(request))
             return Answer(answer.status_code, answer.content, answer.headers)
 
     async def stream(self, request: Request) -> AsyncGenerator[bytes | Answer, None]:
-        client = self._pools.choose(request, is_stream=True)
+        client = self._pools.get_client(request, is_stream=True)
         with _translate_errors(request), client.stream(**_to_httpx_arguments(request)) as answer:
             if answer.status_code >= 400:
                 yield Answer(answer.status_code, answer.read(), answer.headers)
@@ -298,7 +298,7 @@ class Blocking:
 
     def upgrade(self, request: Request) -> Upgraded | Answer:
         """Ask for a WebSocket. Returns the server's response if it refuses."""
-        client = self._pools.choose(request, is_stream=True)
+        client = self._pools.get_client(request, is_stream=True)
         with _translate_errors(request):
             answer = client.send(client.build_request(**_to_httpx_arguments(request)), stream=True)
             if answer.status_code != 101:
@@ -316,7 +316,7 @@ class Blocking:
 
 
 async def _connect_async(pools: _Pools[httpx.AsyncClient], request: Request) -> CallSocket | None:
-    client = pools.choose(request, is_stream=True)
+    client = pools.get_client(request, is_stream=True)
     answer = await client.send(client.build_request(**_to_httpx_arguments(request)), stream=True)
     if answer.status_code != 101:
         await answer.aclose()
@@ -327,7 +327,7 @@ async def _connect_async(pools: _Pools[httpx.AsyncClient], request: Request) -> 
 
 
 async def _connect_blocking(pools: _Pools[httpx.Client], request: Request) -> CallSocket | None:
-    client = pools.choose(request, is_stream=True)
+    client = pools.get_client(request, is_stream=True)
     answer = client.send(client.build_request(**_to_httpx_arguments(request)), stream=True)
     if answer.status_code != 101:
         answer.close()

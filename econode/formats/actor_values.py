@@ -30,7 +30,7 @@ def encode(value: Any) -> bytes:
     return data
 
 
-def find_dropped(original: Any, typed: Any, *, counting: bool = False) -> str | None:
+def find_dropped_field(original: Any, typed: Any, *, counting: bool = False) -> str | None:
     """Find a field that was lost when a JSON value (`original`) was converted to a typed Python
     object (`typed`).
 
@@ -56,7 +56,7 @@ def find_dropped(original: Any, typed: Any, *, counting: bool = False) -> str | 
     for key, value in original.items():
         if key not in typed:
             return f".{key}"
-        if path := find_dropped(value, typed[key], counting=counting):
+        if path := find_dropped_field(value, typed[key], counting=counting):
             return f".{key}{path}"
     return None
 
@@ -70,7 +70,7 @@ def _find_dropped_item(original: list[Any], typed: Any, counts_duplicates: bool)
         path = None
         # A set has no order, so any of its items may be the converted one.
         for item in items if is_set else [items[index]]:
-            if (path := find_dropped(value, item, counting=counts_duplicates)) is None:
+            if (path := find_dropped_field(value, item, counting=counts_duplicates)) is None:
                 break
         if path:
             return f"[]{path}"
@@ -85,7 +85,7 @@ def _unpack_struct(value: msgspec.Struct) -> dict[str, Any] | list[Any]:
     return list(fields.values()) if config.array_like else fields
 
 
-def find_change(stored: Any, loaded: Any) -> str | None:
+def describe_roundtrip_change(stored: Any, loaded: Any) -> str | None:
     """Describe the first difference in value or type between an object (`stored`) and its copy read
     back from JSON (`loaded`). Returns None if there is none.
 
@@ -95,12 +95,12 @@ def find_change(stored: Any, loaded: Any) -> str | None:
     if kind is not type(loaded):
         if kind is int and stored == loaded:
             return None
-        return _describe(stored, loaded)
+        return _describe_mismatch(stored, loaded)
     if kind in _SCALARS:
-        return None if stored == loaded else _describe(stored, loaded)
+        return None if stored == loaded else _describe_mismatch(stored, loaded)
     if isinstance(stored, dict):
         if stored.keys() != loaded.keys():
-            return _describe(stored, loaded)
+            return _describe_mismatch(stored, loaded)
         if _are_scalars(stored.values()) and stored == loaded:
             return None
         return _find_first_change((key, value, loaded[key]) for key, value in stored.items())
@@ -113,12 +113,13 @@ def find_change(stored: Any, loaded: Any) -> str | None:
         if lost := fields.keys() - loaded_fields.keys():
             return f".{min(lost)} is not a field of {kind.__name__}, so it would not be stored"
         changes = (
-            (name, find_change(value, loaded_fields[name])) for name, value in fields.items()
+            (name, describe_roundtrip_change(value, loaded_fields[name]))
+            for name, value in fields.items()
         )
         return next((f".{name}{change}" for name, change in changes if change), None)
     if isinstance(stored, datetime.datetime | datetime.time) and stored.tzinfo != loaded.tzinfo:
         return f" would lose its time zone {stored.tzinfo}, and keep only the offset"
-    return None if stored == loaded else _describe(stored, loaded)
+    return None if stored == loaded else _describe_mismatch(stored, loaded)
 
 
 def _are_scalars(values: Iterable[Any]) -> bool:
@@ -127,7 +128,7 @@ def _are_scalars(values: Iterable[Any]) -> bool:
 
 def _find_first_change(items: Iterable[tuple[Any, Any, Any]]) -> str | None:
     for key, stored, loaded in items:
-        if change := find_change(stored, loaded):
+        if change := describe_roundtrip_change(stored, loaded):
             return f"[{key!r}]{change}"
     return None
 
@@ -145,6 +146,6 @@ def _read_fields(value: Any) -> dict[str, Any] | None:
     }
 
 
-def _describe(stored: Any, loaded: Any) -> str:
+def _describe_mismatch(stored: Any, loaded: Any) -> str:
     was, became = (f"{type(value).__name__} {reprlib.repr(value)}" for value in (stored, loaded))
     return f" is the {was}, and would come back as the {became}"

@@ -63,11 +63,11 @@ class Failure(bytes, enum.Enum):
 
 class Head(NamedTuple):
     """The terms of a direct pack. At most `allowance_ms` of run time are billed. If the seller has
-    no free worker process within `patience_ms`, it runs none of the calls. `cores` and
+    no free worker process within `queue_timeout_ms`, it runs none of the calls. `cores` and
     `memory_bytes` are what each call needs; 0 leaves that to the seller."""
 
     allowance_ms: int
-    patience_ms: int
+    queue_timeout_ms: int
     calls: int
     cores: int = 0
     memory_bytes: int = 0
@@ -94,7 +94,7 @@ def replace_head(data: bytes, head: Head) -> bytes:
     return _HEAD.pack(*head) + data[_HEAD.size :]
 
 
-class Frames:
+class FrameParser:
     """Splits one direction of a line into its frames."""
 
     def __init__(self) -> None:

@@ -82,7 +82,7 @@ def read_code(task: Mapping[str, Any]) -> str:
     return choose_code(task.get("reason_code", ""), task.get("reason", ""))
 
 
-def had_ended(refused: Refused) -> bool:
+def is_task_ended_refusal(refused: Refused) -> bool:
     """Whether the buyer's own node refused a request because the request's task had already ended.
 
     Such a refusal costs no fee. If the request reached the committee that keeps the ledger, its

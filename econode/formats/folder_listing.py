@@ -7,10 +7,11 @@ the call is expected to need.
 The listing is the input's file called `LISTING_NAME`. It is `LABEL` and a JSON list, sorted by
 path, of `[path, size, time of the last change in nanoseconds]`. A folder has the size -1.
 
-If an entry's content is sent, it is another file of the input, named `name_content(path)`, or part
-of a bundle. A bundle is a file called `BUNDLE_NAME`. For each of its files it has the length of the
-path (16 bits), the size (64 bits), the path and the content. A file called `EXECUTABLES_NAME` has
-the paths of the executable files, one on each line. Sellers of release 0.3.0 ignore both.
+If an entry's content is sent, it is another file of the input, named `make_content_name(path)`, or
+part of a bundle. A bundle is a file called `BUNDLE_NAME`. For each of its files it has the length
+of the path (16 bits), the size (64 bits), the path and the content. A file called
+`EXECUTABLES_NAME` has the paths of the executable files, one on each line. Sellers of release 0.3.0
+ignore both.
 
 The other entries come without content. A call that opens one of them gets the result `MISSING`, and
 the buyer sends the call again with those files. The module needs only the standard library.
@@ -35,7 +36,7 @@ PATH_BYTES_MAX = 1_024
 LISTING_BYTES_MAX = 16 << 20
 FILE_BYTES_MAX = 64 << 30
 _SHARED_FOLDER = ".shared"
-_MEMBER = struct.Struct(">HQ")
+_MEMBER_HEADER = struct.Struct(">HQ")
 
 
 class Entry(NamedTuple):
@@ -50,7 +51,7 @@ Listing = Mapping[str, Entry]
 """The entries by relative path. A folder comes before its content."""
 
 
-def name_content(path: str) -> str:
+def make_content_name(path: str) -> str:
     return NAME_PREFIX + hashlib.sha256(path.encode()).hexdigest()[:32]
 
 
@@ -65,16 +66,16 @@ def is_listable(path: str) -> bool:
 
 def encode_member_header(path: str, size: int) -> bytes:
     """The bytes that precede a file's content in a bundle."""
-    return _MEMBER.pack(len(path.encode()), size) + path.encode()
+    return _MEMBER_HEADER.pack(len(path.encode()), size) + path.encode()
 
 
 def index_bundle(bundle: BinaryIO, bundle_bytes: int) -> dict[str, tuple[int, int]]:
     """The offset and the size of each file in an untrusted bundle. Raises InvalidFileList."""
     index: dict[str, tuple[int, int]] = {}
     path_bytes = 0
-    while header := bundle.read(_MEMBER.size):
+    while header := bundle.read(_MEMBER_HEADER.size):
         try:
-            length, size = _MEMBER.unpack(header)
+            length, size = _MEMBER_HEADER.unpack(header)
             offset = bundle.tell() + length
             path = bundle.read(length).decode()
         except (struct.error, UnicodeError):

@@ -47,10 +47,10 @@ def decode_items(data: bytes, count: int) -> list[bytes]:
 
 def encode_results(results: Sequence[ItemResult]) -> bytes:
     """Join the results of a pack's items into the output of the pack's task."""
-    return b"".join(split_results(results))
+    return b"".join(encode_result_parts(results))
 
 
-def split_results(results: Sequence[ItemResult]) -> list[bytes]:
+def encode_result_parts(results: Sequence[ItemResult]) -> list[bytes]:
     """Return the bytes of `encode_results` as a list, without joining them: the head, and then each
     payload."""
     statuses = bytes(status for status, _ in results)
@@ -99,7 +99,7 @@ def count_result_overhead(count: int) -> int:
     return _HEAD_BYTES + count * (1 + _NUMBER_BYTES)
 
 
-def share_price(price: int, count: int, number: int) -> int:
+def compute_price_share(price: int, count: int, number: int) -> int:
     """Compute the share of one item, by its `number`, in the price of a pack of `count` items. The
     shares add up to the price."""
     return price * (number + 1) // count - price * number // count

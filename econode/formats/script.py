@@ -55,11 +55,11 @@ def pack(
     """Encode the input of a task that runs `source`: a script's text or a WASI module's bytes."""
     if isinstance(arguments, str):
         raise TypeError(f"`arguments` expected a list of strings, got one: write [{arguments!r}]")
-    code = {"script": source} if isinstance(source, str) else {"module": _encode(source)}
+    code = {"script": source} if isinstance(source, str) else {"module": _to_base64(source)}
     request: dict[str, Any] = {**code, "arguments": list(arguments)}
-    request["input"] = spell(_read_content(data, "the input"))
+    request["input"] = spell(_to_bytes(data, "the input"))
     request["files"] = {
-        name: spell(_read_content(content, f"the file {name!r}"))
+        name: spell(_to_bytes(content, f"the file {name!r}"))
         for name, content in (files or {}).items()
     }
     if fuel is not None:
@@ -67,7 +67,7 @@ def pack(
     return json.dumps(request, ensure_ascii=False).encode()
 
 
-def _read_content(content: bytes | str, description: str) -> bytes:
+def _to_bytes(content: bytes | str, description: str) -> bytes:
     if not isinstance(content, bytes | bytearray | memoryview | str):
         raise TypeError(
             f"expected bytes or str for {description} of a script, got {type(content).__name__}"
@@ -95,10 +95,10 @@ def spell(data: bytes) -> str | dict[str, str]:
     try:
         return data.decode()
     except UnicodeDecodeError:
-        return _encode(data)
+        return _to_base64(data)
 
 
-def _encode(data: bytes) -> dict[str, str]:
+def _to_base64(data: bytes) -> dict[str, str]:
     return {"base64": base64.b64encode(data).decode()}
 
 

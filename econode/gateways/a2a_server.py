@@ -68,7 +68,7 @@ logger = logging.getLogger("econode.a2a")
 
 IDLE_S_MAX = 125.0
 """Seconds that an idle connection stays open, longer than common proxies keep theirs."""
-CARD_S = 60
+CARD_CACHE_S = 60
 """Seconds for which clients may cache the agent card."""
 STOP_GRACE_S = 0.5
 """Seconds that responses in progress get to finish when the server stops."""
@@ -85,17 +85,17 @@ class Door(RequestHandler):
     def __init__(self, connect: Connect, usual: Order | None, book: TaskBook | None = None) -> None:
         self._connect = connect
         self._default_order = usual
-        self._book = book or TaskBook()
+        self._task_store = book or TaskBook()
 
     async def on_message_send(
         self, params: a2a.SendMessageRequest, context: ServerCallContext
     ) -> a2a.Task:
         async with self._connect_as_caller(context) as node:
             name = await self._submit(node, params, context)
-            async with aclosing(_follow(node, name)) as updates:
+            async with aclosing(_watch_and_pay(node, name)) as updates:
                 async for status in updates:
                     if params.configuration.return_immediately or status["state"] in FINAL_STATES:
-                        return make_task(name, status, await _fetch(node, status))
+                        return make_task(name, status, await _fetch_result(node, status))
             raise AssertionError("the task's updates ended before the task did")
 
     async def on_message_send_stream(
@@ -127,7 +127,7 @@ class Door(RequestHandler):
             status = await _fetch_status(node, name)
             if status["state"] == "delivered":
                 status = await _pay(node, status)
-            return make_task(name, status, await _fetch(node, status))
+            return make_task(name, status, await _fetch_result(node, status))
 
     async def on_cancel_task(
         self, params: a2a.CancelTaskRequest, context: ServerCallContext
@@ -152,19 +152,19 @@ class Door(RequestHandler):
         answer = a2a.ListTasksResponse(page_size=size)
         async with self._connect_as_caller(context) as node:
             token = _read_token(context.state["headers"])
-            for task in self._book.list_unfinished(token):
+            for task in self._task_store.list_unfinished(token):
                 await self._refresh(node, token, task)
-            rows, answer.total_size = self._book.find(
+            rows, answer.total_size = self._task_store.find(
                 token,
                 context=params.context_id,
                 states=read_states(params.status) if params.status else None,
                 since_ms=params.status_timestamp_after.ToMilliseconds(),
-                before=_read_cursor(params.page_token),
+                before=_parse_page_token(params.page_token),
                 limit=size + 1,
             )
             for row in rows[:size]:
                 if status := await self._refresh(node, token, row.task):
-                    result = await _fetch(node, status) if params.include_artifacts else None
+                    result = await _fetch_result(node, status) if params.include_artifacts else None
                     answer.tasks.append(make_task(TaskName(row.task, row.context), status, result))
         if len(rows) > size:
             answer.next_page_token = f"{rows[size - 1].changed_ms}.{rows[size - 1].number}"
@@ -175,9 +175,9 @@ class Door(RequestHandler):
         try:
             status = await _fetch_status(node, make_name(task))
         except TaskNotFoundError:
-            self._book.forget(token, task)
+            self._task_store.forget(token, task)
             return None
-        self._book.note(token, task, status["state"], status["ended_ms"])
+        self._task_store.note(token, task, status["state"], status["ended_ms"])
         return status
 
     async def _authorise_task(
@@ -189,7 +189,7 @@ class Door(RequestHandler):
         Raises TaskNotFoundError for another token's task, as if the task did not exist.
         """
         name = read_name(id_)
-        if not self._book.has(_read_token(context.state["headers"]), name.task):
+        if not self._task_store.has(_read_token(context.state["headers"]), name.task):
             try:
                 # Only the node's owner may list tokens.
                 await node.ask("GET", "/v1/tokens", params={"limit": 1})
@@ -213,7 +213,7 @@ class Door(RequestHandler):
             )
         name = await _submit(node, params, self._default_order)
         token = _read_token(context.state["headers"])
-        self._book.add(token, name.task, name.context, time.time_ns() // 1_000_000)
+        self._task_store.add(token, name.task, name.context, time.time_ns() // 1_000_000)
         return name
 
     async def on_get_extended_agent_card(
@@ -322,7 +322,7 @@ def _answer_card(request: Request, card: Document) -> Response:
     current."""
     tag = f'"{hashlib.sha256(json.dumps(card, sort_keys=True).encode()).hexdigest()[:32]}"'
     headers = {
-        "cache-control": f"max-age={CARD_S}",
+        "cache-control": f"max-age={CARD_CACHE_S}",
         "etag": f"W/{tag}",
         "last-modified": formatdate(usegmt=True),
     }
@@ -388,7 +388,7 @@ def _read_page_size(params: a2a.ListTasksRequest) -> int:
     return params.page_size
 
 
-def _read_cursor(page_token: str) -> tuple[int, int]:
+def _parse_page_token(page_token: str) -> tuple[int, int]:
     if not page_token:
         return 1 << 62, 0  # a time later than any task's, for the first page
     if not re.fullmatch(r"[0-9]{1,18}\.[0-9]{1,18}", page_token):
@@ -421,7 +421,7 @@ async def _fetch_status(node: AsyncNode, name: TaskName) -> responses.Task:
         raise
 
 
-async def _fetch(node: AsyncNode, found: responses.Task) -> bytes | None:
+async def _fetch_result(node: AsyncNode, found: responses.Task) -> bytes | None:
     """Return a task's result if the task is settled (finished and paid for), otherwise None."""
     if found["state"] == "settled":
         return await node.wait(found["id"])
@@ -438,7 +438,7 @@ async def _pay(node: AsyncNode, found: responses.Task) -> responses.Task:
     return found
 
 
-async def _follow(node: AsyncNode, name: TaskName) -> AsyncGenerator[responses.Task, None]:
+async def _watch_and_pay(node: AsyncNode, name: TaskName) -> AsyncGenerator[responses.Task, None]:
     """Yield each status of a task until the task ends. If the result is not to be verified by
     another node, pay for the result as soon as it is delivered."""
     async with aclosing(node.watch(name.task)) as updates:
@@ -452,9 +452,9 @@ async def _stream_events(node: AsyncNode, name: TaskName) -> AsyncGenerator[Even
     """Yield the events that an A2A client receives while it follows a task: first the task as it is
     now, then each change of status. The result is sent just before the final status."""
     is_first = True
-    async with aclosing(_follow(node, name)) as updates:
+    async with aclosing(_watch_and_pay(node, name)) as updates:
         async for status in updates:
-            result = await _fetch(node, status)
+            result = await _fetch_result(node, status)
             if is_first:
                 is_first = False
                 yield make_task(name, status, result)

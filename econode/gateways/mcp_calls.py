@@ -50,7 +50,9 @@ class Call:
             try:
                 self.task = await node.submit(capability, text, key=self.key, **terms)
             except Refused as refused:
-                if _is_definite(refused):  # a retry with the same key would get the same refusal
+                if _proves_no_task_opened(
+                    refused
+                ):  # a retry with the same key would get the same refusal
                     self._reset()
                 raise
             return True
@@ -73,7 +75,7 @@ class Call:
 _WITHOUT_RESULT = ("failed", "cancelled")
 
 
-def _is_definite(refused: Refused) -> bool:
+def _proves_no_task_opened(refused: Refused) -> bool:
     """Return whether the node's error proves that no task was created, either by this request or by
     an earlier attempt at it."""
     return (

@@ -43,7 +43,7 @@ PROGRESS = ("opened", "bidding", "working", "verifying", "accepted", "settled")
 
 WAIT_S = 40.0
 """Default seconds that a tool waits for a result, below the one-minute timeout of MCP clients."""
-OPEN_S_MAX = 30.0
+SUBMIT_TIMEOUT_S = 30.0
 
 Wait = Annotated[
     float, Field(ge=0, le=86_400, description="Seconds that this call waits for the result.")
@@ -189,7 +189,7 @@ class Tools:
             try:
                 # Shield this from cancellation: without the task's id, the task could not be
                 # cancelled.
-                with anyio.move_on_after(OPEN_S_MAX, shield=True) as opening:
+                with anyio.move_on_after(SUBMIT_TIMEOUT_S, shield=True) as opening:
                     is_new = await call.open(node, capability, text, budget=budget, seconds=seconds)
                 if opening.cancelled_caught:
                     raise ToolError(
@@ -222,7 +222,7 @@ class Tools:
     async def task_state(self, task: Task) -> State:
         """Get the current state of a task."""
         async with self._connect() as node:
-            return _read_state(await node.task(task))
+            return _to_state(await node.task(task))
 
     async def fetch_result(
         self, task: Task, wait_seconds: Wait = WAIT_S, context: Context | None = None
@@ -236,7 +236,7 @@ class Tools:
         """Cancel a task. This is free until another node starts to work on it, and then costs part
         of the price."""
         async with self._connect() as node:
-            return _read_state(await node.cancel(task))
+            return _to_state(await node.cancel(task))
 
     async def prove_result(self, task: Task) -> Proof:
         """Get a proof of a task's result, which anyone can check without trusting a node."""
@@ -341,6 +341,6 @@ def _to_outcome(result: Result) -> Outcome:
     return outcome
 
 
-def _read_state(task: responses.Task) -> State:
+def _to_state(task: responses.Task) -> State:
     reason = task["reason"] or task["waiting"]
     return State(task["id"], task["state"], task["capability"], task["price"], reason)

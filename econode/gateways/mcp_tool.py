@@ -54,7 +54,7 @@ class McpTool:
         self._portal = self._cleanup.enter_context(start_blocking_portal())
         try:
             client = self._connect()
-            self._tool = _choose(self._portal.call(_list_tools, client), name)
+            self._tool = _choose_tool(self._portal.call(_list_tools, client), name)
         except RunFailed as failed:
             self.close()
             raise CannotServe(str(failed)) from None
@@ -66,12 +66,12 @@ class McpTool:
 
     def run(self, data: bytes) -> bytes:
         """Call the tool with a task's input and return its output. Raises RunFailed."""
-        arguments = _read_arguments(self._tool, data)
+        arguments = _parse_arguments(self._tool, data)
         client = self._connect()
         try:
             future = self._portal.start_task_soon(client.call_tool, self.name, arguments)
             with get_control().stopped_by(future.cancel):
-                return _read_answer(future.result())
+                return _encode_result(future.result())
         except CancelledError:
             raise RunFailed("crashed", "the call of the MCP tool was cancelled") from None
         except RequestTimeoutError:
@@ -129,7 +129,7 @@ async def _list_tools(client: Client) -> list[Tool]:
             return tools
 
 
-def _choose(tools: list[Tool], name: str | None) -> Tool:
+def _choose_tool(tools: list[Tool], name: str | None) -> Tool:
     matching = [tool for tool in tools if name in (None, tool.name)]
     if len(matching) == 1:
         return matching[0]
@@ -138,7 +138,7 @@ def _choose(tools: list[Tool], name: str | None) -> Tool:
     raise CannotServe(f"the MCP server has {problem}; its tools are: {names}")
 
 
-def _read_arguments(tool: Tool, data: bytes) -> dict[str, Any]:
+def _parse_arguments(tool: Tool, data: bytes) -> dict[str, Any]:
     """Convert a task's input to a tool's arguments.
 
     A tool with a single string parameter gets the input as text; other tools need a JSON object.
@@ -158,7 +158,7 @@ def _read_arguments(tool: Tool, data: bytes) -> dict[str, Any]:
     raise RunFailed("crashed", detail, rejection="invalid arguments")
 
 
-def _read_answer(answer: CallToolResult) -> bytes:
+def _encode_result(answer: CallToolResult) -> bytes:
     """Convert a tool's response to bytes: its text, its one image or audio clip, or its JSON."""
     texts = [part.text for part in answer.content if isinstance(part, TextContent)]
     if answer.is_error:

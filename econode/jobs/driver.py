@@ -18,7 +18,7 @@ from econode.jobs.follower import Follower
 from econode.jobs.scheduler import AHEAD, Capacity
 from econode.outcomes import OpenTask
 
-WAIT_S = 0.5
+CREDITS_RETRY_S = 0.5
 """Seconds between two attempts to open a task while other jobs hold the credits."""
 
 
@@ -29,7 +29,7 @@ async def submit_all(feeder: Feeder[Any]) -> AsyncGenerator[Parcel[Any], None]:
     """
     while feeder.has_more:
         if (parcels := await feeder.advance(Capacity(AHEAD))) is None:
-            await feeder.caller.sleep(WAIT_S)
+            await feeder.caller.sleep(CREDITS_RETRY_S)
         for parcel in parcels or ():
             if parcel.fault is not None:
                 raise parcel.fault
@@ -70,7 +70,7 @@ async def drive(
                         timing_sample, len(open_task.inputs), open_task.size_bytes
                     )
             elif parcels is None and not submit_error:
-                await feeder.caller.sleep(WAIT_S)
+                await feeder.caller.sleep(CREDITS_RETRY_S)
     if submit_error:
         raise submit_error
 

@@ -21,7 +21,7 @@ from typing import Any, Generic, NamedTuple, TypeVar
 
 from econode.client.blobs import put_all
 from econode.client.caller import Caller
-from econode.client.files import FileCalls
+from econode.client.files import InputUploader
 from econode.errors import Error, NoAnswer, NotRunning, Refused
 from econode.formats.file_calls import find_files
 from econode.formats.file_list import FILES_MAX
@@ -47,14 +47,14 @@ RETRY_PARTS = 8
 tasks. Up to `TASKS_PER_REQUEST` such inputs get one task each instead."""
 _MARKS_PER_REQUEST = 32_768
 _POLL_S = 0.05
-_SINGLE_BYTES = REQUEST_BYTES_MAX // TASKS_PER_REQUEST
+_ASSUMED_INPUT_BYTES = REQUEST_BYTES_MAX // TASKS_PER_REQUEST
 """The size assumed for the input of an adopted task that is no pack, since it is not read."""
 _PLAN_PATH = "/v1/tasks/plan"
 _PLANNED_MAX = 100_000
 T = TypeVar("T")
 
 
-def is_away(error: Error) -> bool:
+def is_unanswered(error: Error) -> bool:
     """Whether the error means that the node or its committee did not respond, so that it is unknown
     whether the request took effect."""
     return isinstance(error, NoAnswer | NotRunning) or getattr(error, "status", 0) in (429, 503)
@@ -114,9 +114,9 @@ class Feeder(Generic[T]):
         hurry: bool = False,
     ) -> None:
         self._should_hedge = hurry
-        self._file_inputs = FileCalls(caller, capability, params, sealed)
+        self._file_inputs = InputUploader(caller, capability, params, sealed)
         self.count_uploaded_bytes: Callable[[], int] = lambda: self._file_inputs.uploaded_bytes
-        self.hear: Callable[[str | Refused], None] | None = None
+        self.on_notice: Callable[[str | Refused], None] | None = None
         """A callback for the node's notices, and for refusals that the job waits out.
 
         If it is set, the feeder does not warn that the job may cost more than the buyer has; the
@@ -164,8 +164,8 @@ class Feeder(Generic[T]):
         self._record = record
         self.scheduler = scheduler
         self._digest_input = mark if record and (record.run or record.earlier_tasks) else None
-        self._total: int | None = record.order.get("total") if record else None
-        scheduler.end_absence()
+        self._total_inputs: int | None = record.order.get("total") if record else None
+        scheduler.end_seller_absence()
 
     @property
     def has_more(self) -> bool:
@@ -199,8 +199,8 @@ class Feeder(Generic[T]):
         if self._leftover_capacity:
             return self._leftover_capacity
         scheduler = self.scheduler
-        inputs_left = max(0, self._total - self.count) if self._total else inputs_left
-        scheduler.credits = self._record.credits if self._record else None
+        inputs_left = max(0, self._total_inputs - self.count) if self._total_inputs else inputs_left
+        scheduler.remaining_budget = self._record.remaining_budget if self._record else None
         wants_advice = scheduler.wants_advice()
         while wants_advice:
             params = {
@@ -222,7 +222,7 @@ class Feeder(Generic[T]):
                 response.get("run_us", 0),
             )
             scheduler.note_advice(advice, time.monotonic())
-            if wants_advice := scheduler.is_waiting(time.monotonic()):
+            if wants_advice := scheduler.awaits_run_times(time.monotonic()):
                 await self.caller.sleep(_POLL_S)
         return scheduler.find_capacity()
 
@@ -252,7 +252,7 @@ class Feeder(Generic[T]):
         batch = list(self._uploaded)[:count]
         self._leftover_capacity = None
         try:
-            response = self.last_response = await self._open(batch, capacity.run_us)
+            response = self.last_response = await self._open_tasks(batch, capacity.run_us)
         except Refused as refused:
             return self._handle_refusal(refused, batch)
         if self.position is None:
@@ -270,8 +270,8 @@ class Feeder(Generic[T]):
             sizes = len(parcel.inputs), parcel.size_bytes
             self.scheduler.note_opened(task, *sizes, parcel.committee, reserved)
         for note in response.get("notes", ()):
-            if self.hear:
-                self.hear(note)
+            if self.on_notice:
+                self.on_notice(note)
         await self._request_hedging(response["tasks"])
         return [self._uploaded.popleft() for _ in response["tasks"]]
 
@@ -286,8 +286,10 @@ class Feeder(Generic[T]):
         ]
 
     async def _warn_of_cost(self) -> None:
-        total = (self._total or 0) - (len(self._record.earlier_tasks) if self._record else 0)
-        if total > self.scheduler.pace.first and not (self._has_checked_cost or self.hear):
+        total = (self._total_inputs or 0) - (len(self._record.earlier_tasks) if self._record else 0)
+        if total > self.scheduler.pace.initial_tasks and not (
+            self._has_checked_cost or self.on_notice
+        ):
             self._has_checked_cost = True
             size = self._uploaded[0].size_bytes
             count = min(total, _PLANNED_MAX)
@@ -312,7 +314,7 @@ class Feeder(Generic[T]):
         except Error as error:
             notes = [f"slow tasks get no second copy: {error}"]
         for note in notes:
-            (self.hear or warn)(note)
+            (self.on_notice or warn)(note)
 
     def _handle_refusal(self, refused: Refused, batch: list[Parcel[T]]) -> list[Parcel[T]] | None:
         if refused.type in CHARGED_REFUSALS:
@@ -325,8 +327,8 @@ class Feeder(Generic[T]):
             refused.type, now_s, has_pack=has_pack, has_begun=has_begun
         )
         if verdict == "wait":
-            if self.hear:
-                self.hear(refused)
+            if self.on_notice:
+                self.on_notice(refused)
             return None
         if verdict == "split":
             for parcel in [self._uploaded.popleft() for _ in batch]:
@@ -441,7 +443,7 @@ class Feeder(Generic[T]):
         if placed.task not in self._adopted:
             self._adopted[placed.task] = [Item(-1, None, b"")] * placed.items
         self._adopted[placed.task][placed.number] = item
-        self._adopted_bytes += len(item.data) if placed.items > 1 else _SINGLE_BYTES
+        self._adopted_bytes += len(item.data) if placed.items > 1 else _ASSUMED_INPUT_BYTES
         return True
 
     async def _read_checked(self, value: T) -> bytes:
@@ -460,7 +462,9 @@ class Feeder(Generic[T]):
             task["run_us"] = run_us
         return task
 
-    async def _open(self, batch: list[Parcel[T]], run_us: int, attempts: int = ATTEMPTS) -> Any:
+    async def _open_tasks(
+        self, batch: list[Parcel[T]], run_us: int, attempts: int = ATTEMPTS
+    ) -> Any:
         tasks = [self._describe_task(parcel, run_us) for parcel in batch]
         body = {**self._request, "tasks": tasks, "paced": True}
         if self._record and self._record.run:
@@ -478,7 +482,7 @@ class Feeder(Generic[T]):
                 "POST", "/v1/tasks", self._params, body=body, key=request_key
             )
         except Error as error:
-            self.unanswered_request = (request_key, body) if is_away(error) else None
+            self.unanswered_request = (request_key, body) if is_unanswered(error) else None
             if error.type == "invalid-request" and "unknown field `paced`" in error.detail:
                 detail = "the node runs an older release than this client, and opened no task"
                 remedy = "upgrade Econode on the node's machine, and restart the node"
@@ -486,4 +490,4 @@ class Feeder(Generic[T]):
             lost_race = error.type in ("insufficient-credits", "too-many-tasks")
             if not lost_race or key is not None or attempts == 1:
                 raise
-        return await self._open(batch, run_us, attempts - 1)
+        return await self._open_tasks(batch, run_us, attempts - 1)

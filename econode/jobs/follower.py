@@ -11,7 +11,7 @@ from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from typing import Any
 
-from econode.client.caller import NO_STREAM, Caller
+from econode.client.caller import TOO_MANY_STREAMS, Caller
 from econode.errors import Refused
 from econode.outcomes import OpenTask
 
@@ -20,9 +20,9 @@ STREAMS_MAX = 8
 """The most event streams that one process opens to wait for tasks; further followers poll."""
 POLL_S = 0.5
 POLL_S_MAX = 5.0
-_EVENTS_S = 20
+_LONG_POLL_S = 20
 """How long one request waits for events from several committees."""
-_streams = threading.Semaphore(STREAMS_MAX)
+_stream_slots = threading.Semaphore(STREAMS_MAX)
 
 
 class Follower:
@@ -70,7 +70,7 @@ class Follower:
         while True:
             while self._to_poll:
                 open_task = self._to_poll.popleft()
-                if open_task.task in self.tasks and await self._look(open_task):
+                if open_task.task in self.tasks and await self._poll_task(open_task):
                     return open_task
             if (event := await anext(self._events, None)) is None:
                 age_s = time.monotonic() - self._began_s
@@ -85,7 +85,7 @@ class Follower:
                 continue
             affected.apply_fact(fact)
             if fact["kind"] == "output_held" and fact["deadline_ms"] is not None:
-                if not affected.seen_until or event["position"] > affected.seen_until:
+                if not affected.handled_position or event["position"] > affected.handled_position:
                     affected.state = "delivered"
                     return affected
             elif fact["kind"] == "task_ended":
@@ -94,7 +94,7 @@ class Follower:
                     return self.tasks.pop(affected.task, affected)
                 self._to_poll.append(affected)
 
-    async def _look(self, open_task: OpenTask) -> bool:
+    async def _poll_task(self, open_task: OpenTask) -> bool:
         """Poll a task. Returns whether it has ended, or has a result for the buyer to accept.
 
         The node may run a second copy of a slow task. If that copy has finished first, `open_task`
@@ -112,10 +112,10 @@ class Follower:
             return True
         if (committee := status.get("committee") or "") not in self._start_positions:
             self._start_positions[committee] = await self._read_position(committee)
-            return await self._look(open_task)  # the task may have ended before that position
+            return await self._poll_task(open_task)  # the task may have ended before that position
         awaits_acceptance = open_task.state == "delivered" and not open_task.is_answered
         if awaits_acceptance:
-            open_task.seen_until = await self._read_position(committee)
+            open_task.handled_position = await self._read_position(committee)
         return awaits_acceptance
 
     async def _read_position(self, committee: str) -> int:
@@ -124,16 +124,16 @@ class Follower:
 
     async def _read_events(self) -> AsyncGenerator[Any, None]:
         """Yield events. Ends only if no event stream is available, so that the caller polls."""
-        if _streams.acquire(blocking=False):
+        if _stream_slots.acquire(blocking=False):
             try:
                 async with aclosing(self._read_logs()) as events:
                     async for event in events:
                         yield event
             except Refused as refused:
-                if refused.type != NO_STREAM:
+                if refused.type != TOO_MANY_STREAMS:
                     raise
             finally:
-                _streams.release()
+                _stream_slots.release()
 
     async def _read_logs(self) -> AsyncGenerator[Any, None]:
         """Yield the events of all committees with tasks, including any added later."""
@@ -158,7 +158,7 @@ class Follower:
                 cursors.setdefault(name or caller.committee, str(start))
             params = {
                 "after": [f"{committee}@{id_}" for committee, id_ in cursors.items()],
-                "seconds": _EVENTS_S,
+                "seconds": _LONG_POLL_S,
             }
             page = await caller.ask_json("GET", "/v1/task-events", params)
             cursors = dict(cursor.rsplit("@", 1) for cursor in page["after"])

@@ -24,7 +24,7 @@ MARK_BYTES = 16
 _PATH = "/v1/jobs"
 _NAME_CHARS = 100
 _REASON_CHARS = 500
-_REPORT_S = 2.0
+_REPORT_INTERVAL_S = 2.0
 
 
 class InputLocation(NamedTuple):
@@ -60,7 +60,7 @@ class JobRecord:
         self._reported_s = time.monotonic()
 
     @property
-    def credits(self) -> int | None:
+    def remaining_budget(self) -> int | None:
         """The remaining budget at the last report; None without a budget."""
         budget = self.status["budget"] if self.status else None
         return None if budget is None else max(0, budget - self.status["paid"])
@@ -104,11 +104,11 @@ class JobRecord:
         self.status = status
 
     def make_report_due(self) -> None:
-        self._reported_s = time.monotonic() - _REPORT_S
+        self._reported_s = time.monotonic() - _REPORT_INTERVAL_S
 
     async def report(self, *, closed: bool = False, **counts: int | str | None) -> None:
         """Report progress to the node, if a report is due. Raises Error if it is unreachable."""
-        if self.status and (closed or time.monotonic() >= self._reported_s + _REPORT_S):
+        if self.status and (closed or time.monotonic() >= self._reported_s + _REPORT_INTERVAL_S):
             fields = {
                 name: _shorten_reason(value) if isinstance(value, str) else value
                 for name, value in counts.items()

@@ -28,14 +28,14 @@ MEASURE_S_MAX = 2.0
 GROWTH = 16
 """A job whose program may stop reading results early (`Pace.is_lazy`) keeps at most this many
 inputs in progress for each input that has finished."""
-_EARLY_SHARE = 3
+_SLOTS_PER_EARLY_PACK = 3
 """While `GROWTH` limits a job's inputs in progress, they are divided into as many packs as the
 sellers have slots, divided by this number."""
 _EARLY_PACKS_MIN, _EARLY_RUN_US = 3, 1_000_000
 """While `GROWTH` limits a job, it makes fewer packs if each would run for less than
 `_EARLY_RUN_US`, but at least `_EARLY_PACKS_MIN`. The reason is that every pack costs an auction and
 checks."""
-_UNKNOWN_SLOTS = 32
+_ASSUMED_SLOTS = 32
 SELLER_ABSENCE_S_MAX, SELLER_ABSENCE_RETRY_S = 120.0, 5.0
 """How long a job that has begun waits for sellers that withdrew, and how often it tries again."""
 MUST_WAIT = "must-wait"
@@ -55,15 +55,15 @@ class Pace(NamedTuple):
     """The scheduling options of a caller, such as `map` or an Executor."""
 
     may_pack: bool = True
-    first: int = FIRST_TASKS
+    initial_tasks: int = FIRST_TASKS
     """The number of tasks that are opened first, to measure their run time."""
-    patience_s: float = MEASURE_S_MAX
+    measure_timeout_s: float = MEASURE_S_MAX
     """How long the job waits for those run times before it opens further single tasks."""
     ahead: int | None = None
     """The most inputs in progress."""
     is_lazy: bool = False
     """Whether the program may stop reading results early. It still pays for inputs in progress."""
-    depth: float | None = None
+    tasks_per_slot: float | None = None
     """The most open tasks for each slot that the sellers have. It is set by a buyer that can run
     the remaining inputs on its own machine."""
 
@@ -114,19 +114,19 @@ def choose_capacity(pace: Pace, load: Load, advice: Advice | None) -> Capacity |
     job also waits while it could open only a few tasks.
     """
     if advice is None:
-        free = min(pace.first, pace.ahead or pace.first) - load.tasks
+        free = min(pace.initial_tasks, pace.ahead or pace.initial_tasks) - load.tasks
         return Capacity(free) if free > 0 else None
     if advice.is_measuring and load.awaits_run_times and load.tasks:
         return None
     slots = advice.slots
-    if pace.depth is not None:
-        slots = max(pace.first, int(pace.depth * (slots or _UNKNOWN_SLOTS)))
+    if pace.tasks_per_slot is not None:
+        slots = max(pace.initial_tasks, int(pace.tasks_per_slot * (slots or _ASSUMED_SLOTS)))
     items_max = _NO_BOUND if pace.ahead is None else pace.ahead
     target_pack_count = slots
     is_growing = pace.is_lazy and pace.ahead is None
     if is_growing:
         items_max = max(AHEAD, GROWTH * load.ended)
-        target_pack_count = slots // _EARLY_SHARE
+        target_pack_count = slots // _SLOTS_PER_EARLY_PACK
         if advice.run_us:
             target_pack_count = min(
                 target_pack_count, max(_EARLY_PACKS_MIN, items_max * advice.run_us // _EARLY_RUN_US)
@@ -151,7 +151,9 @@ def choose_capacity(pace: Pace, load: Load, advice: Advice | None) -> Capacity |
 def _count_singles(pace: Pace, load: Load, advice: Advice) -> int:
     """The number of single-input tasks to open now."""
     if pace.ahead is None:
-        limit = advice.slots if pace.depth else max(AHEAD * load.committees, 2 * advice.slots)
+        limit = (
+            advice.slots if pace.tasks_per_slot else max(AHEAD * load.committees, 2 * advice.slots)
+        )
         free = limit - load.tasks
     else:
         limit = pace.ahead
@@ -159,9 +161,9 @@ def _count_singles(pace: Pace, load: Load, advice: Advice) -> int:
     # Run times are unknown: open just enough tasks to keep the sellers busy, and save the other
     # inputs for packs.
     if advice.is_measuring and advice.items == 1:
-        enough_tasks = max(min(pace.first, FIRST_TASKS), advice.slots)
+        enough_tasks = max(min(pace.initial_tasks, FIRST_TASKS), advice.slots)
         return min(free, enough_tasks - load.tasks)
-    worthwhile_count = limit // 4 if pace.depth else limit // 2
+    worthwhile_count = limit // 4 if pace.tasks_per_slot else limit // 2
     return free if free >= worthwhile_count else 0
 
 
@@ -170,7 +172,7 @@ class Scheduler:
 
     `timing_samples` holds the ids of recent tasks of the job. The node advises on pack sizes from
     their run times. `other_jobs_tasks` counts other jobs' tasks that share the sellers' slots.
-    `credits` is the remaining budget.
+    `remaining_budget` is the remaining budget.
     """
 
     def __init__(self, pace: Pace) -> None:
@@ -178,7 +180,7 @@ class Scheduler:
         self.advice = Advice()
         self.timing_samples: deque[str] = deque(maxlen=TIMING_SAMPLES_MAX)
         self.tasks = self.other_jobs_tasks = self._items = self._bytes = self._ended = 0
-        self.credits: int | None = None
+        self.remaining_budget: int | None = None
         self._committees: set[str] = set()
         self._item_cost = 1.0
         self._first_advice_s = inf
@@ -197,14 +199,18 @@ class Scheduler:
         """Return what may be opened now. Without `now_s`, do not wait for the first run times."""
         if self._bytes >= AHEAD_BYTES_MAX:
             return None
-        affordable = _NO_BOUND if self.credits is None else int(self.credits / self._item_cost)
+        affordable = (
+            _NO_BOUND
+            if self.remaining_budget is None
+            else int(self.remaining_budget / self._item_cost)
+        )
         load = Load(
             tasks=self.tasks + self.other_jobs_tasks,
             items=self._items,
             ended=self._ended,
             affordable=affordable,
             committees=max(1, len(self._committees)),
-            awaits_run_times=self.is_waiting(now_s),
+            awaits_run_times=self.awaits_run_times(now_s),
         )
         is_first = self.pace.may_pack and not self.timing_samples
         return choose_capacity(self.pace, load, None if is_first else self.advice)
@@ -215,9 +221,11 @@ class Scheduler:
             self.pace.may_pack and self.timing_samples and (is_unknown or self.find_capacity())
         )
 
-    def is_waiting(self, now_s: float) -> bool:
+    def awaits_run_times(self, now_s: float) -> bool:
         """Whether the job waits for its first run times."""
-        return self.advice.is_measuring and now_s < self._first_advice_s + self.pace.patience_s
+        return (
+            self.advice.is_measuring and now_s < self._first_advice_s + self.pace.measure_timeout_s
+        )
 
     def note_advice(self, advice: Advice, now_s: float) -> None:
         self.advice, self._first_advice_s = advice, min(self._first_advice_s, now_s)
@@ -226,7 +234,7 @@ class Scheduler:
         self.note_adopted(items, size)
         self._committees.add(committee)
         self._item_cost = max(1, reserved) / items
-        self.end_absence()
+        self.end_seller_absence()
         if len(self.timing_samples) < TIMING_SAMPLES_MAX:
             self.timing_samples.append(task)
 
@@ -245,7 +253,7 @@ class Scheduler:
         if task is not None and task not in self.timing_samples:
             self.timing_samples.append(task)
 
-    def end_absence(self) -> None:
+    def end_seller_absence(self) -> None:
         self._absent_since_s = inf
         self.paused_until_s = -inf
 

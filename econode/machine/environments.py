@@ -50,7 +50,7 @@ _MACHINE = re.compile(r"[a-z0-9_]{1,16}")
 _HASH_OPTION = re.compile(r"\s+--hash[= ]\s*sha256:([0-9a-f]{64})(?!\S)")
 _INCLUDE = re.compile(r"(?:-r\s*|--requirement[=\s]\s*)(.+)")
 _ARCHIVES = (".whl", ".zip", ".tar", ".gz", ".tgz", ".bz2", ".xz", ".egg", ".txt", ".toml")
-_HEADER = re.compile(r"(?m)^# /// script$\s(?P<content>(^#(| .*)$\s)+?)^# ///$")
+_SCRIPT_HEADER = re.compile(r"(?m)^# /// script$\s(?P<content>(^#(| .*)$\s)+?)^# ///$")
 """A script's comment block from `# /// script` to `# ///` (PEP 723)."""
 _NAME_PACKAGE_REMEDY = "name a package of the index that has wheels, such as pandas or pandas>=3"
 _TORCH_BUILD = re.compile(r"torch(?:vision|audio)? [^+]+\+(cpu|xpu|cu[0-9]+|rocm[0-9.]+)")
@@ -60,13 +60,13 @@ _NO_WHEEL = re.compile(
 )
 
 
-def name_version(python: str, machine: str) -> str:
+def format_capability_version(python: str, machine: str) -> str:
     """Return the version string of the capability `native` for a minor version of Python and a
     processor architecture, such as `3.12-x86_64-3`."""
     return f"{python}-{machine}-{CAPABILITY_NUMBER}"
 
 
-CAPABILITY_VERSION = name_version(package_index.PYTHON, package_index.MACHINE)
+CAPABILITY_VERSION = format_capability_version(package_index.PYTHON, package_index.MACHINE)
 
 
 class NoWheel(Error):
@@ -156,7 +156,10 @@ def make_lock(
         detail = f"expected a list of requirements, got the text {requirements!r}"
         raise Error("invalid-requirement", detail, remedy=f"write [{requirements!r}]")
     wanted = sorted(
-        {_parse(requirement, "packages") for requirement in (*requirements, "cloudpickle")}
+        {
+            _parse_requirement(requirement, "packages")
+            for requirement in (*requirements, "cloudpickle")
+        }
     )
     pairs = ((normalize(name), version) for name, version in prefer.items())
     pins = sorted(
@@ -246,7 +249,7 @@ def _compile(
             [*command, "-", "--no-header", "--no-annotate"],
             input=requirements.encode(),
             capture_output=True,
-            cwd=package_index.FOLDER,
+            cwd=package_index.UV_WORKING_FOLDER,
             env=environment,
             timeout=_LOCKING_SECONDS_MAX,
         )
@@ -357,7 +360,7 @@ def normalize(name: str) -> str:
     return re.sub(r"[-_.]+", "-", name).lower()
 
 
-def _parse(line: object, where: str) -> tuple[str, str, tuple[str, ...]]:
+def _parse_requirement(line: object, where: str) -> tuple[str, str, tuple[str, ...]]:
     """Returns a requirement's name, its text for uv, and its hashes. Raises Error."""
     from packaging.requirements import InvalidRequirement, Requirement
 
@@ -415,7 +418,7 @@ def _read_file(path: Path, seen: set[str]) -> Iterator[str]:
         if (included := _INCLUDE.fullmatch(text)) and "://" not in text:
             yield from _read_file(path.parent / included[1].strip("\"'"), seen)
         else:
-            _parse(text, f"{path}, line {first_line}")
+            _parse_requirement(text, f"{path}, line {first_line}")
             yield text
 
 
@@ -428,7 +431,7 @@ def read_script_header(source: str) -> list[str]:
         return Error("invalid-requirement", detail, "the script's `# /// script` block", remedy)
 
     source = "\n".join(line.rstrip() for line in source.removeprefix("\ufeff").splitlines())
-    blocks = [match["content"] for match in _HEADER.finditer(source)]
+    blocks = [match["content"] for match in _SCRIPT_HEADER.finditer(source)]
     if not blocks and not re.search(r"(?m)^# /// script$(?!\n# ///$)", source):
         return []
     if len(blocks) != 1:
@@ -447,5 +450,5 @@ def read_script_header(source: str) -> list[str]:
     if not isinstance(dependencies, list):
         raise refuse(f"expected a list as dependencies, got {dependencies!r:.200}")
     for dependency in dependencies:
-        _parse(dependency, "the script's dependencies")
+        _parse_requirement(dependency, "the script's dependencies")
     return dependencies

@@ -65,8 +65,8 @@ class Layout:
     """
 
     def __init__(self, work: Path, owner: int | None = None, *, watched: bool = True) -> None:
-        self._work = work
-        self._owner = owner
+        self._work_folder = work
+        self._owner_uid = owner
         self._watch = FolderWatch(CHANGES | OPENS) if watched else None
         self.wanted = DesiredFiles({}, {})
         self._created: dict[str, _CreatedEntry] = {}
@@ -92,7 +92,7 @@ class Layout:
                 changed = before.listing.items() ^ wanted.listing.items()
                 names.update(dict(changed), before.executables ^ wanted.executables)
             if self._watch is not None:
-                self._watch.add(str(self._work), "")
+                self._watch.add(str(self._work_folder), "")
             for parent, children in groupby(sorted(names, key=os.path.split), os.path.dirname):
                 self._sync_entries(parent, list(children))
             if self._watch is not None:
@@ -106,7 +106,7 @@ class Layout:
             for name in names:
                 self._forget(name)
             return
-        with open_below(self._work, PurePosixPath(parent).parts) as folder:
+        with open_below(self._work_folder, PurePosixPath(parent).parts) as folder:
             for name in names:
                 if not self._is_intact(name, folder):
                     self._forget(name)
@@ -147,8 +147,8 @@ class Layout:
         mode = 0o755 if name in self.wanted.executables else 0o644
         descriptor = os.open(base, flags | os.O_NOFOLLOW, mode, dir_fd=folder)
         try:
-            if self._owner is not None:
-                os.fchown(descriptor, self._owner, self._owner)
+            if self._owner_uid is not None:
+                os.fchown(descriptor, self._owner_uid, self._owner_uid)
             self._write(name, descriptor)
         finally:
             os.close(descriptor)
@@ -174,15 +174,19 @@ class Layout:
 
     # --- during a call ----------------------------------------------------------------------------
 
-    def fill(self, contents: Mapping[str, Content]) -> None:
+    def fill_placeholders(self, contents: Mapping[str, Content]) -> None:
         """Give the untouched placeholders their content, in place. Blocks."""
         with self._lock:
             self._read_events()
-            new = {name: content for name, content in contents.items() if self.lacks(name)}
+            new = {
+                name: content
+                for name, content in contents.items()
+                if self.is_untouched_placeholder(name)
+            }
             self.wanted = self.wanted._replace(contents={**self.wanted.contents, **new})
             for name in new:
                 *parent, base = name.split("/")
-                with open_below(self._work, parent) as folder:
+                with open_below(self._work_folder, parent) as folder:
                     flags = os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK
                     descriptor = os.open(base, flags, dir_fd=folder)
                 try:
@@ -191,7 +195,7 @@ class Layout:
                     os.close(descriptor)
                 self._read_events()
 
-    def lacks(self, name: str) -> bool:
+    def is_untouched_placeholder(self, name: str) -> bool:
         """Whether the file is a placeholder that the call has not touched so far."""
         if (created := self._created.get(name)) is None or not created.is_placeholder:
             return False
@@ -200,7 +204,7 @@ class Layout:
 
     def note_overwriting(self, name: str) -> None:
         """The call is about to empty this file, and so will not need its content."""
-        if self.lacks(name):
+        if self.is_untouched_placeholder(name):
             self._overwritten.add(name)
 
     def _read_events(self) -> None:
@@ -208,7 +212,7 @@ class Layout:
             if self._watch is None:
                 return
             try:
-                names = self._watch.take() - self._touched
+                names = self._watch.pop_touched() - self._touched
             except Overflow:
                 self._has_overflowed = True
             if self._has_overflowed or len(self._touched) > _TOUCHED_MAX:
@@ -242,7 +246,7 @@ class Layout:
     def list_all(self) -> dict[str, Stamp | None]:
         """Like `list_touched`, as if the call had touched everything."""
         stamps = {name: created.stamp for name, created in self._created.items()}
-        return {**dict.fromkeys(os.listdir(self._work)), **stamps}
+        return {**dict.fromkeys(os.listdir(self._work_folder)), **stamps}
 
     def is_buyer_file(self, file_stat: os.stat_result) -> bool:
         """Whether `file_stat` is an entry that the layout created, and has not grown since."""

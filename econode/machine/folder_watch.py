@@ -55,8 +55,9 @@ class FolderWatch:
         )
         self._prefixes[watch_id] = prefix
 
-    def take(self) -> set[str]:
-        """Return the entries touched since the last `take` or `discard_events`. Raises Overflow."""
+    def pop_touched(self) -> set[str]:
+        """Return the entries touched since the last `pop_touched` or `discard_events`. Raises
+        Overflow."""
         events = [event for data in self._read() for event in _parse_events(data)]
         if any(mask & _OVERFLOW for _, mask, _ in events):
             raise Overflow

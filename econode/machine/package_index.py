@@ -21,11 +21,18 @@ PYTHONS = ("3.11", "3.12", "3.13", "3.14")
 MACHINE = {"arm64": "aarch64"}.get(platform.machine(), platform.machine())
 GLIBC_MIN = (2, 28)
 """Wheels are chosen for this version of glibc, so that all machines choose the same wheels."""
-FOLDER = "/"
+UV_WORKING_FOLDER = "/"
 """The working folder for uv. Anywhere else, uv might obey a project's `uv.toml` in that folder or
 above it."""
 
-_UV_KEYS = ("index", "default-index", "index-url", "extra-index-url", "find-links", "no-index")
+_UV_INDEX_KEYS = (
+    "index",
+    "default-index",
+    "index-url",
+    "extra-index-url",
+    "find-links",
+    "no-index",
+)
 _UV_VARIABLE_BY_PIP_KEY = {
     "index-url": "UV_DEFAULT_INDEX",
     "extra-index-url": "UV_INDEX",
@@ -97,7 +104,7 @@ def _list_config_folders() -> list[Path]:
 
 
 def _has_uv_index() -> bool:
-    if any(os.environ.get(f"UV_{key.upper().replace('-', '_')}") for key in _UV_KEYS):
+    if any(os.environ.get(f"UV_{key.upper().replace('-', '_')}") for key in _UV_INDEX_KEYS):
         return True
     paths = [folder / "uv" / "uv.toml" for folder in _list_config_folders()]
     if config_file := os.environ.get("UV_CONFIG_FILE"):
@@ -105,7 +112,7 @@ def _has_uv_index() -> bool:
     for path in paths:
         with suppress(OSError, ValueError):  # uv itself reports a damaged file
             settings = tomllib.loads(path.read_text())
-            if {*settings, *settings.get("pip", ())}.intersection(_UV_KEYS):
+            if {*settings, *settings.get("pip", ())}.intersection(_UV_INDEX_KEYS):
                 return True
     return False
 

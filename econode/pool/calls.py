@@ -24,7 +24,7 @@ from econode.pool.capture.offer_listing import Listed
 from econode.pool.capture.packages import Packages, StoredLock
 from econode.pool.local.shared_copies import SharedCopy
 from econode.pool.scheduling.model import Item, Placement, Workload
-from econode.pool.termination import masking
+from econode.pool.termination import masking_signals
 from econode.runtime import own_modules
 from econode.runtime.settings import Settings
 
@@ -180,12 +180,12 @@ class CallFuture(Future[Any]):
     def cancel(self) -> bool:
         if not super().cancel():
             return False
-        self.begin()  # `concurrent.futures.wait` notices a cancellation only then
+        self.mark_running()  # `concurrent.futures.wait` notices a cancellation only then
         if on_cancel := vars(self).pop("on_cancel", None):
             on_cancel()
         return True
 
-    def begin(self) -> bool:
+    def mark_running(self) -> bool:
         """Mark the future as running. Returns False if it was cancelled, or has ended."""
         with self._condition:
             if self._state in ("PENDING", "CANCELLED") and self.set_running_or_notify_cancel():
@@ -195,7 +195,7 @@ class CallFuture(Future[Any]):
     def add_done_callback(self, fn: Callable[[Future[Any]], object]) -> None:
         """Add a callback, which runs with signals unblocked. The Executor's threads block signals,
         and a process that the callback starts would otherwise inherit that."""
-        super().add_done_callback(masking(is_blocked=False)(fn))
+        super().add_done_callback(masking_signals(is_blocked=False)(fn))
 
     def set_result(self, result: Any) -> None:
         if self.before_result is not None:

@@ -38,14 +38,14 @@ class Dispatcher:
         self.is_closed = False
         self.submissions = 0
         self._state = self.scheduler.state
-        self._performers: dict[type, Callable[[Any], None]] = {
+        self._action_handlers: dict[type, Callable[[Any], None]] = {
             Warn: lambda warning: self.warn(*warning)
         }
         self._note_cancelled = lambda call: self.tell(Ended(call))
         self._thread_local = threading.local()
 
     def on(self, kind: type[A], perform: Callable[[A], None]) -> None:
-        self._performers[kind] = perform
+        self._action_handlers[kind] = perform
 
     @property
     def has_calls(self) -> bool:
@@ -99,16 +99,16 @@ class Dispatcher:
             self.submissions += 1
             actions = self._handle(event)
             if event.stage is not Stage.WAITING:
-                call.future.begin()
+                call.future.mark_running()
             elif len(call.program.waiting) == 1:
                 self.changed.notify_all()
         self._perform(actions)
 
     def tell(self, event: Event) -> None:
         """Report an event. The caller must not hold `changed`."""
-        run_uninterrupted(self._report, event)  # else Ctrl-C could lose an action
+        run_uninterrupted(self._dispatch, event)  # else Ctrl-C could lose an action
 
-    def _report(self, event: Event) -> None:
+    def _dispatch(self, event: Event) -> None:
         with self.changed:
             actions = self._handle(event)
         self._perform(actions)
@@ -129,7 +129,7 @@ class Dispatcher:
         actions = self.scheduler.handle(event, time.monotonic())
         for action in actions:
             for item in _list_begun(action):
-                cast(Call, item).future.begin()
+                cast(Call, item).future.mark_running()
         if self.is_drained:
             self.changed.notify_all()
         return actions
@@ -144,7 +144,7 @@ class Dispatcher:
             while pending:
                 action = pending.popleft()
                 try:
-                    self._performers[type(action)](action)
+                    self._action_handlers[type(action)](action)
                 except Exception as error:  # a future that never ends would hang its program
                     self.on_fault(error)
         finally:

@@ -35,7 +35,7 @@ from econode.node import Node
 from econode.pool import mapping, setup, termination, travelling
 from econode.pool.calls import OWN, Call, Outcome, Program
 from econode.pool.capture.offer import Offer
-from econode.pool.capture.offer_rules import read_rules
+from econode.pool.capture.offer_rules import make_offer_rules
 from econode.pool.capture.programs import Options, Programs
 from econode.pool.capture.store import Store
 from econode.pool.dispatcher import Dispatcher
@@ -44,18 +44,18 @@ from econode.pool.local.own_pool import OwnPool
 from econode.pool.local.runs import OwnRuns
 from econode.pool.pickling import Seen, Shared
 from econode.pool.progress import Progress, is_interactive
-from econode.pool.remote.direct import Direct
+from econode.pool.remote.direct import DirectSender
 from econode.pool.remote.downloads import Downloads
 from econode.pool.remote.market import Market
 from econode.pool.remote.purse import Purse
-from econode.pool.remote.tasks import Network
+from econode.pool.remote.tasks import TaskRunner
 from econode.pool.remote.traffic import Traffic
-from econode.pool.results.arrivals import Arrivals
+from econode.pool.results.arrivals import FileSaver
 from econode.pool.results.cache import Cache
 from econode.pool.results.comparing import compare_deliveries
-from econode.pool.results.decoding import read_result
+from econode.pool.results.decoding import decode_result
 from econode.pool.results.disputes import Disputes
-from econode.pool.results.endings import Endings
+from econode.pool.results.endings import CallCompleter
 from econode.pool.results.intake import Intake
 from econode.pool.results.review import Review
 from econode.pool.scheduling.model import Policy, Stage
@@ -163,16 +163,18 @@ class Executor(concurrent.futures.Executor):
         self._pid = os.getpid()
         terms = setup.make_terms(checks, sealed)
         terms |= {"tolerance": tolerance, "seconds": seconds, "needs": needs or {}, "avoid": avoid}
-        packages, local = setup.read_workers(packages, max_workers, local)
-        pool = setup.read_pool(mp_context, initializer, initargs, max_tasks_per_child)
-        self._rules = read_rules(files, outputs)
+        packages, local = setup.parse_packages_and_workers(packages, max_workers, local)
+        pool = setup.make_pool_options(mp_context, initializer, initargs, max_tasks_per_child)
+        self._rules = make_offer_rules(files, outputs)
         setup.check_counts(budget=budget, local=local)
         setup.check_names(env=env, trust=trust)
         with ExitStack() as stack:
             client = stack.enter_context(connect_anew(node))
             caller = client._caller
             self._market = Market(caller, terms, may_sample=checks != "all")
-            self._own, absence = finish(setup.count_workers(self._market, needs, local))
+            self._local_workers, absence = finish(
+                setup.open_market_and_count_workers(self._market, needs, local)
+            )
             trust = [*trust, *finish(self._market.list_trusted())]
             self._rules = self._rules._replace(trusted=frozenset(trust))
             requirements = setup.read_packages(packages)
@@ -188,7 +190,7 @@ class Executor(concurrent.futures.Executor):
         is_checked = checks != "none"
         options = Options(requirements, sorted(env), bool(trust), is_checked, seeks_files, pool)
         options = options._replace(
-            machine=self._market.machine, has_cache=cache, names_folder=self._takes_files
+            machine=self._market.machine, has_cache=cache, sends_folder_path=self._takes_files
         )
         policy = self._make_policy(needs, checks, cache, trust)
         self._dispatcher = _make_dispatcher(policy, tolerance)
@@ -202,7 +204,7 @@ class Executor(concurrent.futures.Executor):
     def _make_policy(
         self, needs: Mapping[str, Any] | None, checks: str, cache: bool, trust: Sequence[str]
     ) -> Policy:
-        workers = self._own
+        workers = self._local_workers
         if not workers:
             available = setup.count_own_workers(needs)
             workers = available if self._checks_here else 0
@@ -212,7 +214,7 @@ class Executor(concurrent.futures.Executor):
             max(self._market.task_seconds, ALLOWANCE_MS_MIN / 1_000),
             must_outlive=cache,
             # An early imitation would read zeros from offered files that have not been sent yet.
-            checks_early=bool(self._own) or not self._rules.roots,
+            checks_early=bool(self._local_workers) or not self._rules.roots,
             trusted=frozenset(() if checks == "all" else trust),
         )
 
@@ -229,15 +231,17 @@ class Executor(concurrent.futures.Executor):
         self._repeats = Counter[bytes]()
         self._warn = self._dispatcher.warn
         self._pool = OwnPool(options.pool, store.keep, self._rules, options.is_checked)
-        self._programs = Programs(options, store, self._warn, self._pool if self._own else None)
+        self._programs = Programs(
+            options, store, self._warn, self._pool if self._local_workers else None
+        )
         review = Review(self._dispatcher, options.variables, frozenset(trust), self._rules)
-        arrivals = Arrivals(
+        arrivals = FileSaver(
             Path(_RESULTS if folder is None else folder).absolute(),
             self._rules,
             keeps_returned=folder is not None and not self._rules.roots,
             is_open=self._takes_files,
         )
-        self._endings = Endings(self._scratch, cache, self._dispatcher, review, arrivals)
+        self._endings = CallCompleter(self._scratch, cache, self._dispatcher, review, arrivals)
         self._dispatcher.on_fault = self._endings.fail_all
 
     def _prepare_buying(
@@ -252,7 +256,7 @@ class Executor(concurrent.futures.Executor):
         self._traffic, self._purse = Traffic(caller), Purse()
         self._progress = Progress(self._describe_progress if is_shown else None)
         is_direct = self._goes_direct and not sealed
-        self._direct = Direct(
+        self._direct = DirectSender(
             caller,
             self._market,
             self._dispatcher,
@@ -262,7 +266,7 @@ class Executor(concurrent.futures.Executor):
             is_direct,
             self._endings.cache,
         )
-        self._network = Network(
+        self._network = TaskRunner(
             caller,
             self._market,
             intake,
@@ -287,7 +291,7 @@ class Executor(concurrent.futures.Executor):
         # Wait on an event rather than `join`: after Ctrl-C, `join` marks its thread as ended.
         self._has_closed = threading.Event()
         termination.register(self._stop, self._progress.wait)
-        with termination.masking(is_blocked=True):
+        with termination.masking_signals(is_blocked=True):
             self._buyer_thread.start()
             threading.Thread(target=self._run, name="econode-pool", daemon=True).start()
         atexit.register(self.shutdown)
@@ -324,7 +328,7 @@ class Executor(concurrent.futures.Executor):
             count for kind, count in self._endings.checks.copy().items() if kind != OWN
         )
         cost = "1 credit" if self._purse.spent == 1 else f"{self._purse.spent} credits"
-        return ", ".join([*self._traffic.parts, f"{remote_count} by partners", cost])
+        return ", ".join([*self._traffic.progress_texts, f"{remote_count} by partners", cost])
 
     def share(self, data: Any) -> Shared:
         """Have a file or a value travel to each worker once, however many calls use it.
@@ -385,7 +389,7 @@ class Executor(concurrent.futures.Executor):
             raise ValueError(f"expected a chunksize of at least 1, got {chunksize}")
         deadline_s = None if timeout is None else time.monotonic() + timeout
         seen: Seen = {}
-        is_steady = buffersize is None and all(map(mapping.is_steady, iterables))
+        is_steady = buffersize is None and all(map(mapping.iterates_without_user_code, iterables))
         make_call = self._programs.bind(fn, seen, is_chunked=chunksize > 1, is_steady=is_steady)
         calls = mapping.make_calls(make_call, iterables, seen, chunksize)
         first = (self._submit(call, has_more=True) for call in islice(calls, buffersize))
@@ -408,7 +412,7 @@ class Executor(concurrent.futures.Executor):
         from econode.pool.joblib_backend import Backend
 
         cores = finish(self._market.count_cores())
-        backend = Backend(self._bind_batches, self._own + cores)
+        backend = Backend(self._bind_batches, self._local_workers + cores)
         config: AbstractContextManager[Any] = parallel_config(backend)
         return config
 
@@ -500,7 +504,7 @@ class Executor(concurrent.futures.Executor):
         if not repeat_index:
             return cached
         if isinstance(cached, Outcome) and self._is_checked:
-            used_randomness = read_result(call, cached).notes.drew
+            used_randomness = decode_result(call, cached).notes.drew
             if not used_randomness:
                 return cached
         call.key += repeat_index.to_bytes(8)

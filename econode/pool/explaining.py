@@ -2,12 +2,12 @@
 
 from collections import defaultdict
 
-from econode.pool.results.notes import clean
+from econode.pool.results.notes import replace_unprintable
 from econode.pool.scheduling.scheduler import Scheduler
 
 REPORTED_JOB_SECONDS_MIN = 30.0
-_IDLE_SHARE = 0.5
-_LISTED_SHARE = 0.02
+_REPORTED_IDLE_SHARE_MIN = 0.5
+_LISTED_IDLE_SHARE_MIN = 0.02
 _LINES_MAX = 15
 _REASON_CHARS = 300
 
@@ -15,9 +15,9 @@ _REASON_CHARS = 300
 def list_notes(scheduler: Scheduler) -> list[str]:
     """The details that `econode job show` lists."""
     notes = [
-        f"{share:.0%} of the time of {peer} was idle: {clean(reason[:_REASON_CHARS])}"
+        f"{share:.0%} of the time of {peer} was idle: {replace_unprintable(reason[:_REASON_CHARS])}"
         for share, peer, reason in scheduler.idleness.list_idle()[:_LINES_MAX]
-        if share >= _LISTED_SHARE
+        if share >= _LISTED_IDLE_SHARE_MIN
     ]
     checking = scheduler.checking
     if checking.delivered:
@@ -34,7 +34,7 @@ def explain_idleness(scheduler: Scheduler) -> str:
     if scheduler.idleness.seconds < REPORTED_JOB_SECONDS_MIN or not shares:
         return ""
     peer = max(shares, key=shares.__getitem__)
-    if shares[peer] <= _IDLE_SHARE:
+    if shares[peer] <= _REPORTED_IDLE_SHARE_MIN:
         return ""
-    reason = clean(next(idle.reason for idle in idle_times if idle.peer == peer))
+    reason = replace_unprintable(next(idle.reason for idle in idle_times if idle.peer == peer))
     return f"partner {peer} was {shares[peer]:.0%} idle during this job: {reason}"

@@ -8,7 +8,7 @@ from joblib.parallel import ParallelBackendBase, SequentialBackend
 
 from econode.pool.pickling import Seen
 
-AHEAD = 512
+PRE_DISPATCH_CALLS = 512
 """The number of calls that joblib submits ahead for `n_jobs=-1`, so that batches are full."""
 
 Bind = Callable[[str, Seen], Callable[[Any], "Future[Any]"]]
@@ -46,7 +46,7 @@ class Backend(ParallelBackendBase):  # type: ignore[misc]
 
     def configure(self, n_jobs: int = 1, parallel: Any = None, **_: Any) -> int:
         if n_jobs == -1 and str(parallel.pre_dispatch).replace(" ", "") == "2*n_jobs":
-            parallel.pre_dispatch = AHEAD
+            parallel.pre_dispatch = PRE_DISPATCH_CALLS
         return self.effective_n_jobs(n_jobs)
 
     def submit(self, func: Any, callback: Callable[[Any], None] | None = None) -> "Future[Any]":

@@ -47,7 +47,7 @@ def unchunk(chunks: Generator[Any, None, None]) -> Iterator[Any]:
             yield from chunk
 
 
-def is_steady(iterable: Iterable[Any]) -> bool:
+def iterates_without_user_code(iterable: Iterable[Any]) -> bool:
     """Whether iterating runs none of the user's code, which might change an earlier value."""
     return isinstance(iterable, Collection | repeat)
 
@@ -58,7 +58,7 @@ def zip_arguments(iterables: Sequence[Iterable[Any]], seen: Seen) -> Iterator[tu
     `seen` remembers large values that were already shared. An iterator may change an array and
     yield it again, so values that came from iterators are removed from `seen` after each call.
     """
-    steady = [*map(is_steady, iterables)]
+    steady = [*map(iterates_without_user_code, iterables)]
     steady_ids = set(seen)
     for args in zip(*iterables, strict=False):
         yield args

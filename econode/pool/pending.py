@@ -29,7 +29,7 @@ class Monitor:
             )
             return is_ready()
 
-    def require(self, is_ready: Callable[[], bool], timeout: float | None) -> None:
+    def wait_or_raise(self, is_ready: Callable[[], bool], timeout: float | None) -> None:
         if not self.wait(is_ready, timeout):
             cause = "the pool was terminated" if self.is_terminated else f"{timeout} s have passed"
             raise multiprocessing.TimeoutError(f"expected a result, but {cause}")
@@ -90,7 +90,7 @@ class AsyncResult(Generic[T]):
         Returns:
             The result. The first exception of a call is raised again.
         """
-        self._monitor.require(self.ready, timeout)
+        self._monitor.wait_or_raise(self.ready, timeout)
         if self._error is not None:
             raise self._error
         return self._value
@@ -141,15 +141,15 @@ class IMapIterator(Generic[T]):
             The result. A call's exception is raised again; with chunks it ends the iterator.
         """
         with self._monitor.changed:
-            self._monitor.require(self._can_answer, timeout)
+            self._monitor.wait_or_raise(self._is_next_ready, timeout)
             if not self._values:
-                self._read_call()
+                self._unpack_next_future()
             return self._values.popleft()
 
-    def _can_answer(self) -> bool:
+    def _is_next_ready(self) -> bool:
         return bool(self._values) or self._next_index in self._ended or self._is_finished
 
-    def _read_call(self) -> None:
+    def _unpack_next_future(self) -> None:
         if (future := self._ended.pop(self._next_index, None)) is None:
             raise StopIteration
         self._next_index += 1

@@ -38,12 +38,12 @@ except ImportError as missing:
 
 LARGE_BYTES = 64 << 10
 """Arrays, tables and pickles of at least this size are sent as separate files."""
-_LARGE_MAX = FILES_MAX // 2
+_LARGE_ARGUMENTS_MAX = FILES_MAX // 2
 """The most large arguments of one call that each become a file."""
-_MAPPED_BYTES = 1 << 20
+_OUT_OF_BAND_BYTES_MIN = 1 << 20
 _ALIGNMENT = 64
 _SET_OPCODES = (pickle.EMPTY_SET + pickle.MEMOIZE, pickle.FROZENSET + pickle.MEMOIZE)
-_LOCKS = {type(threading.Lock()): False, type(threading.RLock()): True}
+_IS_REENTRANT_BY_LOCK_TYPE = {type(threading.Lock()): False, type(threading.RLock()): True}
 _CACHED_FUNCTION_TYPE = type(functools.cache(int))
 _PLAIN = frozenset({type(None), bool, int, float, complex, str, bytes})
 _SINGLETONS = (
@@ -156,7 +156,7 @@ class Packer:
     def __init__(self, store: Callable[[bytes, str], tuple[NamedFile, Path]]) -> None:
         self._store = store
         self.secrets = Secrets({})
-        self._own: dict[str, bool] = {}
+        self._is_own_by_module: dict[str, bool] = {}
         self._modules_known = 0
         self._own_modules = list[str]()
 
@@ -166,9 +166,9 @@ class Packer:
         `is_inherited` says that a process pool's workers would get the value through their fork.
         """
         pickled = self.dump_inline(value, seen, is_inherited=is_inherited)
-        return self.shorten(pickled, seen)
+        return self.spill_if_large(pickled, seen)
 
-    def shorten(self, pickled: Pickled, seen: Seen) -> Pickled:
+    def spill_if_large(self, pickled: Pickled, seen: Seen) -> Pickled:
         """If a pickle is large, store it as a file, and return one that refers to that file."""
         if len(pickled.data) < LARGE_BYTES:
             return pickled
@@ -189,11 +189,11 @@ class Packer:
         return self.pack(Global(value), seen)
 
     def is_own(self, module: str) -> bool:
-        if module not in self._own:
-            self._own[module] = sources.is_own(module)
-        return self._own[module]
+        if module not in self._is_own_by_module:
+            self._is_own_by_module[module] = sources.is_own(module)
+        return self._is_own_by_module[module]
 
-    def find_places(self, value: Any) -> tuple[Place, ...]:
+    def find_variables_holding(self, value: Any) -> tuple[Place, ...]:
         """The variables of the user's modules that hold this very object."""
         if self._modules_known != len(sys.modules):
             self._modules_known = len(sys.modules)
@@ -225,7 +225,7 @@ class Packer:
         """Pickle a value, however large the pickle gets. `stand_ins` replace objects, by id."""
 
         def is_inline(buffer: pickle.PickleBuffer) -> bool:
-            if buffers is None or len(buffer.raw()) < _MAPPED_BYTES:
+            if buffers is None or len(buffer.raw()) < _OUT_OF_BAND_BYTES_MIN:
                 return True
             out_of_band.append(buffer.raw())
             return False
@@ -282,7 +282,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
     def reducer_override(self, value: Any) -> Any:  # noqa: C901 (one branch for each type)
         notes = self._notes
         if isinstance(value, Shared):
-            return self._refer(value)
+            return self._reduce_file_reference(value)
         if type(value) is Global:
             return loading.keep, (self._as_global(value.value),)
         if isinstance(value, CodeType):
@@ -293,17 +293,17 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             self._note_name(value.__name__, "")
         elif isinstance(value, type | FunctionType | _CACHED_FUNCTION_TYPE):
             return self._reduce_definition(value)
-        elif type(value) in _LOCKS:
-            return loading.make_lock, (_LOCKS[type(value)],)
+        elif type(value) in _IS_REENTRANT_BY_LOCK_TYPE:
+            return loading.make_lock, (_IS_REENTRANT_BY_LOCK_TYPE[type(value)],)
         elif self._must_stay_shared(value):
-            return self._reduce_shared(value)
+            return self._reduce_shared_state(value)
         elif self._seen is not None and self._becomes_file(value):
             if id(value) not in self._seen:
                 self._seen[id(value)] = value, self._packer.share(value)
-            return self._refer(self._seen[id(value)][1])
+            return self._reduce_file_reference(self._seen[id(value)][1])
         elif _is_read_only_array(value):  # as in a process pool, the function gets a writable array
             return loading.keep, (value.copy("K"),)
-        elif type(value) is object and (places := self._packer.find_places(value)):
+        elif type(value) is object and (places := self._packer.find_variables_holding(value)):
             return own_modules.choose_value, (places, Later(object))
         elif type(value) is not Later:
             self._note_name(type(value).__module__, type(value).__qualname__)
@@ -330,7 +330,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         return [*direct, *(value for value, _ in self._stand_ins.values())]
 
     def _becomes_file(self, value: Any) -> bool:
-        if len(self._notes.paths) >= _LARGE_MAX or not _is_large(value):
+        if len(self._notes.paths) >= _LARGE_ARGUMENTS_MAX or not _is_large(value):
             return False
         columns = shared_state.list_shared([value], with_object_arrays=False)
         return not any(map(self._must_stay_shared, columns))
@@ -347,11 +347,11 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
     def _is_inherited(self, value: Any) -> bool:
         """Whether a global holds this handle, or a view of the same shared memory."""
         shared = shared_state.list_shared(self.inherited)
-        self._inherited_state.update(map(shared_state.identify, shared))
+        self._inherited_state.update(map(shared_state.get_shared_id, shared))
         self.inherited.clear()
-        return shared_state.identify(value) in self._inherited_state
+        return shared_state.get_shared_id(value) in self._inherited_state
 
-    def _reduce_shared(self, value: Any) -> Any:
+    def _reduce_shared_state(self, value: Any) -> Any:
         """Keep the pickle on this machine. Local workers get another one, which has the value."""
         self._notes.obstacle = f"it {shared_state.explain(type(value).__name__)}"
         self._notes.has_main = True
@@ -455,7 +455,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             return value
         if id(value) not in self._stand_ins:
             copy = self._as_global(value)
-            if places := self._packer.find_places(value):
+            if places := self._packer.find_variables_holding(value):
                 copy = Later(own_modules.choose_value, places, copy)
             self._stand_ins[id(value)] = value, copy
         return self._stand_ins[id(value)][1]
@@ -474,7 +474,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         self._reseeded_ids.update(map(id, generators))
         return Later(seeds.vary, value, generators) if generators else value
 
-    def _refer(self, shared: Shared) -> tuple[Any, ...]:
+    def _reduce_file_reference(self, shared: Shared) -> tuple[Any, ...]:
         self._notes.paths[shared._file] = shared._path
         path = str(locate(shared._file))
         if shared._pickled is None:

@@ -26,7 +26,7 @@ _PARTNER_CORES_MIN = 32
 
 
 @dataclass(slots=True, eq=False)
-class Order:
+class WorkOrder:
     """The work of one call of a Pool's method. It keeps its `pool` from being collected."""
 
     pool: object
@@ -41,14 +41,18 @@ class PoolExecutor(Executor):
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
-        self.slots = self._own + max(finish(self._market.count_cores()), _PARTNER_CORES_MIN)
+        self.slots = self._local_workers + max(
+            finish(self._market.count_cores()), _PARTNER_CORES_MIN
+        )
         self.monitor = Monitor()
         self.is_running = True
-        self._orders: set[Order] = set()
+        self._orders: set[WorkOrder] = set()
         self._actions: SimpleQueue[Callable[[], object]] = SimpleQueue()
         self._result_loop_ended = threading.Event()
-        self._handler = threading.Thread(target=self._run_result_loop, name="econode", daemon=True)
-        self._handler.start()
+        self._result_thread = threading.Thread(
+            target=self._run_result_loop, name="econode", daemon=True
+        )
+        self._result_thread.start()
         # A program's end waits for an Executor's calls, but terminates a Pool.
         termination.register(self._stop, lambda: None)
         atexit.register(self.terminate)
@@ -59,7 +63,7 @@ class PoolExecutor(Executor):
         if not self.is_running:
             raise ValueError("Pool not running")
 
-    def accept(self, order: Order) -> Order:
+    def accept(self, order: WorkOrder) -> WorkOrder:
         """Register work, which must then be passed to `feed`. Raises ValueError once closed."""
         with self.monitor.changed:
             self.check_running()
@@ -71,7 +75,7 @@ class PoolExecutor(Executor):
     ) -> Iterator[Future[Any]]:
         """Pickle the function now. The returned iterator submits a call for each item or chunk."""
         seen: Seen = {}
-        is_steady = mapping.is_steady(items)
+        is_steady = mapping.iterates_without_user_code(items)
         try:
             make_call = self._programs.bind(
                 function, seen, is_chunked=chunksize > 1, is_steady=is_steady
@@ -101,37 +105,37 @@ class PoolExecutor(Executor):
                 yield from (self._submit(call, has_more=has_more) for call in calls)
         self._dispatcher.tick_if_due()
 
-    def feed(self, order: Order, futures: Iterator[Future[Any]], open_max: float = inf) -> None:
+    def feed(self, order: WorkOrder, futures: Iterator[Future[Any]], open_max: float = inf) -> None:
         """Follow an order's futures, and take the next only while fewer than `open_max` run."""
         try:
             for future in futures:
-                self._follow(order, future)
+                self._deliver_when_done(order, future)
                 self.monitor.wait(lambda: order.submitted - order.ended < open_max)
                 if self.monitor.is_terminated:
                     break
         except BaseException as error:  # the user's iterator may raise anything
-            self._follow(order, _make_failed(error))
+            self._deliver_when_done(order, _make_failed(error))
             if not isinstance(error, Exception):
                 raise
         finally:
             self._actions.put(partial(self._mark_fully_submitted, order))
 
-    def _follow(self, order: Order, future: Future[Any]) -> None:
+    def _deliver_when_done(self, order: WorkOrder, future: Future[Any]) -> None:
         deliver = partial(self._deliver, order, order.submitted)
         order.submitted += 1
         future.add_done_callback(lambda ended: self._actions.put(partial(deliver, ended)))
 
-    def _deliver(self, order: Order, index: int, future: Future[Any]) -> None:
+    def _deliver(self, order: WorkOrder, index: int, future: Future[Any]) -> None:
         if not self.monitor.is_terminated:
             order.handle._add_result(index, future)
             order.ended += 1
             self._finish_if_complete(order)
 
-    def _mark_fully_submitted(self, order: Order) -> None:
+    def _mark_fully_submitted(self, order: WorkOrder) -> None:
         order.is_fully_submitted = True
         self._finish_if_complete(order)
 
-    def _finish_if_complete(self, order: Order) -> None:
+    def _finish_if_complete(self, order: WorkOrder) -> None:
         if (
             order.is_fully_submitted
             and order.ended == order.submitted
@@ -157,7 +161,7 @@ class PoolExecutor(Executor):
             self.is_running = False
         self._actions.put(lambda: None)  # wakes the result loop
 
-    def abandon(self) -> None:
+    def close_from_finalizer(self) -> None:
         """Close the pool from a finalizer, which must take no lock."""
         self._actions.put(self.close)
 
@@ -176,7 +180,7 @@ class PoolExecutor(Executor):
     def join(self) -> None:
         if self.is_running:
             raise ValueError("Pool is still running")
-        if threading.current_thread() is self._handler:
+        if threading.current_thread() is self._result_thread:
             raise RuntimeError("cannot join the pool from its own callback")
         if not self._is_inherited:
             self._result_loop_ended.wait()

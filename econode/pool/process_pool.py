@@ -12,7 +12,7 @@ from typing import Any, NoReturn, Self, TypeVar
 
 from econode.pool.executor import Executor
 from econode.pool.pending import AsyncResult, IMapIterator
-from econode.pool.pool_executor import Order, PoolExecutor
+from econode.pool.pool_executor import PoolExecutor, WorkOrder
 
 T = TypeVar("T")
 _CHUNKS_PER_CORE = 4
@@ -109,7 +109,7 @@ class Pool:
             yield self._executor.submit(func, *args, **kwds)
 
         result = AsyncResult(self._executor.monitor, itemgetter(0), callback, error_callback)
-        self._executor.feed(self._executor.accept(Order(self, result)), submit())
+        self._executor.feed(self._executor.accept(WorkOrder(self, result)), submit())
         return result
 
     def map(
@@ -243,7 +243,7 @@ class Pool:
 
     def __del__(self) -> None:
         if hasattr(self, "_executor") and self._executor.is_running:
-            self._executor.abandon()
+            self._executor.close_from_finalizer()
             message = f"unclosed running multiprocessing pool {self!r}"
             warnings.warn(message, ResourceWarning, stacklevel=1, source=self)
 
@@ -267,7 +267,7 @@ class Pool:
         result = AsyncResult(executor.monitor, combine, callback, error_callback)
         if items:
             futures = executor.submit_each(func, items, chunksize, is_starred)
-            executor.feed(executor.accept(Order(self, result)), futures)
+            executor.feed(executor.accept(WorkOrder(self, result)), futures)
         else:
             result._finish()
         return result
@@ -280,7 +280,7 @@ class Pool:
         _check_count("chunksize", chunksize)
         results = IMapIterator[T](executor.monitor, is_ordered=is_ordered, is_chunked=chunksize > 1)
         futures = executor.submit_each(func, iterable, chunksize, is_starred=False)
-        order = executor.accept(Order(self, results))
+        order = executor.accept(WorkOrder(self, results))
         open_max = _OPEN_CALLS_PER_CORE * executor.slots
         # The iterable may block, for example until the program has read a result.
         threading.Thread(target=executor.feed, args=(order, futures, open_max), daemon=True).start()

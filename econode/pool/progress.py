@@ -68,14 +68,14 @@ class Progress:
 
     def __init__(self, describe: Callable[[], str] | None) -> None:
         self._describe = describe
-        self._callbacks = self._count, self._on_done
+        self._callbacks = self._record_ended_call, self._on_done
         """Bound once, since each object of a waiting call adds work for the garbage collector."""
         self._changed = threading.Condition()
         self._submitted = self._ended = self._failed = self._cancelled = 0
         self._counts = {"done": 0, "failed": 0}
         self._last_error = ""
         self._began_s = 0.0
-        self._ended_before = 0
+        self._ended_before_bar = 0
         self._width = 0
 
     def count(self) -> dict[str, Any]:
@@ -91,7 +91,7 @@ class Progress:
         Future.add_done_callback(future, on_done)  # needs no unblocked signals
         with self._changed:
             if self._ended == self._submitted:
-                self._began_s, self._ended_before = time.monotonic(), self._ended
+                self._began_s, self._ended_before_bar = time.monotonic(), self._ended
                 self._failed = self._cancelled = 0
                 if self._describe is not None:
                     threading.Thread(
@@ -101,12 +101,12 @@ class Progress:
 
     def _on_done(self, future: Future[Any]) -> None:
         if future.cancelled() or isinstance(future.exception(), CancelledError):
-            self._count(is_cancelled=True)
+            self._record_ended_call(is_cancelled=True)
         elif (error := future.exception()) is not None:
             self._last_error = "".join(traceback.format_exception_only(error)).strip()
-            self._count(has_failed=True)
+            self._record_ended_call(has_failed=True)
 
-    def _count(self, *, is_cancelled: bool = False, has_failed: bool = False) -> None:
+    def _record_ended_call(self, *, is_cancelled: bool = False, has_failed: bool = False) -> None:
         with self._changed:
             self._cancelled += is_cancelled
             if not is_cancelled:
@@ -137,8 +137,8 @@ class Progress:
 
     def _write_bar(self, end: str) -> None:
         assert self._describe is not None
-        ended = self._ended - self._ended_before
-        total = self._submitted - self._ended_before
+        ended = self._ended - self._ended_before_bar
+        total = self._submitted - self._ended_before_bar
         done = ended - self._cancelled
         left = total - ended
         seconds = time.monotonic() - self._began_s

@@ -22,7 +22,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-from econode.runtime.function_call import raise_shortage
+from econode.runtime.function_call import raise_if_shortage
 
 _STREAM_NAMES = ("stdin", "stdout", "stderr")
 _STREAM_BASE: Any = io.IOBase.__base__
@@ -97,7 +97,7 @@ def _execute(source: str, name: str, main: ModuleType) -> int:
             sys.stderr.write(f"{exit_request.code}\n")
         return 1
     except BaseException as error:  # handle it as Python does at the top level
-        raise_shortage(error)
+        raise_if_shortage(error)
         # Drop this function's frame from the traceback.
         frames = error.__traceback__ = error.__traceback__ and error.__traceback__.tb_next
         try:
@@ -174,4 +174,4 @@ def _call_on_streams(method: str, *streams: Any) -> None:
         try:
             getattr(stream, method)()
         except Exception as error:  # it is closed or detached, which Python ignores, too
-            raise_shortage(error)
+            raise_if_shortage(error)

@@ -30,7 +30,7 @@ def check_counts(**counts: object) -> None:
             raise ValueError(f"expected a whole number of at least 0 as `{name}`, got {count!r}")
 
 
-def read_workers(
+def parse_packages_and_workers(
     first: Packages | int | None, max_workers: int | None, local: int | None
 ) -> tuple[Packages, int | None]:
     """Return the packages and the number of local processes. Raises TypeError or ValueError.
@@ -47,7 +47,7 @@ def read_workers(
     return first or (), max_workers if local is None else local
 
 
-def read_pool(
+def make_pool_options(
     context: BaseContext | None,
     initializer: Callable[..., object] | None,
     initargs: Iterable[Any],
@@ -80,7 +80,7 @@ def make_terms(checks: Literal["spot", "all", "none"], sealed: bool) -> Terms:
     return Terms(checks="all" if sealed and task_checks == "spot" else task_checks, sealed=sealed)
 
 
-async def count_workers(
+async def open_market_and_count_workers(
     market: Market, needs: Mapping[str, Any] | None, local: int | None
 ) -> tuple[int, Error | None]:
     """Return the number of local processes. If this machine must work alone for now, also return
@@ -123,12 +123,12 @@ def count_own_workers(needs: Mapping[str, Any] | None) -> int:
     if needs.get("labels"):
         return 0
     count = count_cores() // max(1, int(needs.get("cores", 1)))
-    if memory := _estimate_bytes(needs.get("memory", 0)):
+    if memory := _parse_size(needs.get("memory", 0)):
         count = min(count, read_memory_bytes() // memory)
     return count
 
 
-def _estimate_bytes(size: int | str) -> int:
+def _parse_size(size: int | str) -> int:
     """Parse a size such as "4GB". GB count as GiB here, which errs towards fewer workers."""
     number = str(size).lower().rstrip("kmgtibyes ")  # the letters of units: "kib", "bytes", ...
     unit = str(size).lower()[len(number) :].strip()[:1]

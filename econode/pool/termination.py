@@ -20,15 +20,15 @@ _MASKED = (*_SIGNALS, signal.SIGINT)
 _STOP_SECONDS = 0.5
 _CLOSE_SECONDS = 5.0
 _RETRY_SECONDS = 0.005
-_ATTEMPTS = 8
+_STOP_ATTEMPTS_MAX = 8
 
-_open: dict[Callable[[], None], Callable[[], None]] = {}
+_open_executors: dict[Callable[[], None], Callable[[], None]] = {}
 """For each open Executor: the function that stops it, and the one that waits for its calls."""
 _stop_threads: list[threading.Thread] = []
 
 
 @contextmanager
-def masking(*, is_blocked: bool) -> Iterator[None]:
+def masking_signals(*, is_blocked: bool) -> Iterator[None]:
     """Block or unblock SIGTERM, SIGHUP and SIGINT during the `with` block. Threads and processes
     that are started in the block inherit the mask.
 
@@ -61,7 +61,7 @@ def run_uninterrupted(work: Callable[..., None], *args: object) -> None:
 def start_thread(work: Callable[..., object], *args: object) -> threading.Thread:
     """Start a background thread, with signals blocked."""
     thread = threading.Thread(target=work, args=args, name="econode", daemon=True)
-    with masking(is_blocked=True):
+    with masking_signals(is_blocked=True):
         thread.start()
     return thread
 
@@ -71,13 +71,13 @@ def register(stop: Callable[[], None], wait: Callable[[], None]) -> None:
 
     A terminating signal calls `stop` and waits for `unregister`. A normal exit calls `wait`.
     """
-    _open[stop] = wait
+    _open_executors[stop] = wait
     _replace_handlers(signal.SIG_DFL, _handle_signal)
 
 
 def unregister(stop: Callable[[], None]) -> None:
-    _open.pop(stop, None)
-    if not (_open or _stop_threads):
+    _open_executors.pop(stop, None)
+    if not (_open_executors or _stop_threads):
         _replace_handlers(_handle_signal, signal.SIG_DFL)
 
 
@@ -89,13 +89,13 @@ def _replace_handlers(old: object, new: Callable[[int, object], None] | signal.H
 
 
 def _stop_all() -> None:
-    for stop in list(_open):
+    for stop in list(_open_executors):
         stop()
 
 
 def _wait_for_all() -> None:
     try:
-        for wait in list(_open.values()):
+        for wait in list(_open_executors.values()):
             wait()
     except KeyboardInterrupt:
         _stop_all()
@@ -112,13 +112,13 @@ def _handle_signal(signal_number: int, _: object) -> None:
         thread.join(_STOP_SECONDS)
         # The interrupted code holds a lock that stopping needs: let it go on, and send the signal
         # again.
-        if thread.is_alive() and len(_stop_threads) < _ATTEMPTS:
+        if thread.is_alive() and len(_stop_threads) < _STOP_ATTEMPTS_MAX:
             threading.Timer(
                 _RETRY_SECONDS, signal.pthread_kill, (threading.get_ident(), signal_number)
             ).start()
             return
         deadline_s = time.monotonic() + _CLOSE_SECONDS
-        while _open and time.monotonic() < deadline_s:
+        while _open_executors and time.monotonic() < deadline_s:
             time.sleep(_RETRY_SECONDS)
     signal.signal(signal_number, signal.SIG_DFL)
     signal.raise_signal(signal_number)
@@ -126,7 +126,7 @@ def _handle_signal(signal_number: int, _: object) -> None:
 
 
 def _forget_in_child() -> None:
-    _open.clear()
+    _open_executors.clear()
     _replace_handlers(_handle_signal, signal.SIG_DFL)
 
 

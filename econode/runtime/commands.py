@@ -32,7 +32,7 @@ class CommandNames(NamedTuple):
     variables: list[str]
 
 
-def read_command(arguments: Iterable[Any]) -> CommandNames:
+def parse_command(arguments: Iterable[Any]) -> CommandNames:
     """Find the names in a command line, given as a program followed by its arguments."""
     words = [
         os.fsdecode(argument)

@@ -27,7 +27,7 @@ node may not inspect the sandbox's processes."""
 FAILURES_MAX = 4_096
 PATH_BYTES_MAX = 1_024
 _PIPE_BYTES = 64 << 10
-_FULL_BYTES = 40 << 10
+_PIPE_NEARLY_FULL_BYTES = 40 << 10
 """A pipe with this many bytes may have refused a report, since reports do not span its pages."""
 
 Failure = tuple[str, str]
@@ -76,17 +76,17 @@ class Failures:
         if self._pipe is not None:
             self._ignored_paths.add(path)
 
-    def begin(self) -> None:
+    def begin_call(self) -> None:
         """Forget the failures of earlier calls, except their imports."""
-        self.receive()
+        self.read_reports()
         self._failures.clear()
         self._ignored_paths.clear()
 
     def clear(self) -> None:
-        self.begin()
+        self.begin_call()
         self._imports.clear()
 
-    def receive(self) -> None:
+    def read_reports(self) -> None:
         """Read the node's reports. Forks leave them to the process that writes the reply."""
         if self._pipe is None or os.getpid() != self._pid:
             return
@@ -98,7 +98,7 @@ class Failures:
             data = b""
         if not data:  # without a seccomp listener, the node closes its end
             self.is_complete = False
-        if len(data) >= _FULL_BYTES:
+        if len(data) >= _PIPE_NEARLY_FULL_BYTES:
             self.add(OVERFLOW, "")
         for report in data.split(b"\0")[:-1]:
             kind, _, path = os.fsdecode(report).partition(" ")
@@ -109,7 +109,7 @@ class Failures:
 
     def list_all(self, folder: str) -> list[Failure]:
         """List the failures of the call that has just ended in the working `folder`."""
-        self.receive()
+        self.read_reports()
         failures = [
             (WRITE if kind == TEMPORARY else kind, name)
             for kind, name in list(self._failures)

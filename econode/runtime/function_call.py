@@ -29,7 +29,7 @@ from typing import Any
 
 from econode import values
 from econode.formats.file_list import FILES_MAX, NamedFile, check_name
-from econode.runtime.sandbox import SANDBOX, read_folder
+from econode.runtime.sandbox import SANDBOX, parse_folder_trailer
 
 CAPABILITY = "native"
 ACCEPTED_CAPABILITY = "native-accepted"
@@ -59,7 +59,7 @@ class Shortage(Exception):
     still be able to run the call."""
 
 
-def raise_shortage(error: BaseException) -> None:
+def raise_if_shortage(error: BaseException) -> None:
     """Raise MemoryError or Shortage if `error` means that the machine ran out of a resource."""
     if isinstance(error, MemoryError | Shortage):
         raise error
@@ -140,7 +140,7 @@ class Function:
 
     def __init__(self, pickled: bytes) -> None:
         self._pickled = pickled
-        self._buyers_folder = read_folder(pickled)
+        self._buyers_folder = parse_folder_trailer(pickled)
         self._runner: Runner | None = None
 
     def call(self, arguments: bytes) -> tuple[bytes, list[Path]]:
@@ -178,7 +178,7 @@ def describe_failure(error: BaseException) -> tuple[Any, ...]:
     that checkers do not compare. Raises MemoryError or Shortage instead if the exception means that
     the machine ran out of a resource.
     """
-    raise_shortage(error)
+    raise_if_shortage(error)
     kind = type(error)
     frames = error.__traceback__
     lines = traceback.format_exception(kind, error, frames and frames.tb_next)

@@ -34,7 +34,7 @@ from econode.runtime.seeds import SEEDS
 from econode.runtime.settings import Settings
 from econode.runtime.surroundings import OTHER, SURROUNDINGS, WRITE
 from econode.runtime.working_folder import WorkingFolder
-from econode.values.tree import Tree, split_tree
+from econode.values.tree import Tree, encode_tree_parts
 
 HOLDS_OWN_PATHS = OTHER, "absolute paths in its result or its files"
 
@@ -103,7 +103,7 @@ class Job(Runner):
         notes = dict[str, Any]()
         attach = Attachments(folder.is_written)
         with OUTPUT.collect():
-            background_counts = self._begin(settings, variables)
+            background_counts = self._prepare_process(settings, variables)
             try:
                 with _watch(self.own, folder, notes):
                     MODULES.apply(variables)
@@ -115,7 +115,7 @@ class Job(Runner):
                         SEEDS.begin(seed)
                         notes["began"] = True
                         value = target(*args, **kwargs)
-                head = replies.describe_value(
+                head = replies.encode_head(
                     value,
                     attach,
                     classes,
@@ -125,7 +125,7 @@ class Job(Runner):
                 )
             except BaseException as error:  # whatever the buyer's code raises is its result
                 head = values.describe(describe_failure(error))
-                notes["error"] = replies.describe_error(error, classes)
+                notes["error"] = replies.encode_error(error, classes)
                 attach.clear()
             has_background_work = background_counts != _count_handlers_and_threads()
             if not (has_background_work or self.initializer or _PROCESS.script):
@@ -134,12 +134,14 @@ class Job(Runner):
                 folder.invalidate()
         notes["unloaded"] = not notes.pop("began", False)
         notes |= _collect_notes(folder, attach, [] if "error" in notes else head)
-        body = replies.write_reply(head, notes, attach, self.is_checked)
+        body = replies.encode_reply(head, notes, attach, self.is_checked)
         if getattr(self, "may_store", False):
             body = replies.store_if_large(body, attach)
         return body, attach.files
 
-    def _begin(self, settings: Settings, variables: tuple[Variable, ...]) -> tuple[int, int]:
+    def _prepare_process(
+        self, settings: Settings, variables: tuple[Variable, ...]
+    ) -> tuple[int, int]:
         settings.apply()
         if self is not _PROCESS.job:
             self.carried.unpack()
@@ -147,7 +149,7 @@ class Job(Runner):
             _PROCESS.job = self
             _PROCESS.calls = 0
             SURROUNDINGS.notes.clear()
-            MODULES.forget()
+            MODULES.unload()
             _PROCESS.script = None
             for name in self.imports:
                 with suppress(Exception):  # a call that needs the module reports the error
@@ -209,7 +211,7 @@ def _load_initializer(data: bytes) -> Any:
 def _watch(own: tuple[str, ...], folder: WorkingFolder, notes: dict[str, Any]) -> Iterator[None]:
     """Watch a call, and add its failures to `notes`. Encoding its reply may cause further failures,
     which do not count."""
-    FAILURES.begin()
+    FAILURES.begin_call()
     try:
         with SURROUNDINGS.watch(own):
             yield
@@ -220,10 +222,10 @@ def _watch(own: tuple[str, ...], folder: WorkingFolder, notes: dict[str, Any]) -
 
 def _collect_notes(folder: WorkingFolder, attach: Attachments, returned: Tree) -> dict[str, Any]:
     """Collect the notes on an ended call. `returned` is its encoded value; empty if it raised."""
-    is_still_writing = folder.is_still_writing()
-    written, removed = folder.compare()
+    is_still_writing = folder.detect_open_writes()
+    written, removed = folder.list_changes()
     read = [(WRITE, name) for name in removed[:1]]  # for buyers that do not know `removed`
-    has_drawn = SEEDS.has_drawn()
+    has_drawn = SEEDS.probe_seed_use()
     if has_drawn and SEEDS.is_seeded_by_initializer:
         read.append((OTHER, "the seed that its initializer sets"))
     if is_still_writing:
@@ -236,7 +238,7 @@ def _collect_notes(folder: WorkingFolder, attach: Attachments, returned: Tree) -
     local_paths = [os.fsencode(tempfile.gettempdir() + "/")]
     if str(folder.path) != SANDBOX.buyers_folder:
         local_paths.append(os.fsencode(folder.path))
-    value_parts = split_tree(returned) if returned else ()
+    value_parts = encode_tree_parts(returned) if returned else ()
     parts = (bytes(part) for part in [*value_parts, *unreturned.values()] if part)
     if any(path in part for part in parts for path in local_paths):
         read.insert(0, HOLDS_OWN_PATHS)

@@ -24,14 +24,14 @@ could not be pickled."""
 _LOCALE_PARTS = ("LC_COLLATE", "LC_MONETARY", "LC_NUMERIC", "LC_TIME")
 
 
-class _Library(NamedTuple):
+class _Accessors(NamedTuple):
     """A pair of functions: one reads a library's settings from its module, and one writes them."""
 
     read: Callable[[Any], Values]
     write: Callable[[Any, Values], object]
 
 
-def _by_functions(getter: str, setter: str) -> _Library:
+def _make_function_accessors(getter: str, setter: str) -> _Accessors:
     """Describe a library whose module has a getter function and a setter function for its settings.
 
     Only changed settings are written, because writing a deprecated setting always warns.
@@ -43,7 +43,7 @@ def _by_functions(getter: str, setter: str) -> _Library:
     def write(module: Any, settings: Values) -> None:
         getattr(module, setter)(**_list_changes(read(module), settings))
 
-    return _Library(read, write)
+    return _Accessors(read, write)
 
 
 def _list_changes(current: Values, settings: Values) -> Values:
@@ -53,8 +53,8 @@ def _list_changes(current: Values, settings: Values) -> Values:
     return {name: settings[name] for name in known if not _is_equal(current[name], settings[name])}
 
 
-def _by_attributes(*names: str) -> _Library:
-    return _Library(
+def _make_attribute_accessors(*names: str) -> _Accessors:
+    return _Accessors(
         lambda module: {name: getattr(module, name) for name in names},
         lambda module, settings: vars(module).update(settings),
     )
@@ -125,23 +125,23 @@ def _write_polars(polars: Any, settings: Values) -> None:
 
 
 _LIBRARIES = {
-    "csv": _Library(
+    "csv": _Accessors(
         lambda csv: {"limit": csv.field_size_limit()},
         lambda csv, settings: csv.field_size_limit(settings["limit"]),
     ),
-    "locale": _Library(_read_locale, _write_locale),
-    "matplotlib": _Library(_read_matplotlib, _write_matplotlib),
-    "mpmath": _Library(
+    "locale": _Accessors(_read_locale, _write_locale),
+    "matplotlib": _Accessors(_read_matplotlib, _write_matplotlib),
+    "mpmath": _Accessors(
         lambda mpmath: {"bits": mpmath.mp.prec},
         lambda mpmath, settings: setattr(mpmath.mp, "prec", settings["bits"]),
     ),
-    "numpy": _Library(_read_numpy, _write_numpy),
-    "pandas": _Library(_read_pandas, _write_pandas),
-    "PIL.Image": _by_attributes("MAX_IMAGE_PIXELS"),
-    "PIL.ImageFile": _by_attributes("LOAD_TRUNCATED_IMAGES"),
-    "polars": _Library(lambda polars: {"saved": polars.Config.save()}, _write_polars),
-    "sklearn": _by_functions("get_config", "set_config"),
-    "xarray": _by_functions("get_options", "set_options"),
+    "numpy": _Accessors(_read_numpy, _write_numpy),
+    "pandas": _Accessors(_read_pandas, _write_pandas),
+    "PIL.Image": _make_attribute_accessors("MAX_IMAGE_PIXELS"),
+    "PIL.ImageFile": _make_attribute_accessors("LOAD_TRUNCATED_IMAGES"),
+    "polars": _Accessors(lambda polars: {"saved": polars.Config.save()}, _write_polars),
+    "sklearn": _make_function_accessors("get_config", "set_config"),
+    "xarray": _make_function_accessors("get_options", "set_options"),
 }
 _pickle_cache: dict[str, tuple[Values, bytes]] = {}
 """Each library's last settings with their pickle: comparing is much faster than pickling."""

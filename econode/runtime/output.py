@@ -29,7 +29,7 @@ UNSENT_LOG_FIELDS = frozenset({*dir(logging.makeLogRecord({})), "message", "asct
 """The fields of a log record that are not sent, because the buyer's program fills them in
 itself."""
 FIELD_CHARS = 200
-_EVENT_BYTES = 16
+_EVENT_OVERHEAD_BYTES = 16
 _STREAMS = ("stdout", "stderr")
 
 
@@ -52,7 +52,7 @@ class _Stream(io.RawIOBase):
         # Without a `on_event` callback, also write to the real stream, such as the task's log.
         if output.on_event is None:
             with suppress(OSError):
-                os.write(output.originals.get(self.name, self._descriptor), data)
+                os.write(output.original_descriptors.get(self.name, self._descriptor), data)
         return len(data)
 
 
@@ -74,7 +74,7 @@ class Output(logging.Handler):
         self._streams: dict[str, io.TextIOWrapper] = {}
         self._captures: dict[str, tuple[IO[bytes], int]] = {}
         """By stream: the file that captures subprocesses' output, and how much of it was read."""
-        self.originals: dict[str, int] = {}
+        self.original_descriptors: dict[str, int] = {}
         """By stream: a duplicate of the original file descriptor, kept while it is captured."""
 
     def add(self, kind: str, text: Any, *details: Any) -> None:
@@ -84,7 +84,7 @@ class Output(logging.Handler):
             self.on_event((kind, text, *details))
         elif self._bytes_left > 0:
             self.events.append((kind, text[: self._bytes_left], *details))
-            self._bytes_left -= len(text) + _EVENT_BYTES
+            self._bytes_left -= len(text) + _EVENT_OVERHEAD_BYTES
             if self._bytes_left <= 0:
                 self.events.append(("stderr", b"\n[further output of this call is left out]\n"))
 
@@ -126,12 +126,12 @@ class Output(logging.Handler):
             if getattr(getattr(sys, name), "buffer", None) is not self._streams[name].buffer:
                 setattr(sys, name, self._streams[name])
 
-    def capture_programs(self) -> None:
+    def capture_subprocesses(self) -> None:
         """Until the call ends, collect what subprocesses write to standard output and error."""
         for descriptor, name in enumerate(_STREAMS, 1):
             if name not in self._captures and not self.is_muted:
                 file = tempfile.TemporaryFile("a+b")  # noqa: SIM115 (closed by `_end_captures`)
-                self.originals[name] = os.dup(descriptor)
+                self.original_descriptors[name] = os.dup(descriptor)
                 self._captures[name] = file, 0
                 os.dup2(file.fileno(), descriptor)
 
@@ -144,8 +144,8 @@ class Output(logging.Handler):
     def _end_captures(self) -> None:
         for descriptor, name in enumerate(_STREAMS, 1):
             if name in self._captures:
-                os.dup2(self.originals[name], descriptor)
-                os.close(self.originals.pop(name))
+                os.dup2(self.original_descriptors[name], descriptor)
+                os.close(self.original_descriptors.pop(name))
                 file, _ = self._captures.pop(name)
                 file.close()
 

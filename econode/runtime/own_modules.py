@@ -95,14 +95,14 @@ class OwnModules:
     def find_spec(self, name: str, *_: object) -> ModuleSpec | None:
         if (source := self.sources.get(name)) is None:
             return None
-        origin = source.path and self._locate(source.path)
+        origin = source.path and self._to_local_path(source.path)
         spec = ModuleSpec(name, self, origin=origin)  # type: ignore[arg-type]
         spec.has_location = source.path is not None
         if source.folders is not None:
-            spec.submodule_search_locations = [*map(self._locate, source.folders)]
+            spec.submodule_search_locations = [*map(self._to_local_path, source.folders)]
         return spec
 
-    def _locate(self, path: str) -> str:
+    def _to_local_path(self, path: str) -> str:
         is_mirrored = any(f"{path}/".startswith(f"{folder}/") for folder in self.mirrored)
         return self.mirror + path if is_mirrored else path
 
@@ -125,7 +125,7 @@ class OwnModules:
         from importlib.resources.readers import FileReader
 
         source = self.sources[name]
-        return FileReader(source._replace(path=self._locate(source.path or "")))  # type: ignore[arg-type]
+        return FileReader(source._replace(path=self._to_local_path(source.path or "")))  # type: ignore[arg-type]
 
     def get_data(self, path: str) -> bytes:
         """Read a package's data file, for `pkgutil.get_data`."""
@@ -138,9 +138,9 @@ class OwnModules:
             sys.meta_path.insert(0, self)
         self.places = {place for variable in variables for place in variable.places}
         if sources != self.sources or not all(map(self._can_apply, variables)):
-            self.forget()
+            self.unload()
             self.sources = sources
-            self.forget()  # on the buyer's machine the new modules may be imported already
+            self.unload()  # on the buyer's machine the new modules may be imported already
             return False
         return True
 
@@ -186,7 +186,7 @@ class OwnModules:
         applied = {self._applied.get(place) for place in variable.places}
         return applied in ({None}, {variable.data})
 
-    def forget(self) -> None:
+    def unload(self) -> None:
         self._applied.clear()
         self.initializer_globals = None
         for name in self.sources:

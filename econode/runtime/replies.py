@@ -19,7 +19,7 @@ from econode.formats.file_list import FILES_MAX
 from econode.runtime.function_call import PICKLED, RETURNED, TEXT_CHARS_MAX, Attachments
 from econode.runtime.loading import keep
 from econode.values.classes import name_class as name_class
-from econode.values.tree import Tree, read_tree, split_tree, write_tree
+from econode.values.tree import Tree, decode_tree, encode_tree, encode_tree_parts
 
 INLINE_BYTES_MAX = 63 << 20
 """A longer reply might not fit into a result, together with its list of files."""
@@ -27,7 +27,7 @@ STORED = "stored"
 _STORED_PATH = Path("econode-result.value")
 
 
-def describe_value(
+def encode_head(
     value: Any, attach: Attachments, classes: Collection[str], dump: Callable[[], bytes | None]
 ) -> Tree:
     """Encode a returned value as the head of a reply, which is the part before the notes.
@@ -42,12 +42,12 @@ def describe_value(
     return values.describe((PICKLED, values.Unchecked(reason), values.Unchecked(dump())))
 
 
-def write_reply(head: Tree, notes: dict[str, Any], attach: Attachments, is_checked: bool) -> bytes:
+def encode_reply(head: Tree, notes: dict[str, Any], attach: Attachments, is_checked: bool) -> bytes:
     """Join `head` and the notes into a result's body, in the format of `function_call.py`."""
     notes["attached"] = list(zip(map(str, attach.files), attach.absolute, strict=True))
     unchecked_notes = values.Unchecked({key: note for key, note in notes.items() if note})
     tree = [*head, values.describe(unchecked_notes)]
-    return write_tree(tree if is_checked else ["unchecked", tree])
+    return encode_tree(tree if is_checked else ["unchecked", tree])
 
 
 def store_if_large(body: bytes, attach: Attachments) -> bytes:
@@ -57,13 +57,13 @@ def store_if_large(body: bytes, attach: Attachments) -> bytes:
     """
     if len(body) <= INLINE_BYTES_MAX or len(attach.files) == FILES_MAX:
         return body
-    tree = read_tree(body)
+    tree = decode_tree(body)
     reply = tree[1] if tree[0] == "unchecked" else tree
     notes = reply.pop()
     with (attach.folder / _STORED_PATH).open("xb") as file:
-        file.writelines(split_tree(tree))
+        file.writelines(encode_tree_parts(tree))
     attach.files.append(_STORED_PATH)
-    return write_tree(["tuple", STORED, notes])
+    return encode_tree(["tuple", STORED, notes])
 
 
 def dump_result(
@@ -100,7 +100,7 @@ def dump_result(
     return stream.getvalue()
 
 
-def describe_error(error: BaseException, classes: Collection[str]) -> tuple[str, bytes]:
+def encode_error(error: BaseException, classes: Collection[str]) -> tuple[str, bytes]:
     """Return the name of an exception's class, and its encoded arguments and attributes. Parts that
     are too large or have no safe encoding are left out."""
     base: Any = next(

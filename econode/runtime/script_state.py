@@ -19,7 +19,7 @@ from econode.runtime.own_modules import MODULES
 
 _PICKLER = "cloudpickle.cloudpickle"
 _CACHE_WRAPPER_TYPE = type(functools.cache(int))
-_LOCKS = (type(threading.Lock()), type(threading.RLock()))
+_LOCK_TYPES = (type(threading.Lock()), type(threading.RLock()))
 _STATELESS_TYPES = (type(None), int, float, str, bytes, tuple, type, ModuleType, FunctionType)
 
 
@@ -76,7 +76,7 @@ class ScriptState:
             if id(part) in files:
                 _, path = files[id(part)]
                 return path
-            if type(part) in _LOCKS:
+            if type(part) in _LOCK_TYPES:
                 return "lock"
             if type(part) is _CACHE_WRAPPER_TYPE:
                 return part.__wrapped__
@@ -138,7 +138,7 @@ class _Unpickling:
         )
         return not self._dropped_ids.isdisjoint(map(id, with_state))
 
-    def _is_new(self, key: Hashable, state: Any) -> bool:
+    def _record_and_check_new(self, key: Hashable, state: Any) -> bool:
         self.states[key, id(state)] = state
         if key in self._known:
             self._dropped_ids.add(id(state))
@@ -161,10 +161,12 @@ class _Unpickling:
         attributes, slots = state
         if _is_script_namespace(function.__globals__):
             copies = slots["__globals__"].items()
-            slots["__globals__"] = {name: copy for name, copy in copies if self._is_new(name, copy)}
+            slots["__globals__"] = {
+                name: copy for name, copy in copies if self._record_and_check_new(name, copy)
+            }
         own_state = attributes, slots["__defaults__"], slots["__kwdefaults__"], slots["__closure__"]
         is_named = self._functions.get(function.__code__) is function
-        if is_named and not self._is_new(function, own_state):
+        if is_named and not self._record_and_check_new(function, own_state):
             function.__globals__.update(slots["__globals__"])
             return
         fill(function, state)
@@ -173,7 +175,7 @@ class _Unpickling:
         self._referenced += gc.get_referents(*function.__closure__ or ())
 
     def _fill_class(self, fill: Callable[..., None], kind: type, state: Any) -> None:
-        if kind.__module__ != "__main__" or self._is_new(kind, state):
+        if kind.__module__ != "__main__" or self._record_and_check_new(kind, state):
             fill(kind, state)
             self._referenced += state[0].values()
 

@@ -55,16 +55,16 @@ class Seeds:
         random.seed = random.random.__self__.seed  # type: ignore[attr-defined]
         if numpy := sys.modules.get("numpy.random"):
             numpy.bit_generator.randbits = self.draw
-        self._reset()
+        self._seed_global_generators()
         self._first_numbers = _draw_from_globals()
-        self._reset()
+        self._seed_global_generators()
 
-    def _reset(self) -> None:
+    def _seed_global_generators(self) -> None:
         random.seed(int.from_bytes(self._seed))
         if numpy := sys.modules.get("numpy.random"):  # so numpy's numbers differ from `random`'s
             numpy.seed(list(memoryview(self._seed).cast("I")))
 
-    def has_drawn(self) -> bool:
+    def probe_seed_use(self) -> bool:
         """Whether the call that has just ended may have used its seed."""
         return bool(self._draws) or _draw_from_globals() != self._first_numbers
 

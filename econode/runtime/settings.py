@@ -19,9 +19,9 @@ from typing import Any, NamedTuple
 
 from econode.runtime.library_settings import LibrarySettings, apply_chosen, read_chosen
 
-_ZONES = "/usr/share/zoneinfo"
+_ZONEINFO_FOLDER = "/usr/share/zoneinfo"
 
-_LIMITS_DIGITS = hasattr(sys, "get_int_max_str_digits")
+_HAS_INT_DIGIT_LIMIT = hasattr(sys, "get_int_max_str_digits")
 """False in the Python 3.11.0rc1 of Ubuntu 22.04, which prints integers of any length."""
 
 
@@ -76,7 +76,7 @@ class Settings(NamedTuple):
     def _apply_to_python(self) -> None:
         recursion_limit, digits_limit = self.limits
         sys.setrecursionlimit(recursion_limit)
-        if _LIMITS_DIGITS:
+        if _HAS_INT_DIGIT_LIMIT:
             sys.set_int_max_str_digits(digits_limit)
         decimal.setcontext(decimal.Context(*self.decimals))
 
@@ -116,15 +116,15 @@ def read_settings(variables: Iterable[str], with_argv: bool) -> Settings:
         _read_zone(os.environ.get("TZ")),
         {name: os.environ.get(name) for name in variables},
         sys.argv[:] if with_argv else [""],
-        (sys.getrecursionlimit(), sys.get_int_max_str_digits() if _LIMITS_DIGITS else 0),
+        (sys.getrecursionlimit(), sys.get_int_max_str_digits() if _HAS_INT_DIGIT_LIMIT else 0),
         (context.prec, context.rounding, context.Emin, context.Emax, 1, context.clamp, [], traps),
         filters,
-        _read_levels(),
+        _read_log_levels(),
         read_chosen(),
     )
 
 
-def _read_levels() -> dict[str, int]:
+def _read_log_levels() -> dict[str, int]:
     loggers: list[Any] = [logging.root, *logging.root.manager.loggerDict.values()]
     handlers = (handler for logger in loggers for handler in getattr(logger, "handlers", ()))
     if all(isinstance(handler, logging.NullHandler) for handler in handlers):
@@ -139,7 +139,7 @@ def _get_pattern_text(pattern: Any) -> str:
 
 @lru_cache(16)
 def _read_zone(name: str | None) -> tuple[str, bytes]:
-    path = Path(_ZONES, "/etc/localtime" if name is None else name.removeprefix(":"))
+    path = Path(_ZONEINFO_FOLDER, "/etc/localtime" if name is None else name.removeprefix(":"))
     with suppress(OSError):
         if (rules := path.read_bytes()).startswith(b"TZif"):
             return name or str(path.resolve()).rpartition("/zoneinfo/")[2], rules

@@ -24,7 +24,7 @@ from functools import wraps
 from types import FrameType
 from typing import Any, NamedTuple
 
-from econode.runtime.commands import read_command
+from econode.runtime.commands import parse_command
 from econode.runtime.failures import FAILURES, START, Failure
 from econode.runtime.function_call import SHARED_FOLDER
 from econode.runtime.output import OUTPUT
@@ -90,7 +90,7 @@ _which = shutil.which
 _system = os.system
 
 
-class Home(NamedTuple):
+class LocalPathRules(NamedTuple):
     """Predicates on paths, which are available only when a call runs on the buyer's machine.
 
     `is_own` says whether a path is one of the user's files, `is_offered` whether sellers may read
@@ -123,10 +123,10 @@ class Surroundings:
         """The folders that the carried packages have on the buyer's machine."""
         self.mirror = ""
         """In a sandbox: the folder with the carried packages, mirroring the buyer's root."""
-        self._folder = self._temporary = ""
+        self._folder = self._temp_folder = ""
         self._is_loading = False
-        self._home: Home | None = None
-        self._own: Collection[str] = ()
+        self._home: LocalPathRules | None = None
+        self._own_modules: Collection[str] = ()
         self._packages: tuple[str, ...] = ()
         self._temporary_names: set[str] = set()
         self._written: set[str] = set()
@@ -135,15 +135,15 @@ class Surroundings:
         self._thread_state = threading.local()
 
     @contextmanager
-    def watch(self, own: Collection[str], home: Home | None = None) -> Iterator[None]:
+    def watch(self, own: Collection[str], home: LocalPathRules | None = None) -> Iterator[None]:
         """Take notes during the block.
 
         `own` names the buyer's modules; `home` is None in a sandbox.
         """
-        if not self._temporary:
+        if not self._temp_folder:
             self._install()
             self._packages = () if home else tuple(f"{entry}/" for entry in sys.path if entry)
-        self._own = own
+        self._own_modules = own
         self._home = home
         self._began_ns = time.time_ns()
         self.notes = dict.fromkeys(list(self.notes)[: NOTES_MAX // 2])
@@ -191,7 +191,7 @@ class Surroundings:
         for kind, name in FAILURES.list_all(folder):
             if self.mirror and name.startswith(f"{self.mirror}/"):
                 name = name.removeprefix(self.mirror)
-            elif name.startswith(self._temporary):
+            elif name.startswith(self._temp_folder):
                 continue
             if "__pycache__" in name:
                 continue
@@ -207,7 +207,7 @@ class Surroundings:
         return False
 
     def _install(self) -> None:
-        self._temporary = tempfile.gettempdir() + "/"
+        self._temp_folder = tempfile.gettempdir() + "/"
         environ = type(os.environ)
         sys.addaudithook(self._audit)
         os.stat = self._wrap(_stat, self._on_lookup)
@@ -273,7 +273,7 @@ class Surroundings:
         if self._folder and not getattr(self._thread_state, "is_in_handler", False):
             self._thread_state.is_in_handler = True
             try:
-                if not (self._is_loading and _is_for_an_import("")):
+                if not (self._is_loading and _is_during_import("")):
                     handler(*args)
             finally:
                 self._thread_state.is_in_handler = False
@@ -285,7 +285,7 @@ class Surroundings:
 
     def _is_own_frame(self, frame: FrameType | None) -> bool:
         name = frame and frame.f_globals.get("__name__")
-        return name in ("__main__", "__mp_main__") or name in self._own
+        return name in ("__main__", "__mp_main__") or name in self._own_modules
 
     def _on_variable(self, _: object, name: str | bytes = "*") -> None:
         if self._is_own_frame(_find_caller(_PASS_THROUGH_MODULES)) and isinstance(
@@ -298,7 +298,7 @@ class Surroundings:
         temporary. Hidden names there are the libraries' own."""
         text = str(path)
         is_visible = text.startswith("~/") and not text.startswith("~/.")
-        if self._home is None and is_visible and not _is_for_an_import():
+        if self._home is None and is_visible and not _is_during_import():
             self._note(OTHER, "your home folder")
 
     def _on_failed_start(self, command: Any, error: OSError) -> None:
@@ -307,29 +307,29 @@ class Surroundings:
         if error.filename is None and program is command:
             # The fork failed; the command may be a shell's line.
             name = name.partition(" ")[0]
-        if not _is_for_an_import():
+        if not _is_during_import():
             FAILURES.add(START, "python3" if name == sys.executable else name)
 
     def _on_lookup(self, path: Any, *_: object) -> None:
         self._on_path(path, READ)
 
     def _on_program(self, name: Any, *_: object) -> None:
-        if self._home is None and not _is_for_an_import() and not _which(name):
+        if self._home is None and not _is_during_import() and not _which(name):
             self._note(PROGRAM, os.fsdecode(name))
 
     def _on_exit(self, command: Any, code: int) -> None:
-        if self._home is None and code not in _USUAL_EXIT_CODES and not _is_for_an_import():
+        if self._home is None and code not in _USUAL_EXIT_CODES and not _is_during_import():
             program = command if isinstance(command, str | bytes | os.PathLike) else command[0]
             self._note(FAILED, os.fsdecode(program)[:80])
 
     def _on_command(self, arguments: list[Any], folder: Any = None) -> None:
-        if _is_for_an_import():
+        if _is_during_import():
             return
         if self._home is None:
-            OUTPUT.capture_programs()
+            OUTPUT.capture_subprocesses()
         else:
             OUTPUT.wait_until_shown()
-        names = read_command(arguments)
+        names = parse_command(arguments)
         folder = os.fsdecode(folder or "")
         for name in names.programs:
             self._on_program(name)
@@ -404,7 +404,7 @@ class Surroundings:
         if flags & _WRITE_FLAGS:
             self._on_path(raw_path, WRITE)
         if self._thread_state.has_noted:
-            FAILURES.receive()  # so that many missing files do not fill the pipe
+            FAILURES.read_reports()  # so that many missing files do not fill the pipe
         elif not path.startswith(self._folder):
             FAILURES.ignore_path(path)
 
@@ -428,7 +428,7 @@ class Surroundings:
         if kind == WRITE and caller is None and is_inside:
             self._written.add(path)
         elif caller is None or _is_host(caller):
-            if home and self._is_unsent_module(path) and _is_importing() and home.is_own(path):
+            if home and self._is_unsent_module(path) and _is_loader_reading() and home.is_own(path):
                 self._note(READ, path)
         elif home is None and (is_inside or text.startswith("..")):
             self._on_sandbox_path(path, kind)
@@ -438,7 +438,7 @@ class Surroundings:
             self._on_home_path(home, path, kind)
         else:
             self._note(kind, path)
-            is_temporary = home is None and path.startswith(self._temporary)
+            is_temporary = home is None and path.startswith(self._temp_folder)
             if kind == WRITE and is_temporary and self._is_own_frame(caller):
                 self._written.add(path)
 
@@ -461,13 +461,13 @@ class Surroundings:
         call."""
         parts = [part for part in path.split("/") if not part.startswith("__")]
         name = parts[-1].partition(".")[0]
-        is_sent = any(name == module.rpartition(".")[2] for module in self._own)
+        is_sent = any(name == module.rpartition(".")[2] for module in self._own_modules)
         is_sent |= any(path.startswith(f"{folder}/") for folder in self.carried)
         return path.endswith((".py", ".pyc")) and not is_sent
 
     def _is_user_data(self, path: str, is_direct: bool) -> bool:
         """Whether a path holds the user's data: not a temporary file, or one of a library's own."""
-        is_temporary = f"{path}/" == self._temporary and self._temporary != self._folder
+        is_temporary = f"{path}/" == self._temp_folder and self._temp_folder != self._folder
         if is_temporary or not self._temporary_names.isdisjoint(path.split("/")):
             return False
         if "-packages/" in path or (self._home and not is_direct and not self._home.is_own(path)):
@@ -488,7 +488,7 @@ class Surroundings:
             with suppress(OSError):  # the function's own attempt then says why
                 os.makedirs(parent)
 
-    def _on_home_path(self, home: Home, path: str, kind: str) -> None:
+    def _on_home_path(self, home: LocalPathRules, path: str, kind: str) -> None:
         """Note a path that the call uses in the buyer's folder, and that a seller would lack."""
         name = os.path.relpath(path, self._folder)
         exists = os.path.lexists(path)
@@ -504,7 +504,7 @@ class Surroundings:
             self._note(kind, name)
 
 
-def _name_package(frame: FrameType) -> str:
+def _get_package_name(frame: FrameType) -> str:
     return str(frame.f_globals.get("__name__")).partition(".")[0]
 
 
@@ -513,20 +513,20 @@ def _is_unwatched(frame: FrameType) -> bool:
     code = frame.f_code
     is_import = code.co_filename.startswith("<frozen importlib") or "/metadata/" in code.co_filename
     is_preparing = code.co_name in _PREPARING or "rmtree" in code.co_name
-    return is_import or is_preparing or _name_package(frame) in _UNWATCHED
+    return is_import or is_preparing or _get_package_name(frame) in _UNWATCHED
 
 
 def _is_host(frame: FrameType) -> bool:
     """Whether a frame belongs to the script that starts the sandbox and loads its packages."""
-    return _name_package(frame) == "__main__" and "/node/native/" in frame.f_code.co_filename
+    return _get_package_name(frame) == "__main__" and "/node/native/" in frame.f_code.co_filename
 
 
-def _is_importing() -> bool:
+def _is_loader_reading() -> bool:
     caller = _find_caller(())
     return caller is not None and caller.f_code.co_name == "get_data"
 
 
-def _is_for_an_import(folder: str = "packages/") -> bool:
+def _is_during_import(folder: str = "packages/") -> bool:
     """Whether the current code runs as part of importing a module whose path contains `folder`.
     Some libraries run programs on import to learn about their machine; that is not noted."""
     frame: FrameType | None = sys._getframe(1)
@@ -550,7 +550,9 @@ def _find_caller(
     Returns None if `should_abort` is true for a frame on the way.
     """
     frame: FrameType | None = sys._getframe(1)
-    while frame is not None and (frame.f_globals is globals() or _name_package(frame) in skipped):
+    while frame is not None and (
+        frame.f_globals is globals() or _get_package_name(frame) in skipped
+    ):
         if should_abort(frame):
             return None
         frame = frame.f_back

@@ -66,7 +66,7 @@ class WorkingFolder:
     def invalidate(self) -> None:
         vars(self).pop("_stamps", None)
 
-    def compare(self) -> tuple[list[str], list[str]]:
+    def list_changes(self) -> tuple[list[str], list[str]]:
         """Return the names of new or changed files and empty folders, and the names of removed
         entries. A folder's name ends with a slash."""
         before, now = self._stamps
@@ -80,21 +80,21 @@ class WorkingFolder:
         unchanged = (name for name, stamp in before.items() if stamp and now.get(name) == stamp)
         return list(unchanged) if SANDBOX.list_touched else []
 
-    def is_still_writing(self) -> bool:
+    def detect_open_writes(self) -> bool:
         """Whether a file stays open for writing. Later calls' writes to it would be lost."""
         before, now = self._stamps
         inodes = {stamp[0]: before.get(name) != stamp for name, stamp in now.items() if stamp}
         inodes |= _LEFT_OPEN
         _LEFT_OPEN.clear()
-        if not (inodes and self._is_writing(inodes)):
+        if not (inodes and self._has_writable_descriptor(inodes)):
             return False
         gc.collect()
         self.invalidate()  # closing a file may have changed it
-        if self._is_writing(inodes):
+        if self._has_writable_descriptor(inodes):
             _LEFT_OPEN.update(inodes)
         return bool(_LEFT_OPEN)
 
-    def _is_writing(self, changed_by_inode: dict[int, bool]) -> bool:
+    def _has_writable_descriptor(self, changed_by_inode: dict[int, bool]) -> bool:
         device = self.path.stat().st_dev
         for descriptor in range(_DESCRIPTORS_MAX):
             try:

@@ -105,7 +105,7 @@ class RunFailed(Exception):
         return self.detail
 
 
-def name_limit(message: str, limit: str, value: float) -> str:
+def append_limit(message: str, limit: str, value: float) -> str:
     """Append the name and the value of an exceeded limit to the failure message `message`."""
     return f"{message} (limit {limit} = {int(value) if value == int(value) else value})"
 
@@ -115,13 +115,13 @@ def make_limit_failure(reason: str, message: str, limit: str, limits: object) ->
     under that name, the machine's own limit was hit, and the message names none."""
     if not isinstance(value := getattr(limits, limit, None), int | float):
         return RunFailed(reason, message)
-    return RunFailed(reason, name_limit(message, limit, value), limit=limit)
+    return RunFailed(reason, append_limit(message, limit, value), limit=limit)
 
 
 def make_timeout_failure(seconds_max: float) -> RunFailed:
     """Make the exception that reports that a task's program exceeded its time limit."""
     return RunFailed(
-        "timeout", name_limit("the program ran too long", "wall_s", seconds_max), limit="wall_s"
+        "timeout", append_limit("the program ran too long", "wall_s", seconds_max), limit="wall_s"
     )
 
 
@@ -129,7 +129,7 @@ def make_output_failure(size: int | None, bytes_max: int) -> RunFailed:
     """Make the exception that reports that a task's result is too large. `size` is None if the
     result was not read in full."""
     message = "the result is too large" + ("" if size is None else f": {size} bytes")
-    detail = name_limit(message, "output_bytes_max", bytes_max)
+    detail = append_limit(message, "output_bytes_max", bytes_max)
     return RunFailed("output", detail, limit="output_bytes_max")
 
 
@@ -192,15 +192,15 @@ class _PieceBatcher:
     def __init__(self, emit: Callable[[bytes], object]) -> None:
         self.result = bytearray()
         self._emit = emit
-        self._sent = 0
-        self._sent_s = float("-inf")
+        self._sent_bytes = 0
+        self._last_sent_at_s = float("-inf")
         self._lock = threading.RLock()
         self._timer: threading.Timer | None = None
 
     def add(self, piece: bytes) -> None:
         with self._lock:
             self.result += piece
-            if time.monotonic() - self._sent_s > BATCH_DELAY_S:
+            if time.monotonic() - self._last_sent_at_s > BATCH_DELAY_S:
                 self.flush()
             elif self._timer is None:
                 self._timer = threading.Timer(BATCH_DELAY_S, self.flush)
@@ -214,12 +214,12 @@ class _PieceBatcher:
         with self._lock:
             if self._timer is not None:
                 self._timer.cancel()
-            rest = bytes(self.result[self._sent :])
+            rest = bytes(self.result[self._sent_bytes :])
             self._timer = None
             if rest:
-                self._sent = len(self.result)
+                self._sent_bytes = len(self.result)
                 self._emit(rest)
-                self._sent_s = time.monotonic()
+                self._last_sent_at_s = time.monotonic()
 
 
 def _encode(output: object) -> bytes:
@@ -242,9 +242,11 @@ def attempt(run: Run, data: bytes) -> bytes | RunFailed:
     except BaseException as error:  # the user's code may raise anything, SystemExit too
         causes = list(_list_causes(error))
         limit = next(filter(None, map(_find_limit, causes)), None)
-        if limit or any(map(_is_machine_trouble, causes)):
+        if limit or any(map(_is_machine_fault, causes)):
             return RunFailed("crashed", describe(error), limit=limit)
-        return RunFailed("crashed", describe(error), rejection=make_code(type(error).__name__))
+        return RunFailed(
+            "crashed", describe(error), rejection=make_rejection_code(type(error).__name__)
+        )
 
 
 def describe(error: BaseException) -> str:
@@ -259,7 +261,7 @@ def describe(error: BaseException) -> str:
     return f"{type(error).__name__}: {_read_message(error)}{location}"
 
 
-def make_code(text: str) -> str:
+def make_rejection_code(text: str) -> str:
     """Turn a text into a short code that tells the buyer why a task's input was rejected: 1 to 64
     printable ASCII characters."""
     return re.sub(r"[^ -~]", "_", text[:CODE_CHARS_MAX]).strip() or "_"
@@ -336,7 +338,7 @@ def _find_limit(error: BaseException) -> str | None:
     return None
 
 
-def _is_machine_trouble(error: BaseException) -> bool:
+def _is_machine_fault(error: BaseException) -> bool:
     names = [kind.__name__ for kind in type(error).__mro__]
     if any(map(_MACHINE_CLASS.fullmatch, names)):
         return True

@@ -13,7 +13,7 @@ _STATM_SIZE_FIELD = 0
 _STATM_DATA_FIELD = 5
 
 
-def lower(kind: int, value: int) -> None:
+def lower_limit(kind: int, value: int) -> None:
     """Set a resource's soft and hard limit to `value`, or to the current hard limit if that is
     lower."""
     hard = resource.getrlimit(kind)[1]
@@ -31,18 +31,18 @@ def limit_process(limits: dict[str, int], bounds_addresses: bool = False) -> Non
     always usable.
     """
     if "files_max" in limits:
-        lower(resource.RLIMIT_NOFILE, limits["files_max"])
+        lower_limit(resource.RLIMIT_NOFILE, limits["files_max"])
     if "file_bytes_max" in limits:
-        lower(resource.RLIMIT_FSIZE, limits["file_bytes_max"])
+        lower_limit(resource.RLIMIT_FSIZE, limits["file_bytes_max"])
     if "processes_max" in limits:
         # The kernel counts all threads of the user, so the limit is added to their current number.
         # It does not apply to root. It keeps a fork bomb from growing, and the time limit then ends
         # the run.
-        lower(resource.RLIMIT_NPROC, _count_threads_of_user() + limits["processes_max"])
+        lower_limit(resource.RLIMIT_NPROC, _count_threads_of_user() + limits["processes_max"])
     if "memory_bytes" in limits:
         kind = resource.RLIMIT_AS if bounds_addresses else resource.RLIMIT_DATA
         field = _STATM_SIZE_FIELD if bounds_addresses else _STATM_DATA_FIELD
-        lower(kind, _read_own_bytes(field) + limits["memory_bytes"])
+        lower_limit(kind, _read_own_bytes(field) + limits["memory_bytes"])
 
 
 def limit_cpu(cpu_s: int) -> None:
@@ -63,7 +63,7 @@ def name_signal(number: int) -> str:
         return f"signal {number}"
 
 
-def flush_errors() -> None:
+def flush_stderr() -> None:
     """Flush standard error, so that an unfinished line does not end up in the next run's log."""
     with contextlib.suppress(Exception):  # the user's code may have closed or replaced the stream
         sys.stderr.flush()

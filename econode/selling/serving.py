@@ -158,7 +158,7 @@ class Host:
         tell: Callable[[Ended], None] = lambda _: None,
     ) -> None:
         self.secret = secrets.token_urlsafe(24)
-        self._runs = {"/": run} | ({} if judge is None else {JUDGE_PATH: judge})
+        self._functions_by_path = {"/": run} | ({} if judge is None else {JUDGE_PATH: judge})
         self._slots = threading.BoundedSemaphore(jobs)
         self._report = tell
         self._server = _Server(("127.0.0.1", 0), _Handler)
@@ -167,13 +167,13 @@ class Host:
         self._is_started = False
         self._controls: dict[str, Control] = {}
         self._lock = threading.Lock()
-        self._wall_s = float("inf")
+        self._run_seconds_max = float("inf")
         self._output_bytes_max = INPUT_BYTES_MAX
 
     def adopt_limits(self, limits: Mapping[str, Any]) -> None:
         """Adopt the node's limits on a task's running time and result size, so that this server and
         the node agree on whether a task exceeded them."""
-        self._wall_s = limits.get("wall_s", self._wall_s)
+        self._run_seconds_max = limits.get("wall_s", self._run_seconds_max)
         self._output_bytes_max = limits.get("output_bytes_max", self._output_bytes_max)
 
     def start(self) -> None:
@@ -193,7 +193,7 @@ class Host:
 
     def find(self, path: str) -> Run | None:
         """Return the function that is served at a URL path, or None."""
-        return self._runs.get(path)
+        return self._functions_by_path.get(path)
 
     def open_control(self, task: str) -> Control:
         """Create the object that holds a new run's log and progress (a `Control`), and keep it so
@@ -207,7 +207,7 @@ class Host:
     def get_control(self, task: str) -> Control | None:
         return self._controls.get(task)
 
-    def forget(self, control: Control) -> None:
+    def drop_control(self, control: Control) -> None:
         with self._lock:
             if self._controls.get(control.task) is control:
                 del self._controls[control.task]
@@ -226,9 +226,9 @@ class Host:
 
     def call(self, data: bytes, control: Control) -> bytes | RunFailed:
         """Run a direct call, which a buyer makes without a task. Otherwise the same as `answer`."""
-        return self.answer(self._runs["/"], data, control.task, control)
+        return self.answer(self._functions_by_path["/"], data, control.task, control)
 
-    def answer_several(self, run: Run, items: Sequence[bytes], control: Control) -> list[bytes]:
+    def run_pack(self, run: Run, items: Sequence[bytes], control: Control) -> list[bytes]:
         """Run the inputs of a pack in order, until `ITEMS_SECONDS` or `ITEMS_BYTES` is reached.
 
         Returns a reply for each input that was run: `o` and the result, or `f` and the arguments of
@@ -265,8 +265,8 @@ class Host:
             began = time.monotonic()
             outcome = b"" if control.is_cancelled else attempt(run, data)
             ended = time.monotonic()
-        if control.is_cancelled and ended - queued > self._wall_s - LATE_SECONDS:
-            outcome = make_timeout_failure(self._wall_s)
+        if control.is_cancelled and ended - queued > self._run_seconds_max - LATE_SECONDS:
+            outcome = make_timeout_failure(self._run_seconds_max)
         elif control.is_cancelled:
             outcome = RunFailed("crashed", "the node cancelled the run: its result is not needed")
         elif isinstance(outcome, bytes) and len(outcome) > self._output_bytes_max:
@@ -358,9 +358,9 @@ class _Handler(BaseHTTPRequestHandler):
             if items is None:
                 outcome = host.answer(run, data, control.task, control)
             else:
-                outcome = encode_items(replies := host.answer_several(run, items, control))
+                outcome = encode_items(replies := host.run_pack(run, items, control))
         if not control.errors.end or control.is_cancelled:
-            host.forget(control)
+            host.drop_control(control)
         run_headers = {LOG_HEADER: str(control.errors.end), ITEMS_HEADER: str(len(replies) or 1)}
         if isinstance(outcome, bytes):
             self._reply(200, outcome, run_headers)

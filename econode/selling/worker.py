@@ -208,7 +208,7 @@ def _become_child(config: dict[str, Any], supervisor: int) -> NoReturn:
         if os.getppid() != supervisor:
             os._exit(1)
         limits = config["limits"]
-        rlimits.lower(resource.RLIMIT_CORE, 0)
+        rlimits.lower_limit(resource.RLIMIT_CORE, 0)
         # If the machine's memory runs out, make the kernel kill this run rather than the node.
         with contextlib.suppress(OSError), open("/proc/self/oom_score_adj", "w") as file:
             file.write("1000")
@@ -236,7 +236,7 @@ def _become_child(config: dict[str, Any], supervisor: int) -> NoReturn:
         raise
     except BaseException as error:  # a forked process must never run on into its parent's code
         try:
-            os.write(2, _encode(f"{type(error).__name__}: {error}"))
+            os.write(2, _encode_detail(f"{type(error).__name__}: {error}"))
         finally:
             os._exit(_EXEC_FAILED)
 
@@ -277,13 +277,13 @@ class _Pipes:
         return target.decode(), data
 
     def reply(self, status: bytes, payload: bytes) -> None:
-        rlimits.flush_errors()
+        rlimits.flush_stderr()
         with self._lock:
             self._replies.writelines((REPLY.pack(status, len(payload)), payload))
             self._replies.flush()
 
 
-def make_head(target: str, size: int) -> bytes:
+def encode_request_header(target: str, size: int) -> bytes:
     """Encode the header of a request, which the input follows."""
     name = target.encode()
     return REQUEST_TARGET.pack(len(name)) + name + REQUEST_INPUT.pack(size)
@@ -312,7 +312,7 @@ def _serve_for_pool(
             import_main_path(main)
         function = serving.load(target, Path(folder))
     except serving.CannotServe as error:
-        pipes.reply(STATUS_UNREACHABLE, _encode(str(error)))
+        pipes.reply(STATUS_UNREACHABLE, _encode_detail(str(error)))
         return
     readers = (serving.name_capability, serving.read_specification, calling.takes_text)
     pipes.reply(STATUS_OUTPUT, json.dumps([read(function) for read in readers]).encode())
@@ -391,25 +391,25 @@ def _call(
     except MemoryError:
         return STATUS_MEMORY, b"out of memory while importing"
     except BaseException as error:  # importing runs user code, which may raise anything
-        return STATUS_UNREACHABLE, _encode(calling.describe(error))
+        return STATUS_UNREACHABLE, _encode_detail(calling.describe(error))
     outcome = calling.attempt(functions[target], data)
     if isinstance(outcome, bytes):
         if len(outcome) > output_bytes_max:
             failure = calling.make_output_failure(len(outcome), output_bytes_max)
-            return STATUS_FLOOD, _encode(failure.detail)
+            return STATUS_FLOOD, _encode_detail(failure.detail)
         return STATUS_OUTPUT, outcome
     if outcome.reason == "memory" and outcome.limit == "memory_bytes":
-        return STATUS_MEMORY, _encode(outcome.detail)
+        return STATUS_MEMORY, _encode_detail(outcome.detail)
     transient_flag = "1" if outcome.is_passing else ""
     fields = (outcome.reason, transient_flag, outcome.rejection or "", outcome.limit or "")
     if fields == ("crashed", "", "", ""):
-        return STATUS_RAISED, _encode(outcome.detail)
+        return STATUS_RAISED, _encode_detail(outcome.detail)
     status = STATUS_LIMIT if outcome.limit else STATUS_REJECTED
     lines = [field.replace("\n", "_") for field in fields]
-    return status, _encode("\n".join([*lines, outcome.detail]))
+    return status, _encode_detail("\n".join([*lines, outcome.detail]))
 
 
-def _encode(text: str) -> bytes:
+def _encode_detail(text: str) -> bytes:
     return text.encode(errors="replace")[:DETAIL_BYTES_MAX]
 
 

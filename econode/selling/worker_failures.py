@@ -9,7 +9,12 @@ import signal
 from dataclasses import dataclass
 
 from econode.selling import worker
-from econode.selling.calling import RunFailed, classify_exit, make_code, make_limit_failure
+from econode.selling.calling import (
+    RunFailed,
+    classify_exit,
+    make_limit_failure,
+    make_rejection_code,
+)
 from econode.selling.rlimits import name_signal
 
 REPORT_BYTES_MAX = 256
@@ -33,7 +38,7 @@ class Ended:
         return f"exit code {self.code}"
 
 
-def read_report(line: bytes) -> Ended:
+def parse_exit_report(line: bytes) -> Ended:
     """Parse the supervisor's report. The line is empty if the supervisor itself was killed."""
     try:
         report = json.loads(line)
@@ -42,7 +47,7 @@ def read_report(line: bytes) -> Ended:
         return Ended(None)
 
 
-def read_reply(status: bytes, payload: bytes, limits: object) -> bytes | RunFailed:
+def decode_reply(status: bytes, payload: bytes, limits: object) -> bytes | RunFailed:
     """Decode a Python worker's reply into the output or a failure. `limits` holds the configured
     resource limits as attributes, for the failure's message."""
     if status == worker.STATUS_OUTPUT:
@@ -52,7 +57,7 @@ def read_reply(status: bytes, payload: bytes, limits: object) -> bytes | RunFail
         reason, transient_flag, code, limit, detail = text.split("\n", 4)
         failed = make_limit_failure(reason, detail, limit, limits)
         failed.is_passing = bool(transient_flag)
-        failed.rejection = make_code(code) if code else None
+        failed.rejection = make_rejection_code(code) if code else None
         return failed
     if status == worker.STATUS_MEMORY:
         return make_limit_failure("memory", text, "memory_bytes", limits)
@@ -63,7 +68,7 @@ def read_reply(status: bytes, payload: bytes, limits: object) -> bytes | RunFail
     return RunFailed("crashed", text)
 
 
-def explain_end(ended: Ended, errors: str, limits: object) -> RunFailed:
+def make_exit_failure(ended: Ended, errors: str, limits: object) -> RunFailed:
     """Make the failure for a process that ended without output. `errors` is the end of its standard
     error."""
     if ended.code == -worker.CPU_SIGNAL:

@@ -27,7 +27,12 @@ from econode.selling.serving import (
     CannotServe,
     RunFailed,
 )
-from econode.selling.worker_failures import REPORT_BYTES_MAX, explain_end, read_reply, read_report
+from econode.selling.worker_failures import (
+    REPORT_BYTES_MAX,
+    decode_reply,
+    make_exit_failure,
+    parse_exit_report,
+)
 
 START_SECONDS_MAX = 300.0
 """The time that a worker has to import the function, which may load a large model."""
@@ -122,7 +127,7 @@ class _Worker:
     def __init__(self, target: str, folder: Path, limits: dict[str, int]) -> None:
         self._limits = SimpleNamespace(**limits)
         self._unread = bytearray()
-        self._control, child_end = socket.socketpair()
+        self._supervisor_socket, child_end = socket.socketpair()
         # Keep the worker's prints out of our standard output.
         with child_end, open(os.dup(2), "wb") as output:
             main = getattr(sys.modules["__main__"], "__file__", "")
@@ -147,10 +152,10 @@ class _Worker:
                 start_new_session=True,  # Ctrl-C is for this process, which lets the run finish
             )
         pipes = (process.stdin, process.stdout, process.stderr)
-        self._requests, self._replies, self._errors = filter(None, pipes)
-        os.set_blocking(self._errors.fileno(), False)
+        self._requests, self._replies, self._stderr_pipe = filter(None, pipes)
+        os.set_blocking(self._stderr_pipe.fileno(), False)
         self._poll = select.poll()
-        for pipe in (self._replies, self._errors):
+        for pipe in (self._replies, self._stderr_pipe):
             self._poll.register(pipe, select.POLLIN)
         try:
             reply = self._receive(START_SECONDS_MAX, Control())
@@ -168,7 +173,7 @@ class _Worker:
         """
         self._forward_stderr(Control())  # discard output since the last run: it is not this buyer's
         with suppress(BrokenPipeError):  # the worker has died; `_receive` reports why
-            self._requests.writelines((child.make_head("", len(data)), data))
+            self._requests.writelines((child.encode_request_header("", len(data)), data))
             self._requests.flush()
         return self._receive(seconds_max, control)
 
@@ -183,19 +188,21 @@ class _Worker:
             else:
                 payload = read(size)
                 self._forward_stderr(control)
-                return read_reply(status, payload, self._limits)
+                return decode_reply(status, payload, self._limits)
 
     def _read(self, deadline: float, seconds_max: float, control: Control, size: int) -> bytes:
         while len(self._unread) < size:
             if (left_s := deadline - time.monotonic()) <= 0:
                 raise make_timeout_failure(seconds_max)
             ready = dict(self._poll.poll(1_000 * min(left_s, _WAIT_SECONDS_MAX)))
-            if self._errors.fileno() in ready and not self._forward_stderr(control):
-                self._poll.unregister(self._errors)
+            if self._stderr_pipe.fileno() in ready and not self._forward_stderr(control):
+                self._poll.unregister(self._stderr_pipe)
             if self._replies.fileno() in ready:
                 if not (chunk := os.read(self._replies.fileno(), _PIPE_BYTES_MAX)):
-                    raise explain_end(
-                        read_report(self._await_exit_report(EXIT_GRACE_SECONDS)), "", self._limits
+                    raise make_exit_failure(
+                        parse_exit_report(self._await_exit_report(EXIT_GRACE_SECONDS)),
+                        "",
+                        self._limits,
                     )
                 self._unread += chunk
         data = bytes(memoryview(self._unread)[:size])
@@ -206,7 +213,7 @@ class _Worker:
         """Copy the worker's pending error output to this process's standard error and to the
         running task's log. Returns False once the worker has closed the stream."""
         try:
-            data = os.read(self._errors.fileno(), _PIPE_BYTES_MAX)
+            data = os.read(self._stderr_pipe.fileno(), _PIPE_BYTES_MAX)
         except BlockingIOError:
             return True
         control.errors.write(data)
@@ -215,20 +222,20 @@ class _Worker:
         return bool(data)
 
     def _await_exit_report(self, seconds_max: float) -> bytes:
-        self._control.settimeout(seconds_max)
+        self._supervisor_socket.settimeout(seconds_max)
         try:
-            return self._control.recv(REPORT_BYTES_MAX)
+            return self._supervisor_socket.recv(REPORT_BYTES_MAX)
         except OSError:
             return b""
 
     def kill(self) -> None:
         """Kill the worker process and its children. Safe to call from any thread."""
         with suppress(OSError):
-            self._control.shutdown(socket.SHUT_WR)
+            self._supervisor_socket.shutdown(socket.SHUT_WR)
 
     def close(self, grace_s: float = 0.0) -> None:
         """Stop the worker, allowing it `grace_s` seconds to exit cleanly before it is killed."""
-        with self._process, self._control:
+        with self._process, self._supervisor_socket:
             with suppress(BrokenPipeError):
                 self._requests.close()
             self._await_exit_report(grace_s)

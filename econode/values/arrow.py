@@ -13,7 +13,7 @@ from collections.abc import Callable
 from importlib import import_module
 from typing import Any
 
-from econode.values.tree import Describe, Tree, expect, refuse
+from econode.values.tree import ToTree, Tree, expect, make_unsendable
 
 _TEXT_OFFSET_DTYPES = {
     "string": "<i4",
@@ -55,28 +55,28 @@ def _check_metadata(metadata: dict[bytes, bytes] | None) -> dict[bytes, bytes] |
     """Refuse metadata that would become an extension type once the table is saved and loaded."""
     for key in expect(metadata, dict, type(None)) or ():
         if expect(key, bytes).startswith((b"ARROW:extension", b"ARROW:schema")):
-            raise refuse("an Arrow extension type", "cast it to its storage type")
+            raise make_unsendable("an Arrow extension type", "cast it to its storage type")
     return metadata
 
 
 # --- writing -------------------------------------------------------------------------------------
 
 
-def describe_arrow(value: Any, to_tree: Describe) -> Tree:
+def arrow_to_tree(value: Any, to_tree: ToTree) -> Tree:
     """Return the tree of a value from pyarrow, or None if the format does not support its class."""
     try:
-        return _describe(value, to_tree)
+        return _value_to_tree(value, to_tree)
     except MemoryError:
         raise
     except (_arrow().ArrowException, ImportError) as error:
-        raise refuse(f"this Arrow value ({error})") from None
+        raise make_unsendable(f"this Arrow value ({error})") from None
 
 
-def _describe(value: Any, to_tree: Describe) -> Tree:
+def _value_to_tree(value: Any, to_tree: ToTree) -> Tree:
     arrow = _arrow()
     kind = type(value)
     if isinstance(value, arrow.DataType):
-        return _describe_type(value, to_tree)
+        return _type_to_tree(value, to_tree)
     if kind is arrow.Field:
         parts = value.name, value.type, value.nullable, _check_metadata(value.metadata)
         return ["arrow_field", *map(to_tree, parts)]
@@ -90,11 +90,11 @@ def _describe(value: Any, to_tree: Describe) -> Tree:
     if isinstance(value, arrow.Scalar):
         return ["arrow_scalar", to_tree(arrow.repeat(value, 1))]
     if isinstance(value, arrow.Array):
-        return _describe_array(value, to_tree)
+        return _array_to_tree(value, to_tree)
     return None
 
 
-def _describe_type(kind: Any, to_tree: Describe) -> Tree:
+def _type_to_tree(kind: Any, to_tree: ToTree) -> Tree:
     name = type(kind).__name__
     if name == "StructType":
         return ["arrow_struct", *map(to_tree, kind)]
@@ -103,10 +103,10 @@ def _describe_type(kind: Any, to_tree: Describe) -> Tree:
         return ["arrow_type", name, *(to_tree(getattr(kind, attr)) for attr in attributes)]
     if str(kind) in _ALIASES:
         return ["arrow_type", str(kind)]
-    raise refuse(f"an Arrow array of {kind}", "cast it to another type")
+    raise make_unsendable(f"an Arrow array of {kind}", "cast it to another type")
 
 
-def _describe_array(array: Any, to_tree: Describe) -> Tree:
+def _array_to_tree(array: Any, to_tree: ToTree) -> Tree:
     kind = to_tree(array.type)
     array.validate(full=True)
     if isinstance(array, _arrow().DictionaryArray):

@@ -31,7 +31,7 @@ def name_class(kind: type) -> str:
 
 
 @functools.lru_cache(256)
-def is_simple(kind: type) -> bool:
+def is_plain_data_class(kind: type) -> bool:
     """Whether instances of the class consist only of their attributes (and, for a named tuple, its
     items), so that they can be rebuilt without running any code of the class."""
     for base in kind.__mro__:
@@ -90,7 +90,7 @@ def _find_class_attribute(kind: type, name: str) -> Any:
 def build_instance(kind: Any, items: tuple[Any, ...], attributes: dict[str, Any]) -> Any:
     """Build an instance from untrusted parts. Raises TypeError or AttributeError."""
     is_tuple = issubclass(kind, tuple)
-    if not is_simple(kind) or len(items) != (len(kind._fields) if is_tuple else 0):
+    if not is_plain_data_class(kind) or len(items) != (len(kind._fields) if is_tuple else 0):
         raise TypeError(f"a {name_class(kind)} cannot be built from these parts")
     value = tuple.__new__(kind, items) if is_tuple else object.__new__(kind)
     for name, part in attributes.items():
@@ -103,7 +103,7 @@ def build_instance(kind: Any, items: tuple[Any, ...], attributes: dict[str, Any]
     return value
 
 
-def find_member(kind: Any, key: str | int) -> Any:
+def find_enum_member(kind: Any, key: str | int) -> Any:
     """Return an enum's member by its name, or flags by their number. Raises TypeError."""
     if issubclass(kind, enum.Flag) and type(key) is int and key.bit_length() <= 1024:
         return kind(key)

@@ -12,7 +12,7 @@ import struct
 from collections.abc import Sequence
 from operator import sub
 
-from econode.values.tree import InvalidValue, Tree, read_tree
+from econode.values.tree import InvalidValue, Tree, decode_tree
 
 _FLOATS = {
     "<f2": ("e", 1e-2),
@@ -29,7 +29,7 @@ def find_difference(reference: bytes, other: bytes, tolerance: float) -> str | N
     """Describe where two encoded values differ by more than `tolerance`; None if nowhere. Parts
     that both mark as `Unchecked` are skipped. Raises InvalidValue."""
     try:
-        return compare_trees(read_tree(reference), read_tree(other), tolerance)
+        return compare_trees(decode_tree(reference), decode_tree(other), tolerance)
     except (RecursionError, struct.error) as error:
         raise InvalidValue(f"the value's parts do not fit together: {error}") from None
 
@@ -58,15 +58,15 @@ def compare_numbers(
 def compare_trees(reference: Tree, other: Tree, tolerance: float) -> str | None:
     """Like `find_difference`, for trees. Raises RecursionError or struct.error."""
     if type(reference) is not type(other):
-        return f"{_name(reference)} against {_name(other)}"
+        return f"{_summarize_node(reference)} against {_summarize_node(other)}"
     if type(reference) is float:
         return compare_numbers((reference,), (other,), tolerance)
     if type(reference) is not list:
         if reference == other:
             return None
-        return f"{_name(reference)} against {_name(other)}"
+        return f"{_summarize_node(reference)} against {_summarize_node(other)}"
     if len(reference) != len(other) or reference[:1] != other[:1]:
-        return f"{_name(reference)} against {_name(other)}"
+        return f"{_summarize_node(reference)} against {_summarize_node(other)}"
     match reference, other:
         case ["unchecked", _], _:
             return None
@@ -103,7 +103,7 @@ def _compare_floats(
     return compare_numbers(reference, other, tolerance)
 
 
-def _name(node: Tree) -> str:
+def _summarize_node(node: Tree) -> str:
     if type(node) is list:
         if node:
             return f"a {node[0]!s:.20} of {len(node) - 1} parts"

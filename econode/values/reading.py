@@ -21,7 +21,7 @@ from typing import Any
 
 from econode.values import libraries
 from econode.values.arrow import ARROW_KINDS
-from econode.values.classes import build_instance, find_member, may_set
+from econode.values.classes import build_instance, find_enum_member, may_set
 from econode.values.sharing import is_inflated
 from econode.values.tree import (
     DTYPE,
@@ -32,9 +32,9 @@ from econode.values.tree import (
     Numbers,
     Tree,
     are_levels_bounded,
-    describes_memory,
+    decode_tree,
     expect,
-    read_tree,
+    is_array_interface,
 )
 
 _KEYS_PER_HASH_MAX = 64
@@ -50,11 +50,11 @@ def decode(
 
     Raises InvalidValue, or ImportError if the value needs a library that is missing.
     """
-    tree = read_tree(data)
+    tree = decode_tree(data)
     kinds = dict(_KINDS)
     own_classes = classes or {}
     kinds["file"] = lambda index: files[expect(index, int)]
-    kinds["member"] = lambda name, key: find_member(own_classes[name], key)
+    kinds["member"] = lambda name, key: find_enum_member(own_classes[name], key)
     kinds["instance"] = lambda name, items, attributes: build_instance(
         own_classes[name], expect(items, tuple), expect(attributes, dict)
     )
@@ -106,19 +106,19 @@ def _check_hash_collisions(keys: Sequence[Any]) -> Sequence[Any]:
 
 def _build_dict(*parts: Any) -> dict[Any, Any]:
     items = dict(zip(_check_hash_collisions(parts[::2]), parts[1::2], strict=True))
-    if describes_memory(items):
+    if is_array_interface(items):
         raise ValueError("a dict has the form of numpy's array interface")
     return items
 
 
-def _check_factors(parts: Sequence[int]) -> Sequence[int]:
+def _check_integer_sizes(parts: Sequence[int]) -> Sequence[int]:
     if max(expect(number, int).bit_length() for number in parts) > FACTOR_BITS_MAX:
         raise ValueError(f"a fraction or a range has more than {FACTOR_BITS_MAX} bits")
     return parts
 
 
 def _build_range(*bounds: int) -> range:
-    return range(*_check_factors(bounds))
+    return range(*_check_integer_sizes(bounds))
 
 
 def _make_time_builder(kind: Any) -> Callable[[str, int, Any], Any]:
@@ -259,7 +259,7 @@ def _build_index(name: Any, frequency: str | None, column: Any) -> Any:
     return index
 
 
-def _build_zoned(in_utc: Any, zone: datetime.tzinfo) -> Any:
+def _build_tz_aware_times(in_utc: Any, zone: datetime.tzinfo) -> Any:
     if _as_column(in_utc).dtype.kind != "M":
         raise ValueError("a column of times holds no times")
     times = _pandas().DatetimeIndex(in_utc).tz_localize(datetime.UTC)
@@ -278,13 +278,13 @@ def _build_stored_strings(storage: str, has_na: bool, *texts: str | None) -> Any
     return _pandas().array([expect(text, str, type(None)) for text in texts], dtype)
 
 
-def _build_annotated(table: Any, attrs: dict[Any, Any], allows_duplicates: bool) -> Any:
+def _restore_attrs_and_flags(table: Any, attrs: dict[Any, Any], allows_duplicates: bool) -> Any:
     expect(table, _pandas().DataFrame, _pandas().Series).attrs = expect(attrs, dict)
     table.flags.allows_duplicate_labels = expect(allows_duplicates, bool)
     return table
 
 
-def _build_levels(names: Any, sorted_by: int | None, levels: Any, *codes: Any) -> Any:
+def _build_multi_index(names: Any, sorted_by: int | None, levels: Any, *codes: Any) -> Any:
     levels = [_as_index(level) for level in expect(levels, tuple)]
     if any(_as_array(_as_column(column)).dtype.kind != "i" for column in codes):
         raise ValueError("the codes of an index are not integers")
@@ -334,7 +334,7 @@ _KINDS: dict[str, Callable[..., Any]] = {
     "complex": lambda real, imaginary: complex(real, imaginary),
     "range": _build_range,
     "decimal": lambda text: decimal.Decimal(expect(text, str)),
-    "fraction": lambda *parts: fractions.Fraction(*_check_factors(parts)),
+    "fraction": lambda *parts: fractions.Fraction(*_check_integer_sizes(parts)),
     "datetime": _make_time_builder(datetime.datetime),
     "time": _make_time_builder(datetime.time),
     "date": datetime.date.fromisoformat,
@@ -368,7 +368,7 @@ _KINDS: dict[str, Callable[..., Any]] = {
     "categorical": lambda codes, names, is_ordered: _pandas().Categorical.from_codes(
         _as_column(codes), _as_index(names), expect(is_ordered, bool)
     ),
-    "zoned": _build_zoned,
+    "zoned": _build_tz_aware_times,
     "periods": lambda ordinals, frequency: _pandas().arrays.PeriodArray(
         _as_column(ordinals), _pandas().PeriodDtype(_as_frequency(frequency))
     ),
@@ -378,8 +378,8 @@ _KINDS: dict[str, Callable[..., Any]] = {
     "strings": _build_strings,
     "stored_strings": _build_stored_strings,
     "nullable": _build_nullable,
-    "annotated": _build_annotated,
-    "levels": _build_levels,
+    "annotated": _restore_attrs_and_flags,
+    "levels": _build_multi_index,
     "index_array": lambda index: (
         expect(index, _pandas().DatetimeIndex, _pandas().TimedeltaIndex).array
     ),

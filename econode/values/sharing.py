@@ -10,11 +10,11 @@ checker runs the same function again and compares the two encodings.
 
 from collections.abc import Container
 
-from econode.values.tree import Tree, refuse
+from econode.values.tree import Tree, make_unsendable
 
 _NODE_BYTES = 16
 _GROWTH_MAX = 8
-_FREE_BYTES = 1 << 24
+_GROWTH_SLACK_BYTES = 1 << 24
 """With its repeated objects written out, a value may grow to `_GROWTH_MAX` times its size plus this
 many bytes.
 
@@ -39,12 +39,12 @@ def mark_shared(tree: Tree, repeated: Container[int]) -> Tree:
         if id(node) not in repeated:
             return marked
         if scope_by_node.setdefault(id(node), scope) is not scope:
-            raise refuse("an object that is both inside and outside an Unchecked")
+            raise make_unsendable("an object that is both inside and outside an Unchecked")
         return ["shared", numbers.setdefault(id(node), len(numbers)), marked]
 
     tree = mark(tree, None, {})
     if is_inflated(tree):
-        raise refuse("a value that holds the same large object so many times")
+        raise make_unsendable("a value that holds the same large object so many times")
     return tree
 
 
@@ -66,4 +66,4 @@ def is_inflated(tree: Tree) -> bool:
         return size
 
     total = measure(tree, {})
-    return total > _FREE_BYTES + _GROWTH_MAX * (total - repeated_bytes)
+    return total > _GROWTH_SLACK_BYTES + _GROWTH_MAX * (total - repeated_bytes)

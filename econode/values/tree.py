@@ -41,7 +41,7 @@ _REMEDY = (
 
 Tree = Any
 """None, a bool, an int, a float, a str, a buffer, or a list of a kind's name and further trees."""
-Describe = Callable[[Any], Tree]
+ToTree = Callable[[Any], Tree]
 
 
 class InvalidValue(ValueError):
@@ -73,7 +73,7 @@ class Numbers:
     data: bytes
 
 
-def refuse(subject: str, remedy: str = _REMEDY) -> Unsendable:
+def make_unsendable(subject: str, remedy: str = _REMEDY) -> Unsendable:
     return Unsendable(
         f"{subject} cannot be returned, because results are never unpickled; {remedy}"
     )
@@ -86,7 +86,7 @@ def expect(part: Any, *kinds: type) -> Any:
     return part
 
 
-def describes_memory(items: dict[Any, Any]) -> bool:
+def is_array_interface(items: dict[Any, Any]) -> bool:
     """Whether numpy would take a dict for an `__array_interface__`, and follow its address.
 
     No such dict is allowed anywhere in a value. A pandas series exposes its items as attributes, so
@@ -101,13 +101,13 @@ def are_levels_bounded(levels: Sequence[Sized], rows: int) -> bool:
     return sum(map(len, levels)) <= rows * len(levels) + _UNUSED_LABELS_MAX
 
 
-def write_tree(tree: Tree) -> bytes:
+def encode_tree(tree: Tree) -> bytes:
     """Turn a tree into the bytes of a value."""
-    return b"".join(split_tree(tree))
+    return b"".join(encode_tree_parts(tree))
 
 
-def split_tree(tree: Tree) -> list[bytes]:
-    """Return the bytes of `write_tree` as a list of parts, so that no buffer is copied."""
+def encode_tree_parts(tree: Tree) -> list[bytes]:
+    """Return the bytes of `encode_tree` as a list of parts, so that no buffer is copied."""
     buffers: list[bytes] = []
 
     def set_aside(buffer: bytes) -> dict[str, int]:
@@ -118,7 +118,7 @@ def split_tree(tree: Tree) -> list[bytes]:
     return [LABEL, len(text).to_bytes(4), text, *buffers]
 
 
-def read_tree(data: bytes) -> Tree:
+def decode_tree(data: bytes) -> Tree:
     """Turn the bytes of a value into a tree, whose buffers are views. Raises InvalidValue."""
     if not data.startswith(LABEL):
         raise InvalidValue(f"expected the label {LABEL!r} first, got {data[: len(LABEL)]!r}")

@@ -22,8 +22,8 @@ from types import SimpleNamespace
 from typing import Any
 
 from econode.values import libraries
-from econode.values.arrow import describe_arrow
-from econode.values.classes import is_simple, may_set, name_class, read_attributes
+from econode.values.arrow import arrow_to_tree
+from econode.values.classes import is_plain_data_class, may_set, name_class, read_attributes
 from econode.values.sharing import mark_shared
 from econode.values.tree import (
     FACTOR_BITS_MAX,
@@ -31,19 +31,19 @@ from econode.values.tree import (
     Numbers,
     Tree,
     Unchecked,
-    describes_memory,
-    refuse,
-    write_tree,
+    encode_tree,
+    is_array_interface,
+    make_unsendable,
 )
-from econode.values.writing_numpy import describe_numpy
-from econode.values.writing_pandas import describe_pandas
+from econode.values.writing_numpy import numpy_to_tree
+from econode.values.writing_pandas import pandas_to_tree
 
 _PLAIN = frozenset({type(None), bool, float, bytes})
 _INLINE_INT_LIMIT = 1 << 63
 _SURROGATES = re.compile(r"[\ud800-\udbff][\udc00-\udfff]")
 """Matches a pair of surrogates. JSON would join it into one character, so a string that has one is
 encoded as bytes."""
-_LIBRARIES = {"numpy": describe_numpy, "pandas": describe_pandas, "pyarrow": describe_arrow}
+_LIBRARIES = {"numpy": numpy_to_tree, "pandas": pandas_to_tree, "pyarrow": arrow_to_tree}
 _Attach = Callable[[PurePath], int | None]
 
 
@@ -54,7 +54,7 @@ def encode(value: Any, attach: _Attach | None = None, classes: Collection[str] =
     `attach` returns the file's number; if only the path is sent, it returns None. `classes` names
     the reader's own classes that may occur, each as `module:qualname`.
     """
-    return write_tree(describe(value, attach, classes))
+    return encode_tree(describe(value, attach, classes))
 
 
 def describe(value: Any, attach: _Attach | None = None, classes: Collection[str] = ()) -> Tree:
@@ -64,7 +64,7 @@ def describe(value: Any, attach: _Attach | None = None, classes: Collection[str]
         tree = writer.describe(value)
         return mark_shared(tree, writer.repeated) if writer.repeated else tree
     except RecursionError:
-        raise refuse("a value that is nested so deeply") from None
+        raise make_unsendable("a value that is nested so deeply") from None
 
 
 class _Writer:
@@ -86,15 +86,15 @@ class _Writer:
             return self._node(*_IMMUTABLE[kind](value))
         if id(value) in self._trees:
             if (tree := self._trees[id(value)]) is None:
-                raise refuse("a value that contains itself")
+                raise make_unsendable("a value that contains itself")
             self.repeated.add(id(tree))
             return tree
         self._trees[id(value)] = None
         tree = (
-            self._node(*_MUTABLE[kind](value)) if kind in _MUTABLE else self._describe_other(value)
+            self._node(*_MUTABLE[kind](value)) if kind in _MUTABLE else self._other_to_tree(value)
         )
         if tree is None:
-            raise refuse(f"a {kind.__module__}.{kind.__qualname__}")
+            raise make_unsendable(f"a {kind.__module__}.{kind.__qualname__}")
         if kind in _MUTABLE or _has_identity(value, tree):
             self._trees[id(value)] = tree
             self._kept_alive.append(value)
@@ -105,10 +105,10 @@ class _Writer:
     def _node(self, kind: str, *parts: Any) -> Tree:
         return [kind, *map(self.describe, parts)]
 
-    def _describe_other(self, value: Any) -> Tree:
+    def _other_to_tree(self, value: Any) -> Tree:
         kind = type(value)
         if kind in (set, frozenset):
-            return [kind.__name__, *sorted(map(self.describe, value), key=write_tree)]
+            return [kind.__name__, *sorted(map(self.describe, value), key=encode_tree)]
         if kind is PosixPath:
             number = None if self._attach is None else self._attach(value)
             if number is None:
@@ -143,7 +143,7 @@ def _split_own_instance(value: Any) -> tuple[Any, ...] | None:
     if isinstance(value, enum.Enum):
         is_listed = type(value).__members__.get(value._name_) is value
         return ("member", name_class(kind), value._name_) if is_listed else None
-    if not is_simple(kind):
+    if not is_plain_data_class(kind):
         return None
     items = tuple(tuple.__iter__(value)) if isinstance(value, tuple) else ()
     return "instance", name_class(kind), items, _check_attributes(value, read_attributes(value))
@@ -152,7 +152,7 @@ def _split_own_instance(value: Any) -> tuple[Any, ...] | None:
 def _check_attributes(value: Any, attributes: dict[str, Any]) -> dict[str, Any]:
     for name in attributes:
         if not may_set(type(value), name):
-            raise refuse(f"a {type(value).__qualname__} with the attribute {name!r}")
+            raise make_unsendable(f"a {type(value).__qualname__} with the attribute {name!r}")
     return attributes
 
 
@@ -175,28 +175,34 @@ def _split_time(value: Any) -> tuple[Any, ...]:
     return type(value).__name__, value.replace(tzinfo=None).isoformat(), value.fold, value.tzinfo
 
 
-def _split_factors(kind: str, *factors: int) -> tuple[Any, ...]:
+def _split_bounded_integers(kind: str, *factors: int) -> tuple[Any, ...]:
     if max(int(factor).bit_length() for factor in factors) > FACTOR_BITS_MAX:
-        raise refuse(f"a {kind} of more than {FACTOR_BITS_MAX} bits", "return its integers")
+        raise make_unsendable(
+            f"a {kind} of more than {FACTOR_BITS_MAX} bits", "return its integers"
+        )
     return kind, *map(int, factors)
 
 
 def _split_dict(items: dict[Any, Any]) -> tuple[Any, ...]:
-    if describes_memory(items):
-        raise refuse("a dict in the form of numpy's array interface", "rename its key 'typestr'")
+    if is_array_interface(items):
+        raise make_unsendable(
+            "a dict in the form of numpy's array interface", "rename its key 'typestr'"
+        )
     return "dict", *chain.from_iterable(items.items())
 
 
 def _copy_items(mapping: Any) -> dict[Any, Any]:
     if vars(mapping):
-        raise refuse(f"a {type(mapping).__name__} with attributes")
+        raise make_unsendable(f"a {type(mapping).__name__} with attributes")
     return dict(mapping.items())
 
 
 def _split_defaultdict(mapping: Any) -> tuple[Any, ...]:
     name = getattr(mapping.default_factory, "__name__", "")
     if FACTORIES.get(name) is not mapping.default_factory:
-        raise refuse("a defaultdict whose factory is not a builtin type", "convert it by dict")
+        raise make_unsendable(
+            "a defaultdict whose factory is not a builtin type", "convert it by dict"
+        )
     return "defaultdict", name, dict(mapping)
 
 
@@ -205,11 +211,11 @@ _IMMUTABLE: dict[type, Callable[[Any], tuple[Any, ...]]] = {
     int: lambda value: ("int", hex(value)),
     str: lambda value: ("str", value.encode(errors="surrogatepass")),
     complex: lambda value: ("complex", value.real, value.imag),
-    range: lambda value: _split_factors("range", value.start, value.stop, value.step),
+    range: lambda value: _split_bounded_integers("range", value.start, value.stop, value.step),
     slice: lambda value: ("slice", value.start, value.stop, value.step),
     type(...): lambda _: ("ellipsis",),
     decimal.Decimal: lambda value: ("decimal", str(value)),
-    fractions.Fraction: lambda value: _split_factors(
+    fractions.Fraction: lambda value: _split_bounded_integers(
         "fraction", value.numerator, value.denominator
     ),
     uuid.UUID: lambda value: ("uuid", value.hex, value.is_safe.name),

@@ -7,25 +7,25 @@ the name of a kind, such as "array", and then the value's parts.
 import sys
 from typing import Any
 
-from econode.values.tree import DTYPE, Describe, Tree, refuse, write_tree
+from econode.values.tree import DTYPE, ToTree, Tree, encode_tree, make_unsendable
 
 
-def describe_numpy(value: Any, to_tree: Describe) -> Tree:
+def numpy_to_tree(value: Any, to_tree: ToTree) -> Tree:
     """Return the tree of a value from numpy, or None if the format does not support its class."""
     numpy = sys.modules["numpy"]
     kind = type(value)
     if kind is numpy.ndarray:
-        return _describe_with_layout(value, to_tree)
+        return _to_tree_with_layout(value, to_tree)
     if kind in (numpy.str_, numpy.bytes_):
         return ["text_scalar", to_tree(str.__str__(value) if kind is numpy.str_ else value[:])]
     if kind is numpy.void:
-        return ["record", describe_array(numpy.asarray(value), to_tree)]
+        return ["record", array_to_tree(numpy.asarray(value), to_tree)]
     if isinstance(value, numpy.generic) and not isinstance(value, numpy.void):
-        return ["scalar", *describe_array(numpy.asarray(value), to_tree)[1:]]
+        return ["scalar", *array_to_tree(numpy.asarray(value), to_tree)[1:]]
     if isinstance(value, numpy.dtype) and (empty := numpy.empty(0, value)).dtype == value:
-        return ["dtype", describe_array(empty, to_tree)]
+        return ["dtype", array_to_tree(empty, to_tree)]
     if kind in (numpy.matrix, numpy.recarray):
-        return [kind.__name__, _describe_with_layout(numpy.asarray(value), to_tree)]
+        return [kind.__name__, _to_tree_with_layout(numpy.asarray(value), to_tree)]
     if value is numpy.ma.masked:
         return ["masked_constant"]
     if kind is numpy.ma.MaskedArray and value.baseclass is numpy.ndarray:
@@ -35,26 +35,26 @@ def describe_numpy(value: Any, to_tree: Describe) -> Tree:
         default_fill = to_tree(with_defaults.fill_value)
         return [
             "masked",
-            _describe_with_layout(value.data, to_tree),
-            None if mask is None else describe_array(mask, to_tree),
-            None if write_tree(fill) == write_tree(default_fill) else fill,
+            _to_tree_with_layout(value.data, to_tree),
+            None if mask is None else array_to_tree(mask, to_tree),
+            None if encode_tree(fill) == encode_tree(default_fill) else fill,
             bool(value.hardmask),
         ]
     return None
 
 
-def _describe_with_layout(array: Any, to_tree: Describe) -> Tree:
-    tree = describe_array(array, to_tree)
+def _to_tree_with_layout(array: Any, to_tree: ToTree) -> Tree:
+    tree = array_to_tree(array, to_tree)
     return ["fortran", tree] if array.flags.fnc else tree  # fnc: Fortran order, and not C order
 
 
-def describe_array(array: Any, to_tree: Describe) -> Tree:
+def array_to_tree(array: Any, to_tree: ToTree) -> Tree:
     """Return the tree of an array's type, shape and items. Raises Unsendable."""
     numpy = sys.modules["numpy"]
     dtype = array.dtype
     shape = ["tuple", *array.shape]
     if dtype.metadata:
-        raise refuse("an array whose type has metadata")
+        raise make_unsendable("an array whose type has metadata")
     if dtype.kind == "O" or (dtype.kind == "T" and dtype == numpy.dtype("T")):
         tree = ["objects", shape, *map(to_tree, array.ravel().tolist())]
         return tree if dtype.kind == "O" else ["texts", tree]
@@ -62,12 +62,10 @@ def describe_array(array: Any, to_tree: Describe) -> Tree:
         is_aligned = dtype.isalignedstruct
         if dtype == numpy.dtype([(name, dtype[name]) for name in dtype.names], align=is_aligned):
             fields = (
-                part
-                for name in dtype.names
-                for part in (name, describe_array(array[name], to_tree))
+                part for name in dtype.names for part in (name, array_to_tree(array[name], to_tree))
             )
             return ["records", shape, ["dict", *fields], is_aligned]
     elif DTYPE.fullmatch(little_endian := dtype.str.replace(">", "<")):
         tree = ["array", little_endian, shape, array.astype(little_endian, copy=False).tobytes()]
         return tree if little_endian == dtype.str else ["big_endian", tree]
-    raise refuse(f"an array of {dtype}", "convert it by astype")
+    raise make_unsendable(f"an array of {dtype}", "convert it by astype")

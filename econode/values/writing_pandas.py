@@ -8,46 +8,46 @@ import sys
 from contextlib import suppress
 from typing import Any
 
-from econode.values.arrow import describe_arrow
-from econode.values.tree import FREQUENCY, Describe, Tree, are_levels_bounded, refuse
-from econode.values.writing_numpy import describe_array
+from econode.values.arrow import arrow_to_tree
+from econode.values.tree import FREQUENCY, ToTree, Tree, are_levels_bounded, make_unsendable
+from econode.values.writing_numpy import array_to_tree
 
 
-def describe_pandas(value: Any, to_tree: Describe) -> Tree:
+def pandas_to_tree(value: Any, to_tree: ToTree) -> Tree:
     """Return the tree of a value from pandas, or None if the format does not support its class."""
     return _Writer(to_tree).describe(value)
 
 
 class _Writer:
-    def __init__(self, to_tree: Describe) -> None:
+    def __init__(self, to_tree: ToTree) -> None:
         self._pandas = sys.modules["pandas"]
-        self._describe = to_tree
+        self._part_to_tree = to_tree
 
     def _node(self, kind: str, *parts: Any) -> Tree:
-        return [kind, *map(self._describe, parts)]
+        return [kind, *map(self._part_to_tree, parts)]
 
-    def _array(self, array: Any) -> Tree:
-        return describe_array(array, self._describe)
+    def _array_to_tree(self, array: Any) -> Tree:
+        return array_to_tree(array, self._part_to_tree)
 
     def describe(self, value: Any) -> Tree:
         pandas = self._pandas
         kind = type(value)
         if kind in (pandas.DataFrame, pandas.Series):
-            return self._describe_table(value)
+            return self._table_to_tree(value)
         if isinstance(value, pandas.Index):
-            return self._describe_index(value)
+            return self._index_to_tree(value)
         if kind in (pandas.arrays.DatetimeArray, pandas.arrays.TimedeltaArray):
             return self._node("index_array", pandas.Index(value))
         if isinstance(value, pandas.api.extensions.ExtensionArray):
-            return self._describe_column(value)
+            return self._column_to_tree(value)
         if isinstance(value, pandas.api.extensions.ExtensionDtype):
             empty = pandas.array([], value)
             if empty.dtype == value:
-                return ["dtype", self._describe_column(empty)]
+                return ["dtype", self._column_to_tree(empty)]
             return None
-        return self._describe_scalar(value)
+        return self._scalar_to_tree(value)
 
-    def _describe_scalar(self, value: Any) -> Tree:
+    def _scalar_to_tree(self, value: Any) -> Tree:
         pandas = self._pandas
         kind = type(value)
         if value is pandas.NA or value is pandas.NaT:
@@ -59,30 +59,32 @@ class _Writer:
         if kind is pandas.Interval:
             return self._node("interval", value.left, value.right, value.closed)
         if kind is pandas.Period:
-            return ["element", self._describe_column(pandas.Index([value]))]
+            return ["element", self._column_to_tree(pandas.Index([value]))]
         return None
 
-    def _describe_table(self, table: Any) -> Tree:
+    def _table_to_tree(self, table: Any) -> Tree:
         if table.ndim == 1:
-            tree = [*self._node("series", table.name, table.index), self._describe_column(table)]
+            tree = [*self._node("series", table.name, table.index), self._column_to_tree(table)]
         else:
-            columns = (self._describe_column(column) for _, column in table.items())
+            columns = (self._column_to_tree(column) for _, column in table.items())
             tree = [*self._node("frame", table.index, table.columns), *columns]
         allows_duplicates = table.flags.allows_duplicate_labels
         if table.attrs or not allows_duplicates:
-            return ["annotated", tree, self._describe(dict(table.attrs)), allows_duplicates]
+            return ["annotated", tree, self._part_to_tree(dict(table.attrs)), allows_duplicates]
         return tree
 
-    def _describe_index(self, index: Any) -> Tree:
+    def _index_to_tree(self, index: Any) -> Tree:
         if isinstance(index, self._pandas.RangeIndex):
             return self._node("range_index", index.name, index.start, index.stop, index.step)
         if isinstance(index, self._pandas.MultiIndex):
             if not are_levels_bounded(index.levels, len(index)):
-                raise refuse("an index with so many unused labels", "call remove_unused_levels")
+                raise make_unsendable(
+                    "an index with so many unused labels", "call remove_unused_levels"
+                )
             head = self._node("levels", tuple(index.names), index.sortorder, tuple(index.levels))
-            return [*head, *map(self._array, index.codes)]
+            return [*head, *map(self._array_to_tree, index.codes)]
         head = self._node("index", index.name, self._name_frequency(index))
-        return [*head, self._describe_column(index)]
+        return [*head, self._column_to_tree(index)]
 
     def _name_frequency(self, index: Any) -> str | None:
         if index.dtype.kind not in "Mm" or getattr(index, "freq", None) is None:
@@ -93,36 +95,36 @@ class _Writer:
             if FREQUENCY.fullmatch(name) and parse(name) == index.freq:
                 type(index)(index, freq=None, copy=True).freq = name  # a trial of the reader's step
                 return name
-        raise refuse(f"an index with the frequency {index.freq}", "set its freq to None")
+        raise make_unsendable(f"an index with the frequency {index.freq}", "set its freq to None")
 
-    def _describe_column(self, column: Any) -> Tree:
+    def _column_to_tree(self, column: Any) -> Tree:
         pandas = self._pandas
         dtype = column.dtype
         array = getattr(column, "array", column)
         arrays = pandas.arrays
         kind = type(array)
         if isinstance(dtype, sys.modules["numpy"].dtype):
-            return self._array(column.to_numpy())
+            return self._array_to_tree(column.to_numpy())
         if kind is pandas.Categorical:
-            names = self._describe(dtype.categories)
-            return ["categorical", self._array(array.codes), names, bool(dtype.ordered)]
+            names = self._part_to_tree(dtype.categories)
+            return ["categorical", self._array_to_tree(array.codes), names, bool(dtype.ordered)]
         if kind is arrays.DatetimeArray:
             in_utc = array.tz_convert(None).to_numpy()
-            return ["zoned", self._array(in_utc), self._describe(dtype.tz)]
+            return ["zoned", self._array_to_tree(in_utc), self._part_to_tree(dtype.tz)]
         if kind is arrays.PeriodArray:
-            return ["periods", self._array(array.asi8), array.freqstr]
+            return ["periods", self._array_to_tree(array.asi8), array.freqstr]
         if kind is arrays.IntervalArray:
             return self._node("intervals", array.left, array.right, array.closed)
         if type(dtype) is pandas.StringDtype:
-            return self._describe_strings(array)
+            return self._strings_to_tree(array)
         if kind in (arrays.IntegerArray, arrays.FloatingArray, arrays.BooleanArray):
             values = array.to_numpy(dtype=dtype.numpy_dtype, na_value=dtype.numpy_dtype.type(0))
-            return ["nullable", self._array(values), self._array(array.isna())]
+            return ["nullable", self._array_to_tree(values), self._array_to_tree(array.isna())]
         if kind is arrays.ArrowExtensionArray:
-            return ["arrow_column", describe_arrow(array.__arrow_array__(), self._describe)]
-        raise refuse(f"a column of {dtype}", "convert it by astype")
+            return ["arrow_column", arrow_to_tree(array.__arrow_array__(), self._part_to_tree)]
+        raise make_unsendable(f"a column of {dtype}", "convert it by astype")
 
-    def _describe_strings(self, array: Any) -> Tree:
+    def _strings_to_tree(self, array: Any) -> Tree:
         """Encode a string column.
 
         If the column uses pandas' default storage, the storage is not recorded. The default depends

@@ -32,7 +32,7 @@ from node.agents.offers import list_capabilities as list_capabilities
 from node.agents.offers import make_cost as make_cost
 from node.agents.outputs import Outputs
 from node.agents.pack_runs import run_pack
-from node.agents.recall import recall_sealed
+from node.agents.recall import find_committed_result
 from node.agents.runs import Runs
 from node.agents.spot_checks import SpotChecker
 from node.consensus.listeners import Woken
@@ -49,7 +49,7 @@ from protocols.agents.plan import (
     Output,
     Planner,
     Rejection,
-    is_quoted,
+    are_offer_details_current,
     list_judging,
     list_sealed_work,
     list_work,
@@ -151,7 +151,7 @@ class Agent(Woken):
         self._began_at = self._offered_at = float("-inf")
         self._has_given_up = False
         self._seen: object = None
-        """The value of `_describe_work` after the last pass of `run`. None during a pass, or while
+        """The value of `_snapshot_work` after the last pass of `run`. None during a pass, or while
         the node is behind the committee.
         """
         self._submitted_changes = 0
@@ -171,12 +171,12 @@ class Agent(Woken):
             self._seen is None
             or self._place.chain.state.books.auctions
             or not _ROUTINE_FACTS.issuperset(map(type, executed.facts))
-            or self._seen != self._describe_work()
+            or self._seen != self._snapshot_work()
         ):
             self._seen = None
             self._news.set()
 
-    def _describe_work(self) -> object:
+    def _snapshot_work(self) -> object:
         """The agent's duties, and its number of pending operations.
 
         While both are unchanged, another pass would submit nothing new.
@@ -206,7 +206,7 @@ class Agent(Woken):
                     self._finder.start(nursery, self._outcomes)
                     self._checker.start(nursery, STOPPED if self._has_given_up else None)
                     self._submit_planned()
-                    self._seen = self._describe_work()
+                    self._seen = self._snapshot_work()
                 elif is_close_behind(self._place):
                     self._submit_planned(only_reveals=True)
 
@@ -235,7 +235,7 @@ class Agent(Woken):
         offered = state.get_offer(me)
         quotes = self._planner.list_quotes()
         offer = make_offer(state, wanted, quotes, self._offers.resources, self._offers.buyers)
-        is_current = offered == (wanted or None) and is_quoted(state, me, offer)
+        is_current = offered == (wanted or None) and are_offer_details_current(state, me, offer)
         if is_current or state.is_banned(me):
             return
         is_early = trio.current_time() < self._began_at + LEASE_SECONDS
@@ -324,7 +324,9 @@ class Agent(Woken):
         node = self._node
         if duty.commitment is not None:  # after a restart, search first: a rerun may take too long
             blobs = node.blobs.store.store.list_newest(BLOBS_SEARCHED_MAX)
-            if recovered := await recall_sealed(node.blobs.store, self._planner, duty, blobs):
+            if recovered := await find_committed_result(
+                node.blobs.store, self._planner, duty, blobs
+            ):
                 return recovered, False
         holders = [key for key in self._place.committee.members if key != node.key.public]
         try:

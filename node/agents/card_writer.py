@@ -57,13 +57,13 @@ class CardWriter:
         while True:
             await await_beat(PRICES_CHECK_SECONDS)
             for committee in list(self._node.places):
-                self._look(committee)
+                self._renew_if_due(committee)
 
     def look(self) -> None:
         """Check the card now, and publish a new one if it is out of date."""
         self._checked_ms = 0
         for committee in list(self._node.places):
-            self._look(committee)
+            self._renew_if_due(committee)
 
     def on_executed(self, executed: Executed) -> None:
         """Check the card after each batch, and at once after an offer of this node.
@@ -74,15 +74,15 @@ class CardWriter:
         me = self._node.key.public
         if any(fact.agent == me for fact in executed.find(Offered)):
             self._checked_ms = 0
-        self._look(executed.committee)
+        self._renew_if_due(executed.committee)
 
     def on_transferred(self, transferred: Transferred) -> None:
         """Nothing to do: the next batch or periodic check renews the card."""
 
     def on_certified(self, certified: Certified) -> None:
-        self._look(certified.committee)
+        self._renew_if_due(certified.committee)
 
-    def _look(self, committee: bytes) -> None:
+    def _renew_if_due(self, committee: bytes) -> None:
         place = self._node.places.get(committee)
         if place is None or place.seat.catch_up.is_behind():
             return  # the node's current offer is not known until it has caught up

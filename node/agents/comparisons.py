@@ -21,14 +21,14 @@ from node.place import Place
 from node.replication.blobs import BlobUnavailable
 from node.work.closeness import find_difference
 from node.work.patience import compute_left_s
-from protocols.agents.spot import Finding, choose_shown
+from protocols.agents.spot import Finding, choose_item_to_prove
 from protocols.economy.checking.tolerance import list_dissents
 from protocols.economy.model import Duty, Task
 from protocols.economy.operations.operation import BLOB_BYTES_MAX
 from protocols.economy.sampling import Check, is_contradiction
 from protocols.economy.tasks.tolerance import list_pending_checks
 
-_TRANSFER_PARTS = 3
+_TRANSFER_TIME_DIVISOR = 3
 """One download or upload may take a third of the time that remains until the deadline.
 
 A checker that withholds its result must not make others miss their deadline.
@@ -54,7 +54,7 @@ def compare_results(
     return find_difference(first, second, tolerance / TOLERANCE_ONE)
 
 
-async def fetch_shown(
+async def fetch_proven_output(
     place: Place, verifier: bytes, leaf: bytes, size: int, seconds: float
 ) -> bytes | None:
     """Fetch the output that a checker proved as Merkle `leaf`; None if unavailable in time."""
@@ -87,7 +87,7 @@ class Comparer:
         node = self._place.node
         duty = self._duty
         holders = [key for key in duty.holders if key != node.key.public]
-        data = await node.blobs.fetch_stated(duty.output, duty.output_bytes, holders)
+        data = await node.blobs.fetch_with_untrusted_size(duty.output, duty.output_bytes, holders)
         try:
             if duty.items > 1:
                 return decode_results(data, duty.items)
@@ -123,7 +123,7 @@ class Comparer:
                 if not self._is_close(claimed[rerun_items[index]], own[index])
             ]
         )
-        index = choose_shown(self._task, salt, differing)
+        index = choose_item_to_prove(self._task, salt, differing)
         if index not in unequal:
             return Finding(tuple(differing), index)
         kind, output = own[index]
@@ -185,7 +185,11 @@ class Comparer:
 
     async def _fetch(self, check: Check) -> bytes | None:
         seconds = self._compute_transfer_s()
-        return await fetch_shown(self._place, check.party, check.found, check.found_bytes, seconds)
+        return await fetch_proven_output(
+            self._place, check.party, check.found, check.found_bytes, seconds
+        )
 
     def _compute_transfer_s(self) -> float:
-        return max(0.0, compute_left_s(self._place.chain.state, self._duty)) / _TRANSFER_PARTS
+        return (
+            max(0.0, compute_left_s(self._place.chain.state, self._duty)) / _TRANSFER_TIME_DIVISOR
+        )

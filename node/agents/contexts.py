@@ -16,9 +16,9 @@ from identity.errors import EconodeError, InvalidSeal
 from identity.file_sealing import make_result_head
 from identity.sealing import HEAD_BYTES
 from node.place import Place
-from node.services.files import Files, Spreader
+from node.services.files import FileReplicator, Files
 from node.work.context import NO_FILE, NO_TASK, RunContext
-from node.work.patience import can_fail
+from node.work.patience import may_report_failure
 from protocols.economy.model import Duty, Task
 
 
@@ -32,7 +32,7 @@ def make_context(place: Place, duty: Duty) -> RunContext:
         return NO_TASK
     files = _TaskFiles(place, task, duty.key)
     return RunContext(
-        task.requester, task.terms, files.fetch, files.store, is_owed=not can_fail(duty)
+        task.requester, task.terms, files.fetch, files.store, is_owed=not may_report_failure(duty)
     )
 
 
@@ -75,7 +75,7 @@ class _TaskFiles:
             file = await services[Files].keep(path, task.requester, make_head)
         services[Files].used_by_task.setdefault(task.id, set()).add(file)
         if task.executor == self._place.node.key.public:
-            services[Spreader].returned.setdefault(task.id, set()).add(file)
+            services[FileReplicator].returned.setdefault(task.id, set()).add(file)
         return NamedFile(file.root, file.size, path.name)
 
     async def _open(self) -> tuple[bytes, bytes, dict[bytes, bytes]]:

@@ -11,7 +11,7 @@ import trio
 
 from node.agents.agent import Agent
 from node.agents.commitments import count_commitments
-from node.agents.offers import Offers, is_busy
+from node.agents.offers import Offers, is_involved
 from node.logger.lines import about
 from node.place import Place
 
@@ -20,13 +20,13 @@ logger = logging.getLogger("econode.agent")
 FINISH_SECONDS = 0.7
 """A stopping node lets its runs go on for this long, and then reports them as failed."""
 DEPARTURE_SECONDS_MAX = 2.0
-SEALED_SECONDS_MAX = 30.0
+REVEAL_WAIT_SECONDS_MAX = 30.0
 """The longest time that a stop waits while a commitment is unrevealed.
 
 A commitment cannot be withdrawn, and a missed reveal is fined. A supervisor that kills the node
 must wait longer than this. After Ctrl-C there is no limit.
 """
-_AUCTION_WAIT_MS = 1_000 * (SEALED_SECONDS_MAX - DEPARTURE_SECONDS_MAX)
+_AUCTION_WAIT_MS = 1_000 * (REVEAL_WAIT_SECONDS_MAX - DEPARTURE_SECONDS_MAX)
 """A stopping node does not wait to reveal its bid in an auction whose bidding goes on for longer
 than this.
 """
@@ -38,22 +38,22 @@ async def depart(offers: Offers, agents: Sequence[tuple[Place, Agent]]) -> None:
     """Withdraw the node's offers, and wait until it owes no committee anything.
 
     The wait lasts at most DEPARTURE_SECONDS_MAX. With unrevealed commitments the limit is
-    SEALED_SECONDS_MAX, and after Ctrl-C there is no limit for them. A committee whose quorum is
-    unreachable is sent nothing, because it would execute the operations only after the node's next
-    start.
+    REVEAL_WAIT_SECONDS_MAX, and after Ctrl-C there is no limit for them. A committee whose quorum
+    is unreachable is sent nothing, because it would execute the operations only after the node's
+    next start.
     """
-    reachable = [(place, agent) for place, agent in agents if _can_order(place)]
+    reachable = [(place, agent) for place, agent in agents if _has_live_quorum(place)]
     if not reachable:
         return
     places = [place for place, _ in reachable]
     began_s = trio.current_time()
     offers.close()
     with trio.move_on_after(FINISH_SECONDS):
-        await _wait_released(places)
+        await _wait_for_obligations(places)
     for _, agent in reachable:
         agent.give_up()
     with trio.move_on_at(began_s + DEPARTURE_SECONDS_MAX):
-        await _wait_released(places)
+        await _wait_for_obligations(places)
     count = _count_unrevealed(places)
     if count and places[0].node.is_stop_attended:
         logger.warning(
@@ -67,10 +67,10 @@ async def depart(offers: Offers, agents: Sequence[tuple[Place, Agent]]) -> None:
         logger.warning(
             "this node stops once it has revealed %d results or bids, in %d s at most",
             count,
-            SEALED_SECONDS_MAX - DEPARTURE_SECONDS_MAX,
+            REVEAL_WAIT_SECONDS_MAX - DEPARTURE_SECONDS_MAX,
             extra=about("stop_waits"),
         )
-        with trio.move_on_at(began_s + SEALED_SECONDS_MAX):
+        with trio.move_on_at(began_s + REVEAL_WAIT_SECONDS_MAX):
             await _wait_revealed(places)
     if count := _count_unrevealed(places, math.inf):
         logger.warning(
@@ -82,18 +82,18 @@ async def depart(offers: Offers, agents: Sequence[tuple[Place, Agent]]) -> None:
 
 
 async def _wait_revealed(places: Sequence[Place]) -> None:
-    while _count_unrevealed([place for place in places if _can_order(place)]):
+    while _count_unrevealed([place for place in places if _has_live_quorum(place)]):
         await trio.sleep(_REVEAL_POLL_SECONDS)
     with trio.move_on_after(DEPARTURE_SECONDS_MAX):  # a revealed bid may have won
-        await _wait_released(places)
+        await _wait_for_obligations(places)
 
 
 def _count_unrevealed(places: Sequence[Place], within_ms: float = _AUCTION_WAIT_MS) -> int:
     return sum(count_commitments(place, within_ms) for place in places)
 
 
-async def _wait_released(places: Sequence[Place]) -> None:
-    while any(_has_obligations(place) and _can_order(place) for place in places):
+async def _wait_for_obligations(places: Sequence[Place]) -> None:
+    while any(_has_obligations(place) and _has_live_quorum(place) for place in places):
         await trio.sleep(_POLL_SECONDS)
 
 
@@ -104,10 +104,10 @@ def _has_obligations(place: Place) -> bool:
         return False
     has_duty = any(duty.kind != "inventory" for duty in state.duties(me))
     tasks = state.books.tasks.values()
-    return has_duty or state.get_offer(me) is not None or any(is_busy(t, me) for t in tasks)
+    return has_duty or state.get_offer(me) is not None or any(is_involved(t, me) for t in tasks)
 
 
-def _can_order(place: Place) -> bool:
+def _has_live_quorum(place: Place) -> bool:
     node = place.node
     connected = {link.peer for link in node.transport.links() if link.connected} | {node.key.public}
     has_quorum = len(connected.intersection(place.committee.members)) >= place.committee.q

@@ -30,7 +30,7 @@ from node.replication.blobs import BlobUnavailable
 from node.replication.file_transfers import FileUnavailable
 from node.replication.receipts import NotHeld
 from node.services.deliveries import Deliveries
-from node.services.files import Spreader
+from node.services.files import FileReplicator
 from node.work.executor import Failed
 from node.work.judging import run_judge
 from protocols.agents.answering import list_answering
@@ -54,7 +54,7 @@ JUDGING_MAX = 64
 """The most judging and voting runs that run, or wait for a worker, at once."""
 DELIVERIES_MAX = 16
 """The most results that are delivered to members at once; each may be a large blob."""
-GIVE_UP_MS = 360_000
+GIVE_UP_MARGIN_MS = 360_000
 """A seller gives up delivering a result's files this long before the deadline, at which it would be
 fined.
 """
@@ -121,8 +121,8 @@ class Finder:
         """
         self._runs = Runs(place, tell_run, wake, JUDGING_MAX)
         self._delivering: dict[bytes, trio.CancelScope] = {}
-        self._undelivered: set[bytes] = set()
-        self._beats: dict[tuple[bytes, int], _HeartbeatSchedule] = {}
+        self._abandoned_deliveries: set[bytes] = set()
+        self._heartbeats: dict[tuple[bytes, int], _HeartbeatSchedule] = {}
 
     def start(self, nursery: trio.Nursery, outcomes: Outcomes) -> None:
         """Start the work that the duties ask for, and forget finished tasks."""
@@ -153,7 +153,7 @@ class Finder:
                 and isinstance(outcome, Output)
                 and (duty.task, epoch) not in self._receipts
                 and duty.task not in self._delivering
-                and duty.task not in self._undelivered
+                and duty.task not in self._abandoned_deliveries
                 and len(self._delivering) < DELIVERIES_MAX
             ):
                 self._delivering[duty.task] = trio.CancelScope()
@@ -169,21 +169,21 @@ class Finder:
             self._runs.start(nursery, duty, self._run_judge, self._record_score)
         for duty in answering:
             self._runs.start(nursery, duty, self._run_vote, self._record_answers)
-        previous_beats = self._beats
-        self._beats = {}
+        previous_beats = self._heartbeats
+        self._heartbeats = {}
         for duty in duties:
             if duty.kind == "beat":
                 beat = previous_beats.get((duty.task, duty.round))
                 if beat is None or beat.previous_ms != duty.beat_ms:
                     beat = _HeartbeatSchedule.after(state, duty)
-                self._beats[duty.task, duty.round] = beat
+                self._heartbeats[duty.task, duty.round] = beat
 
     def get_findings(self) -> Findings:
         """The findings so far. A heartbeat is due after half of its interval."""
         now = trio.current_time()
         beats = {
             task: self._read_progress(task)
-            for (task, _), beat in self._beats.items()
+            for (task, _), beat in self._heartbeats.items()
             if now >= beat.due_s
         }
         epoch = self._place.committee.epoch
@@ -197,20 +197,20 @@ class Finder:
             receipts=receipts,
             beats=beats,
             answers=self._answers,
-            undelivered=frozenset(self._undelivered),
+            undelivered=frozenset(self._abandoned_deliveries),
         )
 
     def mark_submitted(self, body: AnyBody) -> None:
         """If the submitted operation holds heartbeats, schedule the next ones."""
         if isinstance(body, Heartbeat):
             for sent in body.beats:
-                beat = self._beats[sent.task, sent.round]
+                beat = self._heartbeats[sent.task, sent.round]
                 beat.due_s = trio.current_time() + beat.pause_s
 
     def get_wait_s(self, longest_s: float) -> float:
         """Seconds until the next heartbeat is due, at most `longest_s`."""
         now = trio.current_time()
-        waits_s = [beat.due_s - now for beat in self._beats.values()]
+        waits_s = [beat.due_s - now for beat in self._heartbeats.values()]
         return max(RETRY_SECONDS, min([longest_s, *waits_s]))
 
     def _read_progress(self, task: bytes) -> int:
@@ -226,14 +226,14 @@ class Finder:
         delivery may have been queued or restarted.
         """
         place = self._place
-        self._undelivered &= due
-        for id_ in due - self._undelivered:
+        self._abandoned_deliveries &= due
+        for id_ in due - self._abandoned_deliveries:
             task = place.chain.state.books.tasks[id_]
             in_transit = task.delivers_files and (id_, place.committee.epoch) not in self._receipts
-            if in_transit and place.estimate_agreed_ms() >= task.checks_ms - GIVE_UP_MS:
-                self._undelivered.add(id_)
+            if in_transit and place.estimate_agreed_ms() >= task.checks_ms - GIVE_UP_MARGIN_MS:
+                self._abandoned_deliveries.add(id_)
                 _warn_undelivered(id_, "too few members took it in time")
-        for id_ in self._delivering.keys() - (due - self._undelivered):
+        for id_ in self._delivering.keys() - (due - self._abandoned_deliveries):
             self._delivering[id_].cancel()
 
     async def _deliver(self, task: bytes, outcome: Output, has_files: bool) -> None:
@@ -246,7 +246,7 @@ class Finder:
                 size = outcome.size_bytes
                 if has_files:
                     receipts = await place.services[Deliveries].deliver(digest, size, others)
-                    place.services[Spreader].returned.pop(task, None)
+                    place.services[FileReplicator].returned.pop(task, None)
                 else:
                     receipts = await place.receipts.gather({digest: size}, others)
                 self._receipts[task, committee.epoch] = tuple(receipts)
@@ -254,7 +254,7 @@ class Finder:
         except (NotHeld, FileUnavailable) as error:
             # After NotHeld, the fetch is tried again for as long as this node needs the result.
             if isinstance(error, FileUnavailable):
-                self._undelivered.add(task)
+                self._abandoned_deliveries.add(task)
                 self._wake()
             _warn_undelivered(task, str(error))
         finally:

@@ -25,8 +25,8 @@ from protocols.bounded import put_newest
 from protocols.economy.model import Task
 from protocols.step import Executed
 
-REVISE_MS = 10_000
-BLIND_RAISE_MS = 3_600_000
+REVISION_INTERVAL_MS = 10_000
+LIGHT_NODE_RAISE_INTERVAL_MS = 3_600_000
 """The time between two price raises of a light node, which holds no ledger and so cannot see
 whether tasks are waiting.
 """
@@ -51,7 +51,7 @@ class Earned:
     last: str = ""
 
 
-class Learning(Woken):
+class PriceLearning(Woken):
     """Follows one committee's log to revise this node's prices and count its earnings.
 
     `earned` holds the totals of each capability since the node started.
@@ -116,7 +116,7 @@ class Learning(Woken):
                     learner.note_run(task.terms, fact.run_us or 0)
 
     def _revise_prices(self, now_ms: int) -> None:
-        if now_ms < self._revised_ms + REVISE_MS:
+        if now_ms < self._revised_ms + REVISION_INTERVAL_MS:
             return
         self._revised_ms = now_ms
         place = self._place
@@ -129,6 +129,10 @@ class Learning(Woken):
                 )
         fee = place.chain.state.parameters.operation_fee
         for id_, learner in self._offers.learners.items():
-            oldest_ms = now_ms - BLIND_RAISE_MS if place.light else oldest_task_ms.get(id_, now_ms)
+            oldest_ms = (
+                now_ms - LIGHT_NODE_RAISE_INTERVAL_MS
+                if place.light
+                else oldest_task_ms.get(id_, now_ms)
+            )
             if learner.revise(fee, now_ms, oldest_ms):
                 self._offers.post_price(id_, learner.posted)

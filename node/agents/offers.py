@@ -19,7 +19,7 @@ import trio
 from crdt.facts import OfferedCapability
 from crdt.facts.resources import SERVED_MAX
 from node.home import config
-from node.home.buyers import read_buyers
+from node.home.buyers import parse_buyers
 from node.home.capability import CapabilitySpec, make_judge, make_spec, pair_judges
 from node.home.config import Config
 from node.logger.lines import about
@@ -87,9 +87,9 @@ class Offers:
         """The current loans, by the capability's name."""
         self.changes = 0
         """Counts the changes to the offers, such as a loan that begins or a trial that ends."""
-        self.exact: dict[bytes, config.Capability] = {}
+        self.rerun_entries: dict[bytes, config.Capability] = {}
         """The config entries of the capabilities that checkers rerun, by id."""
-        self.holds_back: Callable[[bytes], bool] = lambda _: False
+        self.is_withheld: Callable[[bytes], bool] = lambda _: False
         """Says whether a capability must not be offered, because its trial is pending or failed."""
         self.learners: dict[bytes, Learner] = {}
         """The price learner of each capability that is priced by run time."""
@@ -142,7 +142,7 @@ class Offers:
         """Whether the node's offer can hold `item`, within its limits on capabilities and
         buyers.
         """
-        buyer_count = sum(map(len, self.buyers.values())) + len(read_buyers(item.buyers) or ())
+        buyer_count = sum(map(len, self.buyers.values())) + len(parse_buyers(item.buyers) or ())
         return len(self._specs) < config.CAPABILITIES_MAX and buyer_count <= SERVED_MAX
 
     def add(self, item: config.Capability) -> None:
@@ -159,7 +159,7 @@ class Offers:
         self.changes += 1
         self._executor.add(spec)
 
-    def has_functions(self) -> bool:
+    def offers_functions(self) -> bool:
         """Whether the owner shares the machine for others' functions."""
         return not self._are_functions_off and any(map(self.is_function, self._specs))
 
@@ -174,7 +174,7 @@ class Offers:
 
         If `entries` is empty, withdraw all versions of `native`.
         """
-        before = self.has_functions(), dict(self.buyers)
+        before = self.offers_functions(), dict(self.buyers)
         for item in entries:
             if (spec := make_spec(item)).id not in self._specs:
                 await self._executor.prepare_for(spec)
@@ -185,7 +185,7 @@ class Offers:
             if spec.target == TARGET and spec.name in by_name:
                 self.buyers.pop(spec.id, None)
                 self._restrict_buyers(by_name[spec.name], spec)
-        if before != (self.has_functions(), self.buyers):
+        if before != (self.offers_functions(), self.buyers):
             self.note_change()
 
     def resize(self, settings: Config) -> None:
@@ -253,7 +253,7 @@ class Offers:
         loans = self.loans.values()
         if self.is_closed or self.suspension_reason or self._is_switched_off(capability):
             return False
-        if capability in self.without_demand or self.holds_back(capability):
+        if capability in self.without_demand or self.is_withheld(capability):
             return False
         if any(loan.spec.id == capability and not self.is_running(loan) for loan in loans):
             return False
@@ -282,7 +282,7 @@ class Offers:
                 self._start_loan(loan)
             return loan
         if loan is not None:
-            self._forget(loan)
+            self._remove_loan(loan)
         spec = make_spec(item)
         loan = self.loans[item.name] = Loan(item, spec, make_judge(item, spec), jobs, expires_at)
         loan.limits = limits
@@ -311,7 +311,7 @@ class Offers:
     def count_under_way(self, loan: Loan) -> int:
         """The number of the loan's tasks that this node may still have to work on."""
         return sum(
-            task.capability == loan.spec.id and is_busy(task, self._me)
+            task.capability == loan.spec.id and is_involved(task, self._me)
             for state in self._states()
             for task in state.books.tasks.values()
         )
@@ -337,7 +337,7 @@ class Offers:
             self.note_change()
         under_way = self.count_under_way(loan)
         if not under_way:
-            self._forget(loan)
+            self._remove_loan(loan)
         elif is_gone and loan.is_withdrawn:
             self._stop_loan(loan)  # the program is gone: let other sellers do the work soon
         return under_way
@@ -358,16 +358,16 @@ class Offers:
             if spec is not None:
                 self._executor.take_back(spec.id)
 
-    def _forget(self, loan: Loan) -> None:
+    def _remove_loan(self, loan: Loan) -> None:
         self._stop_loan(loan)
         del self.loans[loan.item.name]
-        for table in (self._specs, self._costs, self._strategies, self._judges, self.exact):
+        for table in (self._specs, self._costs, self._strategies, self._judges, self.rerun_entries):
             table.pop(loan.spec.id, None)
         self.buyers.pop(loan.spec.id, None)
         self.learners.pop(loan.spec.id, None)
 
     def _restrict_buyers(self, item: config.Capability, spec: CapabilitySpec) -> None:
-        if (allowed_buyers := read_buyers(item.buyers)) is not None:
+        if (allowed_buyers := parse_buyers(item.buyers)) is not None:
             self.buyers[spec.id] = allowed_buyers
 
     def _register(self, item: config.Capability, spec: CapabilitySpec) -> None:
@@ -378,7 +378,7 @@ class Offers:
             self.learners[spec.id] = Learner(self._me, rate)
             self.owner_rates[spec.id] = rate
         if WAYS[spec.verification].reruns:
-            self.exact[spec.id] = item
+            self.rerun_entries[spec.id] = item
         if item.strategy is not None:
             self._strategies[spec.id] = STRATEGIES[item.strategy]
 
@@ -388,7 +388,7 @@ def _accepts_packs(spec: CapabilitySpec) -> bool:
     return WAYS[spec.verification].takes_packs or spec.tolerance is not None
 
 
-def is_busy(task: Task, me: bytes) -> bool:
+def is_involved(task: Task, me: bytes) -> bool:
     """Whether the account `me` may still win the task, or has to run or check it.
 
     An account that was invited to bid counts, because its bid may still be on its way.

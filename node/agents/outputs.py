@@ -20,8 +20,8 @@ GATHER_SECONDS_MAX = 0.04
 @dataclass(slots=True)
 class _Batch:
     outputs: list[bytes]
-    is_complete: trio.Event = field(default_factory=trio.Event)
-    has_ended: trio.Event = field(default_factory=trio.Event)
+    all_runs_ended: trio.Event = field(default_factory=trio.Event)
+    write_finished: trio.Event = field(default_factory=trio.Event)
 
 
 class Outputs:
@@ -41,14 +41,14 @@ class Outputs:
         finally:
             self._runs_under_way -= 1
             if not self._runs_under_way and self._batch is not None:
-                self._batch.is_complete.set()
+                self._batch.all_runs_ended.set()
 
     async def keep(self, output: bytes) -> None:
         """Store an output durably. Raises StoreFull."""
         if len(output) <= SMALL_BYTES:
             if self._batch is not None:
                 self._batch.outputs.append(output)
-                await self._batch.has_ended.wait()
+                await self._batch.write_finished.wait()
             elif self._runs_under_way:
                 await self._collect_and_store(_Batch([output]))
         await self._store.put(output)  # normally stored already; if not, this raises the error
@@ -58,10 +58,10 @@ class Outputs:
         try:
             try:
                 with trio.move_on_after(GATHER_SECONDS_MAX):
-                    await batch.is_complete.wait()
+                    await batch.all_runs_ended.wait()
             finally:
                 self._batch = None
             with suppress(StoreFull):
                 await self._store.put_all(batch.outputs)
         finally:
-            batch.has_ended.set()
+            batch.write_finished.set()

@@ -22,7 +22,7 @@ from node.replication.async_blob_store import AsyncBlobStore
 from node.replication.blob_store import BlobAbsent
 from node.work.context import NO_TASK, RunContext
 from node.work.executor import Executor, Failed, Reason, convert_failure
-from protocols.agents.packs import finish_pack
+from protocols.agents.packs import encode_pack_output
 from protocols.agents.plan import Output, Planner
 from protocols.economy.model import Duty
 
@@ -56,11 +56,11 @@ async def run_pack(
         if outcome.failure is None:
             return too_large
         return convert_failure(outcome.failure)
-    blob, output = await trio.to_thread.run_sync(finish_pack, items, results)
+    blob, output = await trio.to_thread.run_sync(encode_pack_output, items, results)
     return blob, replace(output, run_us=outcome.run_us)
 
 
-async def find_sealed_pack(
+async def find_committed_pack(
     store: AsyncBlobStore, planner: Planner, duty: Duty, blobs: Iterable[tuple[bytes, int]]
 ) -> Output | None:
     """Find the pack result that this node committed to before a restart.
@@ -73,7 +73,7 @@ async def find_sealed_pack(
             if size > len(head) and await store.read(digest, 0, len(head)) == head:
                 items = decode_items(await store.get(duty.input), duty.items)
                 results = decode_results(await store.get(digest), duty.items)
-                _, output = await trio.to_thread.run_sync(finish_pack, items, results)
+                _, output = await trio.to_thread.run_sync(encode_pack_output, items, results)
                 if planner.has_sealed(duty, output):
                     return output
     return None

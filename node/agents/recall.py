@@ -15,7 +15,7 @@ import trio
 
 from identity import cbor
 from identity.errors import InvalidBytes
-from node.agents.pack_runs import find_sealed_pack
+from node.agents.pack_runs import find_committed_pack
 from node.replication.async_blob_store import AsyncBlobStore
 from node.replication.blob_store import BlobAbsent
 from protocols.agents.plan import Output, Planner, Rejection
@@ -25,7 +25,7 @@ _REJECTION_BYTES = 512
 """An upper bound on the size of an encoded rejection; larger blobs are not searched."""
 
 
-async def recall_sealed(
+async def find_committed_result(
     store: AsyncBlobStore, planner: Planner, duty: Duty, blobs: Sequence[tuple[bytes, int]]
 ) -> Output | Rejection | None:
     """The result or rejection that matches the duty's commitment, or None.
@@ -33,7 +33,7 @@ async def recall_sealed(
     `blobs` are the digests and sizes of the stored blobs to search.
     """
     if duty.items > 1:
-        output = await find_sealed_pack(store, planner, duty, blobs)
+        output = await find_committed_pack(store, planner, duty, blobs)
     else:
         output = await trio.to_thread.run_sync(planner.find_sealed, duty, blobs)
     return output or await _find_rejection(store, planner, duty, blobs)

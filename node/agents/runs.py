@@ -17,9 +17,9 @@ from node.monitoring.spans import TellRun
 from node.place import Place
 from node.work.executor import ExecutorClosed
 from node.work.patience import (
-    can_fail,
     compute_left_s,
     compute_retry_window_s,
+    may_report_failure,
     move_on_when_due,
     repeat,
 )
@@ -104,7 +104,9 @@ class Runs:
         reported in time: a missed deadline pauses this seller.
         """
         state = self._place.chain.state
-        get_left_s = partial(compute_left_s, state, duty) if can_fail(duty) else lambda: inf
+        get_left_s = (
+            partial(compute_left_s, state, duty) if may_report_failure(duty) else lambda: inf
+        )
 
         async def run() -> tuple[T, bool]:
             """Make one attempt; returns its outcome, and whether to retry.
@@ -114,7 +116,9 @@ class Runs:
             may come back only later.
             """
             outcome, is_transient = await attempt(duty)
-            return outcome, is_transient or (not can_fail(duty) and isinstance(outcome, Failure))
+            return outcome, is_transient or (
+                not may_report_failure(duty) and isinstance(outcome, Failure)
+            )
 
         report = partial(self._report_run, self._place, duty)
         async with move_on_when_due(get_left_s, may_move=state.books.rules.paused_deadlines):

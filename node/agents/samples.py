@@ -22,7 +22,7 @@ from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.place import NodeContext
 from node.problem import Problem
-from node.text.differences import show_digest
+from node.text.differences import format_digest
 from node.work.context import RunContext
 from node.work.executor import Completed, ExecutorClosed
 from protocols.agents.samples import SAMPLES, Sample, decode_samples, encode_samples
@@ -51,13 +51,13 @@ class Samples:
         self._node = node
         self._offers = offers
         entries = node.config.capability if node.config.agent.enabled else ()
-        self._unsampled = {
+        self._pending_inputs = {
             spec.id: item.sample
             for item in entries
             if WAYS[(spec := make_spec(item)).verification].reruns
         }
         self._running: set[bytes] = set()
-        self._configured: dict[bytes, Sample] = {}
+        self._config_samples: dict[bytes, Sample] = {}
         self.warnings: dict[bytes, str] = {}
         """The current warning for each capability."""
 
@@ -70,15 +70,17 @@ class Samples:
                 if not self._node.main.seat.catch_up.is_behind():
                     self._start_runs(nursery)
                     lent = {loan.spec.id: loan.sample for loan in self._offers.loans.values()}
-                    own = self._configured | {id_: sample for id_, sample in lent.items() if sample}
+                    own = self._config_samples | {
+                        id_: sample for id_, sample in lent.items() if sample
+                    }
                     self._publish(own)
-                    if own or self._unsampled:
+                    if own or self._pending_inputs:
                         with suppress(Problem):  # the next pass tries again
-                            await self._node.main.look_at_market(REFETCH_SECONDS)
+                            await self._node.main.refresh_market(REFETCH_SECONDS)
                     self._compare(own)
 
     def _start_runs(self, nursery: trio.Nursery) -> None:
-        for id_, text in list(self._unsampled.items()):
+        for id_, text in list(self._pending_inputs.items()):
             is_wanted = text is not None or any(
                 sample.input == _DEFAULT_INPUT_DIGEST for sample in self._read_others(id_).values()
             )
@@ -93,8 +95,8 @@ class Samples:
             outcome = await self._node.executor.execute(capability, data, context=context)
             if isinstance(outcome, Completed):
                 digests = (hashlib.sha256(blob).digest() for blob in (data, outcome.output))
-                self._configured[capability] = Sample(capability, *digests)
-        del self._unsampled[capability]
+                self._config_samples[capability] = Sample(capability, *digests)
+        del self._pending_inputs[capability]
 
     def _publish(self, own: dict[bytes, Sample]) -> None:
         me = self._node.key.public
@@ -130,7 +132,7 @@ class Samples:
         return (
             f"capability {self._offers.get_name(own.capability)} gives another result for its "
             f"sample than {len(differing)} of {len(results)} other offers: "
-            f"{show_digest(own.output)} here, {show_digest(results[differing[0]])} at "
+            f"{format_digest(own.output)} here, {format_digest(results[differing[0]])} at "
             f"{compute_peer_id(differing[0])}. An "
             "outvoted result is fined: make the results equal, or offer it as `accepted`"
         )

@@ -41,7 +41,7 @@ from node.replication.blobs import BlobUnavailable
 from node.work.executor import Failed
 from protocols.agents.packs import list_leaves
 from protocols.agents.plan import Failure, Planner
-from protocols.agents.spot import Finding, RunName, Sample, find_form_leaf, name_run
+from protocols.agents.spot import Finding, RunName, Sample, find_form_leaf, make_run_key
 from protocols.economy.model import Duty, Task
 from protocols.economy.tasks.spot import make_claimed_leaf
 
@@ -89,7 +89,7 @@ class SpotChecker:
         self._runs.cancel_unneeded(duties)
         for duty in duties:
             task = tasks[duty.task]
-            record = partial(self._record_sample, name_run(task))
+            record = partial(self._record_sample, make_run_key(task))
             if stop_failure is not None and duty.kind == "sample":
                 record(duty, stop_failure)
             elif task.checking.compares_values:  # check a copy: the task may change
@@ -106,7 +106,7 @@ class SpotChecker:
         task = state.books.tasks[duty.task]
         if not task.checking.reruns or duty.kind not in ("sample", "open_sample", "accept"):
             return False
-        sample = self.samples.get(name_run(task))
+        sample = self.samples.get(make_run_key(task))
         if sample is None:
             return duty.kind != "sample" or not self.planner.find_refusal(state, duty)
         return (
@@ -119,7 +119,7 @@ class SpotChecker:
     async def _check(self, task: Task, duty: Duty) -> tuple[Sample | Failure, bool]:
         """Run the duty's sample. Returns it or a failure, and whether that is transient."""
         indices = self.planner.list_sampled(self._place.chain.state, duty)
-        earlier = self.samples.get(name_run(task))
+        earlier = self.samples.get(make_run_key(task))
         # The number after the last item stands for the output as a whole.
         checks_whole_output = task.items in indices
         reads_output = checks_whole_output or _needs_full_output(task, duty)
@@ -127,7 +127,7 @@ class SpotChecker:
             return Sample(()), False
         try:
             items = await self._fetch_items(duty)
-            claimed = await self._read_output(duty, items) if reads_output else None
+            claimed = await self._fetch_output_leaves(duty, items) if reads_output else None
         except (BlobUnavailable, StoreFull) as error:
             _warn(duty, str(error))
             return Failure("blob"), True
@@ -154,7 +154,7 @@ class SpotChecker:
 
         The first call runs the sample. A second call compares it, once the seller has delivered.
         """
-        name = name_run(task)
+        name = make_run_key(task)
         comparer = Comparer(self._place, task, duty)
         try:
             if duty.kind == "accept":
@@ -206,13 +206,15 @@ class SpotChecker:
         except InvalidPack:
             return []
 
-    async def _read_output(self, duty: Duty, items: Sequence[bytes]) -> list[bytes]:
+    async def _fetch_output_leaves(self, duty: Duty, items: Sequence[bytes]) -> list[bytes]:
         """The leaves of a pack's delivered output; empty if the output is malformed.
 
         Raises BlobUnavailable or StoreFull.
         """
         holders = [key for key in duty.holders if key != self.planner.me]
-        data = await self._place.node.blobs.fetch_stated(duty.output, duty.output_bytes, holders)
+        data = await self._place.node.blobs.fetch_with_untrusted_size(
+            duty.output, duty.output_bytes, holders
+        )
         try:
             results = decode_results(data, duty.items)
         except InvalidPack:

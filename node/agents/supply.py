@@ -24,7 +24,7 @@ from protocols.agents.quotes import (
     Supply,
     TooExpensive,
     check_ceiling,
-    cut_budget,
+    make_affordable_quote,
 )
 from protocols.agents.strategies import Cost, Costs
 from protocols.economy.checking import WAYS
@@ -32,7 +32,7 @@ from protocols.economy.state import EconomyState
 
 RECENT_MAX = 20
 """The number of recent awards whose prices are read."""
-PRICES_SECONDS_MAX = 3.0
+PRICE_LIST_TIMEOUT_SECONDS = 3.0
 """The longest wait for a seller's price list, which may arrive later than its offer."""
 POLL_SECONDS = 0.05
 LISTS_CACHED_MAX = 1_024
@@ -54,9 +54,9 @@ async def gather_supply(
     """
     directory = place.node.logs.directory
     me = place.node.key.public
-    deadline = trio.current_time() + PRICES_SECONDS_MAX
+    deadline = trio.current_time() + PRICE_LIST_TIMEOUT_SECONDS
     while True:
-        await place.look_at_market()
+        await place.refresh_market()
         state = place.chain.state
         supply = read_supply(state, directory, me, capability, verification, terms)
         unpriced = [seller for seller in supply.sellers if seller.cost is None and not seller.hint]
@@ -103,7 +103,7 @@ def quote_task(
     `is_own` says that this account's credits in this committee pay for the task.
     """
     payer = place.node.key.public if is_own else None
-    quote = cut_budget(place.chain.state, payer, supply, wanted)
+    quote = make_affordable_quote(place.chain.state, payer, supply, wanted)
     try:
         check_ceiling(place.chain.state, place.node.key.public, wanted, quote)
     except TooExpensive as error:
@@ -122,7 +122,7 @@ def _read_seller(
     if rate := next((offer.second_price for offer in offered), None):
         # A price list may come later than the offer. A buyer that missed the price by time would
         # state no run time, and pay the far higher flat price.
-        cost = cost or _read_quote(state, key, capability)
+        cost = cost or _read_ledger_cost(state, key, capability)
         if cost is not None:
             cost = replace(cost, second_price=rate)
     is_on_card = card is not None and any(item.id == capability for item in card.capabilities)
@@ -130,7 +130,7 @@ def _read_seller(
     return Seller(key, state.committee.is_member(key), cost, hint)
 
 
-def _read_quote(state: EconomyState, key: bytes, capability: bytes) -> Cost | None:
+def _read_ledger_cost(state: EconomyState, key: bytes, capability: bytes) -> Cost | None:
     for quote in state.books.agents[key].quotes:
         if quote.capability == capability:
             return Cost(

@@ -28,7 +28,7 @@ from node.logger.lines import about
 from node.place import NodeContext, Place
 from node.replication.blob_store import StoreFull
 from node.replication.blobs import BlobUnavailable
-from node.text.differences import show_both, show_digest
+from node.text.differences import format_differing_excerpts, format_digest
 from node.work.context import RunContext
 from node.work.executor import Completed, ExecutorClosed, Failed
 
@@ -73,16 +73,16 @@ class Trials:
         node.executor.health.on_change.append(lambda: self._news.set())
 
     def is_pending(self, capability: bytes) -> bool:
-        item = self._offers.exact.get(capability)
+        item = self._offers.rerun_entries.get(capability)
         tried_item, _ = self._verdicts.get(capability, (None, ""))
         return item is not None and tried_item is not item
 
     def get_difference(self, capability: bytes) -> str:
         """Why the capability failed its trial; "" if it has not."""
         item, difference = self._verdicts.get(capability, (None, ""))
-        return difference if item is self._offers.exact.get(capability) else ""
+        return difference if item is self._offers.rerun_entries.get(capability) else ""
 
-    def holds_back(self, capability: bytes) -> bool:
+    def is_withheld(self, capability: bytes) -> bool:
         """Whether the capability must not be offered, because its trial failed or is pending.
 
         If the committee still holds this node's offer, as after a crash, it stays during the trial.
@@ -108,7 +108,7 @@ class Trials:
         async with trio.open_nursery() as nursery:
             while True:
                 self._news = trio.Event()
-                exact = self._offers.exact
+                exact = self._offers.rerun_entries
                 for table in (self._started, self._verdicts):
                     for id_ in table.keys() - exact.keys():
                         del table[id_]
@@ -123,8 +123,8 @@ class Trials:
         while self._node.main.seat.catch_up.is_behind():
             await trio.sleep(_POLL_SECONDS)
         with suppress(ExecutorClosed):
-            difference = await self.compare(capability)
-            if self._offers.exact.get(capability) is item:
+            difference = await self.find_difference(capability)
+            if self._offers.rerun_entries.get(capability) is item:
                 self._verdicts[capability] = (item, difference)
                 if difference:
                     logger.error(
@@ -132,7 +132,7 @@ class Trials:
                     )
                 self._offers.note_change()
 
-    async def compare(self, capability: bytes) -> str:
+    async def find_difference(self, capability: bytes) -> str:
         """Describe how a result of this node differs from an accepted one; "" if none does.
 
         A task for which this node has a strike (a wrong result on record) is rerun first. Raises
@@ -221,13 +221,13 @@ class Trials:
         row = case.row
         me = self._node.key.public
         assert row.output is not None
-        ours = own if isinstance(own, str) else show_digest(hashlib.sha256(own).digest())
-        theirs = show_digest(row.output)
+        ours = own if isinstance(own, str) else format_digest(hashlib.sha256(own).digest())
+        theirs = format_digest(row.output)
         with trio.move_on_after(FETCH_SECONDS_MAX), suppress(BlobUnavailable, StoreFull):
             holders = [key for key in _split_keys(row.holders) if key != me]
             accepted = await self._node.blobs.fetch(row.output, row.output_bytes, holders)
             if isinstance(own, bytes):
-                ours, theirs = show_both(own, accepted)
+                ours, theirs = format_differing_excerpts(own, accepted)
         return (
             f"capability {self._offers.get_name(row.capability)} is not offered, because it would "
             f"be outvoted: for the input of task {row.task.hex()[:12]} it gives {ours}, and the "

@@ -16,10 +16,10 @@ class Journal:
     def __init__(self, place: Place) -> None:
         self._node = place.node
         self._state = place.chain.state
-        self._open = self._list_open()
+        self._open = self._list_open_tasks()
         """This node's own tasks that have not ended."""
 
-    def _list_open(self) -> set[bytes]:
+    def _list_open_tasks(self) -> set[bytes]:
         me = self._node.key.public
         return {task.task for task in self._state.tasks() if task.requester == me}
 
@@ -37,7 +37,7 @@ class Journal:
             self._node.logs.append(receipts)
 
     def on_transferred(self, transferred: Transferred) -> None:
-        self._open = self._list_open()
+        self._open = self._list_open_tasks()
 
     def on_certified(self, certified: Certified) -> None:
         """Nothing to do: receipts depend only on the executed batches."""

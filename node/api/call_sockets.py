@@ -33,7 +33,7 @@ class CallSockets:
         self._idle_s_max = idle_s_max
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if (request := self._open(scope)) is None:
+        if (request := self._admit_socket(scope)) is None:
             await self._app(scope, receive, send)
             return
         await receive()
@@ -44,7 +44,7 @@ class CallSockets:
             await send({"type": "websocket.send", "bytes": response})
         await send({"type": "websocket.close"})
 
-    def _open(self, scope: Scope) -> Scope | None:
+    def _admit_socket(self, scope: Scope) -> Scope | None:
         """The HTTP scope that each call on this socket gets; None if it is not a call socket."""
         if SUBPROTOCOL not in scope.get("subprotocols", ()) or not scope["path"].startswith(RUN):
             return None

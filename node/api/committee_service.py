@@ -355,7 +355,7 @@ class CommitteeService(TaskService):
             return await self.services[Steward].hand_over()
         if place.committee.is_member(me):
             await self._require_quorum_of_others()
-        return await self._order_own(LeaveCommittee(), facts.MemberLeft)
+        return await self._execute_for_own_account(LeaveCommittee(), facts.MemberLeft)
 
     async def hand_over(self, machine: str) -> service.Executed:
         """Give the only seat to one of the owner's machines. Problem: `seat-not-handed-over`."""
@@ -379,7 +379,7 @@ class CommitteeService(TaskService):
 
         Problems: `banned`, `insufficient-credits`.
         """
-        return await self._order_own(Bond(amount=amount), facts.Bonded)
+        return await self._execute_for_own_account(Bond(amount=amount), facts.Bonded)
 
     async def unbond(self, amount: int) -> service.Executed:
         """Begin to withdraw `amount` of this node's staked credits, which become spendable after a
@@ -387,9 +387,11 @@ class CommitteeService(TaskService):
 
         Problems: `bond-needed`, `insufficient-bond`, `too-many-unbondings`.
         """
-        return await self._order_own(Unbond(amount=amount), facts.UnbondingBegan)
+        return await self._execute_for_own_account(Unbond(amount=amount), facts.UnbondingBegan)
 
-    async def _order_own(self, body: AnyBody, kind: type[OwnFact]) -> service.Executed:
+    async def _execute_for_own_account(
+        self, body: AnyBody, kind: type[OwnFact]
+    ) -> service.Executed:
         """Have the committee execute a request, and return the resulting event of type `kind` about
         this node's account."""
         me = self._node.key.public

@@ -87,7 +87,7 @@ class LedgerSource:
     """Reads the log's entries, and its events about tasks and auctions, from `start` on."""
 
     def __init__(self, node: CommitteeService, topics: frozenset[Topic], start: Start) -> None:
-        self._node = node
+        self._committee = node
         self._topics = topics
         self._start = start
 
@@ -95,7 +95,7 @@ class LedgerSource:
         """The next events; waits for one."""
         events: list[bytes] = []
         while not events:
-            page = await self._node.wait_facts(self._start.position, ENTRIES_PER_READ)
+            page = await self._committee.wait_facts(self._start.position, ENTRIES_PER_READ)
             for entry in page.entries:
                 events += [
                     _make_event(event.name, event.document, event.id)

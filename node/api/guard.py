@@ -27,7 +27,7 @@ TARGET_BYTES_MAX = 8 * 1024
 UPLOADS_MAX = 4
 """The most bodies larger than UPLOAD_BYTES that are received at once: each is held in memory."""
 UPLOAD_BYTES = 1 << 20
-CALLS_FACTOR = 4
+CALLS_IN_FLIGHT_FACTOR = 4
 """A token's limit on calls to sellers in flight, as a multiple of its limit on other requests."""
 LARGE_CALLS_MAX = 32
 """The most calls larger than UPLOAD_BYTES that one token may run at once.
@@ -215,7 +215,11 @@ class Guard:
             await self._app(scope, receive, send)
             return
         if scope["type"] == "websocket":
-            await self(_ignore_upgrade(scope), _make_receive(receive), _make_send(send))
+            await self(
+                _ignore_upgrade(scope),
+                _adapt_websocket_receive(receive),
+                _adapt_websocket_send(send),
+            )
             return
         try:
             grant, lane = self.admit(scope)
@@ -232,7 +236,7 @@ class Guard:
             lane.in_flight -= 1
             ASKER.reset(context_token)
 
-    async def pass_socket(
+    async def serve_websocket(
         self, method: str, serve: ASGIApp, scope: Scope, receive: Receive, send: Send
     ) -> None:
         """Serve a WebSocket with `serve`, if a request with `method` to its path would be allowed.
@@ -242,14 +246,14 @@ class Guard:
         try:
             grant, lane = self.admit({**_ignore_upgrade(scope), "method": method})
         except Problem as problem:
-            await send_problem(_make_send(send), problem)
+            await send_problem(_adapt_websocket_send(send), problem)
             return
         context_token = ASKER.set(None if grant is None else Asker(self._tokens.book, grant))
         lane.in_flight += 1
         try:
             await serve(scope, receive, send)
         except Problem as raised:
-            await send_problem(_make_send(send), raised)
+            await send_problem(_adapt_websocket_send(send), raised)
         finally:
             lane.in_flight -= 1
             ASKER.reset(context_token)
@@ -277,7 +281,7 @@ class Guard:
         if scope["path"].startswith(CALLS):
             name = f"{name} calling"
             limits = replace(
-                limits, in_flight=CALLS_FACTOR * limits.in_flight, uploads=LARGE_CALLS_MAX
+                limits, in_flight=CALLS_IN_FLIGHT_FACTOR * limits.in_flight, uploads=LARGE_CALLS_MAX
             )
         if name not in self._lanes:
             self._lanes[name] = Lane(limits)
@@ -350,7 +354,7 @@ def _ignore_upgrade(scope: Scope) -> Scope:
     }
 
 
-def _make_receive(receive: Receive) -> Receive:
+def _adapt_websocket_receive(receive: Receive) -> Receive:
     async def receive_as_http() -> Message:
         message = await receive()
         if message["type"] == "websocket.connect":
@@ -360,7 +364,7 @@ def _make_receive(receive: Receive) -> Receive:
     return receive_as_http
 
 
-def _make_send(send: Send) -> Send:
+def _adapt_websocket_send(send: Send) -> Send:
     async def send_as_http(message: Message) -> None:
         converted = {**message, "type": f"websocket.{message['type']}"}
         if "headers" in message:  # the server cannot reuse this connection

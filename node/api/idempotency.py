@@ -26,7 +26,7 @@ from node.problem import Problem
 from node.routes.route import Replay
 from node.routes.table import find_route
 from node.schemas.answer import CHANGES, KEY_HEADER, TEMPORARY
-from node.schemas.kept import BEGUN, NOTHING_BEGUN, KeptAnswer, make_done
+from node.schemas.kept import BEGUN, NOTHING_BEGUN, KeptAnswer, make_already_done_response
 from node.services.once import ASKED, Asked, Begun, explain_unknown
 from protocols.bounded import put_newest
 
@@ -37,14 +37,14 @@ UNFINISHED = 504
 _KEY = re.compile(rf'"?([A-Za-z0-9._:-]{{1,{KEY_CHARS_MAX}}})"?', re.ASCII)
 
 
-class Keyed(NamedTuple):
+class KeyedRequest(NamedTuple):
     """An idempotency key, and the digest of its request."""
 
     key: str
     request: bytes
 
 
-class OwnKeys:
+class InFlightKeys:
     """Tracks the idempotency keys of the requests in progress.
 
     A route whose responses are too large to store is declared with `replay="never"`. The middleware
@@ -52,11 +52,11 @@ class OwnKeys:
     """
 
     def __init__(self) -> None:
-        self._under_way: dict[str, bytes] = {}
+        self._request_digests: dict[str, bytes] = {}
         """Request digests by key. The limit on requests in flight bounds its size."""
 
     @contextmanager
-    def hold(self, scope: Scope, body: bytes) -> Iterator[Keyed | None]:
+    def hold(self, scope: Scope, body: bytes) -> Iterator[KeyedRequest | None]:
         """Reserve and yield the request's key; None if it has none.
 
         Raises Problem if it is in use.
@@ -66,8 +66,8 @@ class OwnKeys:
             yield None
             return
         request = _digest(scope, body)
-        if key in self._under_way:
-            check_same(self._under_way[key], request)
+        if key in self._request_digests:
+            check_same(self._request_digests[key], request)
             raise Problem(
                 "in-flight",
                 "the request with this Idempotency-Key is still in progress",
@@ -75,11 +75,11 @@ class OwnKeys:
                 remedy="repeat it in a second to get the response",
                 status=409,
             )
-        self._under_way[key] = request
+        self._request_digests[key] = request
         try:
-            yield Keyed(key, request)
+            yield KeyedRequest(key, request)
         finally:
-            del self._under_way[key]
+            del self._request_digests[key]
 
 
 async def _record_progress(
@@ -94,7 +94,7 @@ class Idempotent:
     def __init__(self, app: ASGIApp, store: AnswerStore) -> None:
         self._app = app
         self._store = store
-        self._keys = OwnKeys()
+        self._keys = InFlightKeys()
         self._secrets: dict[str, KeptAnswer] = {}
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -121,7 +121,7 @@ class Idempotent:
         scope: Scope,
         exchange: "_Answer",
         send: Send,
-        keyed: Keyed,
+        keyed: KeyedRequest,
         earlier: KeptAnswer | None,
     ) -> None:
         """Run the request, and store its response under its key.
@@ -140,7 +140,7 @@ class Idempotent:
             await self._app(scope, exchange.receive, exchange.send)
         finally:  # also after an exception: FastAPI responds with 500, and then re-raises it
             ASKED.reset(token)
-            if exchange.has_begun:  # else the request was interrupted, and its record stays
+            if exchange.has_response:  # else the request was interrupted, and its record stays
                 response = make_record(*exchange.finish())
                 if response.status not in TEMPORARY and response.status != UNFINISHED:
                     if not attempt.is_known and response.status >= 400:
@@ -159,7 +159,7 @@ class Idempotent:
             return response
         put_newest(self._secrets, key, response, SECRETS_KEPT_MAX)
         remedy = "remove the token or hook, and make another one"
-        return make_done(response.request, "its secret is not kept", remedy)
+        return make_already_done_response(response.request, "its secret is not kept", remedy)
 
     async def _write_record(self, key: str, record: KeptAnswer | None) -> None:
         with trio.CancelScope(shield=True):  # the request is done, so its record must be written
@@ -179,14 +179,14 @@ class _Answer:
     """Feeds a buffered request body to the application, and collects its whole response."""
 
     def __init__(self, body: bytes, receive: Receive) -> None:
-        self._requests = [body]
+        self._unread_body = [body]
         self._receive = receive
         self._head: Message = {}
         self._body = bytearray()
 
     async def receive(self) -> Message:
-        if self._requests:
-            return {"type": "http.request", "body": self._requests.pop(), "more_body": False}
+        if self._unread_body:
+            return {"type": "http.request", "body": self._unread_body.pop(), "more_body": False}
         return await self._receive()
 
     async def send(self, message: Message) -> None:
@@ -196,7 +196,7 @@ class _Answer:
             self._body += message.get("body", b"")
 
     @property
-    def has_begun(self) -> bool:
+    def has_response(self) -> bool:
         return bool(self._head)
 
     def finish(self) -> tuple[int, str, bytes]:

@@ -105,8 +105,8 @@ class NodeService:
         return self._committees[place.id]
 
     async def look_at_market(self) -> None:
-        """On a light node, refresh other sellers' offers; see `Place.look_at_market`."""
-        await self._node.main.look_at_market()
+        """On a light node, refresh other sellers' offers; see `Place.refresh_market`."""
+        await self._node.main.refresh_market()
 
     async def fetch_log(self, peer: str | None) -> None:
         """Await this before reading a peer's log: a light node holds no logs, and fetches it here.

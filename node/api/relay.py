@@ -9,7 +9,7 @@ from starlette.types import Receive, Scope, Send
 from node.problem import Problem
 
 
-class Outlet:
+class ResponseWriter:
     """Sends one response, whole or in pieces."""
 
     def __init__(self, send: Send, headers: Mapping[str, str]) -> None:
@@ -37,8 +37,9 @@ class Outlet:
         await self._send({"type": "http.response.start", "status": status, "headers": raw})
 
 
-class Relay(Response):
-    """A response that `produce` writes to an `Outlet`. The request's body must have been read.
+class CancellableResponse(Response):
+    """A response that `produce` writes to an `ResponseWriter`. The request's body must have been
+    read.
 
     If `produce` raises Problem, that becomes the response. If sending has already begun, the
     connection ends without the last chunk instead, which HTTP clients report as an error.
@@ -46,7 +47,7 @@ class Relay(Response):
 
     def __init__(
         self,
-        produce: Callable[[Outlet], Awaitable[None]],
+        produce: Callable[[ResponseWriter], Awaitable[None]],
         media: str,
         headers: Mapping[str, str] | None = None,
     ) -> None:
@@ -55,7 +56,7 @@ class Relay(Response):
         self._response_headers = {"content-type": media, **(headers or {})}
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        outlet = Outlet(send, self._response_headers)
+        outlet = ResponseWriter(send, self._response_headers)
         problem = None
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_watch, receive, nursery.cancel_scope)

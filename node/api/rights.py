@@ -13,12 +13,12 @@ from node.routes.route import Right
 from node.routes.table import get_right
 from node.schemas.tokens import May
 
-_ORDER: tuple[Right, ...] = get_args(Right)
+_RIGHTS_ASCENDING: tuple[Right, ...] = get_args(Right)
 
 
 def includes(may: May, right: Right) -> bool:
     """Whether a token with the access level `may` has `right`. Levels include all lower ones."""
-    return _ORDER.index(right) <= _ORDER.index(may)
+    return _RIGHTS_ASCENDING.index(right) <= _RIGHTS_ASCENDING.index(may)
 
 
 class Gate:

@@ -183,7 +183,9 @@ class Api:
             await self._requests_app(scope, receive, send)
         else:
             serve_socket = partial(endpoint.serve, self._node.services)
-            await self._guard.pass_socket(endpoint.route.method, serve_socket, scope, receive, send)
+            await self._guard.serve_websocket(
+                endpoint.route.method, serve_socket, scope, receive, send
+            )
 
     async def serve(
         self,
@@ -195,7 +197,7 @@ class Api:
         address, port = listener.getsockname()[:2]
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._mcp.run, make_url(address, port), self._stopping)
-            await nursery.start(self._run, self._dispatch, listener)
+            await nursery.start(self._run_server, self._dispatch, listener)
             task_status.started(port)
 
     async def serve_watchers(
@@ -205,7 +207,7 @@ class Api:
         task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
     ) -> None:
         """Serve the monitoring routes on `listener`, the socket of `[api] watch_port`."""
-        await self._run(self._monitoring_app, listener, task_status=task_status)
+        await self._run_server(self._monitoring_app, listener, task_status=task_status)
 
     async def serve_models(
         self,
@@ -214,9 +216,9 @@ class Api:
         task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
     ) -> None:
         """Serve the model routes on `listener`, the socket of `[api] models_port`."""
-        await self._run(self._models_app, listener, task_status=task_status)
+        await self._run_server(self._models_app, listener, task_status=task_status)
 
-    async def _run(
+    async def _run_server(
         self, app: ASGIApp, listener: socket.socket, *, task_status: trio.TaskStatus[None]
     ) -> None:
         config = ServerConfig()

@@ -80,7 +80,7 @@ def export_logs(
         connection.execute("BEGIN")  # one snapshot for all queries
         check_not_light(connection, ledger)
         try:
-            source = _Source(connection, ledger, network)
+            source = _LedgerReader(connection, ledger, network)
             header = source.make_header(committee, author)
             counts.committees = len(header.committees)
             with open_output(target) as file:
@@ -97,7 +97,7 @@ def export_logs(
     return counts
 
 
-class _Source:
+class _LedgerReader:
     """Reads a ledger's rows as the records of an export."""
 
     def __init__(self, connection: sqlite3.Connection, path: Path, network: bytes) -> None:
@@ -110,7 +110,7 @@ class _Source:
         if author is not None:
             peers = "one"
             committees = tuple[bytes, ...]()
-            if not self._read("SELECT 1 FROM log_entries WHERE author = ? LIMIT 1", author):
+            if not self._query("SELECT 1 FROM log_entries WHERE author = ? LIMIT 1", author):
                 raise not_found("log", author.hex(), "this ledger has no entries of that peer")
         else:
             committees = self._list_committees(committee)
@@ -144,7 +144,7 @@ class _Source:
     def _list_committees(self, wanted: bytes | None) -> tuple[bytes, ...]:
         """The ledger's committees, parents first; or only `wanted` and its ancestors."""
         main = compute_committee_id(self._network, MAIN_COMMITTEE)
-        stored = {row[0] for row in self._read("SELECT DISTINCT committee FROM batches")}
+        stored = {row[0] for row in self._query("SELECT DISTINCT committee FROM batches")}
         parents: dict[bytes, bytes | None] = {main: None}
         for formed in walk_formed(self._connection, self._path, main):
             if formed.committee in stored and formed.parent in parents:
@@ -166,7 +166,7 @@ class _Source:
     def _list_committee_records(self, committee: bytes) -> Iterator[AnyRecord]:
         for end in list_ends(self._connection, committee):
             yield EpochEndRecord(committee, end)
-        snapshots = self._read(
+        snapshots = self._query(
             "SELECT position, certificate, size, root, leaves FROM snapshots "
             "WHERE committee = ? AND kind = 'begin' ORDER BY position",
             committee,
@@ -186,7 +186,7 @@ class _Source:
             header = log.Header(committee, position, *header_fields)
             items = tuple(
                 row[0]
-                for row in self._read(
+                for row in self._query(
                     "SELECT data FROM records WHERE committee = ? AND position = ? ORDER BY item",
                     committee,
                     position,
@@ -214,12 +214,12 @@ class _Source:
         yield from self._list_certificates(committee, position)
 
     def _list_certificates(self, committee: bytes, position: int) -> Iterator[AnyRecord]:
-        for (data,) in self._read(
+        for (data,) in self._query(
             "SELECT data FROM certificates WHERE committee = ? AND position = ?",
             committee,
             position,
         ):
             yield CertificateRecord(committee, position, data)
 
-    def _read(self, sql: str, *values: object) -> list[Any]:
+    def _query(self, sql: str, *values: object) -> list[Any]:
         return self._connection.execute(sql, values).fetchall()

@@ -65,7 +65,7 @@ def prove_formed(
     for prove_members in (_prove_by_formation, _prove_by_snapshot):
         try:
             members_proof = prove_members(path, main_anchor, committee)
-            _, anchor = read_members(members_proof, committee, trust, anchor_ms)
+            _, anchor = verify_members_proof(members_proof, committee, trust, anchor_ms)
             document = proven.make_document(
                 about, id_, facts_proof, Trust(trust.genesis, anchor), 0, item
             )
@@ -95,7 +95,9 @@ def check_document(data: bytes, trust: Trust, now_ms: int, trusted: Collection[s
     if combined is None:
         return proven.check_document(data, trust, now_ms)
     members_proof, facts_proof = decode_formed_proof(combined)
-    name, anchor = read_members(members_proof, decode_bundle(facts_proof).committee, trust, now_ms)
+    name, anchor = verify_members_proof(
+        members_proof, decode_bundle(facts_proof).committee, trust, now_ms
+    )
     if now_ms - anchor.time_ms > anchor.unbonding_ms:
         raise InvalidSchema(_describe_age(now_ms - anchor.time_ms))
     try:
@@ -127,7 +129,9 @@ def _find_formed_proof(document: bytes) -> bytes | None:
     return None
 
 
-def read_members(proof: bytes, committee: bytes, trust: Trust, now_ms: int) -> tuple[str, Anchor]:
+def verify_members_proof(
+    proof: bytes, committee: bytes, trust: Trust, now_ms: int
+) -> tuple[str, Anchor]:
     """A formed committee's name and anchor (trusted member list), from `main`'s `proof`.
 
     Raises EconodeError.

@@ -59,7 +59,7 @@ def load_archive(source: Path, target: Path, genesis: Genesis) -> LogsHeader:
                 reason = explain_change(reason)
             file.seek(0)
             reason = explain_binary(file.read(LOOKED_AT_BYTES), reason)
-            raise InvalidArchive(loader.count, reason) from None
+            raise InvalidArchive(loader.records_loaded, reason) from None
     assert loader.header is not None
     return loader.header
 
@@ -83,7 +83,7 @@ class _Loader:
     """Writes the records of an exported file into a new ledger."""
 
     def __init__(self, genesis: Genesis) -> None:
-        self.count = 0
+        self.records_loaded = 0
         self.header: LogsHeader | None = None
         self._genesis = genesis
         self._network = genesis.compute_network_id()
@@ -99,7 +99,7 @@ class _Loader:
             if self._partial_snapshot is not None and not isinstance(record, ChunkRecord):
                 raise InvalidSchema("a snapshot of the ledger's state lacks some of its chunks")
             await self._load_record(record, ledger)
-            self.count += 1
+            self.records_loaded += 1
         if self._partial_snapshot is not None:
             raise InvalidSchema("a snapshot of the ledger's state lacks some of its chunks")
 

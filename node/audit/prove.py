@@ -43,12 +43,12 @@ def prove(
 
     Raises Problem if the ledger lacks them, or if they are not certified yet.
     """
-    with open_snapshot(path) as connection:
+    with open_read_transaction(path) as connection:
         return ProofReader(connection, path, committee).prove(network, task, position)
 
 
 @contextmanager
-def open_snapshot(path: Path) -> Iterator[sqlite3.Connection]:
+def open_read_transaction(path: Path) -> Iterator[sqlite3.Connection]:
     """Open a ledger file for a consistent read. Rows that cannot be decoded raise Problem."""
     with open_readonly(path) as connection:
         connection.execute("BEGIN")

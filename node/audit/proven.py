@@ -100,7 +100,7 @@ def make_document(
 ) -> Proven:
     """Verify `proof`, and build the document about `id_`. Raises StaleAnchor or InvalidBytes."""
     if about in STATES or (about == "cell" and is_state(proof)):
-        return _prove_state(about, id_, proof, trust, now_ms)
+        return _make_state_document(about, id_, proof, trust, now_ms)
     proven = verify_bundle(decode_bundle(proof), trust.anchor, now_ms)
     _check_about(about, id_ if item is None else id_.partition(".")[0], proven.facts)
     if item is not None:
@@ -148,10 +148,10 @@ def _canonical_json(data: bytes) -> str:
         raise InvalidSchema(f"the file is not a saved API response with a proof: {error}") from None
 
 
-def _prove_state(about: About, id_: str, proof: bytes, trust: Trust, now_ms: int) -> Proven:
+def _make_state_document(about: About, id_: str, proof: bytes, trust: Trust, now_ms: int) -> Proven:
     bundle = decode_state(proof)
     proven = verify_state(bundle, trust.anchor, now_ms)
-    chain = _load(trust.genesis, bundle.state, proven.position, proven.head)
+    chain = _load_snapshot(trust.genesis, bundle.state, proven.position, proven.head)
     return Proven(
         about=about,
         id=id_,
@@ -207,7 +207,7 @@ def is_about_cell(fact: Fact, owner: bytes, name: str) -> bool:
     return isinstance(fact, CellWritten | CellEnded) and (fact.owner, fact.name) == (owner, name)
 
 
-def _load(genesis: Genesis, state: bytes, position: int, head: bytes) -> Chain:
+def _load_snapshot(genesis: Genesis, state: bytes, position: int, head: bytes) -> Chain:
     chain = make_chain(genesis, genesis.make_committee())
     try:
         chain.load_state(state, position, head)

@@ -34,7 +34,7 @@ _KEEP_FORMATIONS = (
     "INDEXED BY records_by_kind "
     "WHERE committee = ? AND kind = 'committee_formed' AND position <= ?"
 )
-_ACCOUNTS = (
+_SELECT_ACCOUNTS = (
     "WITH RECURSIVE found (id) AS (SELECT min(account) FROM record_accounts WHERE committee = ?1 "
     "UNION ALL SELECT (SELECT min(account) FROM record_accounts WHERE committee = ?1 "
     "AND account > id) FROM found WHERE id IS NOT NULL) SELECT id FROM found"
@@ -109,7 +109,9 @@ async def find_target(
         position = state.position
         if before is not None and position > before:
             continue
-        if until_ms is not None and not await _is_older(ledger, committee, position, until_ms):
+        if until_ms is not None and not await _is_at_or_before(
+            ledger, committee, position, until_ms
+        ):
             continue
         if await ledger.find_certificate(committee, position + 1) is None:
             continue  # a later certificate must remain, to prove the log's head
@@ -119,7 +121,7 @@ async def find_target(
     return None
 
 
-async def _is_older(ledger: Ledger, committee: bytes, position: int, until_ms: int) -> bool:
+async def _is_at_or_before(ledger: Ledger, committee: bytes, position: int, until_ms: int) -> bool:
     """Whether `position` is no newer than `until_ms`. In a gap, the next entry's time counts."""
     time_ms = await ledger.read_entry_time(committee, position)
     if time_ms is None:
@@ -238,7 +240,10 @@ def _build_slice(committee: bytes, low: int, high: int, position: int) -> Statem
     return [
         (delete_tasks, [bounds]),
         (delete_auctions, [bounds]),
-        (f"DELETE FROM record_accounts WHERE {where} AND account IN ({_ACCOUNTS})", [bounds]),
+        (
+            f"DELETE FROM record_accounts WHERE {where} AND account IN ({_SELECT_ACCOUNTS})",
+            [bounds],
+        ),
         *((f"DELETE FROM {table} WHERE {where}", [bounds]) for table in _LOG_TABLES),
         *(
             (f"DELETE FROM {table} WHERE {where_except_snapshot}", [(*bounds, position)])

@@ -230,7 +230,7 @@ def verify_ledger(
         try:
             _check_file(connection, str(path), network)
             check_not_light(connection, Path(path))
-            if not _check_pages(connection, report):
+            if not _check_integrity(connection, report):
                 return report  # a damaged file's rows mean nothing
             walk = _CommitteeWalk(connection, report, make_application)
             walk.check(MAIN_COMMITTEE, genesis, committee)
@@ -267,7 +267,7 @@ def _check_file(connection: sqlite3.Connection, path: str, network: bytes) -> No
     check_network(path, network_ids, network)
 
 
-def _check_pages(connection: sqlite3.Connection, report: Report) -> bool:
+def _check_integrity(connection: sqlite3.Connection, report: Report) -> bool:
     """SQLite's own check: indexes against tables, and the types and checks of the schema."""
     for (line,) in connection.execute(f"PRAGMA integrity_check({FINDINGS_MAX})"):
         if line != b"ok":
@@ -300,7 +300,7 @@ class _CommitteeWalk:
             _record_totals(part, check)
             prefix = "" if name == MAIN_COMMITTEE else f"{name}/"
             for position, fact in check.formed:
-                if fact.committee not in self.voters and self._holds(fact.committee):
+                if fact.committee not in self.voters and self._has_log(fact.committee):
                     try:
                         derived = derive_founding(committee, position, fact, founding.parameters)
                     except (EconodeError, ValueError) as error:
@@ -313,7 +313,7 @@ class _CommitteeWalk:
         epochs = self._committees.get(committee, ())
         return next((members for members in epochs if members.epoch == epoch), None)
 
-    def _holds(self, committee: bytes) -> bool:
+    def _has_log(self, committee: bytes) -> bool:
         rows = self._connection.execute(
             "SELECT 1 FROM batches WHERE committee = ? LIMIT 1", (committee,)
         )

@@ -76,7 +76,7 @@ class CommitteeCheck:
         self.committees = [committee]
         """The committee of each epoch that the replay has reached; the last is the current one."""
         self._report = report
-        self._hash = CHAIN_START
+        self._last_record_hash = CHAIN_START
         self._tasks: dict[bytes, TaskRow] = {}
         self._auctions: dict[bytes, AuctionRow] = {}
         """The open tasks and auctions. Ended ones are compared at once, to bound memory."""
@@ -88,7 +88,7 @@ class CommitteeCheck:
         """The tasks and auctions of that snapshot, if an outage may have postponed their times."""
         self._ended_counts = {"tasks": 0, "auctions": 0}
         self._account_row_count = 0
-        self._states = StateCheck(connection, self.committees, self._add_finding)
+        self._snapshots = StateCheck(connection, self.committees, self._add_finding)
         self._epoch_ends: dict[int, EpochEnd] = {}
         """The proofs of membership changes in the table `epoch_ends`, by position."""
 
@@ -96,7 +96,7 @@ class CommitteeCheck:
         """Check all of the committee's rows, and add the findings to the report. Raises
         UnsupportedSemantics if the log uses a newer version of the rules than this program knows.
         """
-        self._read_ends()
+        self._load_epoch_ends()
         with (
             closing(
                 self._read("batches", "position, digest, time_ms, operations, proof")
@@ -107,9 +107,9 @@ class CommitteeCheck:
             ) as records,
         ):
             next_position, previous_hash = self._check_positions(
-                application, _join(batches, entries, _group(records))
+                application, _join_by_position(batches, entries, _group_by_position(records))
             )
-        last_snapshot = self._states.find_begin(next_position)
+        last_snapshot = self._snapshots.find_begin(next_position)
         snapshot_head = (
             None
             if last_snapshot is None
@@ -118,12 +118,12 @@ class CommitteeCheck:
         if last_snapshot is not None and snapshot_head is not None:
             next_position = last_snapshot + 1
             previous_hash = snapshot_head
-        self._states.finish()
-        self._check_ends()
+        self._snapshots.finish()
+        self._check_epoch_ends()
         self._report.position = next_position - 1
         self._report.head = previous_hash
         self._check_certificates()
-        self._check_projections()
+        self._check_derived_tables()
 
     def _check_positions(
         self, application: Replay, positions: Iterator[tuple[int, Found]]
@@ -157,19 +157,19 @@ class CommitteeCheck:
             time_ms = entry[2] if entry else 0
             for item, data in enumerate(items):
                 self._apply_fact(position, item, data, time_ms)
-            self._states.compare(position, replay)
+            self._snapshots.compare(position, replay)
             self._report.note_held(position)
         return next_position, previous_hash
 
     def _resume_from_snapshot(self, position: int, application: Replay) -> bytes | None:
         """Continue from the snapshot at `position`; returns its head, or None if it is unproven."""
-        self._follow_ends(position)
-        checkpoint = self._states.begin(position, application)
+        self._follow_epoch_ends(position)
+        checkpoint = self._snapshots.begin(position, application)
         if checkpoint is None:
             return None
         self._note_epoch(application)
         self.formed = application.list_formed()
-        self._hash = self._states.get_chain_start(position, checkpoint)
+        self._last_record_hash = self._snapshots.get_chain_start(position, checkpoint)
         self.stake = StakeView()
         self.stake.restore(application.list_balances(), ())
         self._tasks = {row.task: row for row in application.list_tasks()}
@@ -179,7 +179,7 @@ class CommitteeCheck:
             self._maybe_postponed = {*self._tasks, *self._auctions}
         return checkpoint.head
 
-    def _read_ends(self) -> None:
+    def _load_epoch_ends(self) -> None:
         try:
             ends = list_ends(self._connection, self._committee.id)
         except LedgerError as error:
@@ -187,7 +187,7 @@ class CommitteeCheck:
         else:
             self._epoch_ends = {end.entry.header.position: end for end in ends}
 
-    def _follow_ends(self, position: int) -> None:
+    def _follow_epoch_ends(self, position: int) -> None:
         """Follow the membership changes in a gap of the log, up to the snapshot at `position`."""
         for end_position, end in sorted(self._epoch_ends.items()):
             try:
@@ -195,9 +195,9 @@ class CommitteeCheck:
                     self._committee = light.follow_end(self._committee, end)
                     self.committees.append(self._committee)
             except InvalidBytes:
-                return  # reported by `_check_ends`
+                return  # reported by `_check_epoch_ends`
 
-    def _check_ends(self) -> None:
+    def _check_epoch_ends(self) -> None:
         by_epoch = {committee.epoch: committee for committee in self.committees}
         for position, end in self._epoch_ends.items():
             try:
@@ -234,10 +234,10 @@ class CommitteeCheck:
             row = f"{position}/{item}"
             if item != len(items):
                 self._add_finding("records", row, f"item {len(items)} is missing before it")
-            chained = chain_record(self._hash, self._committee.id, position, item, data)
+            chained = chain_record(self._last_record_hash, self._committee.id, position, item, data)
             if chained != digest:
                 self._add_finding("records", row, "its hash does not chain it to the row before")
-            self._hash = digest
+            self._last_record_hash = digest
             items.append(data)
             try:
                 fact = decode_fact(data)
@@ -273,7 +273,7 @@ class CommitteeCheck:
         self._report.batches += 1
         _, digest, time_ms, operations, proof = batch
         try:
-            loaded = [self._load(data) for data in _decode_list(operations)]
+            loaded = [self._parse_signed_request(data) for data in _decode_list(operations)]
             statements = _decode_list(proof)
             if position == 0:
                 if (digest, loaded, statements) != (self._committee.network, [], []):
@@ -291,7 +291,7 @@ class CommitteeCheck:
         self._report.operations += len(loaded)
         return loaded
 
-    def _load(self, data: bytes) -> Request:
+    def _parse_signed_request(self, data: bytes) -> Request:
         request, statement = parse_request(data, self._committee)
         self._check_signature(statement)
         return request
@@ -395,8 +395,8 @@ class CommitteeCheck:
                 "SELECT hash FROM entries WHERE committee = ? AND position = ?",
                 (committee.id, position),
             ).fetchone()
-            if hash_row is None and position in self._states.heads:
-                hash_row = (self._states.heads[position],)
+            if hash_row is None and position in self._snapshots.heads:
+                hash_row = (self._snapshots.heads[position],)
             if hash_row is None and position in self._epoch_ends:
                 hash_row = (self._epoch_ends[position].entry.header.hash(),)
             try:
@@ -409,7 +409,7 @@ class CommitteeCheck:
             except EconodeError as error:
                 self._add_finding("certificates", f"{position}", str(error))
 
-    def _check_projections(self) -> None:
+    def _check_derived_tables(self) -> None:
         committee = self._committee.id
         stored = {
             (account, bucket.decode(errors="replace")): amount
@@ -532,7 +532,7 @@ def _decode_list(data: bytes) -> list[bytes]:
     return value
 
 
-def _group(rows: Iterator[Row]) -> Iterator[tuple[int, list[Row]]]:
+def _group_by_position(rows: Iterator[Row]) -> Iterator[tuple[int, list[Row]]]:
     """Group rows by their first column, the position, which must ascend."""
     group: list[Row] = []
     position = 0
@@ -546,7 +546,7 @@ def _group(rows: Iterator[Row]) -> Iterator[tuple[int, list[Row]]]:
         yield position, group
 
 
-def _join(
+def _join_by_position(
     batches: Iterator[Row], entries: Iterator[Row], records: Iterator[tuple[int, list[Row]]]
 ) -> Iterator[tuple[int, Found]]:
     """Rows of one position together, in ascending order; what is missing is None."""

@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from econode.client.caller import NO_STREAM, REPEAT_S
+from econode.client.caller import REPEAT_S, TOO_MANY_STREAMS
 from node.client.actors import ActorClient
 from node.client.auctions import AuctionClient
 from node.client.cells import CellClient
@@ -427,7 +427,7 @@ class NodeClient(HttpClient):
                 routes.WATCH_LOG.path, {"from": position}, service.LogEntry, queues=False
             )
         except Problem as problem:
-            if problem.type != NO_STREAM:
+            if problem.type != TOO_MANY_STREAMS:
                 raise
             entries = self.facts(position).entries
             yield from entries

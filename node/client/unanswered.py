@@ -24,9 +24,9 @@ from node.machine.files import PRIVATE_MODE
 FOLDER = "unanswered"
 NOTED_S_MAX = 24 * 3_600
 """After this time a note expires, and an identical request counts as a new one."""
-_NAME = r"^[0-9a-f]{64}\.[0-9a-f]{32}\Z"
+_FILE_NAME_PATTERN = r"^[0-9a-f]{64}\.[0-9a-f]{32}\Z"
 """A note's file name: the request's digest, a dot and its idempotency key."""
-_Name = Annotated[str, msgspec.Meta(pattern=_NAME)]
+_Name = Annotated[str, msgspec.Meta(pattern=_FILE_NAME_PATTERN)]
 _Time = Annotated[float, msgspec.Meta(ge=0, lt=1e11)]
 
 
@@ -111,11 +111,11 @@ class Unanswered:
 
     def dump(self) -> bytes | None:
         """Names and times of all notes, for a backup; None where there is none."""
-        times = {path.name: _read_time(path) for path in self._folder.glob("*.*")}
+        times = {path.name: _read_mtime(path) for path in self._folder.glob("*.*")}
         notes = {
             name: asked_at
             for name, asked_at in times.items()
-            if asked_at and re.fullmatch(_NAME, name)
+            if asked_at and re.fullmatch(_FILE_NAME_PATTERN, name)
         }
         return msgspec.json.encode(notes) if notes else None
 
@@ -132,7 +132,7 @@ class Unanswered:
         try:
             self._folder.mkdir(mode=0o700, exist_ok=True)
             for path in sorted(self._folder.iterdir()):
-                asked_at = _read_time(path)
+                asked_at = _read_mtime(path)
                 if asked_at is None:
                     continue
                 if time.time() - asked_at > self._lifetime_s:
@@ -149,7 +149,7 @@ class Unanswered:
         return None if descriptor is None else (descriptor, path, note)
 
 
-def _read_time(path: Path) -> float | None:
+def _read_mtime(path: Path) -> float | None:
     try:
         return path.stat().st_mtime
     except FileNotFoundError:

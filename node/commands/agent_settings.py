@@ -11,7 +11,7 @@ _DEFAULT_OUTPUT_TOKENS = 32_000
 
 
 @dataclass(frozen=True, slots=True)
-class Access:
+class ModelEndpoint:
     """A node's URL without a path, a token, and a model with its context length, if known."""
 
     url: str
@@ -24,22 +24,22 @@ class Access:
 class Agent:
     """A client of models: how its settings are written, and where they go."""
 
-    render: Callable[[Access], str]
+    render: Callable[[ModelEndpoint], str]
     advice: str
     needs_model: bool = True
 
 
-def _reserve_output_tokens(context: int) -> int:
+def _compute_output_reserve(context: int) -> int:
     """The tokens to reserve for an answer: the default, or a quarter of a small context."""
     return min(_DEFAULT_OUTPUT_TOKENS, context // 4)
 
 
-def _render_codex(access: Access) -> str:
+def _render_codex(access: ModelEndpoint) -> str:
     lines = [f"model = {json.dumps(access.model)}", 'model_provider = "econode"']
     if context := access.context:
         lines.append(f"model_context_window = {context}")
         lines.append(
-            f"model_auto_compact_token_limit = {context - _reserve_output_tokens(context)}"
+            f"model_auto_compact_token_limit = {context - _compute_output_reserve(context)}"
         )
     lines += [
         "",
@@ -52,7 +52,7 @@ def _render_codex(access: Access) -> str:
     return "\n".join(lines)
 
 
-def _render_claude_code(access: Access) -> str:
+def _render_claude_code(access: ModelEndpoint) -> str:
     values = {
         "ANTHROPIC_BASE_URL": access.url,
         "ANTHROPIC_AUTH_TOKEN": access.secret,
@@ -62,16 +62,16 @@ def _render_claude_code(access: Access) -> str:
         values[f"ANTHROPIC_DEFAULT_{size}_MODEL"] = access.model
     if access.context:
         values["CLAUDE_CODE_MAX_CONTEXT_TOKENS"] = str(access.context)
-        values["CLAUDE_CODE_MAX_OUTPUT_TOKENS"] = str(_reserve_output_tokens(access.context))
+        values["CLAUDE_CODE_MAX_OUTPUT_TOKENS"] = str(_compute_output_reserve(access.context))
     return "\n".join(f"export {name}={shlex.quote(value)}" for name, value in values.items())
 
 
-def _render_opencode(access: Access) -> str:
+def _render_opencode(access: ModelEndpoint) -> str:
     model: dict[str, object] = {"name": access.model}
     if access.context:
         model["limit"] = {
             "context": access.context,
-            "output": _reserve_output_tokens(access.context),
+            "output": _compute_output_reserve(access.context),
         }
     provider = {
         "npm": "@ai-sdk/openai-compatible",
@@ -83,7 +83,7 @@ def _render_opencode(access: Access) -> str:
     return json.dumps(settings, indent=2)
 
 
-def _render_open_webui(access: Access) -> str:
+def _render_open_webui(access: ModelEndpoint) -> str:
     lines = [f"OPENAI_API_BASE_URL={access.url}/v1", f"OPENAI_API_KEY={access.secret}"]
     if access.model:
         lines.append(f"DEFAULT_MODELS={access.model}")

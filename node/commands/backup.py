@@ -49,7 +49,7 @@ TokensOption = Annotated[
         " Implied by --votes-are-current.",
     ),
 ]
-CurrentOption = Annotated[
+VotesAreCurrentOption = Annotated[
     bool,
     typer.Option(
         "--votes-are-current",
@@ -132,7 +132,7 @@ def restore(
         Path | None,
         typer.Option("--key", metavar="FILE", help="The key file, if not in the backup."),
     ] = None,
-    votes_are_current: CurrentOption = False,
+    votes_are_current: VotesAreCurrentOption = False,
     with_tokens: TokensOption = False,
     with_actors: Annotated[
         bool,

@@ -27,7 +27,7 @@ class _Shell:
 
     script: str
     words: str
-    file: str
+    install_path: str
     """Where the script is installed, relative to XDG_DATA_HOME."""
     start: str
     """The hint on how to load the script; `{file}` stands for its path."""
@@ -53,7 +53,7 @@ _econode() {{
 complete -o bashdefault -o default -F _econode econode
 """,
         words="    [{path}]={words}",
-        file="bash-completion/completions/econode",
+        install_path="bash-completion/completions/econode",
         start="completion works in new shells; for this one, run: source {file}",
     ),
     "zsh": _Shell(
@@ -73,7 +73,7 @@ _econode() {{
 compdef _econode econode
 """,
         words="    {path} {words}",
-        file="zsh/site-functions/econode.zsh",
+        install_path="zsh/site-functions/econode.zsh",
         start="zsh loads it with this in ~/.zshrc: autoload -Uz compinit; compinit; source {file}",
     ),
     "fish": _Shell(
@@ -98,7 +98,7 @@ end
 complete -c econode -f -a '(__econode_complete)'
 """,
         words="        case {path}\n            string split -- ' ' {words}",
-        file="fish/vendor_completions.d/econode.fish",
+        install_path="fish/vendor_completions.d/econode.fish",
         start="completion works in new shells; for this one, run: source {file}",
     ),
 }
@@ -123,7 +123,7 @@ def completion(
     Example:
       econode completion --install
     """
-    templates = _choose(shell)
+    templates = _choose_shell(shell)
     words = [
         templates.words.format(path=quote(path), words=quote(" ".join(names)))
         for path, names in _list_words()
@@ -135,14 +135,14 @@ def completion(
     from node.text.outputs import write_output
 
     data_home = os.environ.get("XDG_DATA_HOME") or "~/.local/share"
-    file = Path(data_home).expanduser() / templates.file
+    file = Path(data_home).expanduser() / templates.install_path
     file.parent.mkdir(parents=True, exist_ok=True)
     write_output(file, script.encode())
     show({"file": str(file)}, json, lambda: [f"installed: {file}"])
     hint(templates.start.format(file=quote(file)), json)
 
 
-def _choose(name: str | None) -> _Shell:
+def _choose_shell(name: str | None) -> _Shell:
     if name is None:
         return _SHELLS.get(Path(os.environ.get("SHELL", "")).name, _SHELLS["bash"])
     if name not in _SHELLS:

@@ -32,7 +32,7 @@ SetOption = Annotated[
     ),
 ]
 _VALUE_CHARS_MAX = 60
-_REASON_COLUMNS_MAX = 96
+_DESCRIPTION_COLUMNS_MAX = 96
 
 
 @app.command("check")
@@ -47,14 +47,14 @@ def check(settings: SetOption = None, home: HomeOption = None, json: JsonOption 
       econode config check
     """
     from node.home.config_file import load_runnable
-    from node.machine.installation import list_unfit_extras
+    from node.machine.installation import list_incompatible_extras
 
     node_home = open_home(home)
     effective = _load(node_home, settings)
     _, missing = load_runnable(node_home.config_path, flags=settings or ())
     if missing:
         raise missing[0]
-    for problem in list_unfit_extras():
+    for problem in list_incompatible_extras():
         hint(f"note: {problem.detail}; {problem.remedy}", json)
     has_secrets = effective != _redact(effective)
     group_and_others = 0o077
@@ -146,7 +146,7 @@ def show_config(
         raise _unknown_key_problem(names, effective)
     chosen = [item for item in chosen if not changed or item.value != item.default]
     document = {"settings": [_describe(item) for item in chosen]}
-    show(document, json, lambda: _render_reasons(chosen) if names else _render(chosen))
+    show(document, json, lambda: _render_with_descriptions(chosen) if names else _render(chosen))
     if not names:
         hint("descriptions and defaults: econode config show SECTION", json)
 
@@ -207,9 +207,9 @@ def _render(chosen: "list[Setting]") -> list[str]:
     return render_table(("key", "value", "from"), rows)
 
 
-def _render_reasons(chosen: "list[Setting]") -> list[str]:
+def _render_with_descriptions(chosen: "list[Setting]") -> list[str]:
     lines: list[str] = []
-    width = min(get_columns(), _REASON_COLUMNS_MAX) - 4
+    width = min(get_columns(), _DESCRIPTION_COLUMNS_MAX) - 4
     for item in chosen:
         lines.append(f"{item.name} = {_to_text(item.value)}  ({item.origin})")
         if item.default is not None:

@@ -28,7 +28,7 @@ _FOR_OTHERS = re.compile(
 _choose_branch: Callable[[Sequence[str]], typer.Typer] | None = None
 
 
-def use_tree(choose_branch: Callable[[Sequence[str]], typer.Typer]) -> None:
+def register_command_tree(choose_branch: Callable[[Sequence[str]], typer.Typer]) -> None:
     """Register the function that gives the tree of commands; importing it would make a cycle."""
     global _choose_branch
     _choose_branch = choose_branch

@@ -33,12 +33,12 @@ def prepare(home: "Home") -> None:
     with home.lock():
         close_to_group(home)
         if key := read_given("KEY"):
-            _put_key(home, key)
+            _install_key(home, key)
         home.check_key_kept()
         if is_given("PASSPHRASE") and not home.key_path.exists():
             home.write_key(PrivateKey.generate(), choose_passphrase())
         if config := read_given("CONFIG"):
-            _put_config(home, config)
+            _install_config(home, config)
         if has_setup_variables and not home.has_history():
             _enter_network(home)
 
@@ -61,14 +61,14 @@ def close_to_group(home: "Home") -> None:
             )
 
 
-def _put_config(home: "Home", text: str) -> None:
+def _install_config(home: "Home", text: str) -> None:
     from node.machine.files import write_atomic
 
     if not home.config_path.exists() or home.config_path.read_bytes() != text.encode():
         write_atomic(home.config_path, text.encode())
 
 
-def _put_key(home: "Home", text: str) -> None:
+def _install_key(home: "Home", text: str) -> None:
     from identity import keys
     from identity.errors import InvalidKey
     from node.machine.files import PRIVATE_MODE, write_atomic

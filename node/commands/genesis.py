@@ -94,7 +94,7 @@ def found_network(
     genesis = Genesis(
         name=name,
         created_ms=read_clock_ms(),
-        members=(Member(*find_own_address(home, address), bond, free),),
+        members=(Member(*find_own_identity(home, address), bond, free),),
         accounts=tuple(map(_parse_account, accounts)),
         semantics=SUPPORTED,
     )
@@ -182,15 +182,15 @@ def _genesis_exists_problem(path: Path) -> Exception:
     )
 
 
-def find_own_address(home: Any, address: str | None) -> tuple[str, str]:
+def find_own_identity(home: Any, address: str | None) -> tuple[str, str]:
     """This node's PeerId, and `address` or else the address at which peers can dial it."""
-    from node.home.addresses import check_dialable, find_dialable, has_any_port
+    from node.home.addresses import check_dialable, find_dialable, has_port_zero
     from node.home.config_file import load_config
     from node.problem import Problem
 
     network = load_config(home.config_path).network
     own_address = address or next(iter(network.announce), None) or find_dialable(network.listen[0])
-    if has_any_port(own_address):
+    if has_port_zero(own_address):
         raise Problem(
             "invalid-address",
             "this node picks a random port at start, so peers could not reach it",

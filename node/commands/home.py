@@ -245,10 +245,10 @@ def show_id(home: HomeOption = None, json: JsonOption = False) -> None:
 
 def load_for_start(home: "Home", flags: list[str]) -> "Config":
     from node.home.config_file import load_runnable
-    from node.machine.installation import list_unfit_extras
+    from node.machine.installation import list_incompatible_extras
 
     config, missing = load_runnable(home.config_path, flags=flags)
-    for problem in (*missing, *list_unfit_extras()):
+    for problem in (*missing, *list_incompatible_extras()):
         hint(f"note: {problem.detail}; {problem.remedy}", as_json=False)
     return config
 

@@ -16,7 +16,7 @@ LINE_S = 15.0
 """The least time between two lines of progress where there is no terminal."""
 _SAMPLE_INTERVAL_S = 0.25
 _SAMPLES_MAX = 40
-NOTE: ContextVar[Callable[[str], None] | None] = ContextVar("note", default=None)
+SHOW_BESIDE_BAR: ContextVar[Callable[[str], None] | None] = ContextVar("note", default=None)
 """The function that shows a text next to the current progress bar; None without a bar."""
 
 
@@ -48,7 +48,7 @@ def show_progress(as_json: bool) -> Iterator[Callable[[str, int, int], None]]:
         yield update
 
 
-class Meter:
+class TransferMeter:
     """Formats a transfer's progress (bytes, recent rate, time left), and passes the text to
     `show`.
     """
@@ -106,8 +106,8 @@ def show_transfer() -> Iterator[Callable[[str, int, int], None]]:
             printed_s = time.monotonic()
             sys.stderr.write(f"progress: {text}\n")
 
-    show = NOTE.get() or write
+    show = SHOW_BESIDE_BAR.get() or write
     try:
-        yield Meter(show).tell
+        yield TransferMeter(show).tell
     finally:
         show("")

@@ -74,7 +74,7 @@ def get(
     """
     from node.text.outputs import write_output
 
-    name = _read_name(about, name)
+    name = _parse_subject_id(about, name)
     needs_id = about != "members"
     if bool(name) != needs_id:
         raise typer.BadParameter(
@@ -89,7 +89,7 @@ def get(
     hint_check("proof verify", out, home, json)
 
 
-def _read_name(about: Asked, text: str) -> str:
+def _parse_subject_id(about: Asked, text: str) -> str:
     if about == "cell":  # cell names are case-sensitive
         return "/".join(filter(None, read_cell_name(text)))
     try:

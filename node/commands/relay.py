@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from identity.keys import PrivateKey
     from node.home.config import Config
 
-_NEW_LIMITS = {("relay", "peers_max"): 256, ("relay", "peer_circuits_max"): 48}
+_INITIAL_LIMITS = {("relay", "peers_max"): 256, ("relay", "peer_circuits_max"): 48}
 """A new relay's limits. They exceed a node's: every partner needs a circuit to the founder."""
 
 
@@ -51,7 +51,7 @@ def relay(
     from node.logger.file import keep_log
     from node.main import pick_error
 
-    served = list(map(_read_network, networks))
+    served = list(map(_parse_network_id, networks))
     address = None if address is None else check_dialable(address, "--address")
     relay_home = open_home(home)
     if relay_home.genesis_path.exists():
@@ -67,7 +67,7 @@ def relay(
         is_new = not relay_home.config_path.exists()
         make_files(relay_home, choose_listening(relay_home, listen or []), seal=False)
         if is_new:
-            set_keys(relay_home.config_path, _NEW_LIMITS)
+            set_keys(relay_home.config_path, _INITIAL_LIMITS)
         config = load_config(relay_home.config_path)
         with keep_log(relay_home, config.log):
             try:
@@ -76,7 +76,7 @@ def relay(
                 raise pick_error(group) from None
 
 
-def _read_network(text: str) -> bytes:
+def _parse_network_id(text: str) -> bytes:
     if not re.fullmatch(r"[0-9a-fA-F]{64}", text.strip()):
         raise typer.BadParameter(
             "a network's id has 64 hex digits: see `econode doctor` on one of its nodes",

@@ -10,7 +10,7 @@ from identity.keys import parse_peer_id
 from node.commands.common import hint, open_home, render_table, show
 from node.commands.partners import check_other, store_sharing
 from node.features.machines.file import read_machines
-from node.features.machines.rights import apply_roster, list_others
+from node.features.machines.rights import apply_roster, list_other_machines
 from node.home.config_file import load_config
 from node.home.config_sharing import FOLDER_NAME, GRANT_KEYS, Sharing
 from node.problem import Problem
@@ -66,7 +66,7 @@ def grant_rights(
         raise Problem("invalid-request", detail, remedy="let it join with a new home")
     changed = {key: list(dict.fromkeys([*getattr(sharing, key), peer])) for key in keys}
     folders_by_name = sharing.list_folders(peer) | dict(
-        _read_folder(entry, home) for entry in folders
+        _parse_folder_grant(entry, home) for entry in folders
     )
     peer_entries = [f"{peer}:{name}={folder}" for name, folder in folders_by_name.items()]
     store_sharing(
@@ -89,7 +89,7 @@ def revoke_rights(peer: str, is_trust: bool, home: Path | None, as_json: bool) -
     node_home = open_home(home)
     peer_key = parse_peer_id(peer)
     _, roster = read_machines(node_home)
-    if peer_key in list_others(roster, node_home.load_public_key()):
+    if peer_key in list_other_machines(roster, node_home.load_public_key()):
         hint(
             f"your machine keeps trust and free work until: econode peers --remove {peer}",
             as_json=False,
@@ -100,7 +100,7 @@ def _without_peer(entries: Sequence[str], peer: str) -> list[str]:
     return [entry for entry in entries if entry.partition(":")[0] != peer]
 
 
-def _read_folder(text: str, home: Path | None) -> tuple[str, str]:
+def _parse_folder_grant(text: str, home: Path | None) -> tuple[str, str]:
     name, _, path = text.partition("=")
     folder = Path(path).expanduser().resolve()
     if not (re.fullmatch(FOLDER_NAME, name) and path and folder.is_dir()):

@@ -6,7 +6,7 @@ from urllib.parse import urlsplit
 
 import typer
 
-from node.commands.agent_settings import AGENTS, Access, AgentName
+from node.commands.agent_settings import AGENTS, AgentName, ModelEndpoint
 from node.commands.common import (
     HomeOption,
     JsonOption,
@@ -104,10 +104,10 @@ def make_token(
       econode token new shop --may trade --spend 500/day --expires 30d
       econode token new coder --may trade --spend 500/day --for codex
     """
-    limit, period = (None, None) if spend is None else _read_spending(spend)
+    limit, period = (None, None) if spend is None else _parse_spending_limit(spend)
     duration_ms = None if expires is None else parse_duration(expires, most_ms=EXPIRES_MS_MAX)
     spaces = tuple(space or ())
-    origins = tuple(map(_read_origin, origin or ()))
+    origins = tuple(map(_parse_origin, origin or ()))
     if agent and may == "read":
         raise typer.BadParameter("calling models needs --may trade, got read", param_hint="--for")
     if model and not agent:
@@ -149,7 +149,7 @@ def _show_settings(
     agent = AGENTS[name]
     context = model.context_length if model else None
     url = info.models_url or info.api_url
-    settings = agent.render(Access(url, created.secret, model.id if model else "", context))
+    settings = agent.render(ModelEndpoint(url, created.secret, model.id if model else "", context))
     document = {"secret": created.secret, "token": created.token, "settings": settings}
     show(document, json, settings.splitlines)
     hint(agent.advice, json)
@@ -215,7 +215,7 @@ def revoke(name: NameArgument, home: HomeOption = None, json: JsonOption = False
     show(revoked, json, lambda: render_pairs([("revoked", revoked.name)]))
 
 
-def _read_spending(text: str) -> tuple[int, str | None]:
+def _parse_spending_limit(text: str) -> tuple[int, str | None]:
     """Parse a spending limit such as 500/day into its amount and its period, if any."""
     amount, slash, period = text.partition("/")
     try:
@@ -230,7 +230,7 @@ def _read_spending(text: str) -> tuple[int, str | None]:
     return limit, tidy(period).lower() if slash else None
 
 
-def _read_origin(text: str) -> str:
+def _parse_origin(text: str) -> str:
     """The origin of a page's address, spelled as browsers send it."""
     with suppress(ValueError):
         url = urlsplit(text.strip().lower())

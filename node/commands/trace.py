@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 DETAIL_CHARS_MAX = 96
 LINE_CHARS_MAX = 160
-_LEFT_OUT = ("kind", "task", "moves", "seed", "commitment", "bids", "round", "deadline_ms")
+_HIDDEN_FIELDS = ("kind", "task", "moves", "seed", "commitment", "bids", "round", "deadline_ms")
 PEER_ID_CHARS = 52
 SHORT_ID_CHARS = 6
 
@@ -110,7 +110,7 @@ def _describe(fact: dict[str, Any]) -> str:
     parts = [
         f"{name}={_shorten(value)}"
         for name, value in fact.items()
-        if name not in _LEFT_OUT and value not in (None, "", [])
+        if name not in _HIDDEN_FIELDS and value not in (None, "", [])
     ]
     return " ".join(parts)[:DETAIL_CHARS_MAX]
 

@@ -30,7 +30,7 @@ from node.commands import (
     upgrade,
 )
 from node.commands.common import make_app
-from node.commands.copying import use_tree
+from node.commands.copying import register_command_tree
 from node.commands.group import Group
 from node.features import import_from_features
 from node.problem import Problem
@@ -218,4 +218,4 @@ def _make_outline(tree: typer.Typer) -> typer.Typer:
     return outline
 
 
-use_tree(choose_branch)
+register_command_tree(choose_branch)

@@ -31,7 +31,7 @@ from protocols.router import Seat
 from protocols.step import Certified, Executed, Send, Step, Transferred
 from protocols.submitter import RESEND_MS, Submitter, pack_submits
 
-SPREAD_SECONDS = 0.15
+BROADCAST_DELAY_SECONDS = 0.15
 """How long a member sends the operations with its bids and results only to the primary.
 
 Usually the other members receive these operations within that time, as part of the primary's
@@ -110,7 +110,7 @@ class Account:
         """
         self._broadcast_timer = trio.CancelScope()
         self._was_last_quick = False
-        """Whether the last operation was executed within SPREAD_SECONDS."""
+        """Whether the last operation was executed within BROADCAST_DELAY_SECONDS."""
         self._capacity_freed = trio.Event()
         self._submit_lock = trio.Lock()
         self._was_unfunded = False
@@ -122,7 +122,7 @@ class Account:
         """Operations that are signed and not executed yet."""
         return len(self._submitter)
 
-    def begin_at(self, next_nonce: int) -> None:
+    def set_next_nonce(self, next_nonce: int) -> None:
         """Use `next_nonce` for the next operation. This is for a committee state that was loaded
         only after this object was created.
         """
@@ -132,7 +132,7 @@ class Account:
         """Operations that are signed and not executed yet."""
         return [ordered.request.operation for ordered in self._pending.values()]
 
-    def count_waiting_s(self) -> float:
+    def get_oldest_pending_age_s(self) -> float:
         """How long the oldest operation has waited to be executed; 0 without one."""
         oldest = next(iter(self._pending.values()), None)
         if oldest is None:
@@ -184,7 +184,7 @@ class Account:
         """Send an operation from `prepare`, and resend it until it is executed."""
         self._submitter.release(ordered.request)
         self.tell(ordered.request)
-        self._post([ordered.request])
+        self._queue_for_sending([ordered.request])
 
     def resume(self, statement: bytes) -> Ordered | None:
         """Send again a signed operation that `prepare` made before a restart.
@@ -196,10 +196,10 @@ class Account:
         sent = self._submitter.adopt(request)
         for adopted in sent:
             self._pending[adopted.digest] = Ordered(adopted)
-        self._post(sent)
+        self._queue_for_sending(sent)
         return self._pending.get(request.digest)
 
-    def _post(self, requests: list[Request]) -> None:
+    def _queue_for_sending(self, requests: list[Request]) -> None:
         if not self._unsent and requests:
             self._driver.post(self._send_unsent)
         self._unsent += requests
@@ -258,7 +258,9 @@ class Account:
                 del self._pending[digest]
                 ordered.settle(executed.position, executed.facts, rejected.get(digest))
                 self.observe(ordered.submitted_at)
-                self._was_last_quick = trio.current_time() - ordered.submitted_at < SPREAD_SECONDS
+                self._was_last_quick = (
+                    trio.current_time() - ordered.submitted_at < BROADCAST_DELAY_SECONDS
+                )
         if own_digests and not any(
             request.digest in self._pending for request in self._sent_to_primary
         ):
@@ -312,7 +314,7 @@ class Account:
             self._broadcast_timer.deadline = math.inf
             return self._send([*earlier, *requests], now_ms)
         if not self._sent_to_primary:
-            self._broadcast_timer.deadline = trio.current_time() + SPREAD_SECONDS
+            self._broadcast_timer.deadline = trio.current_time() + BROADCAST_DELAY_SECONDS
         self._sent_to_primary += requests
         return self._send(requests, now_ms, to=core.committee.get_primary(core.view))
 

@@ -150,7 +150,7 @@ class Driver:
         self._serving = Serving(ledger)
         self._to_serve: set[Serve] = set()
         """Pending catch-up requests, so that a repeated request gets only one response."""
-        self._catching_up, self._following = (
+        self._catch_up_queue, self._follower_queue = (
             Turns[Serve](transport.is_member, SERVE_WAITING_MAX, 0, sharing=transport.sharing)
             for _ in range(2)
         )
@@ -221,8 +221,8 @@ class Driver:
         has been sent without being on disk.
         """
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._serve, self._catching_up)
-            nursery.start_soon(self._serve, self._following)
+            nursery.start_soon(self._serve, self._catch_up_queue)
+            nursery.start_soon(self._serve, self._follower_queue)
             nursery.start_soon(self._confirmer.run)
             nursery.start_soon(self._run_timer)
             self._transport.on_frames = self._handle_frames_inline
@@ -370,7 +370,7 @@ class Driver:
         if batch is not None:
             self._ledger.append(batch)
             self._on_stored(step.executed[0])
-        self._finish(step)
+        self._perform_remaining_effects(step)
         return True
 
     async def _perform(self, step: Step) -> None:
@@ -379,7 +379,7 @@ class Driver:
         self._send_all(step)
         for event in step.get_history():
             await self._store_event(event)
-        self._finish(step)
+        self._perform_remaining_effects(step)
 
     def _send_all(self, step: Step) -> None:
         if step.sends or step.votes:
@@ -387,7 +387,7 @@ class Driver:
                 for send in (*join_submits(step.sends), *pack_votes(step)):
                     self.send(send)
 
-    def _finish(self, step: Step) -> None:
+    def _perform_remaining_effects(self, step: Step) -> None:
         for certified in step.certified:
             data = certified.certificate.encode()
             self._ledger.put_certificate(certified.committee, certified.position, data)
@@ -515,9 +515,9 @@ class Driver:
     def _choose_queue(self, serve: Serve) -> Turns[Serve]:
         seat = self.router.seats.get(serve.committee)
         if seat is None or not isinstance(serve, ServeBatches):
-            return self._catching_up
+            return self._catch_up_queue
         is_recent = seat.core.executed - serve.start < RECENT_BATCHES
-        return self._following if is_recent else self._catching_up
+        return self._follower_queue if is_recent else self._catch_up_queue
 
     async def _serve(self, queue: Turns[Serve]) -> None:
         """Answer peers that follow or catch up, from the ledger."""

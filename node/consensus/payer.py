@@ -24,13 +24,13 @@ transfer in it. It is called before the operation is sent.
 @dataclass(slots=True, eq=False)
 class _QueuedTransfer:
     transfer: Transfer
-    keep: KeepShared | None
+    persist: KeepShared | None
     index: int = 0
 
 
 @dataclass(slots=True)
 class _Group:
-    waiting: list[_QueuedTransfer] = field(default_factory=list)
+    transfers: list[_QueuedTransfer] = field(default_factory=list)
     ordered: Ordered | None = None
     is_sent: trio.Event = field(default_factory=trio.Event)
     has_ended: trio.Event = field(default_factory=trio.Event)
@@ -61,17 +61,17 @@ class Payer:
                 return outcome
 
     async def _send_in_group(self, waiting: _QueuedTransfer) -> Ordered:
-        if not self._groups or len(self._groups[-1].waiting) >= PAYMENTS_MAX:
+        if not self._groups or len(self._groups[-1].transfers) >= PAYMENTS_MAX:
             self._groups.append(_Group())
             self._group_added.set()
         group = self._groups[-1]
-        group.waiting.append(waiting)
+        group.transfers.append(waiting)
         try:
             await group.has_ended.wait()
         except trio.Cancelled:
             if group.ordered is None:
-                group.waiting.remove(waiting)
-            elif waiting.keep is not None:
+                group.transfers.remove(waiting)
+            elif waiting.persist is not None:
                 # Let `keep` finish: if the caller repeats its request, the stored record must be
                 # found.
                 with trio.CancelScope(shield=True):
@@ -89,17 +89,19 @@ class Payer:
             self._group_added = trio.Event()
 
     async def _send(self, group: _Group) -> None:
-        while group.waiting and group.ordered is None:
-            group.ordered = self._account.prepare(_join(group.waiting), group.has_ended)
+        while group.transfers and group.ordered is None:
+            group.ordered = self._account.prepare(
+                _combine_transfers(group.transfers), group.has_ended
+            )
             if group.ordered is None:
                 await self._account.wait_room()
         del self._groups[0]
         if group.ordered is None:
             return
-        for index, waiting in enumerate(group.waiting):
+        for index, waiting in enumerate(group.transfers):
             waiting.index = index
         try:
-            await _persist_all(group.ordered, group.waiting)
+            await _persist_all(group.ordered, group.transfers)
             self._account.release(group.ordered)
         finally:
             group.is_sent.set()
@@ -108,13 +110,15 @@ class Payer:
 
 
 async def _persist_all(ordered: Ordered, waiting: list[_QueuedTransfer]) -> None:
-    if callbacks := [(queued.keep, queued.index) for queued in waiting if queued.keep is not None]:
+    if callbacks := [
+        (queued.persist, queued.index) for queued in waiting if queued.persist is not None
+    ]:
         async with trio.open_nursery() as nursery:
             for keep, index in callbacks:
                 nursery.start_soon(keep, ordered, index)
 
 
-def _join(waiting: list[_QueuedTransfer]) -> Transfer | Transfers:
+def _combine_transfers(waiting: list[_QueuedTransfer]) -> Transfer | Transfers:
     if len(waiting) == 1:
         return waiting[0].transfer
     return Transfers(

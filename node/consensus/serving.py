@@ -7,7 +7,7 @@ asks for a snapshot of the committee's state instead, and downloads that in chun
 from identity import schema
 from node.ledger.epoch_ends import read_ends
 from node.ledger.ledger import Ledger
-from node.ledger.served import read_committed, read_previous
+from node.ledger.served import read_committed, read_previous_hash
 from protocols.light import EpochEnd
 from protocols.messages import (
     BATCHES_MAX,
@@ -49,7 +49,7 @@ class Serving:
             self._ledger, serve.committee, serve.start, count_max=BATCHES_MAX, bytes_max=BYTES_MAX
         )
         previous = (
-            await read_previous(self._ledger, serve.committee, serve.start) if batches else b""
+            await read_previous_hash(self._ledger, serve.committee, serve.start) if batches else b""
         )
         return Batches(committee=serve.committee, batches=tuple(batches), previous=previous)
 

@@ -33,8 +33,8 @@ logger = logging.getLogger("econode.votes")
 
 SCHEMA_VERSION = migrations.VOTES.version
 _IDENTITY_TABLE = "CREATE TABLE identity (network BLOB NOT NULL, account BLOB NOT NULL) STRICT"
-_NEWEST = "SELECT max(number) FROM rows GROUP BY committee, epoch, kind, seq"
-_DELETING = frozenset({"stable", "epoch", "view"})
+_SELECT_NEWEST = "SELECT max(number) FROM rows GROUP BY committee, epoch, kind, seq"
+_PRUNING_KINDS = frozenset({"stable", "epoch", "view"})
 """Kinds of rows whose insertion deletes older rows."""
 
 
@@ -71,7 +71,7 @@ class VoteLog:
             raise VoteLogError(f"{path}: {problem}")
         self._path = path
         self._jobs: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
-        self._jobs_open = 0
+        self._pending_job_count = 0
         self._sync_time = SyncTime()
         try:
             copy = migrations.migrate(path, migrations.VOTES)
@@ -117,7 +117,7 @@ class VoteLog:
 
     def is_quick(self) -> bool:
         """Whether syncs are fast enough to run in the caller's thread, and none is queued."""
-        return not self._jobs_open and self._sync_time.is_quick()
+        return not self._pending_job_count and self._sync_time.is_quick()
 
     def append_now(self, rows: Sequence[Persist]) -> None:
         """Like `append`, but blocks the caller's thread. Use it only if `is_quick` is true."""
@@ -139,10 +139,10 @@ class VoteLog:
                 failure.append(error)
             token.run_sync_soon(trio.lowlevel.reschedule, task)
 
-        self._jobs_open += 1
+        self._pending_job_count += 1
         self._jobs.put(job)
         await trio.lowlevel.wait_task_rescheduled(lambda _: trio.lowlevel.Abort.FAILED)
-        self._jobs_open -= 1
+        self._pending_job_count -= 1
         if failure:
             raise self._wrap_error(failure[0]) from failure[0]
 
@@ -190,7 +190,7 @@ class VoteLog:
     def _read(self, committee: bytes) -> list[Persist]:
         cursor = self._db.execute(
             "SELECT kind, view, seq, data, epoch FROM rows "
-            f"WHERE committee = ? AND number IN ({_NEWEST}) ORDER BY epoch, seq, kind",
+            f"WHERE committee = ? AND number IN ({_SELECT_NEWEST}) ORDER BY epoch, seq, kind",
             (committee,),
         )
         rows = [Persist(committee, *row) for row in cursor]
@@ -202,7 +202,7 @@ class VoteLog:
         return rows
 
     def _write(self, rows: Sequence[Persist]) -> None:
-        if len(rows) == 1 and rows[0].kind not in _DELETING:  # one statement
+        if len(rows) == 1 and rows[0].kind not in _PRUNING_KINDS:  # one statement
             began_s = time.perf_counter()
             self._write_row(rows[0])
             self._sync_time.note(began_s)
@@ -233,7 +233,7 @@ class VoteLog:
                 (row.committee, row.epoch, row.seq, row.seq),
             )
         elif row.kind == "view":  # prune: views may change without any checkpoint
-            self._db.execute(f"DELETE FROM rows WHERE number NOT IN ({_NEWEST})")
+            self._db.execute(f"DELETE FROM rows WHERE number NOT IN ({_SELECT_NEWEST})")
         elif row.kind == "epoch":
             self._db.execute(
                 "DELETE FROM rows WHERE committee = ? AND epoch < ?", (row.committee, row.epoch)

@@ -5,7 +5,13 @@ import struct
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 
 _GLOBAL_V6 = ip_network("2000::/3")
-_SPECIAL = ("192.0.0.0/24", "192.88.99.0/24", "168.63.129.16/32", "2001::/23", "2002::/16")
+_NON_PUBLIC_RANGES = (
+    "192.0.0.0/24",
+    "192.88.99.0/24",
+    "168.63.129.16/32",
+    "2001::/23",
+    "2002::/16",
+)
 """Ranges that some Pythons call global: protocols' own, Azure's host, and tunnels to IPv4."""
 _SITE_BITS = 48
 _WIDE_ROUTE_BITS = 7
@@ -14,12 +20,12 @@ A route with a longer prefix leads to one of the owner's networks.
 """
 _REQUEST = struct.Struct("=IHH8xBB6xIHH")  # nlmsghdr, rtmsg and one rtattr
 _RESPONSE = struct.Struct("=4xH11xB5xB")  # the message's type, the prefix length, the route's type
-_ROUTE = 24
-_GET_ROUTE = 26
-_IS_REQUEST = 1
-_MATCHING_ENTRY = 0x2000
-_DESTINATION = 1
-_UNICAST = 1
+_RTM_NEWROUTE = 24
+_RTM_GETROUTE = 26
+_NLM_F_REQUEST = 1
+_RTM_F_FIB_MATCH = 0x2000
+_RTA_DST = 1
+_RTN_UNICAST = 1
 
 
 def is_public(text: str) -> bool:
@@ -27,7 +33,7 @@ def is_public(text: str) -> bool:
     address = ip_address(text)
     if not address.is_global or address.is_multicast:
         return False
-    if any(address in ip_network(network) for network in _SPECIAL):
+    if any(address in ip_network(network) for network in _NON_PUBLIC_RANGES):
         return False
     if isinstance(address, IPv4Address):
         return _takes_default_route(address)
@@ -43,16 +49,20 @@ def _takes_default_route(address: IPv4Address | IPv6Address) -> bool:
     """
     family = socket.AF_INET if address.version == 4 else socket.AF_INET6
     size = len(address.packed)
-    header = (_REQUEST.size + size, _GET_ROUTE, _IS_REQUEST)
+    header = (_REQUEST.size + size, _RTM_GETROUTE, _NLM_F_REQUEST)
     address_bits = 8 * size
     attribute_bytes = 4 + size  # with the header of an rtattr
     request = _REQUEST.pack(
-        *header, family, address_bits, _MATCHING_ENTRY, attribute_bytes, _DESTINATION
+        *header, family, address_bits, _RTM_F_FIB_MATCH, attribute_bytes, _RTA_DST
     )
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW) as kernel:
         kernel.send(request + address.packed)
         message_type, prefix_bits, route_type = _RESPONSE.unpack_from(kernel.recv(4_096))
-    return message_type == _ROUTE and route_type == _UNICAST and prefix_bits <= _WIDE_ROUTE_BITS
+    return (
+        message_type == _RTM_NEWROUTE
+        and route_type == _RTN_UNICAST
+        and prefix_bits <= _WIDE_ROUTE_BITS
+    )
 
 
 def _is_on_site(address: IPv6Address) -> bool:

@@ -18,7 +18,7 @@ from econode.selling.calling import RunFailed
 from node.containers import launcher
 from node.containers.layout import USER_ID, Layout
 from node.containers.script import USER
-from node.containers.spec import START_SCRIPT, SYSTEM_PATH, Spec, find_owner
+from node.containers.spec import START_SCRIPT, SYSTEM_PATH, Spec, get_container_uid_gid
 from node.containers.system_calls import build_filter
 from node.native.confinement import call_libc
 
@@ -53,7 +53,7 @@ async def _read(descriptor: int) -> bytes:
 
 def _chown_streams(streams: Sequence[int]) -> None:
     """Give pipes and terminals to the container's user: only their owner can open /dev/stdout."""
-    if owner := find_owner():
+    if owner := get_container_uid_gid():
         for descriptor in streams:
             if stat.S_ISFIFO(os.fstat(descriptor).st_mode) or os.isatty(descriptor):
                 os.fchown(descriptor, *owner)
@@ -79,7 +79,7 @@ class Bubblewrap:
             plan = {
                 "command": [program, "--args", "8", "/bin/sh", START_SCRIPT],
                 "descriptors": descriptors,
-                "owner": find_owner(),
+                "owner": get_container_uid_gid(),
                 "groups": list({device.stat().st_gid for device in layout.devices} - {0}),
                 "sources": layout.sources,
                 "files_max": spec.limits.files_max,

@@ -12,10 +12,10 @@ import trio
 from econode.selling.calling import RunFailed, make_timeout_failure
 from node.containers import proxy
 from node.containers.bubblewrap import Bubblewrap
-from node.containers.cores import take_cpus
-from node.containers.disk import Disk
+from node.containers.cores import reserve_cpus
+from node.containers.disk import DiskQuota
 from node.containers.layout import Layout
-from node.containers.processes import GONE, Processes
+from node.containers.processes import PROCESS_GONE_ERRORS, Processes
 from node.containers.spec import Spec
 from node.containers.usage import Usage
 from node.machine.priority import Priority, apply_priority
@@ -41,7 +41,7 @@ class Container:
     """A running command. Its limits are enforced, and its proxy answers, only during `wait`."""
 
     def __init__(
-        self, spec: Spec, bubblewrap: Bubblewrap, processes: Processes, disk: Disk
+        self, spec: Spec, bubblewrap: Bubblewrap, processes: Processes, disk: DiskQuota
     ) -> None:
         self._spec = spec
         self._bubblewrap = bubblewrap
@@ -79,7 +79,7 @@ class Container:
             return
         # Children resume first, so that a shell does not see its job stopped.
         for pid in sorted(self._processes.list_ids(), reverse=True):
-            self._processes.send(pid, signal.SIGCONT)
+            self._processes.send_signal(pid, signal.SIGCONT)
 
     def _stop_all(self) -> None:
         stopped = {_INIT_PID}
@@ -87,25 +87,25 @@ class Container:
             if not (running := self._processes.list_ids() - stopped):
                 return
             for pid in sorted(running):
-                self._processes.send(pid, signal.SIGSTOP)
+                self._processes.send_signal(pid, signal.SIGSTOP)
             stopped |= running
 
     def send_signal(self, number: int) -> None:
         """Signal the command's process group. SIGCONT does not end a pause."""
         if self._has_ended or (self._is_frozen and number == signal.SIGCONT):
             return
-        with suppress(*GONE):
+        with suppress(*PROCESS_GONE_ERRORS):
             group = self._processes.read(_COMMAND_PID).group
             for process in list(self._processes.list_all()):
                 if process.group == group and process.pid != _INIT_PID:
-                    self._processes.send(process.pid, number)
+                    self._processes.send_signal(process.pid, number)
 
     async def wait(self, read_clock_s: Callable[[], float]) -> int:
         """Return the command's exit code as a shell gives it, or raise RunFailed at a limit.
 
         Either way all processes are dead by then. `wall_s` counts from this call, on that clock.
         """
-        watch = partial(self._watch, read_clock_s, read_clock_s())
+        watch = partial(self._enforce_limits, read_clock_s, read_clock_s())
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._kill_on_failure, watch)
             for service in self.services:
@@ -143,7 +143,7 @@ class Container:
         self._disk.check_reserve()
         return time.thread_time() - began_s
 
-    async def _watch(self, read_clock_s: Callable[[], float], began_s: float) -> None:
+    async def _enforce_limits(self, read_clock_s: Callable[[], float], began_s: float) -> None:
         pause_s = _POLL_S
         while True:
             await trio.sleep(pause_s)
@@ -168,7 +168,7 @@ class Container:
     async def _watch_disk(self) -> None:
         await trio.sleep(_POLL_S)
         while True:
-            unlinked = self._usage.unnamed
+            unlinked = self._usage.unlinked_files
             await trio.to_thread.run_sync(self._disk.check, unlinked, limiter=self._threads)
             await trio.sleep(_DISK_POLL_S)
 
@@ -185,12 +185,12 @@ async def _close_in_thread(cleanup: ExitStack) -> None:
         await trio.to_thread.run_sync(cleanup.close)
 
 
-def _prepare(spec: Spec, cpus: Sequence[int], cleanup: ExitStack) -> tuple[Layout, Disk]:
+def _prepare(spec: Spec, cpus: Sequence[int], cleanup: ExitStack) -> tuple[Layout, DiskQuota]:
     spec.scratch.mkdir(parents=True, exist_ok=True)
     spec.scratch.chmod(0o700)
     cleanup.callback(folders.remove, spec.scratch)
     layout = Layout(spec, cpus, cleanup)
-    return layout, Disk(spec, [*layout.temporary, *(cache.source for cache in spec.caches)])
+    return layout, DiskQuota(spec, [*layout.temporary, *(cache.source for cache in spec.caches)])
 
 
 def _set_priority(priority: Priority, init_pid: int) -> None:
@@ -217,7 +217,7 @@ async def _start(spec: Spec, streams: Sequence[int], stack: AsyncExitStack) -> C
         raise RunFailed("crashed", f"expected at least 1 core, got {spec.cores}")
     cpus = spec.priority.cpus
     if spec.is_pinned:
-        cpus = stack.enter_context(take_cpus(spec.cores, cpus))
+        cpus = stack.enter_context(reserve_cpus(spec.cores, cpus))
     cleanup = ExitStack()
     stack.push_async_callback(_close_in_thread, cleanup)
     layout, disk = await trio.to_thread.run_sync(_prepare, spec, cpus, cleanup)

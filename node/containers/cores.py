@@ -21,7 +21,7 @@ def _rank_in_core(cpu: int) -> int:
 
 
 @contextmanager
-def take_cpus(count: int, permitted: Sequence[int]) -> Iterator[tuple[int, ...]]:
+def reserve_cpus(count: int, permitted: Sequence[int]) -> Iterator[tuple[int, ...]]:
     """Hold the `count` least used CPUs of `permitted`, or of the node's if that is empty."""
     cpus = sorted(permitted or os.sched_getaffinity(0))
     first = os.getpid() % len(cpus)  # several nodes on one machine should not all begin with 0
@@ -35,7 +35,7 @@ def take_cpus(count: int, permitted: Sequence[int]) -> Iterator[tuple[int, ...]]
         _CONTAINERS_BY_CPU.subtract(taken)
 
 
-def describe_cpus(count: int, cpus: Sequence[int]) -> dict[str, str]:
+def render_cpu_files(count: int, cpus: Sequence[int]) -> dict[str, str]:
     """The texts, by path, of the system's files for a machine of `count` CPUs that has `cpus`."""
     others = [cpu for cpu in range(count) if cpu not in cpus]
     shown = sorted([*cpus, *others][:count])

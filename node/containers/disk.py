@@ -11,8 +11,8 @@ from pathlib import Path
 
 import trio
 
-from econode.selling.calling import RunFailed, name_limit
-from node.containers.processes import Unnamed
+from econode.selling.calling import RunFailed, append_limit
+from node.containers.processes import UnlinkedFiles
 from node.containers.spec import Spec
 from node.native import folders
 
@@ -23,7 +23,7 @@ _FEW_ENTRIES = 1_000
 """A folder up to this size is also walked before the command starts, and after it ends."""
 
 
-class Disk:
+class DiskQuota:
     """The growth of one container's folder and `temporary` folders. Use it in trio's threads."""
 
     def __init__(self, spec: Spec, temporary: Sequence[Path]) -> None:
@@ -33,8 +33,8 @@ class Disk:
         if spec.scratch.stat().st_dev != spec.folder.stat().st_dev:
             self._reserves.append(folders.Reserve(spec.scratch))
         self._began_ns = spec.scratch.stat().st_ctime_ns
-        self._growth = self._lowest_loss = self._changed_bytes = 0
-        self._walk_at_s = 0.0
+        self._growth_bytes = self._least_space_lost = self._changed_bytes = 0
+        self._next_walk_s = 0.0
         self._initial_bytes: int | None
         try:
             self._initial_bytes = self._walk(_FEW_ENTRIES)
@@ -42,7 +42,7 @@ class Disk:
             self._initial_bytes = None
         self._is_small = self._initial_bytes is not None
 
-    def _measure_loss(self) -> int:
+    def _measure_space_lost(self) -> int:
         """The free disk space that was lost since the container's start, in bytes."""
         return sum(reserve.measure_loss() for reserve in self._reserves)
 
@@ -51,7 +51,7 @@ class Disk:
 
         def is_already_counted(status: os.stat_result) -> bool:
             trio.from_thread.check_cancelled()
-            if status.st_ino in seen_inodes or self._spec.is_given(status):
+            if status.st_ino in seen_inodes or self._spec.is_added_by_node(status):
                 return True
             if status.st_nlink > 1:
                 seen_inodes.add(status.st_ino)
@@ -62,7 +62,7 @@ class Disk:
         began_s = time.thread_time()
         self._changed_bytes = 0
         size = folders.measure(self._folders, entries_max, is_already_counted)
-        self._walk_at_s = time.monotonic() + (time.thread_time() - began_s) / _WALK_SHARE
+        self._next_walk_s = time.monotonic() + (time.thread_time() - began_s) / _WALK_SHARE
         return size
 
     def _measure_growth(self) -> int:
@@ -71,7 +71,7 @@ class Disk:
         except folders.Unmeasurable as error:
             raise RunFailed("crashed", f"{self._spec.subject} made {error}") from None
         if self._initial_bytes is None:
-            written = min(self._changed_bytes, max(0, self._measure_loss()))
+            written = min(self._changed_bytes, max(0, self._measure_space_lost()))
             self._initial_bytes = size - written
         return size - self._initial_bytes
 
@@ -79,23 +79,23 @@ class Disk:
         if any(reserve.is_touched() for reserve in self._reserves):
             raise RunFailed("crashed", "the seller's disk is nearly full")
 
-    def check(self, unlinked: Unnamed | None) -> None:
+    def check(self, unlinked: UnlinkedFiles | None) -> None:
         """Raise RunFailed if the folders have grown beyond the limit.
 
         `unlinked` holds the deleted files that are still in use; None once the command has ended.
         """
-        space_lost = self._measure_loss()
+        space_lost = self._measure_space_lost()
         limit = self._spec.disk_bytes
         unlinked_bytes = 0
         if unlinked is not None:
             unlinked_bytes = sum((unlinked.mapped_on_disk | unlinked.open_on_disk).values())
-        self._lowest_loss = min(self._lowest_loss, space_lost)
-        is_walk_due = self._is_small if unlinked is None else time.monotonic() >= self._walk_at_s
-        possible_growth = self._growth + unlinked_bytes + space_lost - self._lowest_loss
+        self._least_space_lost = min(self._least_space_lost, space_lost)
+        is_walk_due = self._is_small if unlinked is None else time.monotonic() >= self._next_walk_s
+        possible_growth = self._growth_bytes + unlinked_bytes + space_lost - self._least_space_lost
         if is_walk_due or possible_growth > limit:
-            self._growth = self._measure_growth()
-            self._lowest_loss = space_lost
-        used_bytes = self._growth + unlinked_bytes
+            self._growth_bytes = self._measure_growth()
+            self._least_space_lost = space_lost
+        used_bytes = self._growth_bytes + unlinked_bytes
         if used_bytes > limit:
             message = f"{self._spec.subject} used too much disk space: {used_bytes} bytes"
-            raise RunFailed("crashed", name_limit(message, self._spec.disk_setting, limit))
+            raise RunFailed("crashed", append_limit(message, self._spec.disk_setting, limit))

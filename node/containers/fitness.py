@@ -23,7 +23,7 @@ from node.work.limits import Limits
 ROOT = Path("/")
 _OLDEST_LINUX = (5, 14)
 """The first release that limits processes for each user namespace."""
-_SWITCHES = {"user.max_user_namespaces": 15_000, "kernel.unprivileged_userns_clone": 1}
+_NAMESPACE_SYSCTLS = {"user.max_user_namespaces": 15_000, "kernel.unprivileged_userns_clone": 1}
 _IN_DOCKER = (
     "the node runs in a container that forbids namespaces; the machine's owner can run it on the "
     "host, or as an ordinary user with `--security-opt seccomp=unconfined --security-opt "
@@ -54,20 +54,20 @@ async def find_obstacle(scratch: Path) -> str:
     return failure
 
 
-def _read_setting(name: str) -> str:
+def _read_sysctl(name: str) -> str:
     """The value of a sysctl; empty if the kernel lacks or hides it."""
     path = ROOT / "proc/sys" / name.replace(".", "/")
     return path.read_text().strip() if os.access(path, os.R_OK) else ""
 
 
 def _explain_refusal() -> str:
-    for name, value in _SWITCHES.items():
-        if _read_setting(name) == "0":
+    for name, value in _NAMESPACE_SYSCTLS.items():
+        if _read_sysctl(name) == "0":
             remedy = f"the machine's owner can run `sudo sysctl {name}={value}`"
             return f"user namespaces are turned off; {remedy}"
     if any((ROOT / name).exists() for name in (".dockerenv", "run/.containerenv")):
         return _IN_DOCKER
-    if _read_setting("kernel.apparmor_restrict_unprivileged_userns") == "1":
+    if _read_sysctl("kernel.apparmor_restrict_unprivileged_userns") == "1":
         return _APPARMOR
     remedy = "the machine's owner can permit them in the service or container that runs the node"
     return f"the system refuses user namespaces or mounts in them; {remedy}"

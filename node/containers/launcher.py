@@ -12,10 +12,10 @@ import sys
 
 STAGE = "/tmp"
 """The folder in which bubblewrap finds a root node's private files, each under its index."""
-_NEW_MOUNTS = 0x20000
-_BIND = 0x1000
-_RECURSIVE = 0x4000
-_SLAVE = 0x80000
+_CLONE_NEWNS = 0x20000
+_MS_BIND = 0x1000
+_MS_REC = 0x4000
+_MS_SLAVE = 0x80000
 
 
 def _stage(sources: list[str]) -> None:
@@ -28,9 +28,9 @@ def _stage(sources: list[str]) -> None:
         if libc.mount(source.encode(), target.encode(), b"tmpfs", ctypes.c_ulong(flags), None):
             raise OSError(f"cannot mount {target}: {os.strerror(ctypes.get_errno())}")
 
-    if libc.unshare(_NEW_MOUNTS):
+    if libc.unshare(_CLONE_NEWNS):
         raise OSError(f"cannot create a mount namespace: {os.strerror(ctypes.get_errno())}")
-    mount("none", "/", _RECURSIVE | _SLAVE)
+    mount("none", "/", _MS_REC | _MS_SLAVE)
     opened = [os.open(source, os.O_PATH) for source in sources]
     mount("tmpfs", STAGE, 0)
     for index, descriptor in enumerate(opened):
@@ -40,7 +40,7 @@ def _stage(sources: list[str]) -> None:
             os.mkdir(target)
         else:
             os.mknod(target)
-        mount(source, target, _BIND | _RECURSIVE)
+        mount(source, target, _MS_BIND | _MS_REC)
         os.close(descriptor)
 
 

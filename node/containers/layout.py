@@ -9,10 +9,10 @@ from pathlib import Path, PurePosixPath
 
 from econode.selling.calling import RunFailed
 from node.containers import gpus
-from node.containers.cores import describe_cpus
+from node.containers.cores import render_cpu_files
 from node.containers.launcher import STAGE
-from node.containers.mount_points import chown_to_container, prepare_point
-from node.containers.script import USER, write_script
+from node.containers.mount_points import chown_to_container, prepare_mount_point
+from node.containers.script import USER, render_start_script
 from node.containers.spec import (
     HIDDEN_FOLDERS,
     HOME,
@@ -20,15 +20,15 @@ from node.containers.spec import (
     SYSTEM_FOLDERS,
     Mount,
     Spec,
-    check_path,
-    find_owner,
+    find_mount_obstacle,
+    get_container_uid_gid,
     is_system_path,
     is_within,
 )
 
 MOUNTS_MAX = 512
 USER_ID = 1_000
-_PUBLIC_SETTINGS = """
+_HOST_ETC_PATTERNS = """
     alternatives ld.so.cache ld.so.conf ld.so.conf.d localtime timezone locale.alias os-release
     debian_version redhat-release lsb-release mime.types magic protocols services fonts terminfo
     papersize R java java-* maven/m2.conf maven/logging octave texmf ghostscript groff ImageMagick-*
@@ -40,7 +40,7 @@ _PUBLIC_SETTINGS = """
 _PUBLIC_STATE = ("/var/cache/fontconfig", "/var/lib/texmf", "/var/lib/ghostscript")
 _HARDWARE = ("/sys/devices/system/cpu", "/sys/devices/system/node")
 _MASKED = ("/proc/1/mem", "/proc/1/task/1/mem", "/proc/keys", "/proc/cmdline")
-_OWN_SETTINGS = {
+_GENERATED_ETC_FILES = {
     "passwd": f"root:x:0:0::/root:/bin/sh\n{USER}:x:{USER_ID}:{USER_ID}::{HOME}:/bin/sh\n"
     "nobody:x:65534:65534::/:/bin/false\n",
     "group": f"root:x:0:\n{USER}:x:{USER_ID}:\nnogroup:x:65534:\n",
@@ -71,8 +71,8 @@ class Layout:
             if os.path.isdir(name) and os.path.realpath(name) == name
         ]
         self._add_system(hidden)
-        self._add_settings()
-        texts = {START_SCRIPT: write_script(spec), **describe_cpus(spec.cores, cpus)}
+        self._add_etc()
+        texts = {START_SCRIPT: render_start_script(spec), **render_cpu_files(spec.cores, cpus)}
         for target, text in texts.items():
             source = spec.scratch / os.path.basename(target)
             _write(source, text)
@@ -85,7 +85,7 @@ class Layout:
 
     def _bind(self, option: str, mount: Mount) -> None:
         source = str(mount.source.resolve(strict=True))
-        if find_owner():
+        if get_container_uid_gid():
             self.sources.append(source)
             source = f"{STAGE}/{len(self.sources) - 1}"
         self.options += [option, source, mount.target]
@@ -106,16 +106,16 @@ class Layout:
         for device in self.devices:
             self._bind("--dev-bind", Mount(device, f"/dev/{device.name}"))
 
-    def _add_settings(self) -> None:
+    def _add_etc(self) -> None:
         """Build /etc. Single files are copied, which is faster than mounting them."""
         folder = self._spec.scratch / "etc"
         folder.mkdir()
         chown_to_container(folder)
-        for name, text in _OWN_SETTINGS.items():
+        for name, text in _GENERATED_ETC_FILES.items():
             _write(folder / name, text)
         (folder / "mtab").symlink_to("/proc/self/mounts")
         self._bind("--bind", Mount(folder, "/etc"))
-        for path in _list_public_settings():
+        for path in _list_host_etc_entries():
             if path.is_symlink() and is_system_path(str(path.resolve())):
                 self.options += ["--symlink", str(path.resolve()), str(path)]
             elif path.is_file() and path.parent == Path("/etc"):
@@ -141,7 +141,7 @@ class Layout:
             parents = map(str, PurePosixPath(target).parents)
             enclosing = (mounts_by_target[path] for path in parents if path in mounts_by_target)
             if outer := next(enclosing, None):
-                prepare_point(mount, outer, cleanup if outer in writable else None)
+                prepare_mount_point(mount, outer, cleanup if outer in writable else None)
             self._bind("--bind" if mount in writable else "--ro-bind", mount)
 
 
@@ -150,9 +150,11 @@ def _write(path: Path, text: str) -> None:
     path.chmod(0o644)
 
 
-def _list_public_settings() -> list[Path]:
+def _list_host_etc_entries() -> list[Path]:
     paths = [
-        Path(name) for pattern in _PUBLIC_SETTINGS.split() for name in glob.glob(f"/etc/{pattern}")
+        Path(name)
+        for pattern in _HOST_ETC_PATTERNS.split()
+        for name in glob.glob(f"/etc/{pattern}")
     ]
     world_readable = 0o004
     return [path for path in paths if os.path.exists(path) and path.stat().st_mode & world_readable]
@@ -176,7 +178,7 @@ def _check(spec: Spec) -> None:
         raise RunFailed("crashed", f"{detail}; move it, for example to /var/lib/econode")
     targets = [spec.path, *(mount.target for mount in _list_mounts(spec))]
     for target in targets:
-        if flaw := check_path(target):
+        if flaw := find_mount_obstacle(target):
             raise RunFailed("crashed", flaw)
         if (count := targets.count(target)) > 1:
             raise RunFailed("crashed", f"expected one mount at {target!r}, got {count}")

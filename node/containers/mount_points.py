@@ -11,16 +11,16 @@ from pathlib import Path, PurePosixPath
 
 from econode.machine.folder_layout import open_below
 from econode.selling.calling import RunFailed
-from node.containers.spec import Mount, find_owner
+from node.containers.spec import Mount, get_container_uid_gid
 
 
 def chown_to_container(path: Path) -> None:
     """Make the container's user the owner of `path`."""
-    if owner := find_owner():
+    if owner := get_container_uid_gid():
         os.chown(path, *owner, follow_symlinks=False)
 
 
-def prepare_point(mount: Mount, outer: Mount, cleanup: ExitStack | None) -> None:
+def prepare_mount_point(mount: Mount, outer: Mount, cleanup: ExitStack | None) -> None:
     """Check the place of `mount` inside `outer`. Raises RunFailed and OSError.
 
     Missing parts are created, and removed by `cleanup`. Without it, `outer` is never changed.

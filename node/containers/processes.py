@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from node.native.confinement import call_libc
 
-GONE = (FileNotFoundError, ProcessLookupError)
+PROCESS_GONE_ERRORS = (FileNotFoundError, ProcessLookupError)
 _PIDFD_SEND_SIGNAL = 424
 _SIZES = re.compile(rb"\n(\w+):\s+(\d+) kB")
 """Matches a line such as `RssAnon:  1024 kB`."""
@@ -21,7 +21,7 @@ class Process(NamedTuple):
     """A snapshot of one process. Its ids are those inside the container."""
 
     pid: int
-    began: int
+    start_ticks: int
     state: bytes
     group: int
     session: int
@@ -32,7 +32,7 @@ class Process(NamedTuple):
     """The folder in /proc of a living thread: an ended one shows neither memory nor files."""
 
 
-class Unnamed(NamedTuple):
+class UnlinkedFiles(NamedTuple):
     """The bytes, by inode, of files that processes hold but that are in no folder."""
 
     in_memory: dict[int, int]
@@ -49,7 +49,7 @@ def read_sizes(path: str) -> dict[bytes, int]:
     """The sizes in a file such as /proc/PID/status, in bytes; empty if the process has ended."""
     try:
         return {key: int(value) << 10 for key, value in _SIZES.findall(read_file(path))}
-    except GONE:
+    except PROCESS_GONE_ERRORS:
         return {}
 
 
@@ -58,7 +58,7 @@ def _read_stat(folder: str) -> list[bytes]:
     return read_file(f"{folder}/stat").rpartition(b")")[2].split()
 
 
-def _send(descriptor: int, number: int) -> None:
+def _send_signal(descriptor: int, number: int) -> None:
     with suppress(ProcessLookupError):
         call_libc("send a signal", "syscall", _PIDFD_SEND_SIGNAL, descriptor, number, 0, 0)
 
@@ -85,7 +85,7 @@ class Processes:
     def list_all(self) -> Iterator[Process]:
         """Yield the processes by rising id, so mostly parents before their children."""
         for pid in sorted(self.list_ids()):
-            with suppress(*GONE):
+            with suppress(*PROCESS_GONE_ERRORS):
                 yield self.read(pid)
 
     def read(self, pid: int) -> Process:
@@ -97,7 +97,7 @@ class Processes:
             state = _read_stat(folder)[0]
         return Process(
             pid=pid,
-            began=int(fields[19]),
+            start_ticks=int(fields[19]),
             state=state,
             group=int(fields[2]),
             session=int(fields[3]),
@@ -107,42 +107,42 @@ class Processes:
             folder=folder,
         )
 
-    def send(self, pid: int, number: int) -> None:
-        with suppress(*GONE):
+    def send_signal(self, pid: int, number: int) -> None:
+        with suppress(*PROCESS_GONE_ERRORS):
             descriptor = os.open(f"{self._proc}/{pid}", os.O_RDONLY)
             try:
-                _send(descriptor, number)
+                _send_signal(descriptor, number)
             finally:
                 os.close(descriptor)
 
     def kill(self) -> None:
         """Kill process 1, upon which the kernel kills all others."""
-        _send(self._init_fd, signal.SIGKILL)
+        _send_signal(self._init_fd, signal.SIGKILL)
 
     def have_ended(self) -> bool:
         """Whether process 1 has ended, which it does last."""
         try:
             state = _read_stat(f"/proc/self/fd/{self._init_fd}")[0]
             return state in b"ZX"  # zombie or dead
-        except GONE:
+        except PROCESS_GONE_ERRORS:
             return True
 
-    def lower_session(self, pid: int) -> None:
+    def lower_session_priority(self, pid: int) -> None:
         """Give a process's session the lowest priority. Each new session begins at normal."""
         path = f"{self._proc}/{pid}/autogroup"
         # Linux permits ten such changes a second, and none for a process that is ending.
-        with suppress(*GONE, BlockingIOError, PermissionError):
+        with suppress(*PROCESS_GONE_ERRORS, BlockingIOError, PermissionError):
             if not read_file(path).endswith(b" 19\n"):
                 with open(path, "wb", buffering=0) as file:
                     file.write(b"19")
 
-    def measure_shared_folder(self) -> int:
+    def measure_dev_shm(self) -> int:
         """The bytes in /dev/shm, with a kilobyte for each inode."""
         status = os.statvfs(self._shm_fd)
         inodes = status.f_files - status.f_ffree
         return (status.f_blocks - status.f_bfree) * status.f_frsize + (inodes << 10)
 
-    def add_unnamed(self, process: Process, unlinked: Unnamed) -> None:
+    def add_unlinked_files(self, process: Process, unlinked: UnlinkedFiles) -> None:
         """Add the deleted files and the anonymous shared memory of a process. Raises OSError."""
         shared_device = os.fstat(self._shm_fd).st_dev
         for line in read_file(f"{process.folder}/maps").split(b"\n"):
@@ -160,7 +160,7 @@ class Processes:
             sizes[int(inode)] = max(sizes.get(int(inode), 0), int(offset, 16) + high - low)
         for number in os.listdir(f"{process.folder}/fd"):
             path = f"{process.folder}/fd/{number}"
-            with suppress(*GONE):
+            with suppress(*PROCESS_GONE_ERRORS):
                 status = os.stat(path)
                 if status.st_nlink or not stat.S_ISREG(status.st_mode):
                     continue

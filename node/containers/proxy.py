@@ -22,7 +22,7 @@ from node.machine import open_files
 CONNECTIONS_MAX = 128
 HEAD_BYTES_MAX = 65_536
 OPENING_SECONDS_MAX = 60.0
-_ATTEMPT_S = 10.0
+_CONNECT_TIMEOUT_S = 10.0
 _RESERVES_KEPT = 2.0
 """A connection is accepted only while this multiple of the node's descriptor reserve is free."""
 _LOOKUPS = 8
@@ -89,7 +89,7 @@ async def serve(listener: trio.SocketListener) -> None:
 
     async def answer(client: trio.SocketStream) -> None:
         with suppress(OSError, trio.BrokenResourceError), client.socket:
-            await _answer(client, lookups)
+            await _serve_connection(client, lookups)
         slots.release()
 
     async with trio.open_nursery() as nursery:
@@ -104,7 +104,7 @@ async def serve(listener: trio.SocketListener) -> None:
     raise RunFailed("crashed", f"the container's proxy has failed: {cause}")
 
 
-async def _answer(client: trio.SocketStream, lookups: trio.CapacityLimiter) -> None:
+async def _serve_connection(client: trio.SocketStream, lookups: trio.CapacityLimiter) -> None:
     try:
         with trio.move_on_after(OPENING_SECONDS_MAX) as opening:
             head, body = await _read_head(client)
@@ -113,7 +113,7 @@ async def _answer(client: trio.SocketStream, lookups: trio.CapacityLimiter) -> N
         if opening.cancelled_caught:
             raise Refused(504, f"no connection within {OPENING_SECONDS_MAX:.0f} s")
     except Refused as refusal:
-        await client.send_all(_write_refusal(*refusal.args))
+        await client.send_all(_encode_refusal(*refusal.args))
         return
     async with server:
         if not request.head:
@@ -124,7 +124,7 @@ async def _answer(client: trio.SocketStream, lookups: trio.CapacityLimiter) -> N
             nursery.start_soon(_copy, server, client)
 
 
-def _write_refusal(status: int, text: str) -> bytes:
+def _encode_refusal(status: int, text: str) -> bytes:
     body = f"econode: {text}\n".encode()
     lines = [f"HTTP/1.1 {status} {HTTPStatus(status).phrase}", "Connection: close"]
     return "\r\n".join([*lines, f"Content-Length: {len(body)}"]).encode() + _BLANK_LINE + body
@@ -160,7 +160,7 @@ async def _resolve(host: bytes, lookups: trio.CapacityLimiter) -> list[str]:
 
 async def _connect(addresses: list[str], port: int) -> trio.SocketStream:
     for address in addresses:
-        with suppress(OSError), trio.move_on_after(_ATTEMPT_S):
+        with suppress(OSError), trio.move_on_after(_CONNECT_TIMEOUT_S):
             return await trio.open_tcp_stream(address, port)
     raise Refused(502, f"cannot connect to port {port} of {', '.join(addresses)}")
 

@@ -35,7 +35,7 @@ def _list_variables(spec: Spec) -> dict[str, str]:
     return variables | dict(spec.variables)
 
 
-def write_script(spec: Spec) -> str:
+def render_start_script(spec: Spec) -> str:
     """The script. It prints a line, awaits one, and takes descriptors 3 to 5 as its streams."""
     if not spec.argv or spec.argv[0].startswith("-"):
         raise RunFailed("crashed", f"expected a program's name, got {list(spec.argv[:1])}")

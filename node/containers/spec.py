@@ -63,7 +63,7 @@ class Spec:
     gpus: Sequence[str] = ()
     caches: Sequence[Mount] = ()
     """Further writable folders, which count towards `disk_bytes`."""
-    is_given: Callable[[os.stat_result], bool] = lambda _: False
+    is_added_by_node: Callable[[os.stat_result], bool] = lambda _: False
     """Whether the node has added this file after the start, so that it does not count."""
     is_pinned: bool = True
     """Whether the container is bound to `cores` CPUs. One that is often idle should not be."""
@@ -82,7 +82,7 @@ def is_system_path(path: str) -> bool:
     return is_within(path, *SYSTEM_FOLDERS) and not is_within(path, *HIDDEN_FOLDERS)
 
 
-def check_path(path: str) -> str:
+def find_mount_obstacle(path: str) -> str:
     """Why nothing can be mounted at `path`, with a remedy; empty if something can."""
     remedy = "move the folder to a path such as /home/you/project"
     shown = repr(path[:200])
@@ -104,7 +104,7 @@ def check_path(path: str) -> str:
     return ""
 
 
-def find_owner() -> tuple[int, int] | None:
+def get_container_uid_gid() -> tuple[int, int] | None:
     """The user and group that must own a container's files; None if they are the node's own."""
     return (NOBODY, NOBODY) if os.geteuid() == 0 else None
 
@@ -119,6 +119,8 @@ def has_program(name: str) -> bool:
         return False
     world_executable = 0o001
     is_runnable = (
-        os.stat(name).st_mode & world_executable if find_owner() else os.access(name, os.X_OK)
+        os.stat(name).st_mode & world_executable
+        if get_container_uid_gid()
+        else os.access(name, os.X_OK)
     )
     return bool(is_runnable) and is_system_path(os.path.realpath(name))

@@ -6,7 +6,7 @@ The tables write a call as NAME:NUMBER ON X86_64:NUMBER ON AARCH64.
 import errno
 from functools import cache
 
-from node.native.system_calls import MACHINES, answer, branch_on, number_calls, pack_steps
+from node.native.system_calls import MACHINES, answer, branch_on, index_by_number, pack_steps
 
 _REFUSED = """
     unshare:272:97 setns:308:268 mount:165:40 umount2:166:39 pivot_root:155:41 chroot:161:51
@@ -74,6 +74,6 @@ def build_filter(machine: str) -> bytes:
     steps = [load_architecture, (_IF_EQUAL, 1, 0, architecture), answer(_KILL_PROCESS)]
     steps += [load_call_number, (_IF_ABOVE, 0, 1, _NEWEST_CALL), answer(absence)]
     for calls, body in bodies.items():
-        for number in number_calls(calls.split(), machine):
+        for number in index_by_number(calls.split(), machine):
             steps += [(_IF_EQUAL, 0, len(body), number), *body]
     return pack_steps([*steps, answer(_ALLOW)])

@@ -6,7 +6,13 @@ from collections import Counter
 from contextlib import suppress
 
 from econode.selling.calling import RunFailed, make_limit_failure
-from node.containers.processes import GONE, Process, Processes, Unnamed, read_sizes
+from node.containers.processes import (
+    PROCESS_GONE_ERRORS,
+    Process,
+    Processes,
+    UnlinkedFiles,
+    read_sizes,
+)
 from node.containers.spec import Spec
 
 _SURVEY_PAUSE_S = 10.0
@@ -27,17 +33,19 @@ class Usage:
         self._processes = processes
         self.memory_bytes = 0
         self.cpu_s = 0.0
-        self.unnamed = Unnamed({}, {}, {})
+        self.unlinked_files = UnlinkedFiles({}, {}, {})
         self._last_processes: dict[tuple[int, int], Process] = {}
         self._denials = Counter[int]()
-        self._ended_ticks = self._overlap_bytes = self._unnamed_bytes = self._polls_over_limit = 0
+        self._ended_ticks = self._double_counted_bytes = self._unlinked_bytes = (
+            self._polls_over_limit
+        ) = 0
         self._survey_at_s = 0.0
 
     def poll(self) -> None:
         """Update the totals. Blocks. Raises RunFailed at a limit, and OSError."""
         limits = self._spec.limits
         processes = list(self._processes.list_all())
-        self._count_time(processes)
+        self._update_cpu_time(processes)
         if sum(process.threads for process in processes if process.pid != 1) > limits.processes_max:
             message = f"{self._spec.subject} started too many processes and threads"
             raise make_limit_failure("crashed", message, "processes_max", limits)
@@ -51,16 +59,18 @@ class Usage:
                 process.session: process.pid for process in processes if process.state != b"Z"
             }
             for pid in pid_by_session.values():
-                self._processes.lower_session(pid)
+                self._processes.lower_session_priority(pid)
 
-    def _count_time(self, processes: list[Process]) -> None:
+    def _update_cpu_time(self, processes: list[Process]) -> None:
         """Update `cpu_s`, including the time of processes that have ended.
 
         A parent inherits its children's time, unless it ignores SIGCHLD. Then each child counts
         with its time at the last poll.
         """
         earlier = self._last_processes
-        self._last_processes = {(process.pid, process.began): process for process in processes}
+        self._last_processes = {
+            (process.pid, process.start_ticks): process for process in processes
+        }
         self._ended_ticks += sum(
             earlier[key].own_ticks for key in earlier.keys() - self._last_processes
         )
@@ -70,7 +80,7 @@ class Usage:
 
     def _check_memory(self, processes: list[Process]) -> None:
         private_bytes = {}
-        other_bytes = self._processes.measure_shared_folder()
+        other_bytes = self._processes.measure_dev_shm()
         for process in processes:
             sizes = read_sizes(f"{process.folder}/status")
             private_bytes[process] = sizes.get(b"RssAnon", 0) + sizes.get(b"VmSwap", 0)
@@ -78,9 +88,13 @@ class Usage:
 
         def total_bytes() -> int:
             counted_once = max(
-                [sum(private_bytes.values()) - self._overlap_bytes, 0, *private_bytes.values()]
+                [
+                    sum(private_bytes.values()) - self._double_counted_bytes,
+                    0,
+                    *private_bytes.values(),
+                ]
             )
-            return counted_once + other_bytes + self._unnamed_bytes
+            return counted_once + other_bytes + self._unlinked_bytes
 
         if total_bytes() > self._spec.memory_bytes or time.monotonic() >= self._survey_at_s:
             self._survey(private_bytes)
@@ -96,29 +110,31 @@ class Usage:
 
     def _survey(self, private_bytes: dict[Process, int]) -> None:
         began_s = time.thread_time()
-        unlinked = Unnamed({}, {}, {})
+        unlinked = UnlinkedFiles({}, {}, {})
         denials = Counter[int]()
-        self._overlap_bytes = 0
+        self._double_counted_bytes = 0
         for process, size in private_bytes.items():
             if not size:
                 continue
             try:
                 shares = read_sizes(f"{process.folder}/smaps_rollup")
-                self._overlap_bytes += size - shares.get(b"Pss_Anon", 0) - shares.get(b"SwapPss", 0)
-                with suppress(*GONE):
-                    self._processes.add_unnamed(process, unlinked)
+                self._double_counted_bytes += (
+                    size - shares.get(b"Pss_Anon", 0) - shares.get(b"SwapPss", 0)
+                )
+                with suppress(*PROCESS_GONE_ERRORS):
+                    self._processes.add_unlinked_files(process, unlinked)
             except PermissionError:  # it is ending, or its program's file is unreadable
                 denials[process.pid] = self._denials[process.pid] + 1
         if max(denials.values(), default=0) >= _DENIED_SURVEYS:
             raise RunFailed("crashed", "a process cannot be measured; make its program readable")
         for inode, size in unlinked.in_memory.items():  # pages outlive a mapping that shrinks
-            unlinked.in_memory[inode] = max(size, self.unnamed.in_memory.get(inode, 0))
-        self.unnamed = unlinked
+            unlinked.in_memory[inode] = max(size, self.unlinked_files.in_memory.get(inode, 0))
+        self.unlinked_files = unlinked
         self._denials = denials
         # A mapping may be mostly untouched, but it holds no more than all shared memory.
         machine = read_sizes("/proc/meminfo")
         possible = machine[b"Shmem"] + machine[b"SwapTotal"] - machine[b"SwapFree"]
-        self._unnamed_bytes = min(sum(unlinked.in_memory.values()), possible)
+        self._unlinked_bytes = min(sum(unlinked.in_memory.values()), possible)
         cost_s = time.thread_time() - began_s
         may_exceed = sum(private_bytes.values()) > self._spec.memory_bytes
         share = _FORKED_SHARE if may_exceed else _SURVEY_SHARE

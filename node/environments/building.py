@@ -15,9 +15,9 @@ from econode.errors import Error
 from econode.machine.environments import Lock
 from econode.machine.package_index import MACHINE
 from econode.selling.calling import RunFailed
-from node.containers.spec import SYSTEM_PATH, Mount, check_path, has_program, is_within
+from node.containers.spec import SYSTEM_PATH, Mount, find_mount_obstacle, has_program, is_within
 from node.environments import conda, prefixes, pythons
-from node.environments.bytecode import Compiler, name_parts
+from node.environments.bytecode import Compiler, map_bytecode_names
 from node.environments.description import (
     NEUTRAL_PREFIX,
     Description,
@@ -32,12 +32,12 @@ from node.native.interpreters import OWN, Interpreter
 from node.work.executor import Executor
 from node.work.runners.native import find_native
 
-MISSING_MAX = 4_096
-_MISSING_SECONDS = 600.0
+MISSING_WHEELS_MAX = 4_096
+_MISSING_WHEEL_RETRY_SECONDS = 600.0
 _Report = Callable[[str], None]
 
 
-class Prepared(NamedTuple):
+class PreparedEnvironment(NamedTuple):
     """The mounts and the variables that give a container an environment."""
 
     mounts: list[Mount]
@@ -90,7 +90,7 @@ def _provides(environment: Description, program: str) -> bool:
 
 def _can_mount(target: str, taken: list[str]) -> bool:
     """Whether a mount at `target` is permitted, and would cover none of the paths `taken`."""
-    return not check_path(target) and not any(is_within(path, target) for path in taken)
+    return not find_mount_obstacle(target) and not any(is_within(path, target) for path in taken)
 
 
 def _add_aliases(mounts: list[Mount], scripts: Path, environment: Description, path: str) -> None:
@@ -107,7 +107,7 @@ class Builder:
         self._executor = executor
         self._cache = find_native(executor.list_runners()).environments
         self._compiler = Compiler(self._cache)
-        self._missing: dict[str, float] = {}
+        self._missing_wheels: dict[str, float] = {}
         """The wheels that this machine's index lacks, each with the time to ask again."""
         downloads = home.absolute() / NATIVE_NAME / python_downloads.FOLDER
         self._pythons = pythons.Pythons(downloads, config.storage.environment_bytes_max)
@@ -149,13 +149,13 @@ class Builder:
     @asynccontextmanager
     async def hold(
         self, description: bytes, buyer: bytes, path: str, report: _Report
-    ) -> AsyncIterator[Prepared]:
+    ) -> AsyncIterator[PreparedEnvironment]:
         """Build an environment if necessary, and keep it during the block. Raises RunFailed.
 
         `path` is the buyer's folder. `report` receives lines for the buyer.
         """
         async with AsyncExitStack() as stack:
-            prepared = Prepared([], {})
+            prepared = PreparedEnvironment([], {})
             if description:
                 environment, lock = _decode(description)
                 if not _can_mount(environment.prefix, [path]):
@@ -169,10 +169,10 @@ class Builder:
                     report(f"running without your Python: {failure}")
             yield prepared
 
-    async def _prepare(self, request: _Request, path: str) -> Prepared:
+    async def _prepare(self, request: _Request, path: str) -> PreparedEnvironment:
         _check_machine(request.wanted)
         self._cache.priority = self._executor.guests.priority
-        prepare = self._prepare_conda if request.wanted.conda else self._prepare_virtual
+        prepare = self._prepare_conda if request.wanted.conda else self._prepare_virtualenv
         missing = self._list_missing(request.lock)
         while True:
             try:
@@ -187,20 +187,25 @@ class Builder:
         return prepared
 
     def _list_missing(self, lock: Lock | None) -> set[str]:
-        if not (lock and self._missing):
+        if not (lock and self._missing_wheels):
             return set()
         now_s = trio.current_time()
-        names = {wheels.name_wheel(package, lock.python): package.name for package in lock.packages}
-        return {name for wheel, name in names.items() if self._missing.get(wheel, now_s) > now_s}
+        names = {
+            wheels.compute_cache_key(package, lock.python): package.name
+            for package in lock.packages
+        }
+        return {
+            name for wheel, name in names.items() if self._missing_wheels.get(wheel, now_s) > now_s
+        }
 
     async def _unpack_or_record_missing(self, name: str, unpack: Fill, target: Path) -> None:
         try:
             await unpack(target)
         except RunFailed as failure:
             if wheels.is_missing(failure):
-                self._missing[name] = trio.current_time() + _MISSING_SECONDS
-            if len(self._missing) > MISSING_MAX:
-                del self._missing[next(iter(self._missing))]
+                self._missing_wheels[name] = trio.current_time() + _MISSING_WHEEL_RETRY_SECONDS
+            if len(self._missing_wheels) > MISSING_WHEELS_MAX:
+                del self._missing_wheels[next(iter(self._missing_wheels))]
             raise
 
     async def _hold_cached_folder(self, request: _Request, python: Interpreter, fill: Fill) -> Path:
@@ -215,7 +220,7 @@ class Builder:
             if missing := sum(not self._cache.locate_part(name).exists() for name in parts):
                 noun = "packages" if missing > 1 else "package"
                 request.report(f"installing {missing} {noun}")
-            return Plan(parts, fill, list(name_parts(lock).values()) if lock else [])
+            return Plan(parts, fill, list(map_bytecode_names(lock).values()) if lock else [])
 
         holding = self._cache.hold_folder(request.name_folder(python), plan)
         return await request.stack.enter_async_context(holding)
@@ -226,7 +231,7 @@ class Builder:
             self._cache.link_wheels(request.lock, site)
         prefixes.write_scripts(scripts, site, request.wanted)
 
-    async def _prepare_virtual(self, request: _Request, path: str) -> Prepared:
+    async def _prepare_virtualenv(self, request: _Request, path: str) -> PreparedEnvironment:
         environment = request.wanted
         lock = request.lock
         assert lock is not None
@@ -236,7 +241,7 @@ class Builder:
         def write(root: Path) -> None:
             (root / "empty").mkdir()
             self._write_site(request, root / site, root / "prefix/bin")
-            prefixes.write_virtual(root / "prefix", environment, python)
+            prefixes.write_virtualenv(root / "prefix", environment, python)
             prefixes.make_readable(root)
 
         root = await self._hold_cached_folder(
@@ -255,9 +260,9 @@ class Builder:
         if environment.aliases:
             # A Python that starts from an alias folder finds the packages in its user site.
             variables["PYTHONUSERBASE"] = environment.prefix
-        return Prepared(mounts, environment.variables | variables)
+        return PreparedEnvironment(mounts, environment.variables | variables)
 
-    async def _prepare_conda(self, request: _Request, path: str) -> Prepared:
+    async def _prepare_conda(self, request: _Request, path: str) -> PreparedEnvironment:
         environment = request.wanted
         conda.find_installer()
         python = await self._pythons.find(OWN.python, OWN.patch)
@@ -276,4 +281,4 @@ class Builder:
         root = await self._hold_cached_folder(request, python, fill)
         mounts = [Mount(root / "prefix", environment.prefix)]
         _add_aliases(mounts, root / "inputs/bin", environment, path)
-        return Prepared(mounts, conda.read_variables(root) | environment.variables)
+        return PreparedEnvironment(mounts, conda.read_variables(root) | environment.variables)

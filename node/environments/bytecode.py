@@ -27,13 +27,13 @@ class _Job(NamedTuple):
     lock: Lock
     executable: str
     site: Path
-    until_s: float
+    wait_deadline_s: float
     done: trio.Event
 
 
-def name_parts(lock: Lock) -> dict[str, str]:
+def map_bytecode_names(lock: Lock) -> dict[str, str]:
     """The names in the cache of a lock's wheels, each with that of its bytecode."""
-    names = (wheels.name_wheel(package, lock.python) for package in lock.packages)
+    names = (wheels.compute_cache_key(package, lock.python) for package in lock.packages)
     return {name: hashlib.sha256(f"bytecode {name}".encode()).hexdigest() for name in names}
 
 
@@ -43,7 +43,7 @@ class Compiler:
     def __init__(self, cache: Environments) -> None:
         self._cache = cache
         self._jobs: dict[Path, _Job] = {}
-        self._queue, self._waiting = trio.open_memory_channel[Path](WAITING_MAX)
+        self._job_sender, self._job_receiver = trio.open_memory_channel[Path](WAITING_MAX)
 
     async def request(self, root: Path, site: Path, lock: Lock, executable: str) -> None:
         """Have `site` compiled, which is below the cache's folder `root`; wait briefly for it."""
@@ -54,13 +54,13 @@ class Compiler:
                 return  # the next command asks again
             wait_deadline_s = trio.current_time() + _WAIT_SECONDS
             self._jobs[root] = _Job(lock, executable, site, wait_deadline_s, trio.Event())
-            self._queue.send_nowait(root)
-        with trio.move_on_at(self._jobs[root].until_s):
+            self._job_sender.send_nowait(root)
+        with trio.move_on_at(self._jobs[root].wait_deadline_s):
             await self._jobs[root].done.wait()
 
     async def run(self) -> None:
         while True:
-            root = await self._waiting.receive()
+            root = await self._job_receiver.receive()
             with self._cache.protect(root.parent):
                 try:
                     if root.exists():  # it may have been evicted meanwhile
@@ -72,7 +72,7 @@ class Compiler:
                     self._jobs.pop(root).done.set()
 
     async def _compile(self, job: _Job) -> None:
-        for wheel, name in name_parts(job.lock).items():
+        for wheel, name in map_bytecode_names(job.lock).items():
             fill = partial(self._compile_wheel, job.executable, wheel)
             try:
                 compiled = await self._cache.make_part(name, fill)

@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping
 
 from econode.errors import Error
 from node.environments.choosing import choose
-from node.environments.memo import Watch, remember
+from node.environments.memo import Watch, get_or_compute
 from node.problem import Problem
 
 _RELEVANT = ("PATH", "HOME", "PYTHON", "PYENV_", "ASDF_", "UV_", "PIP_")
@@ -31,7 +31,7 @@ def capture(
         (name, value) for name, value in variables.items() if name.startswith(_RELEVANT)
     )
     try:
-        description, *warnings = remember((choice, folder, relevant), compute)
+        description, *warnings = get_or_compute((choice, folder, relevant), compute)
     except Error as error:
         if not choice.is_optional:
             raise Problem(error.type, error.detail, remedy=error.remedy) from None

@@ -77,7 +77,7 @@ async def install(cache: Environments, root: Path, prefix: str, python: Interpre
     tool = f"{conda_tool.LIBRARY}/tool.py"
     seconds = int(BUILD_SECONDS_MAX)
     spec = Spec(
-        argv=[str(pythons.locate_inside(python)), "-IS", tool, _INPUTS],
+        argv=[str(pythons.get_container_path(python)), "-IS", tool, _INPUTS],
         variables={},
         folder=root / "prefix",
         path=prefix,

@@ -18,7 +18,7 @@ LIBRARY = "/run/installer"
 _ACTIVATE = 'for x in "$PWD"/etc/conda/activate.d/*.sh; do [ -f "$x" ] && . "$x"; done >&2; env -0'
 
 
-async def _link(prefix: Path, inputs: Path) -> None:
+async def _install_archives(prefix: Path, inputs: Path) -> None:
     sys.path.append(LIBRARY)
     from rattler import PackageRecord, RepoDataRecord, install
 
@@ -37,7 +37,9 @@ async def _link(prefix: Path, inputs: Path) -> None:
                 "PKG_VERSION": str(record.version),
             }
             variables["PKG_BUILDNUM"] = str(record.build_number)
-            if subprocess.run(["bash", script], env=_activate(prefix) | variables).returncode:
+            if subprocess.run(
+                ["bash", script], env=_read_activated_variables(prefix) | variables
+            ).returncode:
                 sys.exit(f"the install script of {name} failed; it has no network here")
 
 
@@ -65,7 +67,7 @@ def _add_wheels(prefix: Path, inputs: Path) -> None:
             shutil.copytree(source, prefix / source.name, dirs_exist_ok=True)
 
 
-def _activate(prefix: Path) -> dict[str, str]:
+def _read_activated_variables(prefix: Path) -> dict[str, str]:
     variables = dict(os.environ)
     variables["PATH"] = f"{prefix}/bin:{variables['PATH']}"
     variables |= {"CONDA_PREFIX": str(prefix), "CONDA_DEFAULT_ENV": prefix.name}
@@ -76,9 +78,9 @@ def _activate(prefix: Path) -> dict[str, str]:
 
 
 def _install(prefix: Path, inputs: Path) -> None:
-    asyncio.run(_link(prefix, inputs))
+    asyncio.run(_install_archives(prefix, inputs))
     _add_wheels(prefix, inputs)
-    changed = _activate(prefix).items() - os.environ.items()
+    changed = _read_activated_variables(prefix).items() - os.environ.items()
     activation = {
         name: value for name, value in changed if name not in ("_", "SHLVL", "PWD", "OLDPWD")
     }

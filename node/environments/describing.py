@@ -18,8 +18,8 @@ from node.environments.description import (
     decode_description,
     describe_left_out,
 )
-from node.environments.installed import Installed
-from node.environments.memo import Watch, remember
+from node.environments.installed import InstalledPackages
+from node.environments.memo import Watch, get_or_compute
 
 _PROBE_SECONDS = 60
 _PROBE = """
@@ -49,7 +49,7 @@ def describe(choice: Choice, folder: str, variables: Mapping[str, str], watch: W
     description = Description(package_index.MACHINE, NEUTRAL_PREFIX, is_optional=choice.is_optional)
     try:
         owned, foreign = add_conda(description, choice.conda, watch) if choice.conda else ((), ())
-        installed = Installed(folder, set(owned), watch)
+        installed = InstalledPackages(folder, set(owned), watch)
         installed.left_out |= dict.fromkeys(foreign, "not from conda-forge")
         if choice.python:
             _watch_selection(choice.python, folder, watch)
@@ -60,13 +60,13 @@ def describe(choice: Choice, folder: str, variables: Mapping[str, str], watch: W
             description.variables["PYTHONPATH"] = ":".join(installed.keep_inside(paths.split(":")))
         data = description.encode()
     except (OSError, ValueError, KeyError, subprocess.TimeoutExpired) as error:
-        raise _refuse(f"{choice.conda or choice.python} cannot be inspected: {error}") from None
+        raise _make_error(f"{choice.conda or choice.python} cannot be inspected: {error}") from None
     decode_description(data)
     warnings = [describe_left_out(installed.left_out)] if installed.left_out else []
     return [data.decode(), *warnings]
 
 
-def _refuse(detail: str) -> Error:
+def _make_error(detail: str) -> Error:
     return Error("invalid-environment", detail, remedy="repair it, or activate another environment")
 
 
@@ -91,22 +91,22 @@ def _probe(program: str, folder: str, variables: Mapping[str, str]) -> _Python:
         timeout=_PROBE_SECONDS,
     )
     if process.returncode:
-        raise _refuse(f"{program} does not start: {process.stderr.strip()[-200:]}")
+        raise _make_error(f"{program} does not start: {process.stderr.strip()[-200:]}")
     python = _Python(*json.loads(process.stdout.strip().rpartition("\n")[2]))
     if python.kind != "cpython" or python.version < [3, 8]:
         actual = "{} {}.{}".format(python.kind, *python.version)
-        raise _refuse(f"expected a standard CPython from 3.8 as {program}, got {actual}")
+        raise _make_error(f"expected a standard CPython from 3.8 as {program}, got {actual}")
     return python
 
 
-def _add_python(description: Description, python: _Python, installed: Installed) -> None:
+def _add_python(description: Description, python: _Python, installed: InstalledPackages) -> None:
     for site in python.sites:
         installed.add_site(Path(site))
     version = "{}.{}.{}".format(*python.version)
     command, settings = package_index.make_command("compile", version)
     index = sorted((name, value) for name, value in settings.items() if name.startswith("UV_"))
     key = (installed.versions, command, index)
-    [text] = remember(key, lambda _: [lock_installed(installed.versions, version).decode()])
+    [text] = get_or_compute(key, lambda _: [lock_installed(installed.versions, version).decode()])
     lock = decode_lock(text.encode())
     locked = {package.name for package in lock.packages}
     for name in installed.versions.keys() - locked:

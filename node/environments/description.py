@@ -61,16 +61,16 @@ class Description(Struct, omit_defaults=True):
 def decode_description(data: bytes) -> Description:
     """Decode an untrusted description. Raises Error."""
     if len(data) > DESCRIPTION_BYTES_MAX:
-        raise _refuse(f"expected at most {DESCRIPTION_BYTES_MAX} bytes, got {len(data)}")
+        raise _make_error(f"expected at most {DESCRIPTION_BYTES_MAX} bytes, got {len(data)}")
     try:
         description = msgspec.json.decode(data, type=Description)
     except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
-        raise _refuse(f"{error!s:.300}") from None
+        raise _make_error(f"{error!s:.300}") from None
     lock = description.read_lock()
     if lock is None and not description.conda:
-        raise _refuse("expected wheels or conda packages, got neither")
+        raise _make_error("expected wheels or conda packages, got neither")
     if lock is not None and lock.machine != description.machine:
-        raise _refuse(f"expected wheels for {description.machine}, got ones for {lock.machine}")
+        raise _make_error(f"expected wheels for {description.machine}, got ones for {lock.machine}")
     return description
 
 
@@ -79,7 +79,7 @@ def decode_variables(data: bytes) -> dict[str, str]:
     try:
         return msgspec.json.decode(data, type=dict[_Variable, _Value])
     except (msgspec.DecodeError, UnicodeError) as error:
-        raise _refuse(f"{error!s:.300}") from None
+        raise _make_error(f"{error!s:.300}") from None
 
 
 def describe_left_out(left_out: dict[str, str]) -> str:
@@ -93,6 +93,6 @@ def describe_left_out(left_out: dict[str, str]) -> str:
     return f"left out of the environment: {'; '.join(parts)}"
 
 
-def _refuse(detail: str) -> Error:
+def _make_error(detail: str) -> Error:
     detail = f"the environment's description is invalid: {detail}"
     return Error("invalid-environment", detail, remedy="use a smaller or a new environment")

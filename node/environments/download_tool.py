@@ -7,14 +7,14 @@ import sys
 from http.client import HTTPException
 from urllib.request import Request, urlopen
 
-_SILENCE_SECONDS = 120
+_SOCKET_TIMEOUT_SECONDS = 120
 
 
 def _download(url: str, path: str, expected: str) -> None:
     name = os.path.basename(path)
     request = Request(url, headers={"User-Agent": "econode"})
     try:
-        with urlopen(request, timeout=_SILENCE_SECONDS) as source, open(path, "x+b") as file:
+        with urlopen(request, timeout=_SOCKET_TIMEOUT_SECONDS) as source, open(path, "x+b") as file:
             shutil.copyfileobj(source, file)
             file.seek(0)
             actual = hashlib.file_digest(file, "sha256").hexdigest()

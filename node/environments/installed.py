@@ -23,13 +23,13 @@ def _read_field(text: str, name: str) -> str:
     return matched[1] if matched else ""
 
 
-class Installed:
+class InstalledPackages:
     """The packages of one Python. `from_conda` are the names of conda's own entries in its site."""
 
     def __init__(self, folder: str, from_conda: set[str], watch: Watch) -> None:
         self._folder = folder
         self._watch = watch
-        self._owned = set(from_conda)
+        self._handled_entries = set(from_conda)
         self._seen: set[str] = set()
         self.versions: dict[str, str] = {}
         """The version of each package that came from an index, by name."""
@@ -39,7 +39,7 @@ class Installed:
         self.left_out: dict[str, str] = {}
         """The reason for each package or path that a seller cannot reproduce."""
 
-    def locate(self, path: str) -> str:
+    def to_container_path(self, path: str) -> str:
         """The container's path for a path within the folder; empty for any other."""
         real = Path(self._folder, path).resolve()
         top = Path(self._folder).resolve()
@@ -50,19 +50,19 @@ class Installed:
     def keep_inside(self, paths: list[str]) -> list[str]:
         """Locate the paths within the folder, and note the other ones as left out."""
         for path in paths:
-            if not self.locate(path) and Path(self._folder, path).exists():
+            if not self.to_container_path(path) and Path(self._folder, path).exists():
                 self.left_out[path] = _OUTSIDE
-        return list(filter(None, map(self.locate, paths)))
+        return list(filter(None, map(self.to_container_path, paths)))
 
     def add_site(self, site: Path) -> None:
         """Read a site folder. Packages of earlier ones take precedence."""
         self._watch(str(site))
         for info in sorted([*site.glob("*.dist-info"), *site.glob("*.egg-info")]):
-            if info.name not in self._owned:
+            if info.name not in self._handled_entries:
                 self._add_package(info)
         for path in sorted(site.glob("*.pth")):
             self._watch(str(path))
-            if path.name not in self._owned:
+            if path.name not in self._handled_entries:
                 self._add_path_file(path)
 
     def _add_path_file(self, path: Path) -> None:
@@ -77,7 +77,7 @@ class Installed:
         metadata = _read(info / "METADATA") or _read(info / "PKG-INFO") or _read(info)
         name = normalize(_read_field(metadata, "Name"))
         record = [row[0] for row in csv.reader(_read(info / "RECORD").splitlines()) if row]
-        self._owned.update(file for file in record if file.endswith(".pth"))
+        self._handled_entries.update(file for file in record if file.endswith(".pth"))
         if not name or name in self._seen:
             return
         self._seen.add(name)
@@ -92,7 +92,7 @@ class Installed:
             self.programs[name] = [os.path.basename(file) for file in scripts]
         elif not origin.get("dir_info", {}).get("editable"):
             self.left_out[name] = "not from an index"
-        elif self.locate(unquote(urlsplit(origin["url"]).path)):
+        elif self.to_container_path(unquote(urlsplit(origin["url"]).path)):
             self._add_editable(info, record, scripts)
         else:
             self.left_out[name] = _OUTSIDE

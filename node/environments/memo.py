@@ -16,7 +16,7 @@ Watch = Callable[[str], None]
 """Names a path that a result depends on. Call it before reading the path."""
 
 
-def _stamp(path: str) -> list[int]:
+def _read_fingerprint(path: str) -> list[int]:
     try:
         status = os.stat(path)
     except OSError:
@@ -28,7 +28,7 @@ def _is_fresh(path: Path) -> bool:
     return abs(time.time() - path.stat().st_mtime) < _FRESH_SECONDS
 
 
-def remember(key: object, compute: Callable[[Watch], list[str]]) -> list[str]:
+def get_or_compute(key: object, compute: Callable[[Watch], list[str]]) -> list[str]:
     """Return the cached result for `key`, or compute it."""
     name = hashlib.sha256(ascii((_FORMAT, key)).encode()).hexdigest()
     path = find_cache() / "environments" / name
@@ -37,11 +37,13 @@ def remember(key: object, compute: Callable[[Watch], list[str]]) -> list[str]:
     with suppress(OSError, ValueError, TypeError):  # absent or damaged
         stored_stamps, result = json.loads(path.read_bytes())
         if _is_fresh(path) and all(
-            _stamp(dependency) == stamp for dependency, stamp in stored_stamps
+            _read_fingerprint(dependency) == stamp for dependency, stamp in stored_stamps
         ):
             return list(result)
     stamps: list[tuple[str, list[int]]] = []
-    computed = compute(lambda dependency: stamps.append((dependency, _stamp(dependency))))
+    computed = compute(
+        lambda dependency: stamps.append((dependency, _read_fingerprint(dependency)))
+    )
     with suppress(OSError):  # without a cache the next command computes it again
         _store_and_evict(path, json.dumps([stamps, computed]))
     return computed

@@ -7,7 +7,7 @@ import shutil
 from pathlib import Path
 
 from node.environments.description import Description
-from node.environments.pythons import locate_inside
+from node.environments.pythons import get_container_path
 from node.native import folders
 from node.native.interpreters import Interpreter
 
@@ -70,9 +70,9 @@ def write_editable(target: Path, description: Description) -> None:
         (target / name).write_bytes(text.encode())
 
 
-def write_virtual(root: Path, description: Description, python: Interpreter) -> None:
+def write_virtualenv(root: Path, description: Description, python: Interpreter) -> None:
     """Complete the virtual environment at `root`, which has its packages and scripts."""
-    executable = locate_inside(python)
+    executable = get_container_path(python)
     site = f"lib/python{python.python}/site-packages"
     packages = root / site
     (root / "pyvenv.cfg").write_text(

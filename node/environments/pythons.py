@@ -24,7 +24,7 @@ class Pythons:
         self._folder = folder
         self._quota = quota
         self._by_version: dict[str, list[Interpreter]] = {}
-        self._retry_s: dict[str, float] = {}
+        self._retry_at_s: dict[str, float] = {}
         self._searching = trio.Lock()
 
     async def find(self, version: str, patch: int) -> Interpreter:
@@ -50,13 +50,13 @@ class Pythons:
         ]
 
     async def _search(self, version: str) -> None:
-        if self._list_known(version) or trio.current_time() < self._retry_s.get(version, -inf):
+        if self._list_known(version) or trio.current_time() < self._retry_at_s.get(version, -inf):
             return
         candidates = await trio.to_thread.run_sync(_find_installed, version)
         if not candidates and version in PYTHONS:
             candidates = await self._download(version)
         self._by_version[version] = candidates
-        self._retry_s[version] = trio.current_time() + _RETRY_SECONDS
+        self._retry_at_s[version] = trio.current_time() + _RETRY_SECONDS
 
     async def _download(self, version: str) -> list[Interpreter]:
         try:
@@ -72,7 +72,7 @@ def _find_installed(version: str) -> list[Interpreter]:
     return [*interpreters.inspect([OWN.executable], version), *interpreters.find_installed(version)]
 
 
-def locate_inside(interpreter: Interpreter) -> Path:
+def get_container_path(interpreter: Interpreter) -> Path:
     """The interpreter's path in a container. It leaves `bin` free, which may be the buyer's too."""
     path = Path(interpreter.executable)
     if is_system_path(str(path)):
@@ -87,7 +87,7 @@ def list_mounts(interpreter: Interpreter, empty: Path) -> list[Mount]:
     path = Path(interpreter.executable)
     prefix = path.parent.parent
     parts = [prefix / name for name in ("lib", "lib64", "include")]
-    mounts = [Mount(path, str(locate_inside(interpreter)))]
+    mounts = [Mount(path, str(get_container_path(interpreter)))]
     mounts += [Mount(folder, str(folder)) for folder in parts if folder.is_dir()]
     sites = [site for folder in parts for site in folder.glob("python*/site-packages")]
     return mounts + [Mount(empty, str(folder)) for folder in sites if folder.resolve() == folder]

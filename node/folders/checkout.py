@@ -78,7 +78,7 @@ class Checkout:
         content_bytes = manifest.count_bytes(b"".join(entry.recipe for entry in new))
         return content_bytes + _BYTES_PER_ENTRY * len(new)
 
-    def measure(self) -> None:
+    def update_size(self) -> None:
         """Find the size of a folder whose command has ended without a `collect`."""
         try:
             self.size = folders.measure([self.folder], manifest.ENTRIES_MAX)
@@ -137,7 +137,7 @@ class Checkout:
             deleted = base.keys() - walk.entries.keys() - set(mounted)
             changes += [Entry(path, Kind.DELETED) for path in deleted]
             recipe, chunks = chunking.cut_bytes(manifest.encode_manifest(changes))
-            self._store.put(walk.unstored | chunks)
+            self._store.put(walk.unstored_chunks | chunks)
             if changes:
                 self._store.note_use(recipe)
                 self._store.sync()
@@ -169,16 +169,16 @@ class _Walk:
         self._known_stamps = stamps
         self._mounted = set(mounted)
         self._bytes_left = bytes_max
-        self._is_over = is_over
+        self._has_command_ended = is_over
         self.entries: dict[bytes, Entry] = {}
         self.stamps: dict[bytes, Stamp] = {}
         self.to_remove: list[bytes] = []
         self.skipped = 0
-        self.unstored: dict[bytes, bytes] = {}
+        self.unstored_chunks: dict[bytes, bytes] = {}
         self._unstored_bytes = 0
 
     def visit_folder(self, parent: int | None, name: bytes, prefix: bytes) -> None:
-        if self._is_over:  # no process is left that could put a link here
+        if self._has_command_ended:  # no process is left that could put a link here
             os.chmod(name, 0o755, dir_fd=parent)
         folder = os.open(name, READ_FLAGS | os.O_DIRECTORY, dir_fd=parent)
         try:
@@ -193,7 +193,7 @@ class _Walk:
         if self._known_stamps.get(path) == stamp:
             self.entries[path] = self._known[path]
             self.stamps[path] = stamp
-        elif path in self._mounted or (name in chunking.CACHES and path not in self._known):
+        elif path in self._mounted or (name in chunking.CACHE_FOLDERS and path not in self._known):
             self.to_remove.append(path)
         elif len(self.entries) >= manifest.ENTRIES_MAX or not manifest.is_valid_path(path):
             self.to_remove.append(path)
@@ -213,7 +213,7 @@ class _Walk:
         if self._bytes_left < 0:
             raise OSError(0, "it has no room to store the command's files")
         is_unreadable = not status.st_mode & stat.S_IRUSR
-        if is_unreadable and self._is_over:
+        if is_unreadable and self._has_command_ended:
             os.chmod(name, 0o600, dir_fd=folder)
         if is_unreadable or status.st_nlink > 1:
             self.to_remove.append(path)
@@ -228,10 +228,10 @@ class _Walk:
 
     def _add_chunk(self, chunk: bytes) -> bytes:
         key = manifest.make_key(chunk)
-        self.unstored[key] = chunk
+        self.unstored_chunks[key] = chunk
         self._unstored_bytes += len(chunk)
         if self._unstored_bytes > 4 * BATCH_BYTES:
-            self._store.put(self.unstored)
-            self.unstored = {}
+            self._store.put(self.unstored_chunks)
+            self.unstored_chunks = {}
             self._unstored_bytes = 0
         return key

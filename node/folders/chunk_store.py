@@ -29,10 +29,10 @@ class ChunkStore:
         self._path = path
         self._lock = threading.RLock()
         self._db: sqlite3.Connection | None = None
-        self._writers = 0
+        self._eviction_suspensions = 0
 
     @contextmanager
-    def _open(self) -> Iterator[sqlite3.Connection]:
+    def _transaction(self) -> Iterator[sqlite3.Connection]:
         try:
             with self._lock:
                 if self._db is None:
@@ -54,12 +54,12 @@ class ChunkStore:
         return sum(file.stat().st_size for file in self._path.parent.glob(f"{self._path.name}*"))
 
     def put(self, chunks: dict[bytes, bytes]) -> None:
-        with self._open() as db:
+        with self._transaction() as db:
             db.executemany("INSERT OR IGNORE INTO chunks VALUES (?, ?)", chunks.items())
 
     def sync(self) -> None:
         """Make all that was stored survive a loss of power."""
-        with self._open() as db:
+        with self._transaction() as db:
             db.execute("PRAGMA wal_checkpoint")
 
     def get(self, keys: Sequence[bytes]) -> list[bytes]:
@@ -79,12 +79,12 @@ class ChunkStore:
         for start in range(0, len(keys), _KEYS_PER_QUERY):
             batch = keys[start : start + _KEYS_PER_QUERY]
             query = f"SELECT {columns} FROM chunks WHERE key IN ({','.join('?' * len(batch))})"
-            with self._open() as db:
+            with self._transaction() as db:
                 rows = db.execute(query, batch).fetchall()
             yield from rows
 
     def _delete(self, keys: Iterable[bytes]) -> None:
-        with self._open() as db:
+        with self._transaction() as db:
             db.executemany("DELETE FROM chunks WHERE key = ?", ((key,) for key in keys))
 
     def read_manifest(self, recipe: bytes) -> list[Entry]:
@@ -93,24 +93,24 @@ class ChunkStore:
         return manifest.decode_manifest(b"".join(self.get(split_keys(recipe))))
 
     def note_use(self, recipe: bytes) -> None:
-        with self._open() as db:
+        with self._transaction() as db:
             db.execute("REPLACE INTO manifests VALUES (?, ?)", (recipe, time.time()))
 
     @contextmanager
     def suspend_eviction(self) -> Iterator[None]:
         """Keep all chunks during the block, which stores some that no manifest names yet."""
         with self._lock:
-            self._writers += 1
+            self._eviction_suspensions += 1
         try:
             yield
         finally:
             with self._lock:
-                self._writers -= 1
+                self._eviction_suspensions -= 1
 
     def evict(self, used_before_s: float, needed: set[bytes]) -> None:
         """Delete the chunks that neither a recently used nor a `needed` manifest names."""
-        with self._open() as db:
-            if self._writers:
+        with self._transaction() as db:
+            if self._eviction_suspensions:
                 return
             db.execute("DELETE FROM manifests WHERE used_s < ?", (used_before_s,))
             referenced = set[bytes]()

@@ -23,16 +23,16 @@ from msgspec.structs import replace
 from econode.pool.results.file_kinds import FileKind, classify
 from econode.pool.results.replaced_files import ReplacedFiles
 from node.folders.checkout import write_file
-from node.folders.scanning import RESULTS, LocalChunks, Project
+from node.folders.scanning import RESULTS_FOLDER, LocalChunks, Project
 from node.machine.files import sync_path
 from node.problem import Problem
 from protocols.programs import manifest
 from protocols.programs.manifest import Entry, Kind
 
 CHANGED_HERE = "it has also changed here, or was not sent"
-CODE = "a program might run it as code"
-UNKNOWN = "it is of no known kind of data"
-YOURS = "it would replace or delete a file of yours"
+MAY_RUN_AS_CODE = "a program might run it as code"
+UNKNOWN_FILE_KIND = "it is of no known kind of data"
+REPLACES_USER_FILE = "it would replace or delete a file of yours"
 INERT_SUFFIX = b".untrusted"
 _VERSION_CONTROL = {".git", ".hg", ".svn", ".jj"}
 _EXECUTE_BITS = 0o111
@@ -82,7 +82,7 @@ class Delivery:
         self._part = part
         self._outputs = tuple(outputs)
         self._is_trusted = is_trusted
-        self._aside_prefix = os.fsencode(os.path.join(RESULTS, job, part, ""))
+        self._aside_prefix = os.fsencode(os.path.join(RESULTS_FOLDER, job, part, ""))
         self._aside_topic = f"job {job} aside"
         self._placed_topic = f"job {job} {part} placed"
         self._staging = project.prefix + f".econode-partial-{job}{part}".encode()
@@ -102,7 +102,7 @@ class Delivery:
         pending = []
         for entry in filter(self._admit, changes):
             is_new_file = entry.recipe and entry.path not in known
-            if is_new_file or self._differs(entry):
+            if is_new_file or self._compare_and_sync_metadata(entry):
                 pending.append(entry)
         if not pending:
             return self._report
@@ -135,7 +135,7 @@ class Delivery:
                 self._report.refused[source] = "several inputs have written this file"
             elif entry.kind is Kind.FILE and not os.path.lexists(self._project.prefix + source):
                 self._history.forget(self._aside_topic, source)  # the user has deleted it
-            elif obstacle := self._find_obstacle(entry):
+            elif obstacle := self._find_path_conflict(entry):
                 self._report.refused[entry.path] = obstacle
             else:
                 written.add(entry.path)
@@ -179,7 +179,7 @@ class Delivery:
             os.path.islink(self._project.prefix + parent) for parent in manifest.list_parents(path)
         )
 
-    def _differs(self, entry: Entry) -> bool:
+    def _compare_and_sync_metadata(self, entry: Entry) -> bool:
         """Whether the local content differs. If not, update the time and mode where allowed."""
         local_version = self._read_local(entry.path)
         if local_version is None or _fingerprint(local_version) != _fingerprint(entry):
@@ -199,7 +199,7 @@ class Delivery:
         )
         return is_delivered or (local_version.path + b"/").startswith(self._outputs)
 
-    def _find_obstacle(self, entry: Entry) -> str:
+    def _find_path_conflict(self, entry: Entry) -> str:
         target = self._project.prefix + entry.path
         if self._is_behind_link(entry.path):
             return "a folder above it is a link here"
@@ -210,9 +210,11 @@ class Delivery:
             return "it is a folder here"
         return ""
 
-    def _find_objection(self, entry: Entry, staged: bytes, expected: set[bytes | None]) -> str:
+    def _find_set_aside_reason(
+        self, entry: Entry, staged: bytes, expected: set[bytes | None]
+    ) -> str:
         """Why a change must be set aside; empty if it is applied."""
-        if obstacle := self._find_obstacle(entry):
+        if obstacle := self._find_path_conflict(entry):
             return obstacle
         local_version = self._read_local(entry.path)
         if local_version is None or _fingerprint(local_version) not in expected:
@@ -224,18 +226,18 @@ class Delivery:
             kind,
             self._classify(local_version, self._project.prefix + entry.path),
         ):
-            return CODE
+            return MAY_RUN_AS_CODE
         if local_version.kind is not Kind.DELETED:
-            return "" if self._may_replace(local_version) else YOURS
+            return "" if self._may_replace(local_version) else REPLACES_USER_FILE
         if kind is FileKind.DATA or entry.path.startswith(self._outputs):
             return ""
-        return UNKNOWN
+        return UNKNOWN_FILE_KIND
 
     def _classify(self, entry: Entry, content: bytes) -> FileKind:
         name = os.fsdecode(entry.path)
         if entry.kind is Kind.DELETED:
             return FileKind.DATA
-        if entry.kind is Kind.LINK or not name.isprintable() or name.startswith(RESULTS):
+        if entry.kind is Kind.LINK or not name.isprintable() or name.startswith(RESULTS_FOLDER):
             return FileKind.CODE
         source = Path(os.fsdecode(content)) if entry.kind is Kind.FILE else None
         return classify(self._project.folder, Path(name), source)
@@ -286,11 +288,11 @@ class Delivery:
         aside: dict[bytes, bytes] = {}
         try:
             for entry in sorted(pending, key=_apply_order):
-                if not self._differs(entry):
+                if not self._compare_and_sync_metadata(entry):
                     continue
                 source = staged.get(entry.path, b"")
                 expected = {_fingerprint(base.get(entry.path)), placed.get(entry.path)}
-                if reason := self._find_objection(entry, source, expected):
+                if reason := self._find_set_aside_reason(entry, source, expected):
                     path = self._set_aside(entry, source, reason)
                     would_undo_other_runs = self._part and reason == CHANGED_HERE
                     if not would_undo_other_runs:
@@ -347,7 +349,7 @@ class Delivery:
                 name = hashlib.sha256(name).hexdigest().encode()
             path = os.path.join(folder, name + INERT_SUFFIX)
         if self._is_behind_link(path):
-            raise OSError(0, f"{RESULTS} holds a link where a folder is needed")
+            raise OSError(0, f"{RESULTS_FOLDER} holds a link where a folder is needed")
         os.makedirs(os.path.dirname(self._project.prefix + path), exist_ok=True)
         _move(source, self._project.prefix + path)
         return path

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import msgspec
 
-from econode.pool.capture.environment_secrets import Secrets, holds_key
+from econode.pool.capture.environment_secrets import Secrets, contains_credentials
 from econode.pool.capture.offer_rules import ENVIRONMENT_MARKS, is_private
-from econode.pool.capture.secret_files import recode
+from econode.pool.capture.secret_files import to_utf8
 from node.folders import chunking
 from node.folders.chunking import READ_FLAGS, Stamp, make_stamp
 from node.folders.history import History
@@ -23,10 +23,10 @@ from protocols.programs import manifest
 from protocols.programs.manifest import Entry, Kind
 
 IGNORE_FILE = ".econodeignore"
-RESULTS = "econode-results"
+RESULTS_FOLDER = "econode-results"
 SECRET = "it may hold a secret"
-_UNLISTED = chunking.CACHES | {RESULTS.encode(), IGNORE_FILE.encode()}
-_SEARCHED_BYTES = 1 << 20
+_UNLISTED = chunking.CACHE_FOLDERS | {RESULTS_FOLDER.encode(), IGNORE_FILE.encode()}
+_SECRET_SEARCH_BYTES = 1 << 20
 _SETTLED_NS = 50_000_000
 """A file that has changed within this time could change again and keep its stamp."""
 _SECOND_NS = 1_000_000_000
@@ -125,7 +125,7 @@ class Project:
                 reason = "it is an environment"
         reason = reason or self._find_exclusion_by_kind(path, status)
         if not reason:
-            entry, has_secret = self._read(path, status, on_read)
+            entry, has_secret = self._read_entry_and_secrecy(path, status, on_read)
             is_included_explicitly = is_ignored is not None  # by a line with `!`
             if is_included_explicitly or not has_secret:
                 scan.entries[path] = entry
@@ -142,7 +142,7 @@ class Project:
         from pathspec import GitIgnoreSpec  # slow to import
 
         try:
-            lines = list(filter(None, os.fsdecode(recode(path.read_bytes())).splitlines()))
+            lines = list(filter(None, os.fsdecode(to_utf8(path.read_bytes())).splitlines()))
             spec = GitIgnoreSpec.from_lines(lines)
         except (OSError, ValueError) as error:
             remedy = "write one pattern on each line, as in .gitignore"
@@ -181,11 +181,13 @@ class Project:
     def read_entry(self, path: bytes) -> Entry:
         """What is at a path now. Raises OSError."""
         try:
-            return self._read(path, os.lstat(self.prefix + path), lambda _: None)[0]
+            return self._read_entry_and_secrecy(path, os.lstat(self.prefix + path), lambda _: None)[
+                0
+            ]
         except (FileNotFoundError, NotADirectoryError):
             return Entry(path, Kind.DELETED)
 
-    def _read(
+    def _read_entry_and_secrecy(
         self, path: bytes, status: os.stat_result, on_read: Callable[[int], None]
     ) -> tuple[Entry, bool]:
         if stat.S_ISDIR(status.st_mode):
@@ -196,22 +198,22 @@ class Project:
             raise OSError(0, "it is no regular file")
         indexed = self._index.get(path)
         if indexed is None or indexed[0] != make_stamp(status):
-            indexed = self._hash(path, status, on_read)
+            indexed = self._index_file(path, status, on_read)
         stamp, recipe, has_secret, secrets_digest = indexed
         if secrets_digest != self._secrets_digest:
             with open(self.prefix + path, "rb") as file:
-                has_secret = self._holds_secret(path, file.read(_SEARCHED_BYTES))
+                has_secret = self._holds_secret(path, file.read(_SECRET_SEARCH_BYTES))
             self._index[path] = stamp, recipe, has_secret, self._secrets_digest
             self._is_index_changed = True
         mode = status.st_mode & 0o777
         return Entry(path, Kind.FILE, recipe, mode, max(0, status.st_mtime_ns)), has_secret
 
     def _holds_secret(self, path: bytes, head: bytes) -> bool:
-        return bool(_find_exclusion_by_name(os.path.basename(path))) or holds_key(
+        return bool(_find_exclusion_by_name(os.path.basename(path))) or contains_credentials(
             head, self._secrets
         )
 
-    def _hash(
+    def _index_file(
         self, path: bytes, status: os.stat_result, on_read: Callable[[int], None]
     ) -> _IndexEntry:
         has_subsecond_times = status.st_ctime_ns % _SECOND_NS != 0
@@ -224,7 +226,7 @@ class Project:
             for chunk in chunking.cut_file(descriptor, status.st_size):
                 recipe += manifest.make_key(chunk)
                 on_read(len(chunk))
-                if len(head) < _SEARCHED_BYTES:
+                if len(head) < _SECRET_SEARCH_BYTES:
                     head += chunk
         finally:
             os.close(descriptor)

@@ -56,7 +56,7 @@ class GrantBook:
         self._grants = {grant.id: grant for grant in grants}
         self.holds: dict[bytes, list[Hold]] = {}
         """The holds, by the digest of their operation."""
-        self._changed: set[int] = set()
+        self._changed_grant_ids: set[int] = set()
         self._changed_holds: set[HoldKey] = set()
         """The holds that were changed or removed since the last write."""
         self._write_lock = trio.Lock()
@@ -86,7 +86,7 @@ class GrantBook:
         grant = matches[0]
         self.check(grant, now_ms)
         if now_ms - (grant.used_ms or 0) > USED_MS:
-            self._changed.add(grant.id)
+            self._changed_grant_ids.add(grant.id)
         grant.used_ms = now_ms
         return grant
 
@@ -108,7 +108,7 @@ class GrantBook:
         if grant.revoked_ms is not None:
             raise explain_end(grant)
         if grant.has_expired(now_ms):
-            if self._is_first_warning(grant, "expired"):
+            if self._record_new_warning(grant, "expired"):
                 logger.warning(
                     "API token %s has expired, but a client still sends requests with it",
                     grant.name,
@@ -163,7 +163,7 @@ class GrantBook:
             origins=order.origins,
         )
         self._grants[grant.id] = grant
-        self._changed.add(grant.id)
+        self._changed_grant_ids.add(grant.id)
         try:
             await self.flush()
         except Problem:
@@ -197,14 +197,14 @@ class GrantBook:
 
     def _revoke(self, grant: Grant, now_ms: int) -> None:
         grant.revoked_ms = now_ms
-        self._changed.add(grant.id)
+        self._changed_grant_ids.add(grant.id)
         logger.info("token %s: revoked", grant.name, extra=about("token_revoked", token=grant.name))
         revoked = [other for other in self._grants.values() if other.revoked_ms is not None]
         with_holds = {hold.grant for holds in self.holds.values() for hold in holds}
         for old in revoked[:-REVOKED_MAX]:
             if old.id not in with_holds:
                 del self._grants[old.id]
-                self._changed.add(old.id)
+                self._changed_grant_ids.add(old.id)
 
     # --- credits ------------------------------------------------------------------------------
 
@@ -217,7 +217,7 @@ class GrantBook:
         self.check(grant, now_ms)  # the token may have ended while the request waited
         grant.begin_period(now_ms)
         if grant.limit is not None and grant.spent + grant.reserved + amount > grant.limit:
-            if self._is_first_warning(grant, "limit", grant.began_ms):
+            if self._record_new_warning(grant, "limit", grant.began_ms):
                 logger.warning(
                     "API token %s has reached its limit on spending credits",
                     grant.name,
@@ -240,7 +240,7 @@ class GrantBook:
         """Count credits that were spent without an operation. The next `flush` stores that."""
         grant.begin_period(read_clock_ms())
         grant.spent += amount
-        self._changed.add(grant.id)
+        self._changed_grant_ids.add(grant.id)
 
     def hold(self, holds: Iterable[Hold]) -> None:
         """Record holds, which tie reserved credits to a signed operation until `settle`. Call
@@ -284,12 +284,12 @@ class GrantBook:
         grant.begin_period(read_clock_ms())
         grant.reserved -= hold.most
         grant.spent += min(max(cost, 0), hold.most)
-        self._changed.add(grant.id)
+        self._changed_grant_ids.add(grant.id)
 
     def _mark_changed(self, hold: Hold) -> None:
         self._changed_holds.add((hold.operation, hold.item))
 
-    def _is_first_warning(self, grant: Grant, topic: str, since_ms: int | None = None) -> bool:
+    def _record_new_warning(self, grant: Grant, topic: str, since_ms: int | None = None) -> bool:
         """Record a warning in place of the token's last on this topic. False for a repeat."""
         warning = (grant.id, topic, since_ms)
         if warning in self._logged_warnings:
@@ -326,8 +326,8 @@ class GrantBook:
         self._store.close()
 
     def _take_changes(self) -> Changes:
-        grants = self._changed
-        self._changed = set()
+        grants = self._changed_grant_ids
+        self._changed_grant_ids = set()
         keys = self._changed_holds
         self._changed_holds = set()
         holds = {
@@ -347,7 +347,7 @@ class GrantBook:
             yield
         except sqlite3.Error as error:
             self._is_failing = True
-            self._changed.update(changes.grants)
+            self._changed_grant_ids.update(changes.grants)
             self._changed_holds.update(changes.holds)
             reason, remedy = explain(error, self._path)
             logger.error(

@@ -82,7 +82,7 @@ async def reserving(place: Place, parts: list[Part]) -> AsyncIterator[Keep]:
     """
     asker = ASKER.get()
     if asker is None:
-        yield _keep_nothing
+        yield _record_no_holds
         return
     book, grant = asker
     await book.check_writable()
@@ -104,7 +104,7 @@ async def reserving(place: Place, parts: list[Part]) -> AsyncIterator[Keep]:
             book.release(grant, amount)
 
 
-async def _keep_nothing(_: Ordered) -> None:
+async def _record_no_holds(_: Ordered) -> None:
     """Record no holds: the owner has no limit."""
 
 

@@ -56,12 +56,12 @@ class Settler(Woken):
         place = self._node.places.get(executed.committee)
         for digest in own:
             if place is not None and self._is_nonce_used(place, self._book.holds[digest][0]):
-                self._close(digest, is_refused=digest in rejected)
+                self._settle_on_execution(digest, is_refused=digest in rejected)
         if place is not None and executed.find(CellEnded, CellWritten):
-            self._free_cells(place, executed.find(CellEnded, CellWritten))
+            self._release_cell_holds(place, executed.find(CellEnded, CellWritten))
         self._news.set()
 
-    def _free_cells(self, place: Place, facts: list[CellEnded | CellWritten]) -> None:
+    def _release_cell_holds(self, place: Place, facts: list[CellEnded | CellWritten]) -> None:
         """Release the holds for deposits of cells (small named values) that `facts` have changed.
 
         This cannot wait for the next pass: a cell may serve as a lock that is released and retaken
@@ -101,7 +101,7 @@ class Settler(Woken):
     async def run(self) -> None:
         """Settle until cancelled. Raises LedgerError."""
         while True:
-            await self._look()
+            await self._settle_ended_holds()
             with suppress(Problem):  # the error is logged, and the next pass tries again
                 await self._book.flush()
             await trio.sleep(PAUSE_SECONDS)
@@ -109,7 +109,7 @@ class Settler(Woken):
                 await self._news.wait()
             self._news = trio.Event()
 
-    async def _look(self) -> None:
+    async def _settle_ended_holds(self) -> None:
         previously_unseen = self._unseen
         self._unseen = set()
         for operation in list(self._book.holds):
@@ -135,7 +135,7 @@ class Settler(Woken):
         """Whether the hold's operation, or another one with its nonce, was executed."""
         return place.chain.get_next_nonce(self._node.key.public) > hold.nonce
 
-    def _close(self, operation: bytes, *, is_refused: bool) -> None:
+    def _settle_on_execution(self, operation: bytes, *, is_refused: bool) -> None:
         """Settle the holds whose cost is known once the operation is executed or rejected."""
         holds = list(self._book.holds[operation])
         self._book.note_executed(holds)
@@ -168,7 +168,7 @@ class Settler(Woken):
         if operation not in self._book.holds:
             return  # `on_executed` has handled it meanwhile
         if position is not None or is_unknown:
-            self._close(operation, is_refused=operation in rejected)
+            self._settle_on_execution(operation, is_refused=operation in rejected)
             return
         for sibling in list(self._book.holds[operation]):
             # A funding (a payment for tasks in another committee) keeps its hold, because the node
@@ -205,7 +205,7 @@ class Settler(Woken):
         if hold.kind == "cell":
             return 0
         if hold.kind == "funding":
-            return await self._read_funding(hold)
+            return await self._read_funding_cost(hold)
         if hold.kind in ("auction", "deposit") and self._has_later_bid(hold):
             return 0  # a later bid replaced this one
         await place.flush()
@@ -242,7 +242,7 @@ class Settler(Woken):
             after = (rows[-1].position, rows[-1].item) if len(rows) == FACTS_PAGE else None
         return matches
 
-    async def _read_funding(self, hold: Hold) -> int | None:
+    async def _read_funding_cost(self, hold: Hold) -> int | None:
         """The net credits that a funding (a payment for tasks in another committee) has cost: those
         sent there minus those returned. None until the funding has ended.
         """

@@ -42,7 +42,7 @@ _TABLES = (
     PRIMARY KEY (operation, item)
 ) STRICT, WITHOUT ROWID""",
 )
-_LISTS = ("spaces", "origins")
+_LIST_FIELDS = ("spaces", "origins")
 """The fields of `Grant` that are lists. Each is stored in a separate table of that name, so that
 earlier releases, which lack these fields, can still read the file.
 """
@@ -67,7 +67,7 @@ class GrantStore:
         self._path = path
         try:
             self._db = open_private(path, _TABLES, VERSION, "newer-tokens")
-            for table in _LISTS:
+            for table in _LIST_FIELDS:
                 self._db.execute(_LIST_TABLE.format(table))
         except (OSError, sqlite3.Error) as error:
             raise self._explain(error) from None
@@ -81,7 +81,7 @@ class GrantStore:
             ).fetchall()
             grant_fields = [_name(Grant, row) for row in grants]
             for fields in grant_fields:
-                for table in _LISTS:
+                for table in _LIST_FIELDS:
                     query = f"SELECT name FROM {table} WHERE holder = ?"
                     fields[table] = [name for (name,) in self._db.execute(query, (fields["id"],))]
             return (
@@ -107,7 +107,7 @@ class GrantStore:
             stored_field_count = Grant.__struct_fields__.index("reserved")
             self._replace("grants", [astuple(grant)[:stored_field_count] for grant in updated])
             changed_ids = [(id_,) for id_ in changes.grants]
-            for table in _LISTS:
+            for table in _LIST_FIELDS:
                 self._db.executemany(f"DELETE FROM {table} WHERE holder = ?", changed_ids)
                 self._replace(
                     table, [(grant.id, name) for grant in updated for name in getattr(grant, table)]

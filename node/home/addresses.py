@@ -57,7 +57,7 @@ def is_websocket(address: str) -> bool:
     return address.endswith(("/ws", "/wss"))
 
 
-def read_websocket(address: str) -> WebAddress:
+def parse_websocket(address: str) -> WebAddress:
     """Check and split a multiaddr for which `is_websocket` holds. Raises Unclear."""
     _, kind, host, _, port, *rest = read_address(address).split("/")
     try:
@@ -69,12 +69,12 @@ def read_websocket(address: str) -> WebAddress:
     return WebAddress(kind, host, int(port), is_secure=rest != ["ws"])
 
 
-def write_tcp(host: str, port: int) -> str:
+def format_tcp_address(host: str, port: int) -> str:
     """The multiaddr of an IP address and a TCP port."""
     return f"/{'ip6' if ':' in host else 'ip4'}/{host}/tcp/{port}"
 
 
-def has_any_port(address: str) -> bool:
+def has_port_zero(address: str) -> bool:
     """Whether a multiaddr has port 0, which lets the system choose one."""
     return address.split("/")[3:5] == ["tcp", "0"]
 
@@ -154,7 +154,7 @@ def check_dialable(text: str, where: str) -> str:
     Raises Problem if it is invalid, is a wildcard or has port 0.
     """
     address = check_address(text, where)
-    if is_wildcard(address) or has_any_port(address):
+    if is_wildcard(address) or has_port_zero(address):
         raise Problem(
             "invalid-address",
             f"{text!r} works for listening, but peers cannot connect to it",
@@ -205,10 +205,10 @@ def _find_own_address(family: socket.AddressFamily, loopback: str) -> str:
             probe.connect((_PROBE_TARGETS[family], 9))
             return str(probe.getsockname()[0])
     except OSError:
-        return next(_list_interfaces(family), loopback)
+        return next(_list_interface_addresses(family), loopback)
 
 
-def _list_interfaces(family: socket.AddressFamily) -> Iterator[str]:
+def _list_interface_addresses(family: socket.AddressFamily) -> Iterator[str]:
     import ifaddr
 
     for adapter in ifaddr.get_adapters():
@@ -239,7 +239,7 @@ def describe_reach(address: str) -> str:
     return "whose port your firewall must let in"
 
 
-def read_relay(text: str) -> tuple[bytes, str]:
+def parse_relay(text: str) -> tuple[bytes, str]:
     """The key and the multiaddr in a relay's `PEERID@ADDRESS`. Raises Unclear."""
     peer, _, location = tidy(text).partition("@")
     try:
@@ -248,7 +248,7 @@ def read_relay(text: str) -> tuple[bytes, str]:
     except InvalidKey:
         raise Unclear(f"{text!r} is not PEERID@ADDRESS, as `econode relay` prints it") from None
     address = read_address(location)
-    if is_wildcard(address) or has_any_port(address):
+    if is_wildcard(address) or has_port_zero(address):
         raise Unclear(f"nobody can connect to a relay at {address}")
     return key, address
 

@@ -28,25 +28,25 @@ def load_rules(path: Path) -> Sequence[Rule]:
     except OSError as error:
         if isinstance(error, FileNotFoundError) and not path.is_symlink():
             return RULES
-        raise _refuse(f"cannot read: {error.strerror}", str(path)) from None
+        raise _make_problem(f"cannot read: {error.strerror}", str(path)) from None
     try:
         document = tomllib.loads(text)
     except (ValueError, RecursionError) as error:
         typographic_char = find_typeset(text)
         detail = f"{error}: it holds {typographic_char}" if typographic_char else str(error)
-        raise _refuse(detail, str(path)) from None
+        raise _make_problem(detail, str(path)) from None
     rows = document.pop("rules", None)
     if document or not isinstance(rows, list) or not rows:
-        raise _refuse("the file must contain only `rules`, a list of rows", str(path))
+        raise _make_problem("the file must contain only `rules`, a list of rows", str(path))
     rules: dict[str, Rule] = {}
     for number, row in enumerate(rows, 1):
         where = f"{path}, rule {number}"
         try:
             rule = msgspec.convert(row, Rule)
         except msgspec.ValidationError as error:
-            raise _refuse(str(error).replace(" - at `$.", " in `"), where) from None
+            raise _make_problem(str(error).replace(" - at `$.", " in `"), where) from None
         if rule.name in rules:
-            raise _refuse(f"two rules are called {rule.name!r}", where)
+            raise _make_problem(f"two rules are called {rule.name!r}", where)
         rules[rule.name] = rule
     return tuple(rules.values())
 
@@ -63,6 +63,6 @@ def _render_rule(rule: Rule) -> str:
     return f"  {{ {', '.join(cells)} }},"
 
 
-def _refuse(detail: str, where: str) -> Problem:
+def _make_problem(detail: str, where: str) -> Problem:
     detail = f"the rules for `ask` are invalid: {detail}"
     return Problem("invalid-rules", detail, where=where, remedy=_REMEDY, status=409)

@@ -12,7 +12,7 @@ _ALL = "all"
 _REMEDY = f'give whole PeerIds, as `econode id` prints them, or "{_ALL}" alone'
 
 
-def read_buyers(
+def parse_buyers(
     names: Sequence[str] | None,
     where: str = "buyers",
     others: int = 0,
@@ -44,5 +44,5 @@ def split_buyers(options: Sequence[str]) -> tuple[str, ...]:
     if not 1 <= len(names) <= _BUYERS_MAX:
         detail = f"expected 1 to {_BUYERS_MAX} buyers, got {len(names)}"
         raise Problem("invalid-buyers", detail, where="--buyers", remedy=_REMEDY)
-    read_buyers(names, "--buyers")  # only to validate them
+    parse_buyers(names, "--buyers")  # only to validate them
     return names

@@ -23,7 +23,7 @@ from node.home.config import Capability, Config
 from node.home.file_command import FileCommand, InvalidParameter, parse_command
 from node.native import promise as native
 from node.native.interpreters import OWN, Interpreter
-from node.scripts.promises import renew_promise
+from node.scripts.promises import upgrade_specification
 from node.text.redact import hide_secrets
 from node.text.tolerances import encode_tolerance
 from protocols.votes.answers import InvalidAnswers, parse_form, write_form
@@ -206,7 +206,7 @@ def compute_id(
 
 def make_spec(item: Capability) -> CapabilitySpec:
     """Validate a [[capability]] table, and convert it to the form that the node runs and offers."""
-    version, specification = renew_promise(item.target, item.version, item.specification)
+    version, specification = upgrade_specification(item.target, item.version, item.specification)
     interpreter = OWN
     if isinstance(item, OtherPython):
         version = item.version

@@ -12,8 +12,8 @@ from pathlib import Path
 
 from identity import keys
 from identity.errors import EconodeError
-from node.home.addresses import has_any_port
-from node.home.buyers import read_buyers
+from node.home.addresses import has_port_zero
+from node.home.buyers import parse_buyers
 from node.home.config import MEMORY_BYTES_MIN, ApiSection, Capability, Config, Sell, Want
 from node.machine.installation import check_extra
 from node.machine.programs import find_flaw
@@ -50,7 +50,7 @@ def check_config(config: Config, place: Place) -> None:
                 " address in [network] announce",
             )
     for peer, address in config.network.peers.items():
-        if has_any_port(address):
+        if has_port_zero(address):
             raise Problem(
                 "invalid-config",
                 f"network.peers: {address} has no port that can be dialled",
@@ -163,7 +163,9 @@ def _check_resources(config: Config, locate: Place) -> None:
     for number, item in enumerate(config.capability):
         if item.buyers is not None:
             where = locate(("capability", number, "buyers"))
-            buyer_count += len(read_buyers(item.buyers, where, buyer_count, "invalid-config") or ())
+            buyer_count += len(
+                parse_buyers(item.buyers, where, buyer_count, "invalid-config") or ()
+            )
 
 
 def _check_growth(config: Config, locate: Place) -> None:

@@ -44,7 +44,7 @@ def set_buyers(path: Path, target: str, buyers: tuple[str, ...]) -> None:
                 offer["buyers"] = list(buyers)
 
 
-def record_programs(path: Path, target: str, *, allowed: bool) -> None:
+def set_programs_if_unset(path: Path, target: str, *, allowed: bool) -> None:
     """Set `programs` in the [[capability]] tables that have this `target` and lack the key.
 
     Raises Problem.

@@ -21,7 +21,7 @@ from node.home.config import NEW_HOME, Capability, Config, Section, Sell, Want
 from node.home.config_calls import ModelServer
 from node.home.config_checks import Place, check_config, check_machine, find_missing
 from node.home.config_lines import Trail, find_line, find_lines
-from node.home.config_untouched import drop_untouched
+from node.home.config_untouched import drop_old_defaults
 from node.home.config_values import read_raw, read_value
 from node.home.given import PREFIX, VARIABLES
 from node.problem import Problem
@@ -34,7 +34,9 @@ ENVIRONMENT_PREFIX = PREFIX
 OTHER_VARIABLES = frozenset({"HOME"}) | VARIABLES
 """Environment variables (without the prefix ECONODE_) that are not keys of config.toml."""
 _PORT_PARTS = r"_PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?"
-_SERVICE = re.compile(rf"\w+(_SERVICE_HOST|_SERVICE_PORT(_\w+)?|{_PORT_PARTS})|SERVICE_\w+")
+_KUBERNETES_VARIABLE = re.compile(
+    rf"\w+(_SERVICE_HOST|_SERVICE_PORT(_\w+)?|{_PORT_PARTS})|SERVICE_\w+"
+)
 _SERVICE_URL = re.compile(r"(tcp|udp|sctp)://")
 """These match the variables that Kubernetes sets for each Service, which are not settings.
 
@@ -50,7 +52,7 @@ _TABLES: dict[str, type[Section]] = {
     "model_server": ModelServer,
 }
 """The sections that may be repeated, as [[name]]."""
-_FILE = "file"
+_FILE_ORIGIN = "file"
 
 
 def render_config(overrides: Mapping[tuple[str, str], Any] | None = None) -> str:
@@ -155,14 +157,14 @@ def load_settings(
         for field in _get_fields(section).values():
             value = msgspec.to_builtins(getattr(values, field.name))
             origin = origins.get((name, field.name), "default")
-            if origin == _FILE:
+            if origin == _FILE_ORIGIN:
                 origin += f", line {lines[name, field.name]}"
             default = msgspec.to_builtins(field.default)
             settings.append(Setting(f"{name}.{field.name}", value, origin, default, field.reason))
     for name in _TABLES:
         for number, item in enumerate(getattr(config, name), 1):
             line = lines.get((name, number - 1), lines.get((name,)))
-            origin = f"{_FILE}, line {line}"
+            origin = f"{_FILE_ORIGIN}, line {line}"
             value = msgspec.to_builtins(item)
             settings.append(Setting(f"{name}[{number}]", value, origin, None, ""))
     return settings
@@ -181,28 +183,28 @@ def _load(
         return _locate(path, text, trail)
 
     _check_keys(values, Config, (), locate)
-    drop_untouched(values, text)
-    _read_values(values, locate)
+    drop_old_defaults(values, text)
+    _parse_values_in_place(values, locate)
     config = _convert(values, locate)
     origins: dict[Any, str] = {
-        (section, key): _FILE
+        (section, key): _FILE_ORIGIN
         for section, keys in values.items()
         if isinstance(keys, dict)
         for key in keys
     }
     overrides = [*_read_environment(os.environ if environment is None else environment)]
-    overrides += [_read_flag(flag) for flag in flags]
+    overrides += [_parse_flag(flag) for flag in flags]
     for section, key, raw, where in overrides:
         hint = typing.get_type_hints(_get_sections()[section])[key]
         override = {section: {key: read_raw(hint, raw)}}
-        _read_values(override, lambda _: where)  # noqa: B023 - called before `where` changes
+        _parse_values_in_place(override, lambda _: where)  # noqa: B023 - called before `where` changes
         values.setdefault(section, {}).update(override[section])
         origins[section, key] = where
         config = _convert(values, lambda _: where)  # noqa: B023 - called before `where` changes
 
     def find_origin(trail: Trail) -> str:
-        origin = origins.get(trail[:2], _FILE)
-        return locate(trail) if origin == _FILE else origin
+        origin = origins.get(trail[:2], _FILE_ORIGIN)
+        return locate(trail) if origin == _FILE_ORIGIN else origin
 
     check_config(config, find_origin)  # after all overrides: keys are checked against each other
     if checks_machine:
@@ -286,19 +288,19 @@ def _explain_syntax(path: Path, text: str, message: str) -> Problem:
     )
 
 
-def _read_values(values: dict[str, Any], locate: Place) -> None:
+def _parse_values_in_place(values: dict[str, Any], locate: Place) -> None:
     """Convert values such as "512 MiB" to their keys' types, in place. Raises Problem."""
     kinds: dict[str, type[Section]] = {**_get_sections(), **_TABLES}
     for section, content in values.items():
         hints = typing.get_type_hints(kinds[section])
         if isinstance(content, list):
             for number, table in enumerate(content):
-                _read_table(table, section, (section, number), hints, locate)
+                _parse_table_in_place(table, section, (section, number), hints, locate)
         else:
-            _read_table(content, section, (section,), hints, locate)
+            _parse_table_in_place(content, section, (section,), hints, locate)
 
 
-def _read_table(
+def _parse_table_in_place(
     table: Any, section: str, trail: Trail, hints: dict[str, Any], locate: Place
 ) -> None:
     if not isinstance(table, dict):
@@ -422,7 +424,7 @@ def _read_environment(environment: Mapping[str, str]) -> Iterable[tuple[str, str
 
 def _is_kubernetes_variable(name: str, value: str) -> bool:
     is_url = name.endswith("PORT") and _SERVICE_URL.match(value) is not None
-    return is_url or _SERVICE.fullmatch(name) is not None
+    return is_url or _KUBERNETES_VARIABLE.fullmatch(name) is not None
 
 
 def _refuse_typo(name: str, known: Iterable[str], where: str) -> None:
@@ -441,7 +443,7 @@ def _refuse_typo(name: str, known: Iterable[str], where: str) -> None:
         )
 
 
-def _read_flag(flag: str) -> tuple[str, str, str, str]:
+def _parse_flag(flag: str) -> tuple[str, str, str, str]:
     where = f"flag --set {flag}"
     name, equals, raw = flag.partition("=")
     section, _, key = name.strip().partition(".")

@@ -25,7 +25,7 @@ def find_lines(text: str) -> dict[Trail, int]:
         table = ()
         for name in header_names:
             table = (*table, name)
-            is_last_name = len(header_names) == len(_drop_numbers(table))
+            is_last_name = len(header_names) == len(_drop_indexes(table))
             if statement.lstrip().startswith("[[") and is_last_name:  # a new array element
                 array_lengths[table] = array_lengths.get(table, 0) + 1
             lines.setdefault(table, line)
@@ -75,5 +75,5 @@ def _walk(values: dict[str, Any]) -> Iterator[Trail]:
             yield from ((name, *trail) for trail in _walk(inner))
 
 
-def _drop_numbers(trail: Trail) -> Trail:
+def _drop_indexes(trail: Trail) -> Trail:
     return tuple(name for name in trail if isinstance(name, str))

@@ -4,9 +4,9 @@ from typing import Annotated, Literal
 
 from node.home.config_section import Meta, Section
 
-BLOCKED_MAX = 1_024
+LIST_ENTRIES_MAX = 1_024
 """The most entries in each list of this section."""
-_CLOCK = "([01][0-9]|2[0-3]):[0-5][0-9]"
+_TIME_OF_DAY_PATTERN = "([01][0-9]|2[0-3]):[0-5][0-9]"
 _Accounts = tuple[Annotated[str, Meta(max_length=64)], ...]
 FOLDER_NAME = r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}"
 GRANT_KEYS = ("free", "network", "gpu")
@@ -49,7 +49,7 @@ class Sharing(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     hours: Annotated[
         str,
         Meta(
-            pattern=rf"^\Z|^{_CLOCK}-{_CLOCK}\Z",
+            pattern=rf"^\Z|^{_TIME_OF_DAY_PATTERN}-{_TIME_OF_DAY_PATTERN}\Z",
             description='Sell only in these hours of local time, such as "22:00-07:00". Empty:'
             " always.",
         ),
@@ -59,12 +59,12 @@ class Sharing(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     ] = True
     blocked: Annotated[
         _Accounts,
-        Meta(max_length=BLOCKED_MAX, description="PeerIds of accounts that are sold nothing."),
+        Meta(max_length=LIST_ENTRIES_MAX, description="PeerIds of accounts that are sold nothing."),
     ] = ()
     blocked_with_invited: Annotated[
         _Accounts,
         Meta(
-            max_length=BLOCKED_MAX,
+            max_length=LIST_ENTRIES_MAX,
             description="PeerIds of accounts that are sold nothing, nor are those whom they"
             " brought into the network.",
         ),
@@ -72,7 +72,7 @@ class Sharing(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     trusted: Annotated[
         _Accounts,
         Meta(
-            max_length=BLOCKED_MAX,
+            max_length=LIST_ENTRIES_MAX,
             description="PeerIds of sellers whose pickles you load,"
             " and who may change any file of a project.",
         ),
@@ -80,28 +80,28 @@ class Sharing(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     free: Annotated[
         _Accounts,
         Meta(
-            max_length=BLOCKED_MAX,
+            max_length=LIST_ENTRIES_MAX,
             description="PeerIds of accounts that pay nothing for functions and commands.",
         ),
     ] = ()
     network: Annotated[
         _Accounts,
         Meta(
-            max_length=BLOCKED_MAX,
+            max_length=LIST_ENTRIES_MAX,
             description="PeerIds of accounts whose containers may reach the public internet.",
         ),
     ] = ()
     gpu: Annotated[
         _Accounts,
         Meta(
-            max_length=BLOCKED_MAX,
+            max_length=LIST_ENTRIES_MAX,
             description="PeerIds of accounts whose containers may use this machine's GPUs.",
         ),
     ] = ()
     folders: Annotated[
         tuple[Annotated[str, Meta(pattern=rf"^\w+:{FOLDER_NAME}=/", max_length=4_096)], ...],
         Meta(
-            max_length=BLOCKED_MAX,
+            max_length=LIST_ENTRIES_MAX,
             description="Each is PEERID:NAME=FOLDER. That account can read the folder at"
             " /shared/NAME.",
         ),

@@ -24,7 +24,7 @@ above it.
 """
 
 
-def drop_untouched(values: dict[str, Any], text: str) -> None:
+def drop_old_defaults(values: dict[str, Any], text: str) -> None:
     """Remove the unchanged old defaults from `values`, the content of the valid TOML `text`."""
     if not any(comment in text for _, comment in _OLD_DEFAULTS.values()):
         return

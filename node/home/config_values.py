@@ -10,12 +10,12 @@ import tomllib
 import typing
 from typing import Any, Literal
 
-from node.home.addresses import read_address, read_relay
+from node.home.addresses import parse_relay, read_address
 from node.text.quantities import Unclear, read_duration, read_size, read_whole, tidy
 
 _UNITS_MS = {"_hours": 3_600_000, "_s": 1_000}
-_SWITCHES = {"true": True, "yes": True, "on": True, "1": True}
-_SWITCHES |= {"false": False, "no": False, "off": False, "0": False}
+_BOOLEANS = {"true": True, "yes": True, "on": True, "1": True}
+_BOOLEANS |= {"false": False, "no": False, "off": False, "0": False}
 _ADDRESSES = ("network.listen", "network.announce", "network.peers")
 _TARGETS = ("capability.target", "capability.judge")
 
@@ -47,7 +47,7 @@ def read_value(name: str, hint: Any, value: Any) -> Any:
     if not isinstance(value, str):
         return value
     if name == "network.relays":  # relays and STUN servers are only validated
-        read_relay(value)
+        parse_relay(value)
     if name == "network.stun_servers":
         read_address(value)
     if name in _TARGETS and value.startswith("~/"):
@@ -59,19 +59,19 @@ def read_value(name: str, hint: Any, value: Any) -> Any:
                 (choice for choice in typing.get_args(kind) if choice == tidy(value).lower()), value
             )
         if kind is bool:
-            return _read_switch(value)
+            return _parse_bool(value)
         if kind in (int, float):
-            return _read_number(name, kind, value)
+            return _parse_number(name, kind, value)
     return value
 
 
-def _read_switch(text: str) -> bool:
-    if tidy(text).lower() not in _SWITCHES:
+def _parse_bool(text: str) -> bool:
+    if tidy(text).lower() not in _BOOLEANS:
         raise Unclear(f"{text!r} is neither true nor false")
-    return _SWITCHES[tidy(text).lower()]
+    return _BOOLEANS[tidy(text).lower()]
 
 
-def _read_number(name: str, kind: type, text: str) -> int | float:
+def _parse_number(name: str, kind: type, text: str) -> int | float:
     if "_bytes" in name:
         return read_size(text)
     unit_ms = next((ms for suffix, ms in _UNITS_MS.items() if name.endswith(suffix)), 0)

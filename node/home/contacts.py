@@ -17,7 +17,7 @@ FILE = "contacts.json"
 FILE_BYTES_MAX = 64 * 1024
 CONTACTS_MAX = 64
 CONTACT_ADDRESSES_MAX = 6
-REPLY_MS = 3_600_000
+REPLY_VALID_MS = 3_600_000
 """How long a newcomer's reply to an invitation is valid. During this time its `econode join` waits
 to be dialled, and the addresses in the reply take precedence over signed address records."""
 

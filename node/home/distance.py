@@ -10,7 +10,7 @@ from node.home.addresses import is_websocket
 _LAN = tuple(map(ip_network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")))
 _VPN = tuple(map(ip_network, ("100.64.0.0/10", "fc00::/7")))
 _GLOBAL_IPV6 = ip_network("2000::/3")
-_CACHED = 4_096
+_CACHE_SIZE = 4_096
 
 
 class Distance(IntEnum):
@@ -25,7 +25,7 @@ class Distance(IntEnum):
     UNUSABLE = 7
 
 
-@lru_cache(_CACHED)
+@lru_cache(_CACHE_SIZE)
 def find_distance(address: str) -> Distance:
     """The distance of a multiaddr. Accepts any text."""
     if address.endswith("/p2p-circuit"):

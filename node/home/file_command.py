@@ -11,7 +11,9 @@ from decimal import Decimal
 
 VALUE_CHARS_MAX = 200
 _NAME = r"[a-z][a-z0-9_]{0,31}"
-_FILE = re.compile(rf"([\w-]+=)?\{{(input|output)\}}((?:\.(?:\w+|\{{{_NAME}\}}))*)", re.ASCII)
+_FILE_ARGUMENT = re.compile(
+    rf"([\w-]+=)?\{{(input|output)\}}((?:\.(?:\w+|\{{{_NAME}\}}))*)", re.ASCII
+)
 """Matches a file argument, such as `--out={output}.{format}`. Groups: option, role, extension."""
 _DECLARED = re.compile(rf"({_NAME})=([^:]*):(.+)")
 """Matches a parameter's declaration, such as `crf=23:18..35`. Groups: name, default, rule."""
@@ -29,7 +31,10 @@ def is_file_command(words: Sequence[str]) -> bool:
 
     One alone may be a program's own syntax, as in `jq {input}`.
     """
-    return {match[2] for match in map(_FILE.fullmatch, words[1:]) if match} == {"input", "output"}
+    return {match[2] for match in map(_FILE_ARGUMENT.fullmatch, words[1:]) if match} == {
+        "input",
+        "output",
+    }
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +71,7 @@ class FileCommand:
         words = [self.words[0]]
         names = dict[str, str]()
         for word in self.words[1:]:
-            file = _FILE.fullmatch(word)
+            file = _FILE_ARGUMENT.fullmatch(word)
             text = file[3] if file else word
             text = re.sub(rf"\{{({_NAME})\}}", lambda match: values.get(match[1], match[0]), text)
             if file:

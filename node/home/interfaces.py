@@ -7,7 +7,7 @@ from pathlib import Path
 
 import ifaddr
 
-from node.home.addresses import is_wildcard, list_dialable, write_tcp
+from node.home.addresses import format_tcp_address, is_wildcard, list_dialable
 from node.home.distance import Distance, find_host_distance
 
 _IPV6_ADDRESSES = Path("/proc/thread-self/net/if_inet6")
@@ -52,12 +52,12 @@ def expand_wildcards(listening: Iterable[str]) -> tuple[str, ...]:
         for host in list_hosts():
             family = "ip6" if ":" in host else "ip4"
             if family in ports:
-                on_interfaces.append(write_tcp(host, ports[family]))
+                on_interfaces.append(format_tcp_address(host, ports[family]))
     if not on_interfaces:
         return list_dialable(listening)
     # The main IPv6 route usually begins at a temporary address.
     on_main_route = list_dialable(
-        address for address in listening if address != write_tcp("::", ports.get("ip6", 0))
+        address for address in listening if address != format_tcp_address("::", ports.get("ip6", 0))
     )
     outward = [
         address

@@ -14,7 +14,7 @@ from node.schemas.kept import (
     ANSWERS_KEPT_MAX,
     LONG_ANSWERS_BYTES_MAX,
     KeptAnswer,
-    make_done,
+    make_already_done_response,
 )
 
 TRIMS = 20
@@ -42,7 +42,9 @@ _DELETE_REVOKED = (
     f"DELETE FROM answers WHERE instr(key, '/') AND {_HOLDER_SQL} NOT IN "
     "(SELECT value FROM json_each(?))"
 )
-_TOO_LONG_RESPONSE = make_done(b"", "its long response is not kept", "see `econode ledger log`")
+_TOO_LONG_RESPONSE = make_already_done_response(
+    b"", "its long response is not kept", "see `econode ledger log`"
+)
 
 
 class AnswerStore:
@@ -77,10 +79,10 @@ class AnswerStore:
             row = (stored_key, kept.request, kept.status, kept.media, kept.body)
             statements.append(("INSERT INTO answers VALUES (?, ?, ?, ?, ?)", [row]))
             holder = key[: key.find("/") + 1]  # empty for the owner
-            statements += self._trim((holder, kept.is_routine), kept)
+            statements += self._count_and_plan_trim((holder, kept.is_routine), kept)
         await self._ledger.change_small(statements)
 
-    def _trim(self, group: tuple[str, bool], written: KeptAnswer) -> Statements:
+    def _count_and_plan_trim(self, group: tuple[str, bool], written: KeptAnswer) -> Statements:
         """Count the response `written` against its group: one holder's routine or other keys.
 
         Usually this returns no statements. When a trim is due, the statements delete the group's

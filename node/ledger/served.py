@@ -62,7 +62,7 @@ async def read_committed(
     ]
 
 
-async def read_previous(ledger: LedgerReader, committee: bytes, position: int) -> bytes:
+async def read_previous_hash(ledger: LedgerReader, committee: bytes, position: int) -> bytes:
     """The hash that the entry at `position` links to; empty if that entry is not held. Raises
     LedgerError."""
     query = "SELECT previous FROM entries WHERE committee = ? AND position = ?"

@@ -58,10 +58,10 @@ class Troubles:
         )
 
     @asynccontextmanager
-    async def open_parts(self) -> AsyncIterator["Parts"]:
+    async def open_supervised_nursery(self) -> AsyncIterator["SupervisedNursery"]:
         """A nursery for the parts of a node."""
         async with trio.open_nursery() as nursery:
-            yield Parts(nursery, self)
+            yield SupervisedNursery(nursery, self)
 
     async def supervise(self, part: Callable[..., Awaitable[object]], *arguments: object) -> None:
         """Run a part of the node that consensus does not need. Where it fails, that is an alarm,
@@ -101,7 +101,7 @@ class Troubles:
         return list(self._alarms.values())
 
 
-class Parts:
+class SupervisedNursery:
     """Starts tasks as a nursery does, but the failure of one does not end the others."""
 
     def __init__(self, nursery: trio.Nursery, troubles: Troubles) -> None:

@@ -128,7 +128,7 @@ class Views:
         if not snapshots or snapshots[0].position < self._start:
             return
         position = snapshots[0].position
-        chain = await self._load(position)
+        chain = await self._load_snapshot(position)
         balances = await self._ledger.read_balances(self._committee, with_zero=True)
         recent_tasks = await self._ledger.read_tasks_opened(self._committee, position, TASKS_MAX)
         document = Document(choose_client_id())
@@ -182,13 +182,13 @@ class Views:
 
     async def _skip_to(self, position: int) -> None:
         """Skip a gap in the log: load the snapshot at `position` into the document."""
-        chain = await self._load(position)
+        chain = await self._load_snapshot(position)
         self._document.restore(
             chain.list_balances(), chain.state.reputation.scores(), chain.list_tasks()
         )
         self._next_position = position + 1
 
-    async def _load(self, position: int) -> Chain:
+    async def _load_snapshot(self, position: int) -> Chain:
         """Load the stored snapshot at `position` into a new chain. Raises LedgerError."""
         state = await self._ledger.get_snapshot(self._committee, position)
         chunks = await self._ledger.read_chunks(self._committee, position)

@@ -45,7 +45,7 @@ from protocols.step import Executed, Transferred
 logger = logging.getLogger("econode.light")
 
 TICK_SECONDS = 0.25
-MARKET_SECONDS = 1.0
+MARKET_FRESH_SECONDS = 1.0
 """How long a fetched list of sellers counts as fresh."""
 BEHIND_SECONDS_MAX = 60.0
 REQUESTERS_MAX = 16_384
@@ -74,7 +74,7 @@ class Following:
         self.logs = logs
         self._me = core.me
         self.seat = LightSeat(core, self.is_current)
-        self.on_members: Callable[[], None] = lambda: None
+        self.on_members_changed: Callable[[], None] = lambda: None
         """Called when the members have changed."""
         self._store = ExcerptStore(ledger, core.committee.id)
         self._follower = Follower(core.committee, core.me)
@@ -120,7 +120,7 @@ class Following:
         agree on and this program cannot read."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._apply_updates)
-            nursery.start_soon(self._greet_peers)
+            nursery.start_soon(self._probe_new_peers)
             while True:
                 self._follower.on_timer(read_timer_ms())
                 if self.is_current():
@@ -259,9 +259,9 @@ class Following:
                 if tab or await self.read_account(peer):
                     put_newest(self.known_accounts, peer, None, REQUESTERS_MAX)
                 else:
-                    await trio.sleep(MARKET_SECONDS)
+                    await trio.sleep(MARKET_FRESH_SECONDS)
 
-    async def refresh_market(self, age_s_max: float = MARKET_SECONDS) -> None:
+    async def refresh_market(self, age_s_max: float = MARKET_FRESH_SECONDS) -> None:
         """Fetch the list of sellers and their logs, unless that was done in the last `age_s_max`
         seconds. Raises Problem.
         """
@@ -295,7 +295,7 @@ class Following:
         self._changed.set()
         self._changed = trio.Event()
 
-    async def _greet_peers(self) -> None:
+    async def _probe_new_peers(self) -> None:
         """Ask each new peer whether it supports light nodes, before sending it their messages:
         older releases would count those messages as protocol faults.
         """
@@ -351,7 +351,7 @@ class Following:
             await self._ledger.change([build_ends(committee.id, ends)])
             self.seat.enter(committee)
             self._load_excerpt()
-            self.on_members()
+            self.on_members_changed()
 
     def _store_update(self, update: Update) -> None:
         brief = update.brief

@@ -24,7 +24,7 @@ from crdt.replica import ENTRY_BYTES_MAX, find_generation
 from node.replication.peer_logs import TICK_SECONDS, Logs
 from protocols.bounded import put_newest
 
-WANTED_MAX = 8_192
+REQUESTED_AUTHORS_MAX = 8_192
 """The most authors whose entries are accepted because this node recently asked for them."""
 FETCH_SECONDS_MAX = 1.0
 FETCH_ROUNDS_MAX = 8
@@ -102,7 +102,7 @@ class LightLogs(Logs):
         generations_ahead = find_generation(line.count, line.fork) - self.replica.get_generation(
             line.author
         )
-        if generations_ahead < 0 or (generations_ahead == 0 and self._own.has_ended):
+        if generations_ahead < 0 or (generations_ahead == 0 and self._own_log.has_ended):
             return False
         own_hash = self.replica.get_hash(line.author, line.count - 1)
         if line.fork is not None:
@@ -115,7 +115,7 @@ class LightLogs(Logs):
         start = min(member_count, self.replica.get_count(me)) - 1
         if self.replica.get_hash(me, start) is None:
             start += 1
-        put_newest(self._requested_authors, me, None, WANTED_MAX)
+        put_newest(self._requested_authors, me, None, REQUESTED_AUTHORS_MAX)
         self._send([(member, LogWant((Want(me, start),)))])
 
     def _sync_own_log(self, member: bytes, member_count: int) -> None:
@@ -143,7 +143,7 @@ class LightLogs(Logs):
     def _request_entries(self, peers: Iterable[bytes], authors: Iterable[bytes]) -> None:
         wants = [Want(author, self.replica.get_count(author)) for author in authors]
         for want in wants:
-            put_newest(self._requested_authors, want.author, None, WANTED_MAX)
+            put_newest(self._requested_authors, want.author, None, REQUESTED_AUTHORS_MAX)
         parts = [LogWant(tuple(wants[i : i + WANTS_MAX])) for i in range(0, len(wants), WANTS_MAX)]
         self._send([(peer, part) for peer in peers for part in parts])
 

@@ -25,12 +25,12 @@ _WARNING_SECONDS = 60.0
 C = TypeVar("C")
 
 
-def count_room() -> int:
+def compute_account_limit() -> int:
     """The number of accounts that this process admits, given its limit on open files."""
     return min(ACCOUNTS_MAX, open_files.count_spare())
 
 
-class Accounts(Generic[C]):
+class AccountConnections(Generic[C]):
     """The inbound connections of accounts, by key and oldest first."""
 
     def __init__(
@@ -40,7 +40,7 @@ class Accounts(Generic[C]):
         self._is_bonded = is_bonded
         self._connections: dict[bytes, list[C]] = {}
         self._keys: dict[C, bytes] = {}
-        self._warnings = RateLimit(1 / _WARNING_SECONDS, 1)
+        self._warning_rate = RateLimit(1 / _WARNING_SECONDS, 1)
 
     def __len__(self) -> int:
         return len(self._connections)
@@ -49,7 +49,7 @@ class Accounts(Generic[C]):
         """Register a new inbound connection of the account `key`, and return the connections that
         the caller must close. If the account is refused, that is the new connection itself.
         """
-        capacity = count_room()
+        capacity = compute_account_limit()
         to_close = []
         if key in self._connections:
             spare_connections = len(self._keys) - len(self._connections)
@@ -85,7 +85,7 @@ class Accounts(Generic[C]):
         return len(self._connections) < capacity
 
     def _warn(self, capacity: int) -> None:
-        if self._warnings.take(trio.current_time()):
+        if self._warning_rate.take(trio.current_time()):
             remedy = "form another committee"
             if capacity < ACCOUNTS_MAX:
                 remedy = "raise the limit on open files (ulimit -n; LimitNOFILE= of a service)"

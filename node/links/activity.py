@@ -8,7 +8,7 @@ _ROUTINE_PER_SECOND = 0.5
 """The data frames, both directions together, that do not count as use. Two members exchange two a
 second, and a buyer and its seller at least one."""
 _ROUTINE_BURST = 8
-REST_AFTER_SECONDS = 30.0
+IDLE_AFTER_SECONDS = 30.0
 
 
 class Activity:
@@ -37,5 +37,5 @@ class Activity:
             self.wake(now)
         self._frames = 0
 
-    def is_resting(self, now: float) -> bool:
-        return now - self._used_at >= REST_AFTER_SECONDS
+    def is_idle(self, now: float) -> bool:
+        return now - self._used_at >= IDLE_AFTER_SECONDS

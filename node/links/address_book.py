@@ -8,11 +8,11 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from enum import IntEnum
 
-from node.home.addresses import has_any_port, is_wildcard, read_address
+from node.home.addresses import has_port_zero, is_wildcard, read_address
 from node.links.circuit import is_circuit, read_circuit
 from node.machine.clock import read_clock_ms
 from node.text.quantities import Unclear
-from protocols.addresses import AddressRecord, read_record
+from protocols.addresses import AddressRecord, verify_record
 
 RECORDS_MAX = 256
 STALE_MS = 7 * 86_400_000
@@ -51,7 +51,7 @@ def is_usable(address: str) -> bool:
         circuit = read_circuit(address)
         direct = address if circuit is None else circuit[1]
         return (
-            read_address(direct) == direct and not is_wildcard(direct) and not has_any_port(direct)
+            read_address(direct) == direct and not is_wildcard(direct) and not has_port_zero(direct)
         )
     except (Unclear, ValueError):
         return False
@@ -73,10 +73,10 @@ class AddressBook:
     def get(self, peer: bytes) -> Entry | None:
         return self._entries.get(peer)
 
-    def take(self, data: bytes) -> bytes:
+    def add_record(self, data: bytes) -> bytes:
         """Keep a signed record if it is its signer's newest, and if there is room. Returns the
         signer. Raises InvalidBytes."""
-        peer, record = read_record(data, self._network)
+        peer, record = verify_record(data, self._network)
         known = self._entries.get(peer)
         should_store = record.time_ms > known.record.time_ms if known else self._make_room(peer)
         if should_store:

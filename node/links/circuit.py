@@ -37,7 +37,7 @@ def write_circuit(relay: bytes, address: str) -> str:
     return f"{address}/p2p/{compute_peer_id(relay)}/p2p-circuit"
 
 
-def read_relay_key(circuit: str) -> bytes:
+def parse_relay_key(circuit: str) -> bytes:
     """The relay's key in a valid `.../p2p/RELAY/p2p-circuit`, which need not name a host."""
     return parse_peer_id(circuit.split("/")[-2])
 

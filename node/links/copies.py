@@ -48,7 +48,7 @@ class CopyDetector:
         self._limiter = trio.CapacityLimiter(_COMPARED_AT_ONCE)
 
     def is_copy_running(self) -> bool:
-        seen_ms = self._check.seen_ms
+        seen_ms = self._check.copy_seen_ms
         return seen_ms is not None and read_timer_ms() < seen_ms + ALARM_MS
 
     def list_alarms(self) -> list[str]:

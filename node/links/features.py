@@ -28,7 +28,7 @@ class Features:
         self._probe_locks: WeakKeyDictionary[Any, trio.Lock] = WeakKeyDictionary()
 
     def announce(self, feature: str) -> None:
-        self._host.serve(f"{self._prefix}/{feature}", _accept)
+        self._host.serve(f"{self._prefix}/{feature}", _accept_probe)
 
     async def ask(self, peer: bytes, feature: str) -> bool | None:
         """Whether the peer has the feature; None if it is not connected."""
@@ -54,7 +54,7 @@ class Features:
         return True
 
 
-async def _accept(stream: Any) -> None:
+async def _accept_probe(stream: Any) -> None:
     """Accept a peer's probe for a feature. The stream is first closed and only later reset, because
     an immediate reset could overtake the negotiation's answer.
     """

@@ -296,11 +296,13 @@ class Gossip:
         )
         self.publish_drops = 0
         self.delivery_drops = 0
-        self._limit = RateLimit(PUBLISH_PER_SECOND_MAX, PUBLISH_BURST_MAX)
-        self._outgoing_in, self._outgoing = trio.open_memory_channel[tuple[str, bytes]](
+        self._publish_limit = RateLimit(PUBLISH_PER_SECOND_MAX, PUBLISH_BURST_MAX)
+        self._outgoing_sender, self._outgoing = trio.open_memory_channel[tuple[str, bytes]](
             PUBLISH_QUEUE_MAX
         )
-        self._messages_in, self.messages = trio.open_memory_channel[GossipMessage](GOSSIP_QUEUE_MAX)
+        self._messages_sender, self.messages = trio.open_memory_channel[GossipMessage](
+            GOSSIP_QUEUE_MAX
+        )
         self._nursery: trio.Nursery | None = None
 
     def publish(self, topic: str, data: bytes) -> None:
@@ -310,9 +312,9 @@ class Gossip:
         if len(data) > GOSSIP_BYTES_MAX:
             raise ValueError(f"a gossip message has at most {GOSSIP_BYTES_MAX} bytes")
         try:
-            if not self._limit.take(time.monotonic()):
+            if not self._publish_limit.take(time.monotonic()):
                 raise trio.WouldBlock
-            self._outgoing_in.send_nowait((topic, data))
+            self._outgoing_sender.send_nowait((topic, data))
         except trio.WouldBlock:
             self.publish_drops += 1
 
@@ -356,7 +358,7 @@ class Gossip:
             if source is None or source == self._own_key:
                 continue
             try:
-                self._messages_in.send_nowait(GossipMessage(topic, message.data, source))
+                self._messages_sender.send_nowait(GossipMessage(topic, message.data, source))
             except trio.WouldBlock:
                 self.delivery_drops += 1
 

@@ -43,9 +43,9 @@ from multiaddr import Multiaddr  # type: ignore[import-untyped]
 
 from identity.errors import InvalidKey
 from identity.keys import PEER_ID_BYTES, compute_peer_id, parse_peer_id
-from node.home.addresses import is_websocket, read_websocket, write_tcp
+from node.home.addresses import format_tcp_address, is_websocket, parse_websocket
 from node.links import libp2p_shims
-from node.links.accounts import Accounts
+from node.links.accounts import AccountConnections
 from node.links.libp2p_shims import NoAutoConnector
 from node.links.names import resolve
 from node.links.rate import Pace, Sharing, Turnstile
@@ -198,10 +198,10 @@ class GuardedSwarm(Swarm):
         limiters = [
             Turnstile(share, OTHERS_BURST_SECONDS / share, self.sharing) for share in shares
         ]
-        self._handshake_pace, self._stranger_pace, self._account_pace = limiters
+        self._handshake_limiter, self._stranger_limiter, self._account_limiter = limiters
         self._pending: dict[_PendingHandshake, None] = {}  # oldest first, as all dicts here
         self._strangers: dict[SwarmConn, str] = {}  # each one's remote address
-        self._accounts = Accounts[SwarmConn](is_reserved, is_bonded)
+        self._accounts = AccountConnections[SwarmConn](is_reserved, is_bonded)
 
     async def dial_peer(self, peer_id: ID) -> Any:
         """Never dial: libp2p would use unverified addresses that peers have advertised."""
@@ -220,7 +220,7 @@ class GuardedSwarm(Swarm):
         """Serve the connection that a peer made from `address`, until it ends."""
         stream: Any = raw.stream
         pending = self._register_handshake(address, stream)
-        stream.pace = self._handshake_pace
+        stream.pace = self._handshake_limiter
         connection: Any = None
         try:
             with pending.scope:
@@ -271,7 +271,7 @@ class GuardedSwarm(Swarm):
         key = read_public_key(muxed_conn.peer_id)
         # Charge a non-member's handshake to the time budget for handshakes.
         if direction == "inbound" and not (key and self._is_reserved(key)):
-            self._handshake_pace.owe(CONNECTION_SECONDS)
+            self._handshake_limiter.owe(CONNECTION_SECONDS)
         if key is not None:
             muxed_conn.on_violation = partial(self._on_violation, key)
             muxed_conn.find_pace = partial(self._find_pace, key)
@@ -304,8 +304,8 @@ class GuardedSwarm(Swarm):
         if self._is_reserved(key):
             return None
         if self._is_account(key):
-            return self._account_pace
-        return self._stranger_pace
+            return self._account_limiter
+        return self._stranger_limiter
 
     def _admit(self, key: bytes, connection: SwarmConn) -> bool:
         """Give an inbound connection a slot, displacing another if necessary; False if refused.
@@ -371,7 +371,7 @@ def _wrap_websocket(stream: WebSocketStream, *, is_initiator: bool) -> RawConnec
     Limits and bans use that address even if it is a proxy's: a forwarding header could be forged.
     """
     host, port = stream.stream.socket.getpeername()[:2]
-    remote = Multiaddr(write_tcp(host.partition("%")[0], port) + "/ws")
+    remote = Multiaddr(format_tcp_address(host.partition("%")[0], port) + "/ws")
     return RawConnection(stream, is_initiator, addresses=[remote])
 
 
@@ -481,7 +481,7 @@ class Host:
     async def _listen(self, maddr: Multiaddr) -> None:
         listener: Any
         if is_websocket(str(maddr)):
-            if read_websocket(str(maddr)).is_secure:
+            if parse_websocket(str(maddr)).is_secure:
                 raise ValueError("a node only dials TLS; listen on /ws behind a proxy that ends it")
             listener = _WebSocketListener(partial(self.swarm.accept_websocket, maddr=maddr))
         else:
@@ -514,7 +514,7 @@ class Host:
         connection = self.get_connection(public_key)
         return None if connection is None or connection.muxed_conn.relay else connection
 
-    def find_dialled(self, public_key: bytes) -> str:
+    def find_dialled_address(self, public_key: bytes) -> str:
         """The address at which this node dialled an open connection to a peer; empty if none."""
         connections: list[Any] = [*self.swarm.connections.get(make_peer_id(public_key), ())]
         dialled = (conn.muxed_conn.dialled for conn in reversed(connections) if not conn.is_closed)
@@ -582,7 +582,7 @@ class Host:
 
     async def _connect(self, address: str) -> Any:
         if is_websocket(address):
-            stream = await open_websocket(read_websocket(address))
+            stream = await open_websocket(parse_websocket(address))
             return _wrap_websocket(stream, is_initiator=True)
         return await self._tcp.dial(Multiaddr(address))
 
@@ -600,7 +600,7 @@ class Host:
             return False
         return True
 
-    async def find_peer(self, address: str) -> bytes:
+    async def identify_peer_at(self, address: str) -> bytes:
         """The key of the node that answers at `address`. No connection is kept. Raises
         DialError."""
         reason = f"no answer in {DIAL_SECONDS_MAX:.0f} s"

@@ -8,7 +8,7 @@ import trio
 from libp2p.io.trio import TrioTCPStream
 from multiaddr import Multiaddr  # type: ignore[import-untyped]
 
-from node.home.addresses import write_tcp
+from node.home.addresses import format_tcp_address
 from node.links.host import Host
 from node.logger.lines import about
 from node.text.causes import name_cause
@@ -22,7 +22,7 @@ def list_ipv6_wildcards(listening: Sequence[str]) -> list[str]:
         for address in listening:
             match address.split("/"):
                 case ["", "ip4", "0.0.0.0", "tcp", port]:
-                    return [write_tcp("::", int(port))]
+                    return [format_tcp_address("::", int(port))]
     return []
 
 

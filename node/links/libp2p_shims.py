@@ -79,11 +79,11 @@ class UnknownLibp2pVersion(RuntimeError):
     """The installed py-libp2p is not the one these patches were written for."""
 
 
-_init_tcp_stream_as_shipped = io_trio.TrioTCPStream.__init__
+_original_init_tcp_stream = io_trio.TrioTCPStream.__init__
 
 
 def _init_tcp_stream(self: Any, stream: trio.SocketStream) -> None:
-    _init_tcp_stream_as_shipped(self, stream)
+    _original_init_tcp_stream(self, stream)
     self._received = bytearray()
     self.pace = None  # a rate limiter for reads, set during inbound handshakes
     self.has_spoken = False  # whether the peer has sent any bytes

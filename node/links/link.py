@@ -29,7 +29,9 @@ RETRY_SECONDS_MIN = 0.1
 RETRY_SECONDS_MAX = 1.5  # a peer that returns is found within two seconds
 RETRY_SLOW_SECONDS_MAX = 15.0  # ... unless it was unreachable for AWAY_SECONDS
 AWAY_SECONDS = 300.0  # an outage this long switches to slow retries
-_AWAITED_SECONDS = 3.0  # the longest pause before dialling a peer that a feature waits for
+_AWAITED_RETRY_SECONDS_MAX = (
+    3.0  # the longest pause before dialling a peer that a feature waits for
+)
 SETTLED_SECONDS = 5.0  # a stream that lasted this long resets the backoff
 STALE_SECONDS = 10.0  # queued frames are dropped when the peer is absent this long
 RESET_SECONDS_MAX = 1.0
@@ -220,7 +222,7 @@ class Link:
                 is_peer_full = self._was_turned_away and self._backs_off_when_full()
                 pause_s = compute_retry(failures, now - lost_at, is_peer_full)
                 if self._is_awaited() and not is_peer_full:
-                    pause_s = min(pause_s, _AWAITED_SECONDS)
+                    pause_s = min(pause_s, _AWAITED_RETRY_SECONDS_MAX)
                 with trio.move_on_after(pause_s):
                     await self._dial_now.wait()
         finally:
@@ -242,7 +244,7 @@ class Link:
             self.last_error = ""
             self._streams_opened += 1
             self._on_change(True)
-            await self._write(host, stream.muxed_stream)
+            await self._run_write_loop(host, stream.muxed_stream)
         except* DialError as errors:
             self.last_error = str(errors.exceptions[0])
             self._was_turned_away = isinstance(errors.exceptions[0], TurnedAway)
@@ -279,7 +281,7 @@ class Link:
                 with shield_for(RESET_SECONDS_MAX):
                     await stream.reset()
 
-    async def _seek_direct(self, host: Host) -> None:
+    async def _retry_direct_dials(self, host: Host) -> None:
         """Keep trying the peer's direct addresses while the link is relayed.
 
         A direct connection closes the relayed ones (`node/links/host.py`), which ends this task.
@@ -298,11 +300,11 @@ class Link:
             if host.get_direct(self.peer) is not None:  # reopen the stream directly, at once
                 self.poke()
 
-    async def _write(self, host: Host, stream: Any) -> None:
+    async def _run_write_loop(self, host: Host, stream: Any) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._watch_end, stream, nursery.cancel_scope)
             if self._connection.muxed_conn.relay:
-                nursery.start_soon(self._seek_direct, host)
+                nursery.start_soon(self._retry_direct_dials, host)
             while True:
                 while not self.queue:
                     self._queued = trio.Event()

@@ -4,7 +4,7 @@ import re
 
 import trio
 
-from node.home.addresses import write_tcp
+from node.home.addresses import format_tcp_address
 
 ADDRESSES_MAX = 4
 _DNS_MULTIADDR = re.compile(r"/(dns|dns4|dns6)/([^/]+)/tcp/([0-9]+)")
@@ -32,4 +32,4 @@ async def resolve(address: str) -> list[str]:
     except UnicodeError as error:  # a label of the name is empty or too long
         raise OSError(f"no host has such a name: {error}") from None
     hosts = list(dict.fromkeys(str(sockaddr[0]) for *_, sockaddr in results))
-    return [write_tcp(host, int(port)) for host in hosts[:ADDRESSES_MAX]]
+    return [format_tcp_address(host, int(port)) for host in hosts[:ADDRESSES_MAX]]

@@ -38,7 +38,7 @@ def classify_nat(local: Place, observed: Place) -> ExternalAddress | None:
     return ExternalAddress(host, "keeps-ports" if port == local_port else "changes-ports")
 
 
-class Observers:
+class ExternalAddressFinder:
     """Asks a few peers for this node's external address, once per outbound IPv4 connection."""
 
     def __init__(
@@ -51,17 +51,17 @@ class Observers:
         self._list_linked = list_linked
         self._is_member = is_member
         self._answers: WeakKeyDictionary[Any, ExternalAddress | None] = WeakKeyDictionary()
-        self._retry_s: WeakKeyDictionary[Any, float] = WeakKeyDictionary()
+        self._retry_at: WeakKeyDictionary[Any, float] = WeakKeyDictionary()
 
     async def ask(self) -> ExternalAddress | None:
         """The commonest answer of the connected peers; in a tie, a member's."""
         peers = sorted(self._list_linked(), key=self._is_member, reverse=True)
-        connections = list(filter(_leads_outside, map(self._host.get_direct, peers)))
+        connections = list(filter(_is_outbound_to_internet, map(self._host.get_direct, peers)))
         votes = Counter[ExternalAddress]()
         for connection in connections[:_PEERS_ASKED]:
-            is_due = trio.current_time() >= self._retry_s.get(connection, 0.0)
+            is_due = trio.current_time() >= self._retry_at.get(connection, 0.0)
             if self._answers.get(connection) is None and is_due:
-                self._retry_s[connection] = trio.current_time() + _RETRY_SECONDS
+                self._retry_at[connection] = trio.current_time() + _RETRY_SECONDS
                 self._answers[connection] = await self._ask_one(connection)
             if (answer := self._answers.get(connection)) is not None:
                 votes[answer] += 1
@@ -78,7 +78,7 @@ class Observers:
             return None
 
 
-def _leads_outside(connection: Any) -> bool:
+def _is_outbound_to_internet(connection: Any) -> bool:
     if not connection:
         return False
     address = connection.muxed_conn.dialled or connection.muxed_conn.punched

@@ -28,7 +28,7 @@ class Polled:
         self.read = read
         self.after = after
         self._fd = fd
-        self._selector = _find_selector()
+        self._selector = _get_or_start_selector()
         self._has_ended = trio.Event()
         self._error: Exception | None = None
         if (former := self._selector.get_map().get(fd)) is not None:
@@ -55,7 +55,7 @@ class Polled:
 _SELECTOR = trio.lowlevel.RunVar[selectors.DefaultSelector | None]("selector", None)
 
 
-def _find_selector() -> selectors.DefaultSelector:
+def _get_or_start_selector() -> selectors.DefaultSelector:
     selector = _SELECTOR.get()
     if selector is None:
         selector = selectors.DefaultSelector()

@@ -28,7 +28,7 @@ from libp2p.relay.circuit_v2.pb.dcutr_pb2 import HolePunch
 from multiaddr import Multiaddr  # type: ignore[import-untyped]
 
 from identity.keys import compute_peer_id
-from node.home.addresses import write_tcp
+from node.home.addresses import format_tcp_address
 from node.links.circuit import receive_message, send_message
 from node.links.host import DIAL_SECONDS_MAX, DialError, Host, make_peer_id, read_public_key
 from node.links.wire import find_tcp
@@ -65,7 +65,7 @@ Place = tuple[str, int]
 class _Backoff:
     """The backoff for one peer: when its pause ends, and the pause's length."""
 
-    until: float = 0.0
+    ends_at: float = 0.0
     seconds: float = PAUSE_SECONDS_MIN
 
 
@@ -79,7 +79,7 @@ class Puncher:
         self, host: Host, own: bytes, list_linked: Callable[[], Collection[bytes]]
     ) -> None:
         self._host = host
-        self._own = own
+        self._own_key = own
         self._list_linked = list_linked
         self._backoffs: dict[bytes, _Backoff] = {}
 
@@ -88,25 +88,29 @@ class Puncher:
         while True:
             for peer in self._list_linked():
                 connection = self._host.get_connection(peer)
-                if self._own < peer and self._is_due(peer, connection):
+                if self._own_key < peer and self._track_and_check_due(peer, connection):
                     backoff = self._backoffs[peer]
                     is_connected = await self._attempt_punch(peer, connection)
                     longer = min(backoff.seconds * 2, PAUSE_SECONDS_MAX)
                     backoff.seconds = PAUSE_SECONDS_MIN if is_connected else longer
-                    backoff.until = trio.current_time() + backoff.seconds
+                    backoff.ends_at = trio.current_time() + backoff.seconds
             await await_beat(LOOK_SECONDS)
 
     async def answer(self, stream: Any) -> None:
         """Take part in a hole punching attempt that a peer requests over a relayed connection."""
         peer = read_public_key(stream.muxed_conn.peer_id)
         connection = self._host.swarm.find(stream.muxed_conn)
-        if peer is not None and peer < self._own and self._is_due(peer, connection):
-            self._backoffs[peer].until = trio.current_time() + ASKED_SECONDS_MIN
+        if (
+            peer is not None
+            and peer < self._own_key
+            and self._track_and_check_due(peer, connection)
+        ):
+            self._backoffs[peer].ends_at = trio.current_time() + ASKED_SECONDS_MIN
             await self._attempt_punch(peer, connection, request_stream=stream)
         else:
             await stream.reset()
 
-    def _is_due(self, peer: bytes, connection: Any) -> bool:
+    def _track_and_check_due(self, peer: bytes, connection: Any) -> bool:
         """Whether the peer is linked through a relay, and its backoff is over.
 
         Creates the backoff entry of such a peer, or marks it as recently used.
@@ -116,7 +120,7 @@ class Puncher:
         if peer not in self._list_linked():
             return False
         put_newest(self._backoffs, peer, self._backoffs.get(peer) or _Backoff(), _REMEMBERED_PEERS)
-        return trio.current_time() >= self._backoffs[peer].until
+        return trio.current_time() >= self._backoffs[peer].ends_at
 
     async def _attempt_punch(self, peer: bytes, relayed: Any, request_stream: Any = None) -> bool:
         """Make one hole punching attempt, and return whether it gave a direct connection.
@@ -131,7 +135,7 @@ class Puncher:
             own_address = await ask_observed_address(
                 self._host, self._host.swarm.find(circuit.carrier)
             )
-            source = _share_port(circuit.carrier)
+            source = _reuse_relay_port(circuit.carrier)
             stream = stream or await self._host.open_stream(relayed, PUNCH_PROTOCOL)
             with trio.fail_after(AGREE_SECONDS_MAX):
                 synchronize = _answer_sync if request_stream else _initiate_sync
@@ -167,7 +171,7 @@ async def adopt_connection(
             if secured.get_remote_peer() != peer_id:
                 raise DialError("another peer answered at that address")
             muxed: Any = await host.swarm.upgrader.upgrade_connection(secured, peer_id)
-            muxed.punched = write_tcp(*target)
+            muxed.punched = format_tcp_address(*target)
             # an inbound connection wakes the peer's link
             await host.swarm.add_conn(muxed, "inbound")
     except BaseException:  # also when cancelled
@@ -228,7 +232,7 @@ async def _receive(stream: Any, kind: Any) -> HolePunch:
     return message
 
 
-def _share_port(to_relay: Any) -> Place:
+def _reuse_relay_port(to_relay: Any) -> Place:
     """Make the local port of the relay connection reusable, and return its host and port."""
     socket = find_tcp(to_relay.secured_conn).stream.socket
     share_port(socket)

@@ -110,7 +110,7 @@ class Reach:
         self._list_own = list_own
         self._list_linked = list_linked
         self._allow = allow
-        self._own: tuple[str, ...] = ()
+        self._own_addresses: tuple[str, ...] = ()
         self._answers: dict[bytes, bool] = {}
         self._members: Container[bytes] = ()
         self._answers_expire_at = 0.0
@@ -118,8 +118,8 @@ class Reach:
         self._relay_refusals = _Refusals()
         self._reservations: dict[bytes, _Reservation] = {}
         self._requests_in_progress: set[bytes] = set()
-        self._guests_rate = RateLimit(GUEST_ANSWERS_PER_SECOND_MAX, GUEST_ANSWERS_BURST_MAX)
-        self._guest_rates: dict[bytes, RateLimit] = {}
+        self._shared_guest_limit = RateLimit(GUEST_ANSWERS_PER_SECOND_MAX, GUEST_ANSWERS_BURST_MAX)
+        self._limit_by_guest: dict[bytes, RateLimit] = {}
         self.standalone = StandaloneRelays(host)
         self.on_internet: Container[bytes] = ()
         """The dialled peers that have an address on the internet."""
@@ -165,7 +165,7 @@ class Reach:
         """Keep `is_dialable` and the reservations up to date, until cancelled."""
         while True:
             before = (self.is_dialable, self.addresses)
-            await self._look()
+            await self._refresh()
             if before != (self.is_dialable, self.addresses):
                 self._log()
                 self.on_change()
@@ -184,11 +184,11 @@ class Reach:
                 extra=about("not_dialable", relays=names),
             )
 
-    async def _look(self) -> None:
+    async def _refresh(self) -> None:
         now = trio.current_time()
         own_addresses = tuple(self._list_own())
-        if now >= self._answers_expire_at or own_addresses != self._own:
-            self._own = own_addresses
+        if now >= self._answers_expire_at or own_addresses != self._own_addresses:
+            self._own_addresses = own_addresses
             self._answers_expire_at = now + ANSWERS_SECONDS
             self._answers.clear()
         self._members = members = self._list_members()
@@ -236,7 +236,7 @@ class Reach:
     async def _request_dial_back(self, peer: bytes, connection: Any) -> None:
         """Ask the peer to dial this node back, and record the result or the lack of an answer."""
         own_addresses = [
-            Multiaddr(address).to_bytes() for address in self._own[:ASKED_ADDRESSES_MAX]
+            Multiaddr(address).to_bytes() for address in self._own_addresses[:ASKED_ADDRESSES_MAX]
         ]
         request = Message(type=Message.DIAL)
         request.dial.peer.id = self._host.libp2p.get_id().to_bytes()
@@ -292,18 +292,20 @@ class Reach:
             return True
         if not self._allow(peer):
             return False
-        peer_rate = self._guest_rates.get(peer) or RateLimit(
+        peer_rate = self._limit_by_guest.get(peer) or RateLimit(
             1 / GUEST_PAUSE_SECONDS, GUEST_BURST_MAX
         )
-        put_newest(self._guest_rates, peer, peer_rate, GUESTS_MAX)
-        return peer_rate.take(trio.current_time()) and self._guests_rate.take(trio.current_time())
+        put_newest(self._limit_by_guest, peer, peer_rate, GUESTS_MAX)
+        return peer_rate.take(trio.current_time()) and self._shared_guest_limit.take(
+            trio.current_time()
+        )
 
     async def _dial_back(self, peer: bytes, addresses: list[str], source_ip: str) -> bool:
         """Whether the peer answers at one of `addresses`. Only those with `source_ip`,
         which the request came from, and the peer's usual address are tried.
         """
         is_reached = False
-        usual = self._host.find_dialled(peer) or self._list_members().get(peer)
+        usual = self._host.find_dialled_address(peer) or self._list_members().get(peer)
 
         async def try_address(address: str, scope: trio.CancelScope) -> None:
             nonlocal is_reached
@@ -350,7 +352,7 @@ class Reach:
         return {
             peer: (connection, address)
             for peer, connection in self._list_direct({*members, *self._list_linked()})
-            if (address := self._host.find_dialled(peer) or members.get(peer))
+            if (address := self._host.find_dialled_address(peer) or members.get(peer))
             and not is_circuit(address)
         }
 

@@ -29,7 +29,7 @@ from libp2p.stream_muxer.exceptions import MuxedStreamError
 from multiaddr import Multiaddr  # type: ignore[import-untyped]
 
 from identity.keys import compute_peer_id
-from node.home.addresses import write_tcp
+from node.home.addresses import format_tcp_address
 from node.home.config import RelaySection
 from node.links.circuit import STOP_PROTOCOL, receive_message, send_message
 from node.links.host import Host, make_peer_id, read_public_key
@@ -104,7 +104,7 @@ class Relay:
         self._is_dialable = is_dialable
         self._reservations: dict[bytes, float] = {}  # when each reservation expires
         self._circuits: dict[_Circuit, None] = {}  # oldest first
-        self._paces: WeakValueDictionary[bytes, Pace] = WeakValueDictionary()
+        self._bandwidth_limiters: WeakValueDictionary[bytes, Pace] = WeakValueDictionary()
 
     async def serve(self, stream: Any) -> None:
         """Answer one request. For a circuit, this returns only when the circuit ends."""
@@ -176,7 +176,7 @@ class Relay:
         circuit.scope.deadline = trio.current_time() + self._limits.seconds
         try:
             with circuit.scope:
-                await self._join(stream, circuit)
+                await self._run_circuit(stream, circuit)
         finally:
             self._circuits.pop(circuit, None)
 
@@ -206,7 +206,7 @@ class Relay:
         del self._circuits[circuit]
         circuit.scope.cancel()
 
-    async def _join(self, stream: Any, circuit: _Circuit) -> None:
+    async def _run_circuit(self, stream: Any, circuit: _Circuit) -> None:
         target_stream = None
         try:
             try:
@@ -232,7 +232,9 @@ class Relay:
                     (circuit.target, target_stream, stream),
                 ):
                     payer = sender if self._is_member(sender) else _GUESTS
-                    pace = self._paces.setdefault(payer, Pace(self._limits.bytes_per_s))
+                    pace = self._bandwidth_limiters.setdefault(
+                        payer, Pace(self._limits.bytes_per_s)
+                    )
                     nursery.start_soon(
                         _copy, reader.muxed_stream, writer.muxed_stream, pace, nursery.cancel_scope
                     )
@@ -265,7 +267,7 @@ class Relay:
 def _describe(peer: bytes, stream: Any) -> PeerId:
     """Describe one end of a circuit to the other, with the address that hole punching needs."""
     remote = stream.get_remote_address()
-    addresses = [Multiaddr(write_tcp(*remote)).to_bytes()] if remote else []
+    addresses = [Multiaddr(format_tcp_address(*remote)).to_bytes()] if remote else []
     return PeerId(id=make_peer_id(peer).to_bytes(), addrs=addresses)
 
 

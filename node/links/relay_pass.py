@@ -42,7 +42,7 @@ class PassCheck:
     """The relay's side: remembers the peers that have shown a pass for one of `networks`."""
 
     def __init__(self, own_key: bytes, networks: Sequence[bytes]) -> None:
-        self._own = own_key
+        self._own_key = own_key
         self._networks = networks
         self._holders: dict[bytes, None] = {}
 
@@ -54,7 +54,7 @@ class PassCheck:
         assert peer is not None
         with trio.fail_after(HANDSHAKE_SECONDS_MAX):
             presented = await read_exactly(stream, PASS_BYTES)
-            valid = (make_relay_pass(network, peer, self._own) for network in self._networks)
+            valid = (make_relay_pass(network, peer, self._own_key) for network in self._networks)
             if any(hmac.compare_digest(presented, expected) for expected in valid):
                 put_newest(self._holders, peer, None, HOLDERS_MAX)
             await stream.write(_ACCEPTED if self.has_pass(peer) else _REFUSED)

@@ -43,7 +43,7 @@ async def dial(
     to_relay = host.get_direct(relay) or await host.dial(relay, relay_address)
     on_handshake()
     request = HopMessage(type=HopMessage.CONNECT, peer=PeerId(id=make_peer_id(peer).to_bytes()))
-    stream, answer = await _ask(host, to_relay, request, address)
+    stream, answer = await _request_from_relay(host, to_relay, request, address)
     try:
         with trio.fail_after(DIAL_SECONDS_MAX):
             raw = wrap(stream, address, _read_observed_address(answer.peer), is_initiator=True)
@@ -57,12 +57,14 @@ async def dial(
 
 async def reserve(host: Host, to_relay: Any) -> float:
     """Make a reservation at a relay; returns the seconds until its renewal. Raises DialError."""
-    stream, answer = await _ask(host, to_relay, HopMessage(type=HopMessage.RESERVE), "no place")
+    stream, answer = await _request_from_relay(
+        host, to_relay, HopMessage(type=HopMessage.RESERVE), "no place"
+    )
     await stream.reset()
-    return choose_renewal(answer.reservation.expire - time.time())
+    return compute_renewal_delay(answer.reservation.expire - time.time())
 
 
-def choose_renewal(left_s: float) -> float:
+def compute_renewal_delay(left_s: float) -> float:
     """The seconds until a reservation is renewed: half of its remaining time `left_s`, within
     bounds. The bounds are needed because `left_s` depends on the relay's clock.
     """
@@ -86,7 +88,7 @@ async def accept(host: Host, stream: Any) -> None:
         await host.swarm.accept(raw, address, Multiaddr(address))
 
 
-async def _ask(
+async def _request_from_relay(
     host: Host, to_relay: Any, message: HopMessage, error_prefix: str
 ) -> tuple[Any, HopMessage]:
     """Send a request to a relay; returns the stream and the response. Raises DialError."""

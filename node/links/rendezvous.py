@@ -49,7 +49,7 @@ class Rendezvous:
 
     def __init__(self, host: Host, own_key: bytes, list_dialled: Callable[[], Addresses]) -> None:
         self._host = host
-        self._own = own_key
+        self._own_key = own_key
         self._list_dialled = list_dialled
         self._attempts: dict[_Route, trio.CancelScope] = {}
         self.partners: Addresses = {}
@@ -73,7 +73,7 @@ class Rendezvous:
             for family, target in find_internet_hosts(addresses).items()
             if self._needs_connection(peer)
         ]
-        sources = _find_sources() if targets else {}
+        sources = _find_source_addresses() if targets else {}
         return {
             _Route(peer, sources[family], target)
             for peer, family, target in targets[:ATTEMPTS_MAX]
@@ -105,18 +105,18 @@ class Rendezvous:
 
     async def _connect_once(self, route: _Route) -> None:
         network = self._host.network_id
-        source = route.source, derive_port(network, self._own, route.peer)
-        target = route.target, derive_port(network, route.peer, self._own)
+        source = route.source, derive_port(network, self._own_key, route.peer)
+        target = route.target, derive_port(network, route.peer, self._own_key)
         with trio.move_on_after(CONNECT_SECONDS):
             stream = await connect_from(source, target)
             # A socket that lingers after the line has dropped would block the next attempt.
             stream.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
             await adopt_connection(
-                self._host, route.peer, stream, target, is_client=self._own > route.peer
+                self._host, route.peer, stream, target, is_client=self._own_key > route.peer
             )
 
 
-def _find_sources() -> dict[Distance, str]:
+def _find_source_addresses() -> dict[Distance, str]:
     """The local address to connect from, for each family. IPv6's must be the published one."""
     local_ipv4 = find_dialable("/ip4/0.0.0.0/").split("/")[2]  # the HOST of /ip4/HOST/
     sources = {Distance.IPV4: local_ipv4}

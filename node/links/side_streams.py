@@ -35,7 +35,7 @@ WAITING_MAX = 2_048
 """The most short frames, and the most long frames, that may be queued for one peer."""
 IDLE_SECONDS = 60.0
 """A stream that is idle for this long is closed, at the latest after twice the time."""
-PATIENT_SECONDS = 0.005
+COALESCE_SECONDS = 0.005
 """How long a delayed frame waits to share a write with later ones."""
 FAST_BYTES_PER_SECOND = 100_000_000
 """On a faster connection, compressing data takes longer than sending it."""
@@ -132,7 +132,7 @@ class SideStreams:
             return False
         return bool(connection.muxed_conn.measure_silence() <= SILENCE_SECONDS_MAX)
 
-    def note_wanted(self, peer: bytes, size: int, reads: int = 0) -> None:
+    def refund_requested_data(self, peer: bytes, size: int, reads: int = 0) -> None:
         """Exempt data that this node requested (`size` bytes in `reads` reads) from part of the
         peer's rate limit.
 
@@ -165,7 +165,7 @@ class SideStreams:
         """Queue a frame for the peer; returns False if it is dropped.
 
         Short frames (given as bytes) are written before long ones (given as functions). With
-        `is_patient`, the frame waits up to PATIENT_SECONDS to share a write with the next one.
+        `is_patient`, the frame waits up to COALESCE_SECONDS to share a write with the next one.
         """
         outbox = self._outboxes.get(peer)
         if outbox is None:
@@ -256,7 +256,7 @@ async def _run_timers(outbox: _Outbox) -> None:
         with trio.move_on_after(IDLE_SECONDS):
             while True:
                 await outbox.has_delayed_frame.wait()
-                await trio.sleep(PATIENT_SECONDS)
+                await trio.sleep(COALESCE_SECONDS)
                 outbox.has_delayed_frame = trio.Event()
                 outbox.news.set()
         outbox.is_over = outbox.is_idle

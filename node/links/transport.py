@@ -36,7 +36,7 @@ from node.links.gossip import Gossip, GossipMessage
 from node.links.host import Host, ListenError, make_peer_id, read_public_key
 from node.links.ipv6 import serve_ipv6
 from node.links.link import RESET_SECONDS_MAX, Link, LinkInfo
-from node.links.observed import Observers
+from node.links.observed import ExternalAddressFinder
 from node.links.punch import PUNCH_PROTOCOL, Puncher
 from node.links.reach import ASK_PROTOCOL, Reach
 from node.links.relay import Relay, RelayLimits
@@ -149,7 +149,7 @@ class Transport:
         self._links: dict[bytes, Link] = {}
         self._unflushed: dict[bytes, Link] | None = None
         self._readers: dict[bytes, trio.CancelScope] = {}
-        self._others_bytes = 0  # upper estimate of the bytes queued for non-members
+        self._non_member_bytes = 0  # upper estimate of the bytes queued for non-members
         self._bans = Bans()
         self.faults = Faults()
         self._host = Host(
@@ -206,8 +206,8 @@ class Transport:
         return Rendezvous(self._host, self.public_key, self._list_dialled)
 
     @cached_property
-    def observers(self) -> Observers:
-        return Observers(
+    def address_finder(self) -> ExternalAddressFinder:
+        return ExternalAddressFinder(
             self._host, lambda: [*self.reach.standalone.wanted, *self._links], self.is_member
         )
 
@@ -326,9 +326,9 @@ class Transport:
             return 0
         return int(connection.muxed_conn.speed.estimate_data_rate())
 
-    def find_dialled(self, peer: bytes) -> str:
+    def find_dialled_address(self, peer: bytes) -> str:
         """The address at which this node dialled an open connection to a peer; empty if none."""
-        return self._host.find_dialled(peer)
+        return self._host.find_dialled_address(peer)
 
     def admit_strangers(self, is_admitted: bool) -> None:
         """Set whether peers that `allow` refuses get links, too.
@@ -433,14 +433,14 @@ class Transport:
         The queues are summed up only when the running estimate leaves no room. Otherwise sending a
         frame to each peer would take quadratic time.
         """
-        if not fits(size, link.queue.bytes, OTHERS_BYTES_MAX - self._others_bytes):
+        if not fits(size, link.queue.bytes, OTHERS_BYTES_MAX - self._non_member_bytes):
             busy = (other for other in self._links.values() if other.queue.bytes)
-            self._others_bytes = sum(
+            self._non_member_bytes = sum(
                 other.queue.bytes for other in busy if not self.is_member(other.peer)
             )
-            if not fits(size, link.queue.bytes, OTHERS_BYTES_MAX - self._others_bytes):
+            if not fits(size, link.queue.bytes, OTHERS_BYTES_MAX - self._non_member_bytes):
                 return False
-        self._others_bytes += size
+        self._non_member_bytes += size
         return True
 
     def links(self) -> list[LinkInfo]:

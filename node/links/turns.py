@@ -77,10 +77,10 @@ class _Lane(Generic[T]):
         self.count += 1
         return True
 
-    def holds(self, peer: bytes) -> bool:
+    def has_items_from(self, peer: bytes) -> bool:
         return peer in self._waiting
 
-    def take(self) -> tuple[bytes, T]:
+    def pop_next(self) -> tuple[bytes, T]:
         """Remove the next item, and return it with its peer. The lane must not be empty."""
         peer = min(self._waiting, key=lambda key: self._used_seconds.get(key, 0.0))
         queue = self._waiting[peer]
@@ -119,8 +119,8 @@ class Turns(Generic[T]):
         self._members: _Lane[T] = _Lane(count_max, bytes_max)
         self._others: _Lane[T] = _Lane(count_max, int(bytes_max * OTHERS_SHARE))
         self._fast_queue_max = min(FIRST_MAX, count_max // 4)
-        self._credit = OTHERS_BURST_SECONDS
-        self._credit_at = -math.inf
+        self._credit_seconds = OTHERS_BURST_SECONDS
+        self._refilled_at = -math.inf
         self._get_multiplier = (sharing or Sharing()).join(lambda: self._compute_pause() > 0)
         self._fast_queue: deque[T] = deque()
         """The fast queue: members' small items that arrived while both lanes were empty."""
@@ -168,7 +168,9 @@ class Turns(Generic[T]):
             self._members.charge(peer, seconds)
         else:
             self._others.charge(peer, seconds)
-            self._credit = max(self._credit - seconds * self._get_multiplier(), -DEBT_SECONDS_MAX)
+            self._credit_seconds = max(
+                self._credit_seconds - seconds * self._get_multiplier(), -DEBT_SECONDS_MAX
+            )
 
     def receive_nowait(self) -> T:
         """The next item. Raises trio.WouldBlock if there is none, or non-members must wait."""
@@ -180,7 +182,7 @@ class Turns(Generic[T]):
             lane = self._others
         else:
             raise trio.WouldBlock
-        peer, item = lane.take()
+        peer, item = lane.pop_next()
         producer = self._blocked_producers.pop(peer, None)
         if producer is None and self._blocked_producers:
             producer = self._blocked_producers.pop(next(iter(self._blocked_producers)))
@@ -223,7 +225,7 @@ class Turns(Generic[T]):
 
     def _find_lane(self, peer: bytes) -> _Lane[T]:
         """The peer's lane. A new member stays in its old lane until its items there are gone."""
-        if self._others.holds(peer):
+        if self._others.has_items_from(peer):
             return self._others
         return self._members if self._is_member(peer) else self._others
 
@@ -236,8 +238,8 @@ class Turns(Generic[T]):
     def _compute_pause(self) -> float:
         """Refill non-members' time credit, and return the seconds until they may have a turn."""
         now = self._read_seconds()
-        earned = (now - self._credit_at) * OTHERS_SHARE
-        self._credit = min(OTHERS_BURST_SECONDS, self._credit + earned)
-        self._credit_at = now
-        pause = -self._credit / OTHERS_SHARE
+        earned = (now - self._refilled_at) * OTHERS_SHARE
+        self._credit_seconds = min(OTHERS_BURST_SECONDS, self._credit_seconds + earned)
+        self._refilled_at = now
+        pause = -self._credit_seconds / OTHERS_SHARE
         return pause if pause > PAUSE_SECONDS_MIN else 0.0

@@ -12,7 +12,7 @@ from urllib.parse import SplitResult, unquote, urlsplit
 
 import trio
 
-from econode.client.authorities import VARIABLES, make_context
+from econode.client.authorities import CA_ENV_VARIABLES, make_context
 from node.home.addresses import WebAddress
 from node.links.names import resolve
 from node.links.websocket import HEAD_BYTES_MAX, WebSocketStream
@@ -28,7 +28,7 @@ async def open_websocket(address: WebAddress) -> WebSocketStream:
     Raises OSError, ConnectionClosedError, trio.BrokenResourceError (TLS) and econode.Error (the
     certificate authorities cannot be read).
     """
-    context = _load_context(*map(os.environ.get, VARIABLES)) if address.is_secure else None
+    context = _load_context(*map(os.environ.get, CA_ENV_VARIABLES)) if address.is_secure else None
     proxy = find_proxy(address)
     stream = await (_connect(address) if proxy is None else _connect_proxy(proxy))
     try:

@@ -28,7 +28,7 @@ Honest peers stay within it, because a Noise message has 19 bytes or more.
 """
 _READ_BYTES = 64 * 1024
 _PACED_BYTES = 4 * 1024
-_READ_SECONDS = 0.0005
+_READ_COST_SECONDS = 0.0005
 _NO_UPGRADE = b"This is the WebSocket port of an Econode node: it serves no pages.\n"
 
 
@@ -48,7 +48,7 @@ class Framing:
         self._is_client = bool(host)
         self._head_bytes = 0
         self._pong: events.Pong | None = None
-        self._credit = FRAMES_BURST_MAX * FRAME_BYTES_MIN
+        self._credit_bytes = FRAMES_BURST_MAX * FRAME_BYTES_MIN
         self._close_reason = ""
         self.is_open = False
 
@@ -90,10 +90,10 @@ class Framing:
         self._ws.receive_data(received)
         for event in self._ws.events():
             if isinstance(event, events.BytesMessage):
-                self._count(len(event.data), event.frame_finished)
+                self._enforce_tiny_frame_limit(len(event.data), event.frame_finished)
                 yield bytes(event.data)
             else:
-                self._accept(event)
+                self._handle_event(event)
             if self._close_reason:
                 return
         if not self.is_open:
@@ -101,17 +101,17 @@ class Framing:
             if self._head_bytes > HEAD_BYTES_MAX:
                 raise ProtocolError(f"more than {HEAD_BYTES_MAX} bytes of HTTP headers")
 
-    def _count(self, size: int, is_frame_finished: bool = True) -> None:
-        credit = self._credit + size
+    def _enforce_tiny_frame_limit(self, size: int, is_frame_finished: bool = True) -> None:
+        credit = self._credit_bytes + size
         if is_frame_finished:
             credit -= FRAME_BYTES_MIN
-        self._credit = min(credit, FRAMES_BURST_MAX * FRAME_BYTES_MIN)
+        self._credit_bytes = min(credit, FRAMES_BURST_MAX * FRAME_BYTES_MIN)
         if credit < 0:
             self._close_reason = (
                 "the peer sent too many WebSocket frames with next to nothing in them"
             )
 
-    def _accept(self, event: events.Event) -> None:
+    def _handle_event(self, event: events.Event) -> None:
         if isinstance(event, events.Request):
             self._pending_output = self._ws.send(events.AcceptConnection())
             self.is_open = True
@@ -123,7 +123,7 @@ class Framing:
                 " must pass Upgrade requests on to a running node"
             )
         elif isinstance(event, events.Ping | events.Pong):
-            self._count(0)
+            self._enforce_tiny_frame_limit(0)
             if isinstance(event, events.Ping):
                 self._pong = event.response()
         elif isinstance(event, events.CloseConnection):
@@ -156,7 +156,7 @@ class WebSocketStream(ReadWriteCloser):
         self.framing = Framing(host)
         self.pace: Pace | None = None
         self.has_spoken = False  # whether the peer has sent any bytes
-        self._outer = tls or stream
+        self._transport = tls or stream
         self._received = bytearray()
         self._read_lock = trio.Lock()
         self._write_lock = trio.Lock()
@@ -196,20 +196,22 @@ class WebSocketStream(ReadWriteCloser):
 
     async def _receive(self) -> None:
         try:
-            received = await self._outer.receive_some(_PACED_BYTES if self.pace else _READ_BYTES)
+            received = await self._transport.receive_some(
+                _PACED_BYTES if self.pace else _READ_BYTES
+            )
         except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
             raise _make_error("reset by the peer") from error
         if not received:
             raise _make_error("closed by the peer")
         self.has_spoken = True
         if self.pace is not None:
-            await self.pace.wait(_READ_SECONDS)
+            await self.pace.wait(_READ_COST_SECONDS)
         self._received += self.framing.unwrap(bytes(received))
 
     async def _send(self, data: bytes) -> None:
         try:
             if data:
-                await self._outer.send_all(data)
+                await self._transport.send_all(data)
         except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
             raise _make_error("reset by the peer") from error
 

@@ -31,7 +31,7 @@ LIBRARY_VARIABLE = "ECONODE_LIBRARY_LINKS"
 READ_BYTES = 64 * 1024
 PACED_BYTES = 8 * 1024  # size of one read from a rate-limited peer
 _BULK_READ_BYTES = 512 * 1024
-_PACED_FRAMES_BYTES = 32 * 1024
+_PACED_WEBSOCKET_READ_BYTES = 32 * 1024
 PLAIN_BYTES_MAX = 65_535 - 16
 """The most plaintext in one Noise message, beside its authentication tag."""
 _UNSENT_BYTES = 64 * 1024
@@ -141,7 +141,9 @@ class DirectWire:
         self._expected_bytes = 0
         self._message_bytes = 0  # the length of the partial message, if known
         # During the handshake the library may have read more than it needed.
-        self._handshake_leftover: bytes = secured._drain(None) + self._open(bytes(tcp._received))
+        self._handshake_leftover: bytes = secured._drain(None) + self._decrypt_messages(
+            bytes(tcp._received)
+        )
         tcp._received.clear()
 
     async def read(self, pace: Pace | None = None) -> bytes:
@@ -161,7 +163,7 @@ class DirectWire:
         size = max(PACED_BYTES, self._message_bytes - len(self._partial)) if pace else READ_BYTES
         size = max(size, self._expected_bytes)
         if pace and self._framing:
-            size = min(size, _PACED_FRAMES_BYTES)
+            size = min(size, _PACED_WEBSOCKET_READ_BYTES)
         try:
             received = os.read(self._socket.fileno(), size)
         except BlockingIOError:
@@ -172,7 +174,7 @@ class DirectWire:
             raise ConnectionClosedError("closed by the peer", transport="tcp")
         self._expected_bytes = max(0, self._expected_bytes - max(len(received), PACED_BYTES))
         started = time.thread_time() if pace else 0.0
-        data = self._open(self._framing.unwrap(received) if self._framing else received)
+        data = self._decrypt_messages(self._framing.unwrap(received) if self._framing else received)
         if pace:
             pace.owe(time.thread_time() - started)
         return data
@@ -184,7 +186,7 @@ class DirectWire:
     def fileno(self) -> int:
         return self._socket.fileno()
 
-    def _open(self, received: bytes) -> bytes:
+    def _decrypt_messages(self, received: bytes) -> bytes:
         """Decrypt the messages that `received` completes; keeps the beginning of the next."""
         if self._partial:
             self._partial += received

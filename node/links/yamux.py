@@ -162,7 +162,7 @@ class BoundedYamux(Yamux):
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._send_replies)
-                nursery.start_soon(self._watch)
+                nursery.start_soon(self._monitor_liveness)
                 self._established = True
                 self.event_started.set()
                 await self._read_frames()
@@ -244,7 +244,7 @@ class BoundedYamux(Yamux):
             if flags & FLAG_SYN:
                 self.write_now(HEADER.pack(0, TYPE_PING, FLAG_ACK, 0, ping_id))
             else:
-                self._accept_control(kind, flags, 0, ping_id)
+                self._handle_control_frame(kind, flags, 0, ping_id)
             if not buffer:
                 return True
         return False
@@ -297,14 +297,14 @@ class BoundedYamux(Yamux):
                     self.activity.note_read()
                     stream.accept(bytes(buffer[start:offset]))
                 if flags:
-                    self._accept_flags(stream, flags)
+                    self._handle_flags(stream, flags)
             else:
                 offset += HEADER_SIZE
-                self._accept_control(kind, flags, stream_id, length)
+                self._handle_control_frame(kind, flags, stream_id, length)
         del buffer[:offset]
         return frames_left < 0 and not self._broken
 
-    def _accept_control(self, kind: int, flags: int, stream_id: int, length: int) -> None:
+    def _handle_control_frame(self, kind: int, flags: int, stream_id: int, length: int) -> None:
         if kind == TYPE_PING:
             if flags & FLAG_SYN:
                 self.reply(TYPE_PING, FLAG_ACK, 0, length)
@@ -320,9 +320,9 @@ class BoundedYamux(Yamux):
         if stream is not None:
             stream.send_window += length
             stream._writable.set()
-            self._accept_flags(stream, flags)
+            self._handle_flags(stream, flags)
 
-    def _accept_flags(self, stream: BoundedStream, flags: int) -> None:
+    def _handle_flags(self, stream: BoundedStream, flags: int) -> None:
         if flags & FLAG_RST:
             stream.mark_reset()
         elif flags & FLAG_FIN:
@@ -424,7 +424,7 @@ class BoundedYamux(Yamux):
             raise ConnectionClosedError(f"the peer read no data for {seconds_max} s")
         self._unwritten = memoryview(b"")
 
-    async def _watch(self) -> None:
+    async def _monitor_liveness(self) -> None:
         """Ping the peer when due, and close the connection if it stays silent."""
         group = self.peer_id.to_bytes()[-1] % _CALLER_PHASES
         phase = group / _CALLER_PHASES
@@ -443,7 +443,7 @@ class BoundedYamux(Yamux):
                 self.last_heard = now
                 self.activity.wake(now)
             self.activity.update(now)
-            if self.activity.is_resting(now) and not self._awaits_answer():
+            if self.activity.is_idle(now) and not self._awaits_answer():
                 self._rested_at = now
                 spare_s = 0 if self.is_initiator_value else _RESTING_SPARE_SECONDS
                 ping_interval_s = _RESTING_PING_SECONDS + spare_s

@@ -42,7 +42,7 @@ def read_event(record: logging.LogRecord) -> str:
 
 
 class _Lines(logging.Formatter):
-    def _read_traceback(self, record: logging.LogRecord) -> str:
+    def _format_traceback(self, record: logging.LogRecord) -> str:
         assert record.exc_info
         return hide_secrets(self.formatException(record.exc_info)[-TRACEBACK_CHARS_MAX:])
 
@@ -68,7 +68,7 @@ class JsonLines(_Lines):
                 line.setdefault(name, _to_json_value(value))
         line["message"] = read_message(record)
         if record.exc_info:
-            line["traceback"] = self._read_traceback(record)
+            line["traceback"] = self._format_traceback(record)
         return json.dumps(line).replace("\x7f", "\\u007f")
 
 
@@ -89,7 +89,9 @@ class TextLines(_Lines):
                 parts.append(f"{name}={_render(_to_json_value(value))}")
         line = " ".join(parts)
         if record.exc_info:
-            line += "".join(f"\n{escape(row)}" for row in self._read_traceback(record).split("\n"))
+            line += "".join(
+                f"\n{escape(row)}" for row in self._format_traceback(record).split("\n")
+            )
         return line
 
 

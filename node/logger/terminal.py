@@ -34,7 +34,7 @@ class Terminal:
         self._log_path = log_path
         self._window_start_s = 0.0
         self._counts: Counter[tuple[str, int]] = Counter()
-        self._runs = 0
+        self._finished_runs = 0
         self._has_capability_failed = False
 
     def format_line(self, record: logging.LogRecord) -> str:
@@ -42,7 +42,7 @@ class Terminal:
         event = read_event(record)
         is_run = event == "capability_ended"
         if is_run:
-            self._runs += 1
+            self._finished_runs += 1
         if event == "capability_away":
             self._has_capability_failed = True
         if event == "capability_back" and not self._has_capability_failed:
@@ -71,7 +71,7 @@ class Terminal:
         if event == "ready":
             return f"ready: the node runs until Ctrl-C; its full log is {self._log_path}"
         if event == "capability_ended":
-            return f"running tasks: {self._runs} done since the start"
+            return f"running tasks: {self._finished_runs} done since the start"
         if event == "partner_joined":
             command = render_command("status", home=self._log_path.parent)
             return f"{escape(read_message(record))}; to see the machines: {command}"

@@ -18,8 +18,8 @@ PEERS_KEPT, CLIENTS_KEPT = 1.0, 2.0
 need more, so that they cannot lock peers out.
 """
 
-_accept = trio.SocketListener.accept
-_read_data = TCPServer._read_data
+_original_accept = trio.SocketListener.accept
+_original_read_data = TCPServer._read_data
 _client_listeners: set[Any] = set()
 
 
@@ -34,10 +34,10 @@ async def _accept_when_descriptors_free(self: trio.SocketListener) -> trio.Socke
     """Accept once enough descriptors are free. Connections wait in the kernel's queue meanwhile."""
     is_for_clients = self.socket.getsockname() in _client_listeners
     await open_files.wait_for_room(CLIENTS_KEPT if is_for_clients else PEERS_KEPT)
-    return await _accept(self)
+    return await _original_accept(self)
 
 
 async def _read_to_end(self: TCPServer) -> None:
     """End a connection once its client closes it; Hypercorn would keep it for the idle timeout."""
-    await _read_data(self)
+    await _original_read_data(self)
     await self.idle_task.stop()

@@ -19,7 +19,7 @@ def read_clock_ms() -> int:
     """This node's reading of the time, in milliseconds since 1970."""
     now_ms = time.time_ns() // 1_000_000
     file = _find_file()
-    return now_ms if file is None else now_ms + _read_ahead_ms(file)
+    return now_ms if file is None else now_ms + _read_shift_ms(file)
 
 
 def list_shifts() -> list[str]:
@@ -37,7 +37,7 @@ def _find_file() -> str | None:
 os.register_at_fork(after_in_child=_find_file.cache_clear)  # a fork may change its environment
 
 
-def _read_ahead_ms(path: str) -> int:
+def _read_shift_ms(path: str) -> int:
     try:
         descriptor = os.open(path, os.O_RDONLY)
         try:
@@ -53,7 +53,7 @@ def _read_ahead_ms(path: str) -> int:
         ) from None
 
 
-_STARTED_NS = time.time_ns() - time.monotonic_ns()
+_MONOTONIC_OFFSET_NS = time.time_ns() - time.monotonic_ns()
 
 
 def read_timer_ms() -> int:
@@ -62,7 +62,7 @@ def read_timer_ms() -> int:
     With the wall clock itself, correcting a clock that is an hour ahead would stall every timer for
     an hour.
     """
-    return (_STARTED_NS + time.monotonic_ns()) // 1_000_000
+    return (_MONOTONIC_OFFSET_NS + time.monotonic_ns()) // 1_000_000
 
 
 def read_elapsed_ms() -> int:

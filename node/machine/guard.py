@@ -102,13 +102,13 @@ class _Guard:
                 return 128 + early_signal
         adopt_orphans()
         witness = _Witness()
-        self._note_signals()
+        self._record_signal_times()
         self._signal_times.clear()  # these signals came before the program existed
         program_pid = _start(command)
         while (code := _reap(program_pid)) is None:
             left_s = max(0.0, self._deadline - time.monotonic())
             ready, _, _ = select.select([self._starter_fd, self._wakeup_fd], [], [], left_s)
-            self._note_signals()
+            self._record_signal_times()
             if (self._starter_fd in ready or not left_s) and (signum := self._read_message()):
                 self._forward_signal(signum, program_pid, witness)
         kill_descendants(lambda pid: os.getsid(pid) == self._session)  # spares daemons
@@ -136,7 +136,7 @@ class _Guard:
         self._deadline = message
         return 0
 
-    def _note_signals(self) -> None:
+    def _record_signal_times(self) -> None:
         with suppress(BlockingIOError):
             self._signal_times |= dict.fromkeys(os.read(self._wakeup_fd, 4_096), time.monotonic())
 
@@ -148,7 +148,7 @@ class _Guard:
         has already signalled that whole group.
         """
         witness.catch_up()
-        self._note_signals()
+        self._record_signal_times()
         groups = {self._group}
         with suppress(ProcessLookupError):
             groups.add(os.getpgid(program_pid))

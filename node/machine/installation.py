@@ -102,16 +102,16 @@ def check_extra(module: str, name: str, package: str = "") -> None:
     if find_spec(module) is None:
         detail = f"the extra `{name}` is not installed: this feature needs optional Python packages"
         raise Problem("not-installed", detail, remedy=describe_extra(name), status=503)
-    if problem := _find_unfit(name):
+    if problem := _find_version_mismatch(name):
         raise problem
 
 
-def list_unfit_extras() -> list[Problem]:
+def list_incompatible_extras() -> list[Problem]:
     """The extras that are installed in a version that this program does not work with."""
-    return [problem for name in EXTRAS if (problem := _find_unfit(name))]
+    return [problem for name in EXTRAS if (problem := _find_version_mismatch(name))]
 
 
-def _find_unfit(name: str) -> Problem | None:
+def _find_version_mismatch(name: str) -> Problem | None:
     for requirement in EXTRAS[name]:
         # "a2a-sdk[http-server]>=1.4,<2" splits into "a2a-sdk" and ">=1.4,<2".
         package, bounds = re.split(r"(?:\[.*\])?(?=[<>=])", requirement, maxsplit=1)
@@ -120,7 +120,7 @@ def _find_unfit(name: str) -> Problem | None:
         except metadata.PackageNotFoundError:
             continue
         if not all(
-            _COMPARE[sign](_read_release(installed), _read_release(bound))
+            _COMPARE[sign](_parse_version(installed), _parse_version(bound))
             for sign, bound in re.findall(r"([<>=]+)([\d.]+)", bounds)
         ):
             detail = (
@@ -130,7 +130,7 @@ def _find_unfit(name: str) -> Problem | None:
     return None
 
 
-def _read_release(version: str | None) -> tuple[int, ...]:
+def _parse_version(version: str | None) -> tuple[int, ...]:
     """The first three numbers of a version."""
     return (*map(int, re.findall(r"\d+", version or "")), 0, 0, 0)[:3]
 

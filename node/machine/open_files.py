@@ -18,7 +18,7 @@ KEPT_SHARE, KEPT_MAX = 4, 256
 """The node's reserve is a quarter of the limit, but at most KEPT_MAX descriptors."""
 _MACOS_LIMIT_MAX = 10_240
 _OWN_FILES = 1_024
-_SPARE_SHARE = 8
+_SPARE_DIVISOR = 8
 LOOK_SECONDS = 0.1
 """The interval at which a waiting request counts the free descriptors again."""
 TOLD_SECONDS = 60.0
@@ -47,7 +47,7 @@ def count_spare() -> int:
     limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
     if limit == resource.RLIM_INFINITY:
         return LIMIT_MAX
-    return max(limit - _OWN_FILES, limit // _SPARE_SHARE)
+    return max(limit - _OWN_FILES, limit // _SPARE_DIVISOR)
 
 
 def has_room(kept: float = 0.5) -> bool:

@@ -29,7 +29,7 @@ _IDLE_SETTINGS = {"cpu.shares": "2", "cpu.weight": "1", "cpu.idle": "1", "io.wei
 """The control files that give a group the lowest priority, with their values. Each version of
 control groups, and each kernel, has only some of these files.
 """
-_LIMITS = ("cpu.max", "cpu.cfs_quota_us", "memory.max", "memory.high", "cpuset.cpus")
+_LIMIT_FILES = ("cpu.max", "cpu.cfs_quota_us", "memory.max", "memory.high", "cpuset.cpus")
 _UNLIMITED_VALUES = ("", "max", "-1")
 
 
@@ -54,18 +54,18 @@ def apply_priority(priority: Priority, pid: int) -> None:
             os.setpriority(os.PRIO_PROCESS, pid, _NICEST)
         if priority.is_idle and sys.platform == "linux":
             os.sched_setscheduler(pid, os.SCHED_IDLE, os.sched_param(0))
-            _lower_disk(pid)
+            _lower_io_priority(pid)
             _join_idle_group(pid)
-            _lower_session(pid)
+            _lower_autogroup_priority(pid)
 
 
-def _lower_disk(pid: int) -> None:
+def _lower_io_priority(pid: int) -> None:
     if syscall_number := _IOPRIO_SET.get(platform.machine()):
         arguments = (syscall_number, _IOPRIO_PROCESS, pid, _IOPRIO_IDLE)
         ctypes.CDLL(None).syscall(*map(ctypes.c_long, arguments))
 
 
-def _lower_session(pid: int) -> None:
+def _lower_autogroup_priority(pid: int) -> None:
     for _ in range(_AUTOGROUP_TRIES):
         try:
             _write(Path(f"/proc/{pid}/autogroup"), str(_NICEST))
@@ -99,7 +99,7 @@ def find_parent_group() -> Path | None:
     tree, own_group = _read_own_group()
     highest = None
     for child, parent in zip((own_group, *own_group.parents), own_group.parents, strict=False):
-        limits = (_read(CGROUPS / tree / child / name) for name in _LIMITS)
+        limits = (_read(CGROUPS / tree / child / name) for name in _LIMIT_FILES)
         if any(limit not in _UNLIMITED_VALUES for limit in limits):
             break
         folder = CGROUPS / tree / parent

@@ -38,7 +38,7 @@ class Turn:
         """Whether an input is suspended until its buyer sends a file. No further one is begun."""
         self.may_freeze = False
         """Whether the buyer waits for a frozen pack. Buyers of release 0.3.0 do not."""
-        self._frozen_by: set[str] = set()
+        self._freeze_causes: set[str] = set()
         self._is_measuring = False
         self._freeze: Callable[[bool], None] | None = None
         self._thawed = trio.Event()
@@ -46,15 +46,15 @@ class Turn:
 
     @property
     def is_frozen(self) -> bool:
-        return bool(self._frozen_by)
+        return bool(self._freeze_causes)
 
     def set_frozen(self, cause: str, is_frozen: bool) -> None:
         """Add or remove a cause for which the pack's processes and this stopwatch stand still."""
         was_frozen = self.is_frozen
         if is_frozen:
-            self._frozen_by.add(cause)
+            self._freeze_causes.add(cause)
         else:
-            self._frozen_by.discard(cause)
+            self._freeze_causes.discard(cause)
         if self.is_frozen == was_frozen:
             return
         if is_frozen:

@@ -30,7 +30,7 @@ from node.ledger import migrations
 from node.ledger.migrations import Schema, connect_readonly, read_version
 from node.machine.disk_words import explain, is_read_only
 from node.machine.gpus import list_gpus
-from node.machine.installation import describe_install, find_shared, list_unfit_extras
+from node.machine.installation import describe_install, find_shared, list_incompatible_extras
 from node.native import promise as native
 from node.problem import Problem
 from node.text.shell import quote
@@ -227,7 +227,7 @@ def check_versions(home: Home) -> Iterator[Finding]:
     if not PYTHON_MIN <= python <= PYTHON_MAX:
         remedy = "use Python {}.{} to {}.{}".format(*PYTHON_MIN, *PYTHON_MAX)
         yield Finding("versions", "fail", "Python {}.{}".format(*python), remedy)
-    for problem in list_unfit_extras():
+    for problem in list_incompatible_extras():
         yield Finding("versions", "warn", problem.detail, problem.remedy)
     pins = read_pins()
     mismatches = []

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import closing
 
 from node.client import client
-from node.home.addresses import find_dialable, is_websocket, read_websocket
+from node.home.addresses import find_dialable, is_websocket, parse_websocket
 from node.home.folder import Home
 from node.machine.local_time import tell_clock
 from node.maintenance.doctor import (
@@ -282,7 +282,7 @@ def _try_dial(address: str) -> str:
 
     async def probe() -> str:
         with trio.move_on_after(CONNECT_S_MAX):
-            await (await open_websocket(read_websocket(address))).close()
+            await (await open_websocket(parse_websocket(address))).close()
             return ""
         return f"no answer in {CONNECT_S_MAX:.0f} s"
 

@@ -51,16 +51,16 @@ def withdraw_answers(
         if media == BEGUN:
             begun = msgspec.msgpack.decode(body, type=Begun)
             if begun.committee == committee and begun.position >= position:
-                _reopen(ledger, key, replace(begun, position=position - 1))
+                _mark_interrupted(ledger, key, replace(begun, position=position - 1))
         elif statement := resumable.get(reported.operation):
-            _reopen(ledger, key, Begun(committee, position - 1, statement))
+            _mark_interrupted(ledger, key, Begun(committee, position - 1, statement))
         elif (reported.position or reported.exported_position or 0) >= position:
             ledger.execute(
                 _UPDATE, (unknown_outcome.status, "application/problem+json", document, key)
             )
 
 
-def _reopen(ledger: sqlite3.Connection, key: str, begun: Begun) -> None:
+def _mark_interrupted(ledger: sqlite3.Connection, key: str, begun: Begun) -> None:
     ledger.execute(_UPDATE, (_NO_STATUS, BEGUN, msgspec.msgpack.encode(begun), key))
 
 

@@ -95,7 +95,7 @@ def open_new_home(home: Home) -> Iterator[Home]:
     try:
         new_home = Home(temporary)
         yield new_home
-        _note_restored(new_home)
+        _record_restore_time(new_home)
         new_home.blobs_path.mkdir(mode=HOME_MODE, exist_ok=True)
         if not new_home.token_path.exists():
             new_home.write_token()
@@ -260,7 +260,7 @@ def _prepare_vote_log(home: Home, manifest: Manifest, votes_are_current: bool) -
         mark_restored(home.votes_path, manifest.created_ms)
 
 
-def _note_restored(home: Home) -> None:
+def _record_restore_time(home: Home) -> None:
     """Record the time of the restore in the home. If that record's file is damaged, it is left for
     the node to report.
     """

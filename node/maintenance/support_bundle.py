@@ -146,7 +146,7 @@ def find_secrets(home: Home, environment: Mapping[str, str]) -> set[str]:
             secrets.add(value)
         if "://" in value:
             secrets |= list_secrets(value)
-    return secrets | _find_in_config(home.config_path)
+    return secrets | _find_config_secrets(home.config_path)
 
 
 def _read_passphrase(environment: Mapping[str, str]) -> str | None:
@@ -165,7 +165,7 @@ def _read_leniently(path: Path) -> str:
         return data.decode("utf-8", "replace")
 
 
-def _find_in_config(path: Path) -> set[str]:
+def _find_config_secrets(path: Path) -> set[str]:
     """The possible secrets in the commands and URLs of the config's capabilities.
 
     An invalid config is searched, too, because error messages quote it.
@@ -181,20 +181,20 @@ def _find_in_config(path: Path) -> set[str]:
         # Treat every quoted string as an argument of one command.
         _, _, capabilities = text.partition("[[capability]]")
         targets = [["", *_QUOTED.findall(capabilities)]]
-    return {secret for target in targets for secret in _find_in_target(target)}
+    return {secret for target in targets for secret in _find_target_secrets(target)}
 
 
 _TARGET_KEYS = ("target", "judge")
 _QUOTED = re.compile(r"""["']([^"'\n]{8,})["']""")
 
 
-def _find_in_target(target: Any) -> set[str]:
+def _find_target_secrets(target: Any) -> set[str]:
     """The possible secrets of a target: a command's arguments and values, or parts of a URL."""
     if isinstance(target, str):
         return list_secrets(target) if "://" in target else set()
     arguments = {argument for argument in (target or [])[1:] if isinstance(argument, str)}
     values = {argument.partition("=")[2] for argument in arguments}
-    url_parts = {part for argument in arguments for part in _find_in_target(argument)}
+    url_parts = {part for argument in arguments for part in _find_target_secrets(argument)}
     return arguments | values | url_parts
 
 
@@ -204,13 +204,13 @@ def _describe_config(home: Home) -> list[dict[str, Any]]:
         value = item.value
         if item.name.startswith("capability["):
             value = value | {
-                name: _hide_target(value[name]) for name in _TARGET_KEYS if name in value
+                name: _redact_target(value[name]) for name in _TARGET_KEYS if name in value
             }
         settings.append({"name": item.name, "value": value, "origin": item.origin})
     return settings
 
 
-def _hide_target(target: Any) -> Any:
+def _redact_target(target: Any) -> Any:
     if target is None:
         return None
     if not isinstance(target, str):

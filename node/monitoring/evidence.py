@@ -158,7 +158,7 @@ class Docket:
         if claim.id not in self.cases and self._store_case(claim, proof):
             logger.warning(
                 "%s cheated: it signed two different votes for one position in the log",
-                _name(claim),
+                _format_offender(claim),
                 extra=about("equivocation_seen", offence=claim.id),
             )
             self._broadcast(proof)
@@ -202,7 +202,7 @@ class Docket:
         ):
             logger.warning(
                 "this node received valid proof of cheating by %s",
-                _name(claim),
+                _format_offender(claim),
                 extra=about("evidence_told", offence=claim.id),
             )
             self._broadcast(told, source)
@@ -261,9 +261,9 @@ class Docket:
         and so must be halted; None if there is none.
         """
         forks = (case for case in self.cases.values() if case.claim.offender == committee)
-        return next((case for case in forks if not self._is_of_lone_member(case.claim)), None)
+        return next((case for case in forks if not self._is_single_member_fork(case.claim)), None)
 
-    def _is_of_lone_member(self, claim: Claim) -> bool:
+    def _is_single_member_fork(self, claim: Claim) -> bool:
         """Whether the claim is a fork of a committee of one member. Such a fork does not halt it.
 
         A lone member that continued after a restore from a backup may have signed two histories by
@@ -277,7 +277,7 @@ class Docket:
             f"the only member of a committee signed two conflicting logs at position"
             f" {case.claim.position}: econode evidence show {case.claim.id.hex()[:16]}"
             for case in self.cases.values()
-            if self._is_of_lone_member(case.claim)
+            if self._is_single_member_fork(case.claim)
         ]
 
     def is_punished(self, claim: Claim) -> bool:
@@ -407,7 +407,7 @@ class Docket:
         return known is not None and not self.is_punished(claim)
 
 
-def _name(claim: Claim) -> str:
+def _format_offender(claim: Claim) -> str:
     if claim.kind == "votes":
         return compute_peer_id(claim.offender)
     return claim.offender.hex()

@@ -16,7 +16,7 @@ import trio
 
 from crdt import facts
 from crdt.facts import Fact, load_own_fact
-from crdt.tasks import find_code
+from crdt.tasks import find_failure_code
 from econode.formats import failure_codes
 from identity.sealing import is_sealed
 from node.consensus.listeners import Woken
@@ -25,7 +25,7 @@ from node.machine.local_time import tell_clock
 from node.place import Place
 from node.replication.blob_store import BlobAbsent, BlobError, StoreFull
 from node.replication.blobs import BlobUnavailable
-from node.text.differences import show_both, show_digest
+from node.text.differences import format_differing_excerpts, format_digest
 from node.text.quantities import format_count
 from node.work.executor import Failed, Reason
 from protocols.economy.model import Strike
@@ -228,8 +228,9 @@ class Penalties(Woken):
                 return (
                     f"{account} was fined {format_count(burned, 'credit')}: its result of task"
                     f" {subject} was "
-                    f"outvoted. It got {show_digest(fact.output)}, the others got "
-                    f"{show_digest(fact.result)}. Find out why {self._name(fact.capability)} gives "
+                    f"outvoted. It got {format_digest(fact.output)}, the others got "
+                    f"{format_digest(fact.result)}. Find out why {self._name(fact.capability)}"
+                    " gives "
                     "other results on this machine"
                 )
         if not burned or type(fact) not in _FINE_REASONS:
@@ -266,16 +267,16 @@ class Penalties(Woken):
         row = await node.ledger.get_task(self._place.id, strike.task)
         failures = (BlobAbsent, BlobError, BlobUnavailable, StoreFull)
         with trio.move_on_after(FETCH_SECONDS_MAX), suppress(*failures):
-            if row is not None and find_code(row) == failure_codes.INPUT_REJECTED:
+            if row is not None and find_failure_code(row) == failure_codes.INPUT_REJECTED:
                 return digests[0], f"no result ({escape(row.reason)})"
             if row is not None and row.output is not None:
                 own = await node.blobs.store.get(strike.output)
                 holders = [row.holders[i : i + 32] for i in range(0, len(row.holders), 32)]
                 if not is_sealed(own):
                     accepted = await node.blobs.fetch(row.output, row.output_bytes, holders)
-                    return show_both(own, accepted)
+                    return format_differing_excerpts(own, accepted)
         return digests
 
 
 def _show_digests(strike: Strike) -> tuple[str, str]:
-    return show_digest(strike.output), show_digest(strike.result)
+    return format_digest(strike.output), format_digest(strike.result)

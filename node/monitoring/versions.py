@@ -21,10 +21,10 @@ from protocols.step import Certified, Executed, Transferred
 logger = logging.getLogger("econode.upgrades")
 
 PROGRAM_CHARS_MAX = 64
-_FIRST_ANNOUNCED = 8
+_OLDEST_ADVERTISED_VERSION = 8
 
 
-def name_feature(rules_version: int) -> str:
+def make_rules_feature_name(rules_version: int) -> str:
     return f"rules/{rules_version}"
 
 
@@ -35,8 +35,8 @@ class SupportedRules:
         self._node = node
 
     async def load(self) -> None:
-        for rules_version in range(_FIRST_ANNOUNCED, SUPPORTED + 1):
-            self._node.transport.features.announce(name_feature(rules_version))
+        for rules_version in range(_OLDEST_ADVERTISED_VERSION, SUPPORTED + 1):
+            self._node.transport.features.announce(make_rules_feature_name(rules_version))
 
 
 class Announcer:
@@ -108,7 +108,7 @@ def explain_outdated(place: Place) -> Problem | None:
         f"committee {place.name} follows version {needed} of the consensus rules after position"
         f" {committee.start}, but this program ({get_version()}) supports versions up to"
         f" {SUPPORTED}: this node still serves its data, but takes no part in the committee",
-        remedy=f"install {_name_release(state, needed)} and start it: the node resumes, and"
+        remedy=f"install {_describe_release(state, needed)} and start it: the node resumes, and"
         " nothing is lost",
         status=503,
     )
@@ -120,7 +120,7 @@ def list_outdated(places: Iterable[Place]) -> list[str]:
     return [f"{problem.detail}; {problem.remedy}" for problem in problems if problem is not None]
 
 
-def _name_release(state: EconomyState, needed: int) -> str:
+def _describe_release(state: EconomyState, needed: int) -> str:
     """Describe the release to install for version `needed` of the rules. It names the release that
     is most common among the members that support that version.
     """

@@ -60,7 +60,7 @@ class AccessWatch:
     ) -> None:
         self._admit = admit
         self._work = os.path.realpath(work)
-        self._own = _list_prefixes([work.parent])
+        self._own_prefixes = _list_prefixes([work.parent])
         self._installed_prefixes = _list_prefixes(installed)
         self._pipe = pipe
 
@@ -125,7 +125,7 @@ class AccessWatch:
         """The failures to report for an access to `path`, which the caller wrote as `raw_path`."""
         is_installed = f"{path}/".startswith(self._installed_prefixes)
         is_in_work_folder = f"{path}/".startswith(f"{self._work}/")
-        is_own = is_in_work_folder or f"{path}/".startswith(self._own)
+        is_own = is_in_work_folder or f"{path}/".startswith(self._own_prefixes)
         leaves_work_folder = raw_path.startswith("..") and not is_in_work_folder
         name = (
             os.path.relpath(path, self._work) if is_in_work_folder or leaves_work_folder else path
@@ -172,7 +172,7 @@ class ContainerWatch(AccessWatch):
     ) -> None:
         self._admit = admit
         self._work = work
-        self._own = (f"{home}/",)
+        self._own_prefixes = (f"{home}/",)
         self._installed_prefixes = tuple(f"{path}/" for path in installed)
         self._pipe = pipe
 

@@ -90,10 +90,12 @@ def serve(config: dict[str, Any]) -> None:
             (flagged_count,) = COUNT.unpack(header)
             has_layout = flagged_count & HAS_LAYOUT
             count = flagged_count & ~HAS_LAYOUT
-            SANDBOX.list_touched = partial(_ask_touched, requests, replies) if has_layout else None
+            SANDBOX.list_touched = (
+                partial(_request_touched_files, requests, replies) if has_layout else None
+            )
             try:
                 calls = [_read_sized(requests) for _ in range(count)]
-                function = function or _load(config)
+                function = function or _load_function(config)
                 _answer_request(function, calls, folder, replies, request_poller)
                 del calls
             except MemoryError:
@@ -108,7 +110,7 @@ def _read_sized(requests: BinaryIO) -> bytes:
     return requests.read(COUNT.unpack(requests.read(COUNT.size))[0])
 
 
-def _ask_touched(requests: BinaryIO, replies: BinaryIO) -> Any:
+def _request_touched_files(requests: BinaryIO, replies: BinaryIO) -> Any:
     if os.getpid() != _LEADER_PID:
         return {}
     replies.write(REPLY.pack(ASKS_TOUCHED, False, 0, 0))
@@ -126,7 +128,7 @@ def _renumber(descriptor: int) -> int:
     return moved
 
 
-def _load(config: dict[str, Any]) -> Function:
+def _load_function(config: dict[str, Any]) -> Function:
     site.setquit()  # `python -S` leaves these builtins out
     site.setcopyright()
     site.sethelper()

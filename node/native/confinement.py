@@ -129,7 +129,9 @@ def confine(
     call_libc("follow the node's end", "prctl", _SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
     if os.getppid() != parent:
         raise OSError("the node has ended")
-    rlimits.lower(resource.RLIMIT_CORE, 1)  # unlike 0, this also keeps dumps from crash reporters
+    rlimits.lower_limit(
+        resource.RLIMIT_CORE, 1
+    )  # unlike 0, this also keeps dumps from crash reporters
     rlimits.limit_process(limits, bounds_addresses=True)
     call_libc("give up new privileges", "prctl", _SET_NO_NEW_PRIVS, 1, 0, 0, 0)
     rules = dict(_list_libraries())

@@ -26,7 +26,7 @@ import trio
 from econode.errors import Error
 from econode.machine.environments import Lock
 from econode.machine.folder_layout import remove_entries
-from econode.selling.calling import RunFailed, name_limit
+from econode.selling.calling import RunFailed, append_limit
 from node.machine.priority import NORMAL
 from node.native import folders, python_downloads, wheels
 from node.native.uv_process import BUILD_SECONDS_MAX, run_uv
@@ -96,7 +96,7 @@ class Environments:
         self._parts = folder / "parts"
         self._unfinished_bytes: dict[Path, int] = {}
         self._builds: dict[Path, _Build] = {}
-        self._queue, self._waiting = trio.open_memory_channel[Path](WAITING_MAX)
+        self._build_sender, self._build_receiver = trio.open_memory_channel[Path](WAITING_MAX)
         self._loaded = trio.Event()
         self._running = trio.Lock()
         self.priority = NORMAL
@@ -169,11 +169,11 @@ class Environments:
         await self._loaded.wait()
         path = self._folder / name
         with self.protect(path):
-            if not self._is_built(path):
+            if not self._recheck_built(path):
                 await self._await_build(path, _Build(plan()))
             yield path / "packages"
 
-    def _is_built(self, path: Path) -> bool:
+    def _recheck_built(self, path: Path) -> bool:
         if not (path / "size").exists():
             self._entries[path].size = 0  # the owner may have deleted the folder
         return bool(self._entries[path].size)
@@ -191,14 +191,16 @@ class Environments:
         """The parts for a lock's wheels."""
         unpack = partial(wheels.unpack, self.run_tool, lock.python, executable)
         return {
-            wheels.name_wheel(package, lock.python): partial(unpack, package)
+            wheels.compute_cache_key(package, lock.python): partial(unpack, package)
             for package in lock.packages
         }
 
     def link_wheels(self, lock: Lock, target: Path) -> None:
         """Link the parts of `plan_wheels` into the site folder `target`. Blocks."""
         for package in lock.packages:
-            wheels.link_tree(self.locate_part(wheels.name_wheel(package, lock.python)), target)
+            wheels.link_tree(
+                self.locate_part(wheels.compute_cache_key(package, lock.python)), target
+            )
 
     def locate_part(self, name: str) -> Path:
         return self._parts / name / "packages"
@@ -226,7 +228,7 @@ class Environments:
     async def _await_build(self, path: Path, new_build: _Build) -> None:
         if path not in self._builds:
             try:
-                self._queue.send_nowait(path)
+                self._build_sender.send_nowait(path)
             except trio.WouldBlock:
                 detail = f"{WAITING_MAX} other environments wait to be built on this worker"
                 raise RunFailed("unreachable", detail, is_passing=True) from None
@@ -239,7 +241,7 @@ class Environments:
 
     async def _run_builder(self) -> None:
         while True:
-            path = await self._waiting.receive()
+            path = await self._build_receiver.receive()
             build = self._builds[path]
             try:
                 with trio.fail_after(BUILD_SECONDS_MAX):
@@ -285,7 +287,7 @@ class Environments:
         path = self._parts / name
         with self.protect(path):
             async with self._entries[path].build_lock:
-                if not self._is_built(path):
+                if not self._recheck_built(path):
                     await self._fill_and_commit(path, fill, [])
         return self.locate_part(name)
 
@@ -321,7 +323,9 @@ class Environments:
             raise self._make_quota_error(f"it takes {size} bytes or more")
 
     def _make_quota_error(self, cause: str) -> RunFailed:
-        return RunFailed("unreachable", name_limit(cause, "environment_bytes_max", self.bytes_max))
+        return RunFailed(
+            "unreachable", append_limit(cause, "environment_bytes_max", self.bytes_max)
+        )
 
     async def _commit(self, path: Path, staging: Path, size: int) -> None:
         await trio.to_thread.run_sync(folders.remove, path)

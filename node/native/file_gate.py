@@ -17,7 +17,7 @@ class FileGate:
 
     def __init__(self) -> None:
         self.layout: Layout | None = None
-        self.awaited = ""
+        self.awaited_file = ""
         """The file for which a system call is being held back."""
         self._may_hold = False
         self._changed = threading.Condition()
@@ -31,29 +31,29 @@ class FileGate:
         with suppress(Overflow, trio.RunFinishedError):  # the call then fails anyway
             if overwrites:
                 layout.note_overwriting(name)
-            elif layout.lacks(name):
+            elif layout.is_untouched_placeholder(name):
                 self._block_until_released(name)
 
     def _block_until_released(self, name: str) -> None:
         with self._changed:
             if self._may_hold:
-                self.awaited = name
-                self._trio_token.run_sync_soon(self._interrupt)
-                self._changed.wait_for(lambda: not self.awaited)
+                self.awaited_file = name
+                self._trio_token.run_sync_soon(self._cancel_scope_if_blocked)
+                self._changed.wait_for(lambda: not self.awaited_file)
 
-    def until_awaited(self) -> trio.CancelScope:
+    def cancel_when_blocked(self) -> trio.CancelScope:
         """A scope that is cancelled when a system call is held back."""
         self._wait_scope = trio.CancelScope()
-        self._interrupt()
+        self._cancel_scope_if_blocked()
         return self._wait_scope
 
-    def _interrupt(self) -> None:
-        if self.awaited:
+    def _cancel_scope_if_blocked(self) -> None:
+        if self.awaited_file:
             self._wait_scope.cancel()
 
     def release(self, *, may_hold: bool) -> None:
         """Unblock the waiting system call. Later calls are blocked only if `may_hold`."""
         with self._changed:
             self._may_hold = may_hold
-            self.awaited = ""
+            self.awaited_file = ""
             self._changed.notify()

@@ -29,35 +29,37 @@ def check_fitness(home: Path, programs: bool = True) -> None:
     is_32_bit = sys.maxsize < 1 << 32
     if sys.platform != "linux" or MACHINE not in MACHINES or is_32_bit:
         actual = f"{sys.platform} on {MACHINE}"
-        raise _refuse(f"expected 64-bit Linux on {' or '.join(MACHINES)}, got {actual}", _ELSEWHERE)
-    if _read_glibc() < GLIBC_MIN:
-        raise _refuse("its wheels need glibc {}.{} or later".format(*GLIBC_MIN), _ELSEWHERE)
+        raise _make_problem(
+            f"expected 64-bit Linux on {' or '.join(MACHINES)}, got {actual}", _ELSEWHERE
+        )
+    if _read_glibc_version() < GLIBC_MIN:
+        raise _make_problem("its wheels need glibc {}.{} or later".format(*GLIBC_MIN), _ELSEWHERE)
     if missing := list_missing_flags():
-        raise _refuse(
+        raise _make_problem(
             f"the processor lacks {' and '.join(missing)}, which all workers use so that their"
             " numbers agree",
             f"give a virtual machine its host's processor type, or {_ELSEWHERE}",
         )
     if (abi := confinement.read_landlock_abi()) < confinement.LANDLOCK_ABI_MIN:
-        raise _refuse(
+        raise _make_problem(
             f"its sandbox needs Landlock {confinement.LANDLOCK_ABI_MIN} or later, and this system"
             f" offers {abi or 'none'}",
             "use Linux 5.13 or later with landlock in the boot option lsm=; a container must permit"
             " the landlock system calls",
         )
     if fault := try_sandbox(home, programs, sys.executable):
-        raise _refuse(
+        raise _make_problem(
             f"the test of its sandbox failed: {fault}",
             "run the node as an ordinary user, with its home outside Python's and the system's"
             " library folders; a container must permit seccomp filters",
         )
 
 
-def _refuse(detail: str, remedy: str) -> Problem:
+def _make_problem(detail: str, remedy: str) -> Problem:
     return Problem("cannot-run-native", f"native code cannot run here: {detail}", remedy=remedy)
 
 
-def _read_glibc() -> tuple[int, ...]:
+def _read_glibc_version() -> tuple[int, ...]:
     with suppress(ValueError, OSError, IndexError):
         description = os.confstr("CS_GNU_LIBC_VERSION") or ""  # such as "glibc 2.36"
         version = description.split()[1]

@@ -17,7 +17,7 @@ from typing import NamedTuple
 from node.native.confinement import call_libc
 
 _STATUS = re.compile(rb"\n(Threads|FDSize|RssAnon|RssShmem|VmSwap|VmPTE|HugetlbPages):\s+(\d+)")
-_SHARES = re.compile(rb"\n(?:Pss_Anon|Pss_Shmem|SwapPss):\s+(\d+)")
+_PSS_FIELDS = re.compile(rb"\n(?:Pss_Anon|Pss_Shmem|SwapPss):\s+(\d+)")
 _ANONYMOUS = re.compile(rb"\n(Anonymous|Pss_Anon):\s+(\d+)")
 _FORKS = re.compile(rb"\nprocesses (\d+)")
 _PIDFD_SEND_SIGNAL = 424
@@ -70,7 +70,7 @@ def _find_group(pid: int) -> int | None:
 
 
 @contextmanager
-def hold_member(pid: int, group: int) -> Iterator[Callable[[int], object]]:
+def open_signaller(pid: int, group: int) -> Iterator[Callable[[int], object]]:
     """Yield a function that signals the process `pid`, and no later one with the same id. Raises
     PermissionError if it is not in `group`, and another OSError if it has ended."""
     pidfd = call_libc("find a process", "syscall", _PIDFD_OPEN, pid, 0)
@@ -127,13 +127,13 @@ def _read_member(pid: int) -> Member:
     )
 
 
-def _read_share(pid: int) -> int:
+def _read_pss_bytes(pid: int) -> int:
     """A process's proportional share of memory (PSS): each page is divided among its sharers.
 
     Raises PermissionError for root in a container.
     """
     try:
-        return sum(map(int, _SHARES.findall(_read(f"/proc/{pid}/smaps_rollup")))) << 10
+        return sum(map(int, _PSS_FIELDS.findall(_read(f"/proc/{pid}/smaps_rollup")))) << 10
     except (FileNotFoundError, ProcessLookupError):
         return 0
 
@@ -224,7 +224,7 @@ class ProcessGroup:
             threads=sum(member.threads for member in self.members),
             descriptors=sum(member.descriptors for member in self.members[1:]),
             memory_bytes=memory_bytes,
-            cpu_s=self._count_ticks() / _TICKS_PER_S,
+            cpu_s=self._update_cpu_ticks() / _TICKS_PER_S,
         )
 
     def _kill_unmeasurable(self) -> None:
@@ -234,10 +234,10 @@ class ProcessGroup:
         """
         for member in self.members:
             if member.is_running and not member.has_memory:
-                with suppress(OSError), hold_member(member.pid, self._leader) as send:
+                with suppress(OSError), open_signaller(member.pid, self._leader) as send:
                     send(signal.SIGKILL)
 
-    def _count_ticks(self) -> int:
+    def _update_cpu_ticks(self) -> int:
         """The group's CPU time so far, in clock ticks.
 
         A parent inherits the time of the children that it reaps, unless it ignores SIGCHLD. In that
@@ -257,7 +257,7 @@ class ProcessGroup:
         if self._leader_smaps is None:
             return summed_bytes
         try:
-            return other_bytes + sum(_read_share(member.pid) for member in members)
+            return other_bytes + sum(_read_pss_bytes(member.pid) for member in members)
         except PermissionError:
             with suppress(ProcessLookupError):
                 return summed_bytes - _estimate_overlap(self._leader_smaps)

@@ -82,7 +82,7 @@ def _run_for_output(command: list[str]) -> bytes:
         command,
         stdin=subprocess.DEVNULL,
         capture_output=True,
-        cwd=package_index.FOLDER,
+        cwd=package_index.UV_WORKING_FOLDER,
         timeout=_RUN_SECONDS_MAX,
         check=True,
     ).stdout

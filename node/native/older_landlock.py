@@ -14,7 +14,7 @@ from typing import Any
 from node.native.confinement import MOVES_SINCE, TRUNCATION_SINCE
 from node.native.substitutes import substitute
 
-_rename = os.rename
+_original_rename = os.rename
 
 
 def install(abi: int) -> None:
@@ -35,12 +35,12 @@ def _truncate(path: Any, length: int) -> None:
 
 def _move(src: Any, dst: Any, **dir_fds: int | None) -> None:
     try:
-        return _rename(src, dst, **dir_fds)
+        return _original_rename(src, dst, **dir_fds)
     except OSError as error:
         uses_dir_fd = any(descriptor is not None for descriptor in dir_fds.values())
         if error.errno != errno.EXDEV or uses_dir_fd or os.path.islink(src):
             raise
-    _rename(src, src)  # fails unless the source may be removed
+    _original_rename(src, src)  # fails unless the source may be removed
     source = os.fsdecode(src)
     target = os.fsdecode(dst)
     if _is_being_written(source):  # later writes would miss the copy
@@ -60,7 +60,7 @@ def _move_by_copy(source: str, target: str) -> None:
     temporary = os.path.join(os.path.dirname(target.rstrip("/")), f".{os.urandom(8).hex()}")
     try:
         (shutil.copytree if is_folder else shutil.copyfile)(source, temporary)
-        _rename(temporary, target)
+        _original_rename(temporary, target)
     except OSError:
         with suppress(OSError):
             remove(temporary)

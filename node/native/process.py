@@ -84,7 +84,7 @@ class LandlockSandbox(Sandbox):
         self._mapped_bytes = 0
         self._is_being_reaped = False
         """True once a thread waits for the process, whose files in /proc can then vanish."""
-        self._measured_s = trio.current_time()
+        self._files_measured_at = trio.current_time()
 
     async def start(self, packages: Path, bytecode: Path, executable: str) -> None:
         work = self.files.work
@@ -169,8 +169,10 @@ class LandlockSandbox(Sandbox):
         self._signal(signal.SIGKILL)
 
     def _start_watching(self, nursery: trio.Nursery) -> None:
-        nursery.start_soon(self._watch, self._look, CHECK_INTERVAL_S)
-        nursery.start_soon(self._watch, self._check_files_if_due, _FILE_CHECK_INTERVAL_S)
+        nursery.start_soon(self._enforce_periodically, self._look, CHECK_INTERVAL_S)
+        nursery.start_soon(
+            self._enforce_periodically, self._check_files_if_due, _FILE_CHECK_INTERVAL_S
+        )
 
     async def _finish_request(self) -> None:
         await self._pause()
@@ -256,8 +258,8 @@ class LandlockSandbox(Sandbox):
 
     async def _check_files_if_due(self, is_due: bool = False) -> None:
         """Check the total size of the sandbox's files, if a check is due. Raises RunFailed."""
-        if is_due or trio.current_time() - self._measured_s >= _FILE_CHECK_INTERVAL_S:
-            self._measured_s = trio.current_time()
+        if is_due or trio.current_time() - self._files_measured_at >= _FILE_CHECK_INTERVAL_S:
+            self._files_measured_at = trio.current_time()
             self._check_disk(
                 await trio.to_thread.run_sync(self._measure_files, abandon_on_cancel=True)
             )

@@ -4,7 +4,7 @@ A capability is a type of task. Its specification is a public text that says wha
 do, and is part of the capability's id.
 """
 
-from econode.machine.environments import name_version
+from econode.machine.environments import format_capability_version
 from econode.machine.numeric_profile import NUMERIC_PROFILE
 from econode.machine.package_index import MACHINE, PYTHON
 from econode.runtime.function_call import CAPABILITY
@@ -32,13 +32,13 @@ Numeric profile: {" ".join(f"{key}={value}" for key, value in sorted(NUMERIC_PRO
 """
 
 
-def write_promise(python: str) -> tuple[str, str]:
+def make_version_and_spec(python: str) -> tuple[str, str]:
     """Return the capability's version and specification for a minor version of Python.
 
     They are equal on all sellers, whichever Python runs their nodes.
     """
-    version = name_version(python, MACHINE)
+    version = format_capability_version(python, MACHINE)
     return version, _SPECIFICATION.format(version, python)
 
 
-VERSION, SPECIFICATION = write_promise(PYTHON)
+VERSION, SPECIFICATION = make_version_and_spec(PYTHON)

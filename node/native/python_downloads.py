@@ -9,7 +9,7 @@ from pathlib import Path
 import trio
 
 from econode.machine import package_index
-from econode.selling.calling import RunFailed, name_limit
+from econode.selling.calling import RunFailed, append_limit
 from node.native import folders, interpreters
 from node.native.interpreters import Interpreter
 from node.native.uv_process import run_uv
@@ -62,7 +62,7 @@ async def download(folder: Path, python: str, quota: int) -> None:
         size = await trio.to_thread.run_sync(folders.measure, [target], ENTRIES_MAX)
         if (total := size + count_bytes(folder)) > quota // 2:
             cause = f"downloaded Pythons would take {total} bytes, more than half of the quota"
-            raise RunFailed("unreachable", name_limit(cause, "environment_bytes_max", quota))
+            raise RunFailed("unreachable", append_limit(cause, "environment_bytes_max", quota))
         return size
 
     # `uv venv` downloads Python as a side effect. Unlike `uv python install`, it obeys the owner's

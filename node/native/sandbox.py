@@ -29,10 +29,10 @@ from econode.runtime.function_call import (
 )
 from econode.selling.calling import (
     RunFailed,
+    append_limit,
     make_limit_failure,
     make_output_failure,
     make_timeout_failure,
-    name_limit,
 )
 from econode.selling.rlimits import name_signal
 from node.machine.priority import NORMAL, Priority
@@ -118,7 +118,7 @@ def parse_reply_header(header: bytes, bounds: Bounds) -> tuple[bool, int, int]:
         raise make_limit_failure("memory", "the function ran out of memory", "memory_bytes", bounds)
     if status == child.SHORTAGES[OPEN_FILES]:
         files_max = min(bounds.files_max, OPEN_FILES_MAX)
-        cause = name_limit("the function opened too many files", "files_max", files_max)
+        cause = append_limit("the function opened too many files", "files_max", files_max)
         raise RunFailed("crashed", cause, limit="files_max")
     if status == child.SHORTAGES[THREADS]:
         raise make_limit_failure(
@@ -330,7 +330,7 @@ class Sandbox(ABC):
                 return _report_files(MISSING, missed)
         except RunFailed as failure:
             return [failure]
-        awaited = self.files.gate.awaited
+        awaited = self.files.gate.awaited_file
         if self.suspended_call is not None and self._failure is None:
             self.is_reusable = True
             return _report_files(SUSPENDED, [awaited])
@@ -385,7 +385,7 @@ class Sandbox(ABC):
         if not self.files.has_layout:
             return await self._read(child.REPLY.size)
         for _ in range(_TOUCHED_QUERIES_MAX):
-            with self.files.gate.until_awaited() as waiting:
+            with self.files.gate.cancel_when_blocked() as waiting:
                 header = await self._read(child.REPLY.size)
             if waiting.cancelled_caught:
                 return None
@@ -443,7 +443,7 @@ class Sandbox(ABC):
 
     # --- limits ---------------------------------------------------------------------------------
 
-    async def _watch(self, check: Callable[[], Any], every_s: float) -> None:
+    async def _enforce_periodically(self, check: Callable[[], Any], every_s: float) -> None:
         """Run `check` periodically, and kill the sandbox once it fails.
 
         The sandbox's earlier replies are still read, so that the failure is attributed to the call

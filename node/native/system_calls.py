@@ -118,9 +118,9 @@ _ERROR = 0x00050000
 _KILL_PROCESS = 0x80000000
 _ALL_BITS = 0xFFFFFFFF
 _SIGN_BIT = 0x80000000
-_THREAD = 0x00010F00  # CLONE_VM, FS, FILES, SIGHAND and THREAD
+_THREAD_CLONE_FLAGS = 0x00010F00  # CLONE_VM, FS, FILES, SIGHAND and THREAD
 _THREAD_OPTIONS = 0x017C0000  # CLONE_SYSVSEM, SETTLS, DETACHED and the three for thread ids
-_PROCESSES = (signal.SIGCHLD, 0x4100 | signal.SIGCHLD)
+_FORK_CLONE_FLAGS = (signal.SIGCHLD, 0x4100 | signal.SIGCHLD)
 """The clone flags of fork and vfork.
 
 A child's exit may send only SIGCHLD: SIGCONT would resume a stopped sandbox.
@@ -150,7 +150,7 @@ def _list_conditions(
     guards_truncation: bool, programs: bool
 ) -> list[tuple[str, int, list[_Condition]]]:
     """The system calls allowed only with certain arguments, each with its errno otherwise."""
-    clones = (_THREAD, *_PROCESSES) if programs else (_THREAD,)
+    clones = (_THREAD_CLONE_FLAGS, *_FORK_CLONE_FLAGS) if programs else (_THREAD_CLONE_FLAGS,)
     # Restrict the flags for opening files. Landlock checks no right for the fourth access mode
     # (O_ACCMODE), which neither reads nor writes. Linux obeys O_TRUNC even in that mode, and also
     # when a file is opened for reading.
@@ -185,7 +185,7 @@ def find_number(call: str, machine: str) -> int:
     return int(call.split(":")[column])
 
 
-def number_calls(calls: Iterable[str], machine: str) -> dict[int, str]:
+def index_by_number(calls: Iterable[str], machine: str) -> dict[int, str]:
     """Those of the system `calls` that the architecture `machine` has, by their numbers."""
     column = MACHINES[machine][0]
     return {find_number(call, machine): call for call in calls if call.split(":")[column]}
@@ -242,18 +242,18 @@ def build_notify_filter(machine: str, pid: int, *, signals: bool) -> bytes:
     With `signals`, the node also approves each signal to a process other than `pid`. The refusals
     of `build_filter` take precedence.
     """
-    bodies = {call: _notify_about(watched) for call, watched in WATCHED.items()}
+    bodies = {call: _build_notify_steps(watched) for call, watched in WATCHED.items()}
     if signals:
         bodies |= dict.fromkeys(
             (KILL, _KILL_THREAD), branch_on([(0, _ALL_BITS, (pid,))], _ALLOW, _NOTIFY)
         )
     steps = [(_LOAD, 0, 0, _NUMBER_OFFSET)]
-    for number, call in number_calls(bodies, machine).items():
+    for number, call in index_by_number(bodies, machine).items():
         steps += [(_IF_EQUAL, 0, len(bodies[call]), number), *bodies[call]]
     return pack_steps([*steps, answer(_ALLOW)])
 
 
-def _notify_about(call: Watched) -> list[_Step]:
+def _build_notify_steps(call: Watched) -> list[_Step]:
     if not call.paths:
         return branch_on([(0, _ALL_BITS, _SHELL_FAILURES)], _NOTIFY, _ALLOW)
     if not call.is_open:

@@ -19,8 +19,8 @@ from functools import partial
 from typing import Self
 
 from node.native.access_watch import AccessWatch
-from node.native.group import hold_member
-from node.native.system_calls import KILL, WATCHED, find_number, number_calls
+from node.native.group import open_signaller
+from node.native.system_calls import KILL, WATCHED, find_number, index_by_number
 
 # SECCOMP_IOCTL_NOTIF_RECV and _SEND
 _RECEIVE = 0xC0502100
@@ -89,7 +89,7 @@ def _serve(channel: socket.socket, group: int, watch: AccessWatch | None) -> Non
 
 def _answer_requests(listener: int, group: int, watch: AccessWatch | None) -> None:
     """Answer a process group's requests, until its last process has exited."""
-    watched = number_calls(WATCHED, os.uname().machine)
+    watched = index_by_number(WATCHED, os.uname().machine)
     poller = select.poll()
     poller.register(listener, select.POLLIN)
     count = 0
@@ -144,7 +144,7 @@ def _decide_signal(
         return
     # The node sends the signal itself, since the target's id could be reused after the check.
     try:
-        with hold_member(target, group) as send:
+        with open_signaller(target, group) as send:
             respond()  # reply first: the target's exit would interrupt the caller
             send(signum)
     except OSError as error:

@@ -37,14 +37,14 @@ async def run_uv(
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,
-                cwd=package_index.FOLDER,
+                cwd=package_index.UV_WORKING_FOLDER,
                 env=environment,
                 start_new_session=True,
                 umask=0o022,  # a container's user must be able to read the files
             )
         try:
             await trio.to_thread.run_sync(apply_priority, priority, process.pid)
-            await _watch(process, folder, check)
+            await _wait_within_limits(process, folder, check)
         finally:
             process.kill()
             with trio.CancelScope(shield=True):
@@ -55,7 +55,7 @@ async def run_uv(
             raise RunFailed("unreachable", message)
 
 
-async def _watch(process: trio.Process, folder: Path, check: _Check) -> None:
+async def _wait_within_limits(process: trio.Process, folder: Path, check: _Check) -> None:
     reserve = folders.Reserve(folder)
     deadline_s = trio.current_time() + BUILD_SECONDS_MAX
     while trio.current_time() < deadline_s:

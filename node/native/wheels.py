@@ -19,7 +19,7 @@ fit all patch versions, so this one is chosen to meet every lower bound.
 RunTool = Callable[[list[str], dict[str, str], Path], Awaitable[None]]
 
 
-def name_wheel(package: Package, python: str) -> str:
+def compute_cache_key(package: Package, python: str) -> str:
     """The name in the cache of a package's wheel for a minor version of Python."""
     return hashlib.sha256(ascii((*package, python)).encode()).hexdigest()
 

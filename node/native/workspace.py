@@ -31,7 +31,7 @@ from node.native.file_gate import FileGate
 
 MISSED_MAX = 8_192
 """The most names of missing files that one result reports."""
-_FEW_ENTRIES = 1_000
+_FULL_SCAN_THRESHOLD = 1_000
 
 
 class Workspace:
@@ -104,7 +104,7 @@ class Workspace:
             return False
         listing = self._layout.wanted.listing
         is_same = wanted.listing is listing or wanted.listing == listing
-        return is_same and self.gate.awaited in wanted.contents
+        return is_same and self.gate.awaited_file in wanted.contents
 
     async def fill(self, wanted: DesiredFiles) -> None:
         """Add the contents that a suspended call lacks. Raises RunFailed or OSError."""
@@ -114,7 +114,7 @@ class Workspace:
             wanted._replace(contents={**wanted.contents, **present.contents}), present
         )
         with _fail_on_event_overflow():
-            await trio.to_thread.run_sync(self._layout.fill, wanted.contents)
+            await trio.to_thread.run_sync(self._layout.fill_placeholders, wanted.contents)
 
     def _check_disk_space(self, wanted: DesiredFiles, present: DesiredFiles) -> None:
         # Only duplicates count towards the disk limit: as with shared files, the first copy of each
@@ -202,7 +202,7 @@ class Workspace:
         Raises RunFailed, OSError or Unmeasurable.
         """
         touched = self.list_touched()
-        if self._layout is None or len(touched) > _FEW_ENTRIES:
+        if self._layout is None or len(touched) > _FULL_SCAN_THRESHOLD:
             return folders.measure([self.work, *others], entries_max, self.is_laid_out)
         size = 0
         subfolders = []

@@ -37,7 +37,7 @@ class _Announcement:
     """A peer's announcement, with its expiry time on trio's clock."""
 
     presence: Presence
-    until: float
+    expires_at: float
 
 
 class Neighbours:
@@ -59,16 +59,16 @@ class Neighbours:
         self._network = genesis.compute_network_id()
         self._name = genesis.name
         self._announcements: dict[bytes, _Announcement] = {}
-        self._own: dict[str, IPv4Interface] = {}
+        self._own_addresses: dict[str, IPv4Interface] = {}
         """This node's multiaddrs on the local network, each with its interface."""
         self._announcement_due = trio.Event()
 
     def list_addresses(self, peer: bytes) -> list[str]:
         """The addresses that the peer has recently announced on one of this machine's networks."""
         announcement = self._announcements.get(peer)
-        if announcement is None or announcement.until < trio.current_time():
+        if announcement is None or announcement.expires_at < trio.current_time():
             return []
-        interfaces = self._own.values()
+        interfaces = self._own_addresses.values()
         return [
             address for address in announcement.presence.addresses if is_near(address, interfaces)
         ]
@@ -76,11 +76,11 @@ class Neighbours:
     async def run(self) -> None:
         """Announce and listen on the interfaces that neighbours can reach, until cancelled."""
         while True:
-            self._own = self._find_own_addresses()
+            self._own_addresses = self._find_own_addresses()
             async with trio.open_nursery() as nursery:
-                if self._own:
+                if self._own_addresses:
                     nursery.start_soon(self._announce_and_listen)
-                while self._find_own_addresses() == self._own:
+                while self._find_own_addresses() == self._own_addresses:
                     await await_beat(LOOK_SECONDS)
                 nursery.cancel_scope.cancel()
 
@@ -92,7 +92,7 @@ class Neighbours:
 
     async def _announce_and_listen(self) -> None:
         try:
-            group = Group(set(self._own.values()))
+            group = Group(set(self._own_addresses.values()))
         except OSError as error:
             logger.warning(
                 "this node cannot use multicast, so it will not find members whose address on the"
@@ -115,7 +115,7 @@ class Neighbours:
                     pause = min(2 * pause, PAUSE_SECONDS_MAX)
 
     def _build_announcement(self) -> bytes:
-        addresses = tuple(self._own)[:ADDRESSES_MAX]
+        addresses = tuple(self._own_addresses)[:ADDRESSES_MAX]
         now_ms = time.time_ns() // 1_000_000
         presence = Presence(self._network, self._name, addresses, now_ms)
         statement = sign_presence(self._key, presence)
@@ -136,7 +136,7 @@ class Neighbours:
             return
         now = trio.current_time()
         former = self._announcements.get(peer)
-        if former and former.until > now and presence.time_ms <= former.presence.time_ms:
+        if former and former.expires_at > now and presence.time_ms <= former.presence.time_ms:
             return  # a replay of an older announcement
         self._announcements[peer] = _Announcement(presence, now + KEEP_SECONDS)
         if former is None or former.presence.addresses != presence.addresses:

@@ -20,8 +20,8 @@ SERVICE = "_econode._udp.local."
 PACKET_BYTES_MAX = 1_500
 KEEP_SECONDS = 180
 """The time to live of a response."""
-_QUERY = 0
-_ANSWER = 0x8400  # an authoritative response
+_QUERY_FLAGS = 0
+_RESPONSE_FLAGS = 0x8400  # an authoritative response
 # DNS record types, and the class IN
 _A = 1
 _PTR = 12
@@ -35,7 +35,7 @@ _PORT_PART = 4
 
 
 def write_question() -> bytes:
-    packet = DNSOutgoing(_QUERY)
+    packet = DNSOutgoing(_QUERY_FLAGS)
     packet.add_question(DNSQuestion(SERVICE, _PTR, _IN))
     return packet.packets()[0]
 
@@ -50,7 +50,7 @@ def write_answer(node: str, statement: bytes, addresses: Iterable[str] = ()) -> 
     offsets = range(0, len(statement), _STRING_BYTES)
     strings = [b"%d=" % offset + statement[offset : offset + _STRING_BYTES] for offset in offsets]
     text = b"".join(bytes([len(string)]) + string for string in strings)
-    packet = DNSOutgoing(_ANSWER)
+    packet = DNSOutgoing(_RESPONSE_FLAGS)
     packet.add_answer_at_time(DNSPointer(SERVICE, _PTR, _IN, KEEP_SECONDS, name), 0)
     packet.add_answer_at_time(DNSText(name, _TXT, _IN, KEEP_SECONDS, text), 0)
     host = f"{node}.local."

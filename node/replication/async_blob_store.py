@@ -38,16 +38,16 @@ class AsyncBlobStore:
         return digests
 
     async def get(self, digest: bytes) -> bytes:
-        return await _run_sized(self.store.size(digest), partial(self.store.get, digest))
+        return await _offload_if_large(self.store.size(digest), partial(self.store.get, digest))
 
     async def read(self, digest: bytes, offset: int, size: int) -> bytes:
-        return await _run_sized(size, partial(self.store.read, digest, offset, size))
+        return await _offload_if_large(size, partial(self.store.read, digest, offset, size))
 
     async def begin(self, digest: bytes, size: int) -> Writer:
-        return await _run_sized(size, partial(self.store.begin, digest, size))
+        return await _offload_if_large(size, partial(self.store.begin, digest, size))
 
     async def write(self, writer: Writer, offset: int, data: bytes) -> None:
-        await _run_sized(writer.size, partial(writer.write, offset, data))
+        await _offload_if_large(writer.size, partial(writer.write, offset, data))
 
     async def finish(self, writer: Writer, *, pin: bool = False) -> None:
         await self._run_syncing(writer.size, partial(writer.finish, pin=pin))
@@ -65,10 +65,10 @@ class AsyncBlobStore:
         if not self.store.sync_time.is_quick():
             return await trio.to_thread.run_sync(work)
         await trio.lowlevel.checkpoint()
-        return await _run_sized(size, work)
+        return await _offload_if_large(size, work)
 
 
-async def _run_sized(size: int, work: Callable[[], T]) -> T:
+async def _offload_if_large(size: int, work: Callable[[], T]) -> T:
     """Run `work` in a thread, unless the data is so small that a thread would cost more."""
     if size <= SMALL_BYTES:
         return work()

@@ -23,7 +23,7 @@ class Keeper:
         self._state = state
         self._store = store
         self._me = me
-        self._own: set[bytes] = set()
+        self._own_tasks: set[bytes] = set()
         self._pinned: dict[bytes, list[bytes]] = {}
         """By task: its pinned input, and the outputs that wait for judges or the buyer."""
         self._pin_all()
@@ -34,15 +34,15 @@ class Keeper:
                 case TaskOpened():
                     self._pin(fact.task, fact.input)
                     if fact.requester == self._me:
-                        self._own.add(fact.task)
+                        self._own_tasks.add(fact.task)
                 case OutputHeld():
                     self._pin(fact.task, fact.output)
                 case TaskEnded():
                     for digest in self._pinned.pop(fact.task, ()):
                         self._store.unpin(digest)
-                    if fact.task in self._own and fact.output is not None:
+                    if fact.task in self._own_tasks and fact.output is not None:
                         self._store.keep(fact.output)
-                    self._own.discard(fact.task)
+                    self._own_tasks.discard(fact.task)
 
     def on_transferred(self, transferred: Transferred) -> None:
         for digests in self._pinned.values():
@@ -66,10 +66,10 @@ class Keeper:
             after = rows[-1].task
 
     def _pin_all(self) -> None:
-        self._own.clear()
+        self._own_tasks.clear()
         for task in self._state.tasks():
             if task.requester == self._me:
-                self._own.add(task.task)
+                self._own_tasks.add(task.task)
             self._pin(task.task, task.input)
             if task.output is not None:
                 self._pin(task.task, task.output)

@@ -93,7 +93,7 @@ class Writer:
         Raises BlobError outside the blob or across another chunk, StoreFull (and aborts) when
         the disk is full.
         """
-        descriptor = self._open()
+        descriptor = self._get_descriptor()
         if self._chunks.get(offset) == len(data):
             return
         end = offset + len(data)
@@ -123,7 +123,7 @@ class Writer:
             raise error
 
     def _verify(self) -> None:
-        descriptor = self._open()
+        descriptor = self._get_descriptor()
         missing = self.size - sum(self._chunks.values())
         if missing:
             raise BlobError(f"{missing} bytes of the blob are not written yet")
@@ -136,16 +136,16 @@ class Writer:
 
     def _start_sync(self) -> None:
         if hasattr(os, "posix_fadvise"):  # makes Linux start writing the pages
-            os.posix_fadvise(self._open(), 0, 0, os.POSIX_FADV_DONTNEED)
+            os.posix_fadvise(self._get_descriptor(), 0, 0, os.POSIX_FADV_DONTNEED)
 
     def _sync(self) -> None:
         began_s = time.perf_counter()
-        os.fsync(self._open())
+        os.fsync(self._get_descriptor())
         self._store.sync_time.note(began_s)
 
     def _close(self) -> None:
         sync_path(os.path.dirname(self._store._path(self.digest)))
-        os.close(self._open())
+        os.close(self._get_descriptor())
         self._descriptor = None
 
     def abort(self) -> None:
@@ -156,7 +156,7 @@ class Writer:
             self._path.unlink(missing_ok=True)
             self._store._release(self)
 
-    def _open(self) -> int:
+    def _get_descriptor(self) -> int:
         if self._descriptor is None:
             raise BlobError("the file can no longer be written to the store: its writer has ended")
         return self._descriptor

@@ -99,18 +99,18 @@ class Blobs:
         self._offers: dict[tuple[bytes, bytes], _PendingOffer] = {}
         self._limiters: dict[bytes, trio.CapacityLimiter] = {}
         self._connected: set[bytes] = set()
-        self._work_in, self._work_out = trio.open_memory_channel[Work](math.inf)
+        self._work_sender, self._work_receiver = trio.open_memory_channel[Work](math.inf)
 
     async def run(self) -> None:
         """Serve peers until cancelled."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._tick)
             try:
-                async for work in self._work_out:
+                async for work in self._work_receiver:
                     await self._perform_all(work())
-                    waiting = self._work_out.statistics().current_buffer_used
+                    waiting = self._work_receiver.statistics().current_buffer_used
                     for _ in range(min(waiting, WORK_AT_ONCE)):  # their answers share a write
-                        next_work = self._work_out.receive_nowait()
+                        next_work = self._work_receiver.receive_nowait()
                         await self._perform_all(next_work())
                     while self._fully_received:
                         await self._perform_all(await self._store_received())
@@ -124,7 +124,7 @@ class Blobs:
 
     def handle(self, peer: bytes, message: Message) -> None:
         """Queue a peer's message. A full queue drops it, and the peer asks again."""
-        self._post(lambda: self._transfers.handle(peer, message, self._clock_ms()))
+        self._enqueue_or_drop(lambda: self._transfers.handle(peer, message, self._clock_ms()))
 
     def note_link(self, peer: bytes, is_up: bool) -> None:
         """Record that the connection to `peer` came up or went down."""
@@ -132,7 +132,7 @@ class Blobs:
             self._connected.add(peer)
         else:
             self._connected.discard(peer)
-            self._post(lambda: self._transfers.peer_away(peer, self._clock_ms()))
+            self._enqueue_or_drop(lambda: self._transfers.peer_away(peer, self._clock_ms()))
 
     async def push(
         self,
@@ -178,7 +178,9 @@ class Blobs:
         now = self._clock_ms
         return await self._get_or_fetch(digest, lambda: self._transfers.seek(digest, holder, now()))
 
-    async def fetch_stated(self, digest: bytes, size: int, holders: Sequence[bytes]) -> bytes:
+    async def fetch_with_untrusted_size(
+        self, digest: bytes, size: int, holders: Sequence[bytes]
+    ) -> bytes:
         """Like `fetch`, for a `size` that may be wrong. If the fetch fails, it is retried with the
         size that each holder states.
         """
@@ -220,11 +222,11 @@ class Blobs:
         """Queue this node's own fetch or offer. It is never dropped, because its caller would wait
         forever.
         """
-        self._work_in.send_nowait(work)
+        self._work_sender.send_nowait(work)
 
-    def _post(self, work: Work) -> None:
-        if self._work_in.statistics().current_buffer_used < WORK_WAITING_MAX:
-            self._work_in.send_nowait(work)
+    def _enqueue_or_drop(self, work: Work) -> None:
+        if self._work_sender.statistics().current_buffer_used < WORK_WAITING_MAX:
+            self._work_sender.send_nowait(work)
         else:
             logger.warning(
                 "too many transfers of task inputs and results are waiting, so one request was"
@@ -235,7 +237,7 @@ class Blobs:
     async def _tick(self) -> None:
         while True:
             await await_beat(TIMER_SECONDS)
-            self._post(lambda: self._transfers.on_timer(self._clock_ms()))
+            self._enqueue_or_drop(lambda: self._transfers.on_timer(self._clock_ms()))
 
     async def _perform_all(self, actions: list[Action]) -> None:
         todo = list(reversed(actions))

@@ -57,7 +57,7 @@ _NAME = re.compile(r"([0-9a-f]{64})-(\d{1,12})(\.part)?")
 _HASH_BYTES = 32
 _FLUSH_BYTES = 16 << 20
 """A new file is flushed in steps of this size, so that its final sync is short."""
-_DATE_SECONDS = 60.0
+_DATE_PRECISION_SECONDS = 60.0
 """The precision of a file's date of last use."""
 
 
@@ -129,7 +129,7 @@ class FileStore:
                 if file not in self.entries:
                     self._add_entry(file, needed.get(file, b""))
                 if not part_suffix:
-                    self.note_whole(file)
+                    self.mark_complete(file)
                 self.entries[file].date_s = path.stat().st_ctime
             elif path.suffix == ".paths" and not any(
                 path.with_suffix(ending).exists() for ending in ("", ".part")
@@ -173,7 +173,7 @@ class FileStore:
         """Restart the file's retention period."""
         entry = self.entries.get(file)
         date_s = self._read_date()
-        if entry is not None and abs(date_s - entry.date_s) >= _DATE_SECONDS:
+        if entry is not None and abs(date_s - entry.date_s) >= _DATE_PRECISION_SECONDS:
             entry.date_s = date_s
             with suppress(OSError):  # a partial file is dated by its last chunk
                 self.locate(file).chmod(0o444)  # only to update the ctime
@@ -278,7 +278,7 @@ class FileStore:
                 source.with_suffix(".paths").replace(target.with_suffix(".paths"))
             source.replace(target)
             target.with_suffix(".part").unlink(missing_ok=True)
-            self.note_whole(file)
+            self.mark_complete(file)
         if sponsor == self._me:
             self.claim(file)
 
@@ -291,7 +291,7 @@ class FileStore:
         self._charged_bytes[self._me] += self._compute_charge(file.size)
         entry.sponsor = self._me
 
-    def note_whole(self, file: FileRef) -> None:
+    def mark_complete(self, file: FileRef) -> None:
         entry = self.entries[file]
         if not entry.is_whole:
             self._whole_bytes += file.size

@@ -167,7 +167,7 @@ class FileTransfers:
         self._hold_counts = Counter[bytes]()
         self._hold_limiters: dict[tuple[bytes, bool], trio.CapacityLimiter] = {}
         self._listeners: dict[bytes, dict[FileRef, list[trio.MemorySendChannel[object]]]] = {}
-        self._pace = Pace(OTHERS_BYTES_PER_SECOND_MAX, burst_seconds=0.1)
+        self._non_member_limiter = Pace(OTHERS_BYTES_PER_SECOND_MAX, burst_seconds=0.1)
         self._nursery: trio.Nursery | None = None
         self._has_downloads = trio.Event()
         self._ticked_ms = read_timer_ms()
@@ -185,7 +185,7 @@ class FileTransfers:
                         await self._has_downloads.wait()
                     await trio.sleep(fetching.ASK_MS_MIN / 1_000)
                     now_ms = read_timer_ms()
-                    self._excuse_outages(now_ms)
+                    self._extend_timeouts_for_outages(now_ms)
                     self._perform(self._fetches.on_timer(now_ms))
                     oldest = trio.current_time() - UNWANTED_SECONDS_MAX
                     for download in self._downloads.values():
@@ -194,7 +194,7 @@ class FileTransfers:
             finally:
                 self._nursery = None
 
-    def _excuse_outages(self, now_ms: int) -> None:
+    def _extend_timeouts_for_outages(self, now_ms: int) -> None:
         has_slept = now_ms - self._ticked_ms > _ASLEEP_MS
         self._ticked_ms = now_ms
         for file, download in self._downloads.items():
@@ -339,7 +339,7 @@ class FileTransfers:
                     await self._write_arrivals(file, download, written)
                 if len(written) == count and store.find(file) is None:
                     await trio.to_thread.run_sync(file_store.complete, path)
-                    store.note_whole(file)
+                    store.mark_complete(file)
         except OSError as error:
             download.fault = f"it cannot be stored: {error.strerror}"
             written = set()
@@ -405,7 +405,7 @@ class FileTransfers:
         if self._fetches.is_co_seller(file, peer):
             chunks = self._count_served(file)
             further = encode_states(
-                chunks, self._get_written(file), self._fetches.list_coming(file)
+                chunks, self._get_written(file), self._fetches.list_requested_chunks(file)
             )
             self._streams.send(
                 peer, schema.encode(FileHave(file, chunks, file in self._holds, further=further))
@@ -456,7 +456,7 @@ class FileTransfers:
                 self.received_bytes += len(message.data)
                 for chunk in self._perform(self._fetches.on_chunk(peer, message, read_timer_ms())):
                     if self._downloads[chunk.file].is_patient:  # this node needs the file itself
-                        self._streams.note_wanted(peer, len(chunk.data))
+                        self._streams.refund_requested_data(peer, len(chunk.data))
                     await self._queue_write(chunk)
         if self._fetches.has_chunks_in_flight(peer):
             return fetching.WINDOW_CHUNKS_MAX * MESSAGE_BYTES_MAX
@@ -522,10 +522,10 @@ class FileTransfers:
         except OSError:
             self._store.find(file)  # forgets it if it is gone
             return schema.encode(FileHave(file, 0, False))
-        if self.recipients.take_due_chunk(file, peer):
-            self._streams.note_wanted(peer, 0, reads=1)
+        if self.recipients.count_first_copy_chunk(file, peer):
+            self._streams.refund_requested_data(peer, 0, reads=1)
         elif not self._transport.is_member(peer):
-            await self._pace.wait(len(chunk.data))
+            await self._non_member_limiter.wait(len(chunk.data))
         self._store.note_use(file)
         self.sent_bytes += len(chunk.data)
         return schema.encode(chunk)

@@ -92,7 +92,7 @@ class Logs:
         self._transport = transport
         self._is_account = is_account
         self._exchange = AntiEntropy(self.replica, self._on_change, secrets.token_bytes(32))
-        self._own = OwnLog(network, key, self.replica, self.directory, self._on_change)
+        self._own_log = OwnLog(network, key, self.replica, self.directory, self._on_change)
         self._freeze_alarm = ""
         self.is_copy_running: Callable[[], bool] = lambda: False
         """Whether another process uses this node's key, and would fork a new log, too."""
@@ -102,7 +102,7 @@ class Logs:
         self._write_requested = trio.Event()
         self._listeners: list[Callable[[Touched], None]] = []
         self._confirmed_members: set[bytes] = set()
-        self._level_peers: set[bytes] = set()
+        self._caught_up_with: set[bytes] = set()
         """The peers known to hold no entry of this node's log that this node lacks. It is filled
         only while `is_held_back`.
         """
@@ -175,7 +175,7 @@ class Logs:
                 self._exchange.add_peer(peer)
                 if message.root == self.replica.get_root():
                     self._note_peer_count(peer, self.replica.get_count(self._key.public))
-                lines = self._choose(message.lines)
+                lines = self._filter_to_accounts(message.lines)
                 message = LogHeads(message.root, message.weight, lines)
             case LogRanges():
                 self._note_peer_count(peer, read_count(message, self._key.public))
@@ -189,11 +189,11 @@ class Logs:
         """Compare logs soon with a peer whose link changed: a restart makes it forget this node."""
         self._exchange.wake(peer)
 
-    def _choose(self, lines: tuple[HeadLine, ...]) -> tuple[HeadLine, ...]:
+    def _filter_to_accounts(self, lines: tuple[HeadLine, ...]) -> tuple[HeadLine, ...]:
         return tuple(line for line in lines if self._is_account(line.author))
 
     def _filter_range(self, range_: Range) -> Range:
-        return Range(range_.prefix, range_.shorts, self._choose(range_.lines))
+        return Range(range_.prefix, range_.shorts, self._filter_to_accounts(range_.lines))
 
     def append(self, items: Sequence[Item]) -> None:
         """Queue items for this node's log. They are written once that cannot fork the log. If too
@@ -225,13 +225,13 @@ class Logs:
         await self._backlog.flush()
         return ticket.position
 
-    def is_level_with(self, peer: bytes) -> bool:
+    def poll_caught_up_with(self, peer: bytes) -> bool:
         """Whether the peer has shown that this node has all entries of its own log that the peer
         has. If it has not, the peer is asked soon. Meaningful only while `is_held_back`.
         """
-        if peer not in self._level_peers:
+        if peer not in self._caught_up_with:
             self._peers_to_ask.add(peer)
-        return peer in self._level_peers
+        return peer in self._caught_up_with
 
     def skip_ahead(self, distance: int) -> None:
         """Restart this node's log `distance` positions ahead, and republish its current items.
@@ -239,9 +239,9 @@ class Logs:
         This is for a node that may have lost entries which unreachable peers still hold. Writing a
         second entry at one of those positions would be a fork. Raises ReplicaFull.
         """
-        if not self._own.has_ended:
+        if not self._own_log.has_ended:
             position = self.replica.get_count(self._key.public) + distance
-            self._own.restart(position, read_clock_ms())
+            self._own_log.restart(position, read_clock_ms())
 
     def list_alarms(self) -> list[str]:
         """Messages for the owner about a frozen own log, and peers' logs that are not kept here."""
@@ -267,7 +267,7 @@ class Logs:
         self._listeners.remove(callback)
 
     def _start_writers(self, nursery: trio.Nursery) -> None:
-        for writer in (self._write_awaited, self._backlog.run, self._drop_rows):
+        for writer in (self._write_awaited, self._backlog.run, self._delete_compacted_rows):
             nursery.start_soon(writer)
 
     async def _write_awaited(self) -> None:
@@ -277,7 +277,7 @@ class Logs:
             await self._publish()
             await trio.sleep(WRITE_PAUSE_SECONDS)
 
-    async def _drop_rows(self) -> None:
+    async def _delete_compacted_rows(self) -> None:
         while True:
             while self._compacted_starts:
                 author, start = self._compacted_starts.popitem()
@@ -289,14 +289,14 @@ class Logs:
         """Write the queued items, and announce the new entries once they are on disk."""
         self._renew_if_ended()
         self._write()
-        if self._own.unstored:
-            position = self._own.unstored[-1].entry.header.position
+        if self._own_log.unstored:
+            position = self._own_log.unstored[-1].entry.header.position
             await self._backlog.flush()
-            for message in self._own.release(position):
+            for message in self._own_log.mark_stored(position):
                 self._announce(message)
 
     def _renew_if_ended(self) -> None:
-        obstacle = self._try_renewal() if self._own.has_ended else ""
+        obstacle = self._try_renewal() if self._own_log.has_ended else ""
         alarm = ""
         if obstacle:
             alarm = f"this node's own log is frozen, so it publishes nothing: {obstacle}"
@@ -308,7 +308,7 @@ class Logs:
         """Begin a new log, or else return the reason against it."""
         if self.is_copy_running():
             return "a copy of this home is running. A new log begins once that has stopped"
-        if not self._own.may_renew(read_timer_ms()):
+        if not self._own_log.may_renew(read_timer_ms()):
             return (
                 f"it has forked again after {RENEWALS_MAX} new beginnings, so a copy of this home"
                 " is probably running with the same key. Stop the copy, and restart this node"
@@ -316,7 +316,7 @@ class Logs:
         if not self._has_enough_confirmations():
             return "it has forked. A new log begins once enough peers have answered"
         try:
-            self._own.renew(read_clock_ms(), read_timer_ms())
+            self._own_log.renew(read_clock_ms(), read_timer_ms())
         except ReplicaFull as full:
             return str(full)
         logger.warning(
@@ -336,7 +336,7 @@ class Logs:
     def _compact(self, *, is_full: bool = False) -> None:
         """Discard the older part of the own log if it has grown long."""
         me = self._key.public
-        if self._own.has_ended:
+        if self._own_log.has_ended:
             return
         while items := plan_begin(self.replica, self.directory, me, is_full=is_full):
             try:
@@ -382,7 +382,7 @@ class Logs:
         return True
 
     def _append(self, items: Sequence[bytes]) -> int:
-        return self._own.append(items, read_clock_ms())
+        return self._own_log.append(items, read_clock_ms())
 
     def _announce(self, entries: LogEntries) -> None:
         data = schema.encode(entries)
@@ -391,7 +391,7 @@ class Logs:
 
     def may_write(self) -> bool:
         """Whether this node knows enough of its own log to extend it without a fork."""
-        is_open = self.replica.is_whole(self._key.public) and not self._own.has_ended
+        is_open = self.replica.is_whole(self._key.public) and not self._own_log.has_ended
         return is_open and self._has_enough_confirmations()
 
     def _has_enough_confirmations(self) -> bool:
@@ -416,12 +416,12 @@ class Logs:
         """Record that a peer has `count` entries of this node's log. If this node has at least as
         many, the peer counts towards the confirmations that are needed before writing.
         """
-        if count is None or self._own.lacks_entries(count):
+        if count is None or self._own_log.lacks_entries(count):
             return
         if self._get_committee().is_member(peer):
             self._confirmed_members.add(peer)
         if self.is_held_back():
-            self._level_peers.add(peer)
+            self._caught_up_with.add(peer)
 
     async def _listen(self) -> None:
         async for message in self._transport.gossip:
@@ -439,7 +439,7 @@ class Logs:
 
     def _send(self, sends: Sequence[tuple[bytes, AntiEntropyMessage]]) -> None:
         for peer, message in sends:
-            self._transport.send(peer, encode_frame(self._own.withhold(message)))
+            self._transport.send(peer, encode_frame(self._own_log.without_unstored(message)))
 
     def _on_change(self, change: Change) -> None:
         for proven in (*filter(None, [change.begun]), *change.entries):
@@ -465,6 +465,6 @@ class Logs:
         self._backlog.put(len(data), write)
 
     def _update_directory(self, change: Change) -> None:
-        for touched in self._own.fold(change):
+        for touched in self._own_log.fold(change):
             for callback in tuple(self._listeners):
                 callback(touched)

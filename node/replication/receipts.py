@@ -16,7 +16,7 @@ from identity.keys import PrivateKey
 from node.replication.blobs import Blobs
 from protocols.committee import Committee
 from protocols.economy.operations.operation import RECEIPT_KIND, STATEMENT_EPOCH, StorageReceipt
-from protocols.economy.operations.receipts import check_receipt, name_with_files
+from protocols.economy.operations.receipts import check_receipt, compute_digest_with_files
 from protocols.messages import GiveReceipt, Hop, WantReceipt
 
 BLOBS_MAX = 64
@@ -66,17 +66,17 @@ class Receipts:
                 stored = [digest for digest in message.blobs if self._blobs.store.store.has(digest)]
                 if not stored or not self._committee.is_member(self._key.public):
                     return
-                if message.blobs == (stored[0], name_with_files(stored[0])):
+                if message.blobs == (stored[0], compute_digest_with_files(stored[0])):
                     self.on_delivery(peer, stored[0])
                 else:
-                    self.give(peer, stored)
+                    self.send_receipt(peer, stored)
             case GiveReceipt():
                 signer, receipt = check_receipt(self._committee, message.receipt)
                 if signer == peer and peer in self._answers:
                     self._answers[peer][message.receipt] = receipt
                     self._arrived.set()
 
-    def give(self, peer: bytes, stored: Iterable[bytes]) -> None:
+    def send_receipt(self, peer: bytes, stored: Iterable[bytes]) -> None:
         self._send(peer, GiveReceipt(committee=self._committee.id, receipt=self._sign(stored).data))
 
     async def gather(
@@ -90,7 +90,7 @@ class Receipts:
         """
         needed = self._committee.f + 1
         is_member = self._committee.is_member(self._key.public)
-        with_files_digests = tuple(map(name_with_files, blobs)) if with_files else ()
+        with_files_digests = tuple(map(compute_digest_with_files, blobs)) if with_files else ()
         receipts = [self._sign([*sorted(blobs), *with_files_digests]).data] if is_member else []
         if is_member and needed == 1:
             return receipts

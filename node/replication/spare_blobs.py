@@ -28,21 +28,21 @@ class SpareBlobs:
         self._last_eviction_at = 0.0
 
     def __contains__(self, digest: bytes) -> bool:
-        return digest in self._choose(digest)
+        return digest in self._get_queue(digest)
 
     def __iter__(self) -> Iterator[bytes]:
         yield from self.plain
         yield from self._paid_queue
 
     def add(self, digest: bytes) -> None:
-        self._choose(digest)[digest] = None
+        self._get_queue(digest)[digest] = None
 
     def remove(self, digest: bytes) -> None:
-        del self._choose(digest)[digest]
+        del self._get_queue(digest)[digest]
 
     def touch(self, digest: bytes) -> None:
         """Mark the blob as just used."""
-        self._choose(digest).move_to_end(digest)
+        self._get_queue(digest).move_to_end(digest)
 
     def keep(self, digest: bytes) -> None:
         """Mark the blob as paid for, so that it is evicted last."""
@@ -83,5 +83,5 @@ class SpareBlobs:
         )
         return [alarm]
 
-    def _choose(self, digest: bytes) -> OrderedDict[bytes, None]:
+    def _get_queue(self, digest: bytes) -> OrderedDict[bytes, None]:
         return self._paid_queue if digest in self._paid_digests else self.plain

@@ -77,11 +77,11 @@ class TaskLogs:
         self._key = key
         self._transport = transport
         self._list_members = list_members
-        self._report = report
+        self._make_report = report
         self._waiting: dict[bytes, _PendingQuestion] = {}
         self._forwarded: dict[tuple[bytes, bytes], bytes] = {}
         """The buyer of each forwarded question, by seller and nonce."""
-        self._rates: dict[bytes, RateLimit] = {}
+        self._rate_limits: dict[bytes, RateLimit] = {}
         self._nursery: trio.Nursery | None = None
         transport.features.announce(FEATURE)
 
@@ -187,17 +187,17 @@ class TaskLogs:
             is_allowed = is_direct and me in members
         if not is_allowed or self._nursery is None:
             return
-        rate = self._rates.get(question.requester)
+        rate = self._rate_limits.get(question.requester)
         if rate is None:
             rate = RateLimit(QUESTIONS_PER_SECOND_MAX, QUESTIONS_PER_SECOND_MAX)
-            put_newest(self._rates, question.requester, rate, REQUESTERS_MAX)
+            put_newest(self._rate_limits, question.requester, rate, REQUESTERS_MAX)
         if rate.take(trio.current_time()) and len(self._nursery.child_tasks) < QUESTIONS_MAX:
             self._nursery.start_soon(
                 self._answer if question.agent == me else self._forward, peer, question
             )
 
     async def _answer(self, peer: bytes, question: WantTaskLog) -> None:
-        report = await self._report(question)
+        report = await self._make_report(question)
         if report is not None:
             sealed = seal_report(self._key, question, report)
             answer = GiveTaskLog(question.nonce, sealed, committee=question.committee)

@@ -52,7 +52,7 @@ def _add_struct(kind: type, schemas: dict[str, Any], tag: str = "") -> str:
         properties: dict[str, Any] = {"kind": {"const": tag}} if tag else {}
         for field in info.fields:
             is_key = field.name in PEER_FIELDS
-            properties[field.name] = _describe(field.type, schemas, is_key=is_key)
+            properties[field.name] = _make_schema(field.type, schemas, is_key=is_key)
         required = ["kind"] if tag else []
         required += [field.name for field in list_always(info)]
         schemas[name] = {
@@ -65,7 +65,7 @@ def _add_struct(kind: type, schemas: dict[str, Any], tag: str = "") -> str:
     return TEMPLATE.format(name=name)
 
 
-def _describe(kind: inspect.Type, schemas: dict[str, Any], *, is_key: bool) -> dict[str, Any]:
+def _make_schema(kind: inspect.Type, schemas: dict[str, Any], *, is_key: bool) -> dict[str, Any]:
     while isinstance(kind, inspect.Metadata):
         kind = kind.type
     match kind:
@@ -85,19 +85,19 @@ def _describe(kind: inspect.Type, schemas: dict[str, Any], *, is_key: bool) -> d
         case inspect.StructType(cls=cls):
             return {"$ref": _add_struct(cls, schemas)}
         case inspect.VarTupleType(item_type=item) | inspect.ListType(item_type=item):
-            return {"type": "array", "items": _describe(item, schemas, is_key=is_key)}
+            return {"type": "array", "items": _make_schema(item, schemas, is_key=is_key)}
         case inspect.TupleType(item_types=items):
             return {
                 "type": "array",
-                "prefixItems": list(_describe_all(items, schemas, is_key=is_key)),
+                "prefixItems": list(_make_schemas(items, schemas, is_key=is_key)),
             }
         case inspect.UnionType(types=types):
-            return {"anyOf": list(_describe_all(types, schemas, is_key=is_key))}
+            return {"anyOf": list(_make_schemas(types, schemas, is_key=is_key))}
     raise TypeError(f"facts hold no {kind!r}")
 
 
-def _describe_all(
+def _make_schemas(
     kinds: tuple[inspect.Type, ...], schemas: dict[str, Any], *, is_key: bool
 ) -> Iterator[dict[str, Any]]:
     for kind in kinds:
-        yield _describe(kind, schemas, is_key=is_key)
+        yield _make_schema(kind, schemas, is_key=is_key)

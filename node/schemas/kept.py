@@ -43,7 +43,7 @@ class KeptAnswer(msgspec.Struct, frozen=True):
     is_routine: bool = False
 
 
-def make_done(request: bytes, reason: str, remedy: str) -> KeptAnswer:
+def make_already_done_response(request: bytes, reason: str, remedy: str) -> KeptAnswer:
     """The error `done-already`, stored in place of a successful response that cannot be kept."""
     detail = f"the request with this Idempotency-Key was carried out, and {reason}"
     problem = Problem("done-already", detail, where="Idempotency-Key", remedy=remedy, status=409)

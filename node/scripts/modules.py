@@ -18,7 +18,7 @@ PROGRAM = "program.wasm"
 WASI = "wasi_snapshot_preview1"
 IMPORTS_MAX = 256
 PARAMETERS_MAX = 9
-_BITS = {"i": 32, "I": 64}
+_BITS_BY_TYPE_LETTER = {"i": 32, "I": 64}
 _LIMIT_ERRORS = ("exceeds memory limits", "exceeds table limits", "resource limit exceeded")
 """Parts of wasmtime's errors for a module whose initial memory or tables exceed the limits."""
 _get_engine = functools.cache(make_engine)
@@ -42,7 +42,7 @@ def run(data: bytes) -> bytes:
 
 
 @functools.lru_cache(maxsize=1)  # consecutive tasks often bring the same module
-def _load(code: bytes) -> wasmtime.Module:
+def _compile_and_validate(code: bytes) -> wasmtime.Module:
     if not code.startswith(MODULE_START + b"\1\0\0\0"):
         raise InvalidModule("it is no core module of WebAssembly; compile it for wasm32-wasip1")
     if len(code) > wasm.MODULE_BYTES_MAX:
@@ -72,7 +72,7 @@ def _is_wasi_signature(name: str, kind: object) -> bool:
     if results != ([] if name == "proc_exit" else ["i32"]):
         return False
     if name in SIGNATURES:
-        return parameters == [f"i{_BITS[letter]}" for letter in SIGNATURES[name]]
+        return parameters == [f"i{_BITS_BY_TYPE_LETTER[letter]}" for letter in SIGNATURES[name]]
     return len(parameters) <= PARAMETERS_MAX and set(parameters) <= {"i32", "i64"}
 
 
@@ -82,9 +82,9 @@ class _Run(Run):
     def __init__(self, request: ModuleRequest) -> None:
         code = read_content(request.module)
         super().__init__(request, code, wasm.RATE.most, System.subject)
-        self._module = _load(code)
+        self._module = _compile_and_validate(code)
         arguments = (PROGRAM, *request.arguments)
-        self.host = System(arguments, self.take_input(), self.disk, self.burn, self.seed)
+        self.host = System(arguments, self.pop_input(), self.disk, self.burn, self.seed)
 
     def execute(self) -> int:
         store = self.store
@@ -115,7 +115,9 @@ class _Run(Run):
             if isinstance(memory, wasmtime.Memory):
                 self.expose_memory(memory)
             typed_values = zip(values, SIGNATURES[name], strict=True)
-            unsigned = [value % (1 << _BITS[letter]) for value, letter in typed_values]
+            unsigned = [
+                value % (1 << _BITS_BY_TYPE_LETTER[letter]) for value, letter in typed_values
+            ]
             try:
                 getattr(self.host, name)(*unsigned)
             except Denied as denied:

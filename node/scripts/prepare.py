@@ -47,7 +47,7 @@ _usage_locks: dict[Path, int] = {}
 
 def get_compiled_path() -> Path:
     """The cache path of the CPython that runs scripts, compiled to machine code."""
-    return find_cache() / f"{PREFIX}{GUEST_SHA256[:16]}-{WASMTIME}-{_name_processor()}"
+    return find_cache() / f"{PREFIX}{GUEST_SHA256[:16]}-{WASMTIME}-{_fingerprint_processor()}"
 
 
 def get_digest_path(path: Path) -> Path:
@@ -65,7 +65,7 @@ def is_intact(path: Path) -> bool:
 
 
 @functools.cache
-def _name_processor() -> str:
+def _fingerprint_processor() -> str:
     """Name this processor's instruction set, so that different machines can share one cache."""
     try:
         with open("/proc/cpuinfo") as lines:
@@ -152,7 +152,7 @@ def compile_python() -> None:
         ) from None
 
 
-def _check_modules() -> None:
+def _check_wasm_capability() -> None:
     _check_wasmtime()
     _require_self_test(wasm.NAME)
 
@@ -214,7 +214,10 @@ def _remove_unused(cache: Path) -> None:
                 path.unlink(missing_ok=True)
 
 
-_PREPARATIONS = {TARGET: (python.NAME, compile_python), wasm.TARGET: (wasm.NAME, _check_modules)}
+_PREPARATIONS = {
+    TARGET: (python.NAME, compile_python),
+    wasm.TARGET: (wasm.NAME, _check_wasm_capability),
+}
 
 if __name__ == "__main__" and can_run_scripts():
     compile_python()

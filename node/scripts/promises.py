@@ -15,7 +15,7 @@ _CURRENT = {
 _INPUT_FORMS = {native.NAME: "a list of files"}
 
 
-def renew_promise(target: object, version: str, specification: str) -> tuple[str, str]:
+def upgrade_specification(target: object, version: str, specification: str) -> tuple[str, str]:
     """Return the version and the specification under which a capability of config.toml is offered.
 
     config.toml holds the texts of the release that wrote it, and those texts determine the

@@ -73,7 +73,7 @@ class Run(abc.ABC):
         self.disk.put(path, data)
         self._input_digests[posixpath.normpath(path.lstrip("/"))] = _digest(data)
 
-    def take_input(self) -> bytes:
+    def pop_input(self) -> bytes:
         data = self._input
         self._input = b""
         return data
@@ -82,7 +82,7 @@ class Run(abc.ABC):
     def execute(self) -> int:
         """Run the code in `store`, and return its exit code. Raises Ended and wasmtime's Trap."""
 
-    def name_file(self, path: str) -> str | None:
+    def get_result_name(self, path: str) -> str | None:
         """The name in the result of a file that the run wrote; None leaves the file out."""
         return path
 
@@ -123,7 +123,7 @@ class Run(abc.ABC):
         finally:
             self.store.set_fuel(max(self._fuel_left, 0))
 
-    def call_back(self, function: wasmtime.Func, *values: int) -> int:
+    def call_guest(self, function: wasmtime.Func, *values: int) -> int:
         """Call a function of the guest during a system call (inside `calling`), and meter it."""
         self.store.set_fuel(self._fuel_left)
         try:
@@ -155,7 +155,7 @@ class Run(abc.ABC):
         files = {
             name: file.data
             for path, file in self.disk.root.list_files()
-            if (name := self.name_file(path))
+            if (name := self.get_result_name(path))
             and self._input_digests.get(path) != _digest(file.data)
         }
         output = self.host.output.data

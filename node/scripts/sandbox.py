@@ -21,11 +21,11 @@ from node.scripts.wasi2 import System
 
 MS_PER_S = 1_000
 NS_PER_MS = 1_000_000
-NAME = "script.py"
-WORK = "work"
-TEMPORARY = "tmp"
-DEVICES = "dev"
-ENVIRONMENT = {"HOME": f"/{WORK}", "LANG": "C.UTF-8", "TZ": "UTC"}
+SCRIPT_NAME = "script.py"
+WORK_FOLDER = "work"
+TEMPORARY_FOLDER = "tmp"
+DEVICE_FOLDER = "dev"
+ENVIRONMENT = {"HOME": f"/{WORK_FOLDER}", "LANG": "C.UTF-8", "TZ": "UTC"}
 START_FUEL = 10**10
 """The fuel available for creating the WebAssembly instance, before the script starts.
 
@@ -48,24 +48,24 @@ def run(data: bytes) -> bytes:
         return refuse(2, NO_REQUEST, 0)
     try:
         script_run = _Run(request)
-        engine, _, _ = _load()
+        engine, _, _ = _load_interpreter()
         return script_run.answer(engine)
     except Refused as error:
         return refuse(2, str(error), 0)
 
 
 @functools.cache
-def _load() -> tuple[wasmtime.Engine, wasmtime.Module, list[Import]]:
+def _load_interpreter() -> tuple[wasmtime.Engine, wasmtime.Module, list[Import]]:
     engine, module = load_python(get_compiled_path())
     imports = [
-        (imported.module.partition("@")[0], imported.name or "", kind, _list_bits(kind))
+        (imported.module.partition("@")[0], imported.name or "", kind, _list_parameter_widths(kind))
         for imported in module.imports
         if isinstance(kind := imported.type, wasmtime.FuncType)
     ]
     return engine, module, imports
 
 
-def _list_bits(kind: wasmtime.FuncType) -> list[int]:
+def _list_parameter_widths(kind: wasmtime.FuncType) -> list[int]:
     return [int(str(parameter).removeprefix("i")) for parameter in kind.params]
 
 
@@ -74,37 +74,37 @@ class _Run(Run):
 
     def __init__(self, request: ScriptRequest) -> None:
         self._source = request.script.encode()
-        has_script_file = NAME in request.files
-        super().__init__(request, self._source, python.RATE.most, System.subject, WORK)
+        has_script_file = SCRIPT_NAME in request.files
+        super().__init__(request, self._source, python.RATE.most, System.subject, WORK_FOLDER)
         disk = self.disk
         try:
             if not has_script_file:
-                self.add_input_file(NAME, self._source)
-            for name in (TEMPORARY, DEVICES):
+                self.add_input_file(SCRIPT_NAME, self._source)
+            for name in (TEMPORARY_FOLDER, DEVICE_FOLDER):
                 disk.locate(disk.root, f"{name}/.", make_folders=True)
         except Denied as denied:
             raise Refused(
                 f"the files leave no place for the script: E{denied}; {DISK_LIMITS}"
             ) from None
-        arguments = (NAME, *request.arguments)
+        arguments = (SCRIPT_NAME, *request.arguments)
         host = self.host = System(
-            arguments, ENVIRONMENT, self.take_input(), disk, self.burn, self._allocate, self.seed
+            arguments, ENVIRONMENT, self.pop_input(), disk, self.burn, self._allocate, self.seed
         )
-        devices = require_folder(disk.root.get(DEVICES))
+        devices = require_folder(disk.root.get(DEVICE_FOLDER))
         devices.entries.update(
             null=Device(0), stdin=host.input, stdout=host.output, stderr=host.errors
         )
         devices.is_named = False  # forbids new files in /dev, such as /dev/tty
 
-    def name_file(self, path: str) -> str | None:
+    def get_result_name(self, path: str) -> str | None:
         folder, _, name = path.partition("/")
-        if folder == WORK and name:
+        if folder == WORK_FOLDER and name:
             return name
-        return None if folder == TEMPORARY else f"/{path}"
+        return None if folder == TEMPORARY_FOLDER else f"/{path}"
 
     def execute(self) -> int:
         store = self.store
-        (_, module, imports) = _load()
+        (_, module, imports) = _load_interpreter()
         store.set_limits(memory_size=python.MEMORY_BYTES_MAX)
         store.set_fuel(START_FUEL)
         calls = [
@@ -132,6 +132,6 @@ class _Run(Run):
 
     def _allocate(self, size: int) -> int:
         self.burn(python.CALL_FUEL)
-        address = self.call_back(self._realloc, 0, 0, ALIGNMENT, size) if size else ALIGNMENT
+        address = self.call_guest(self._realloc, 0, 0, ALIGNMENT, size) if size else ALIGNMENT
         self.expose_memory(self._memory)
         return address % (1 << 32)

@@ -84,7 +84,7 @@ class System(Host):
     ) -> None:
         super().__init__(data, disk, burn, seed)
         self._arguments = [argument.encode() + b"\0" for argument in arguments]
-        self._open = {
+        self._descriptors = {
             0: Opened(self.input, READ),
             1: Opened(self.output, WRITE, APPEND),
             2: Opened(self.errors, WRITE, APPEND),
@@ -168,7 +168,7 @@ class System(Host):
 
     @call("iiii")
     def fd_read(self, fd: int, at: int, count: int, out: int) -> None:
-        opened = self._get_open(fd)
+        opened = self._get_descriptor(fd)
         opened.position = self._read(fd, at, count, opened.position, out)
 
     @call("iiiIi")
@@ -177,7 +177,7 @@ class System(Host):
 
     @call("iiii")
     def fd_write(self, fd: int, at: int, count: int, out: int) -> None:
-        opened = self._get_open(fd)
+        opened = self._get_descriptor(fd)
         file = self._get_file(fd, WRITE)
         position = len(file.data) if opened.flags & APPEND else opened.position
         opened.position = self._write(fd, at, count, position, out)
@@ -188,7 +188,7 @@ class System(Host):
 
     @call("iIii")
     def fd_seek(self, fd: int, offset: int, whence: int, out: int) -> None:
-        opened = self._get_open(fd)
+        opened = self._get_descriptor(fd)
         starts = (0, opened.position, len(self._get_file(fd).data))
         if whence >= len(starts):
             raise Denied(Errno.INVAL)
@@ -201,41 +201,41 @@ class System(Host):
     @call("ii")
     def fd_tell(self, fd: int, out: int) -> None:
         self._get_file(fd)
-        self._pack(out, "Q", self._get_open(fd).position)
+        self._pack(out, "Q", self._get_descriptor(fd).position)
 
     @call("i")
     def fd_close(self, fd: int) -> None:
-        self._disk.release(self._get_open(fd).entry)
-        del self._open[fd]
+        self._disk.release(self._get_descriptor(fd).entry)
+        del self._descriptors[fd]
 
     @call("ii")
     def fd_renumber(self, fd: int, to: int) -> None:
-        self._get_open(fd)
+        self._get_descriptor(fd)
         if to != fd:
             self.fd_close(to)
-            self._open[to] = self._open.pop(fd)
+            self._descriptors[to] = self._descriptors.pop(fd)
 
     @call("i")
     def fd_sync(self, fd: int) -> None:
-        self._get_open(fd)
+        self._get_descriptor(fd)
 
     @call("i")
     def fd_datasync(self, fd: int) -> None:
-        self._get_open(fd)
+        self._get_descriptor(fd)
 
     @call("ii")
     def fd_fdstat_get(self, fd: int, out: int) -> None:
-        opened = self._get_open(fd)
+        opened = self._get_descriptor(fd)
         kind = FILE_TYPES[type(opened.entry)]
         self._pack(out, "BxH4xQQ", kind, opened.flags & 0x1F, opened.rights, opened.inherited)
 
     @call("ii")
     def fd_fdstat_set_flags(self, fd: int, flags: int) -> None:
-        self._get_open(fd).flags = flags
+        self._get_descriptor(fd).flags = flags
 
     @call("iII")
     def fd_fdstat_set_rights(self, fd: int, rights: int, inherited: int) -> None:
-        opened = self._get_open(fd)
+        opened = self._get_descriptor(fd)
         if rights & ~opened.rights or inherited & ~opened.inherited:
             raise Denied(Errno.NOTCAPABLE)
         opened.rights = rights
@@ -252,11 +252,11 @@ class System(Host):
 
     @call("iIIi")
     def fd_filestat_set_times(self, fd: int, *times: int) -> None:
-        self._set_times(self._get_open(fd).entry, *times)
+        self._set_times(self._get_descriptor(fd).entry, *times)
 
     @call("ii")
     def fd_filestat_get(self, fd: int, out: int) -> None:
-        self._write_filestat(self._get_open(fd).entry, out)
+        self._write_filestat(self._get_descriptor(fd).entry, out)
 
     @call("iI")
     def fd_filestat_set_size(self, fd: int, size: int) -> None:
@@ -297,49 +297,51 @@ class System(Host):
     @call("iiiiiIIii")
     def path_open(self, *given: int) -> None:
         fd, _, at, size, open_flags, rights, inherited, flags, out = given
-        if len(self._open) >= OPEN_MAX:
+        if len(self._descriptors) >= OPEN_MAX:
             raise Denied(Errno.MFILE)
-        if open_flags & TRUNCATE and not self._get_open(fd).rights & PATH_SET_SIZE:
+        if open_flags & TRUNCATE and not self._get_descriptor(fd).rights & PATH_SET_SIZE:
             self._get_folder(fd)
             raise Denied(Errno.NOTCAPABLE)
         # Some libraries request all rights on anything they open, even the right to write a folder.
         to_write = bool(rights & WRITE) and rights & FOLDER_RIGHTS != FOLDER_RIGHTS
-        entry = self._disk.open(*self._name(fd, at, size), open_flags, to_write=to_write)
-        new_fd = next(number for number in range(OPEN_MAX) if number not in self._open)
+        entry = self._disk.open(
+            *self._read_base_and_path(fd, at, size), open_flags, to_write=to_write
+        )
+        new_fd = next(number for number in range(OPEN_MAX) if number not in self._descriptors)
         self._pack(out, "I", new_fd)
         rights &= FOLDER_RIGHTS if isinstance(entry, Folder) else ALL_RIGHTS
-        self._open[new_fd] = Opened(entry, rights, flags, inherited=inherited)
+        self._descriptors[new_fd] = Opened(entry, rights, flags, inherited=inherited)
         self._disk.hold(entry)
 
     @call("iiiii")
     def path_filestat_get(self, fd: int, _flags: int, at: int, size: int, out: int) -> None:
-        self._write_filestat(self._disk.find(*self._name(fd, at, size)), out)
+        self._write_filestat(self._disk.find(*self._read_base_and_path(fd, at, size)), out)
 
     @call("iiiiIIi")
     def path_filestat_set_times(self, fd: int, _flags: int, at: int, size: int, *to: int) -> None:
-        self._set_times(self._disk.find(*self._name(fd, at, size)), *to)
+        self._set_times(self._disk.find(*self._read_base_and_path(fd, at, size)), *to)
 
     @call("iiiiii")
     def path_readlink(self, fd: int, at: int, size: int, *_: int) -> None:
         """Always fails, as there are no links. Resolving a path calls this for each component."""
-        self._disk.find(*self._name(fd, at, size))
+        self._disk.find(*self._read_base_and_path(fd, at, size))
         raise Denied(Errno.INVAL)
 
     @call("iii")
     def path_create_directory(self, fd: int, at: int, size: int) -> None:
-        self._disk.make_folder(*self._disk.locate(*self._name(fd, at, size)))
+        self._disk.make_folder(*self._disk.locate(*self._read_base_and_path(fd, at, size)))
 
     @call("iii")
     def path_remove_directory(self, fd: int, at: int, size: int) -> None:
-        self._disk.remove_folder(*self._disk.locate(*self._name(fd, at, size)))
+        self._disk.remove_folder(*self._disk.locate(*self._read_base_and_path(fd, at, size)))
 
     @call("iii")
     def path_unlink_file(self, fd: int, at: int, size: int) -> None:
-        self._disk.remove_file(*self._disk.locate(*self._name(fd, at, size)))
+        self._disk.remove_file(*self._disk.locate(*self._read_base_and_path(fd, at, size)))
 
     @call("iiiiii")
     def path_rename(self, fd: int, at: int, size: int, *to: int) -> None:
-        self._rename(*self._name(fd, at, size), *self._name(*to))
+        self._rename(*self._read_base_and_path(fd, at, size), *self._read_base_and_path(*to))
 
     # --- helpers ------------------------------------------------------------------------------
 
@@ -389,22 +391,22 @@ class System(Host):
             entry.modified_ns = now if modify_flags == TIME_NOW else modified
 
     def _check_root(self, fd: int) -> None:
-        if fd != ROOT_FD or self._get_open(fd).entry is not self._disk.root:
+        if fd != ROOT_FD or self._get_descriptor(fd).entry is not self._disk.root:
             raise Denied(Errno.BADF)
 
-    def _get_open(self, fd: int) -> Opened:
-        if fd not in self._open:
+    def _get_descriptor(self, fd: int) -> Opened:
+        if fd not in self._descriptors:
             raise Denied(Errno.BADF)
-        return self._open[fd]
+        return self._descriptors[fd]
 
     def _get_file(self, fd: int, right: int = 0) -> File:
-        if right & ~self._get_open(fd).rights:
+        if right & ~self._get_descriptor(fd).rights:
             raise Denied(Errno.BADF)
-        return require_file(self._get_open(fd).entry)
+        return require_file(self._get_descriptor(fd).entry)
 
     def _get_folder(self, fd: int) -> Folder:
-        return require_folder(self._get_open(fd).entry)
+        return require_folder(self._get_descriptor(fd).entry)
 
-    def _name(self, fd: int, at: int, size: int) -> tuple[Folder, str]:
+    def _read_base_and_path(self, fd: int, at: int, size: int) -> tuple[Folder, str]:
         """Read a path from the guest's memory; return its base folder and the path."""
         return self._get_folder(fd), self._read_path(at, size)

@@ -54,7 +54,7 @@ CLOSED = 1
 NO_CHANGE = 0
 NOW = 1
 NS_PER_S = 10**9
-STAT = "B7x2Q" + "B7xQI4x" * 3
+STAT_LAYOUT = "B7x2Q" + "B7xQI4x" * 3
 F = TypeVar("F", bound=Callable[..., Any])
 T = TypeVar("T")
 
@@ -91,7 +91,7 @@ def call(
     return register
 
 
-def on_file(*names: str, returns: str = "", error_at: int = 1) -> Callable[[F], F]:
+def descriptor_call(*names: str, returns: str = "", error_at: int = 1) -> Callable[[F], F]:
     methods = (f"[method]descriptor.{name}" for name in names)
     return call("wasi:filesystem/types", *methods, returns=returns, error_at=error_at)
 
@@ -236,13 +236,15 @@ class System(Host):
     @call("wasi:io/poll", "[method]pollable.block")
     def block(self, handle: int) -> None:
         """Wait until a pollable is ready, which only sets the simulated clocks forward."""
-        self._disk.passed_ns = max(self._disk.passed_ns, self._get(handle, Pollable).ready_ns)
+        self._disk.passed_ns = max(
+            self._disk.passed_ns, self._get_resource(handle, Pollable).ready_ns
+        )
 
     @call("wasi:io/poll", "poll", returns="2I")
     def poll(self, address: int, count: int) -> tuple[int, int]:
         self._burn(PIECE_FUEL * count)
         handles = struct.unpack(f"<{count}I", self._view(address, 4 * count))
-        times = [self._get(handle, Pollable).ready_ns for handle in handles]
+        times = [self._get_resource(handle, Pollable).ready_ns for handle in handles]
         now = self._disk.passed_ns = max(self._disk.passed_ns, min(times, default=0))
         ready = [number for number, ns in enumerate(times) if ns <= now]
         return self.copy_to_guest(struct.pack(f"<{len(ready)}I", *ready))[0], len(ready)
@@ -274,7 +276,7 @@ class System(Host):
 
     @call("wasi:io/streams", "[method]input-stream.read", returns="2I", error_at=4)
     def read_stream(self, handle: int, size: int) -> tuple[int, int]:
-        stream = self._get(handle, Stream)
+        stream = self._get_resource(handle, Stream)
         start = stream.position or 0
         if start >= len(stream.entry.data):
             raise _Closed
@@ -291,7 +293,7 @@ class System(Host):
         "wasi:io/streams", "[method]output-stream.blocking-write-and-flush", returns="", error_at=4
     )
     def write_stream(self, handle: int, address: int, size: int) -> None:
-        stream = self._get(handle, Stream)
+        stream = self._get_resource(handle, Stream)
         piece = self._view(address, size)
         start = len(stream.entry.data) if stream.position is None else stream.position
         try:
@@ -314,38 +316,38 @@ class System(Host):
         address, _ = self.copy_to_guest(only_entry)
         return address, 1
 
-    @on_file("read-via-stream", returns="I", error_at=4)
+    @descriptor_call("read-via-stream", returns="I", error_at=4)
     def read_via_stream(self, handle: int, position: int) -> tuple[int]:
         return (self._add_handle(Stream(self._get_file(handle, READ), position)),)
 
-    @on_file("write-via-stream", "append-via-stream", returns="I", error_at=4)
+    @descriptor_call("write-via-stream", "append-via-stream", returns="I", error_at=4)
     def write_via_stream(self, handle: int, position: int | None = None) -> tuple[int]:
         return (self._add_handle(Stream(self._get_file(handle, WRITE), position)),)
 
-    @on_file("read", returns="2I?", error_at=4)
+    @descriptor_call("read", returns="2I?", error_at=4)
     def read(self, handle: int, size: int, start: int) -> tuple[int, int, bool]:
         file = self._get_file(handle, READ)
         return *self._read(file, start, size), start + size >= len(file.data)
 
-    @on_file("write", returns="Q", error_at=8)
+    @descriptor_call("write", returns="Q", error_at=8)
     def write(self, handle: int, at: int, size: int, start: int) -> tuple[int]:
         """Write the guest's bytes from the address `at` into a file, at the offset `start`."""
         self._write_file(self._get_file(handle, WRITE), start, self._view(at, size))
         return (size,)
 
-    @on_file("advise", "sync", "sync-data")
+    @descriptor_call("advise", "sync", "sync-data")
     def sync(self, handle: int, *_: int) -> None:
-        self._get(handle, Descriptor)
+        self._get_resource(handle, Descriptor)
 
-    @on_file("get-flags", returns="B")
+    @descriptor_call("get-flags", returns="B")
     def get_flags(self, handle: int) -> tuple[int]:
-        return (self._get(handle, Descriptor).flags,)
+        return (self._get_resource(handle, Descriptor).flags,)
 
-    @on_file("set-size")
+    @descriptor_call("set-size")
     def set_size(self, handle: int, size: int) -> None:
         self._resize(self._get_file(handle, WRITE), size)
 
-    @on_file("stat", "stat-at", returns=STAT, error_at=8)
+    @descriptor_call("stat", "stat-at", returns=STAT_LAYOUT, error_at=8)
     def stat(self, *arguments: int) -> tuple[int, ...]:
         entry = self._find(*arguments)
         size = len(entry.data) if type(entry) is File else 0
@@ -354,11 +356,11 @@ class System(Host):
         dates = [part for ns in times for part in (1, *divmod(ns, NS_PER_S))]
         return FILE_TYPES[type(entry)], entry.is_named, size, *dates
 
-    @on_file("metadata-hash", "metadata-hash-at", returns="2Q", error_at=8)
+    @descriptor_call("metadata-hash", "metadata-hash-at", returns="2Q", error_at=8)
     def identify(self, *arguments: int) -> tuple[int, int]:
         return self._find(*arguments).number, 0
 
-    @on_file("set-times", "set-times-at")
+    @descriptor_call("set-times", "set-times-at")
     def set_times(self, *arguments: int) -> None:
         """Set an entry's times. The last six arguments are two of (mode, seconds, ns)."""
         entry = self._find(*arguments[:-6])
@@ -374,7 +376,7 @@ class System(Host):
         entry.accessed_ns = choose(entry.accessed_ns, *arguments[-6:-3])
         entry.modified_ns = choose(entry.modified_ns, *arguments[-3:])
 
-    @on_file("read-directory", returns="I", error_at=4)
+    @descriptor_call("read-directory", returns="I", error_at=4)
     def list_folder(self, handle: int) -> tuple[int]:
         """Open a listing of a folder, sorted by name."""
         folder = require_folder(self._find(handle))
@@ -388,7 +390,7 @@ class System(Host):
         error_at=4,
     )
     def read_entry(self, handle: int) -> tuple[int, ...]:
-        listing = self._get(handle, Listing)
+        listing = self._get_resource(handle, Listing)
         while listing.remaining:
             if entry := listing.folder.entries.get(name := listing.remaining.pop()):
                 return 1, FILE_TYPES[type(entry)], *self.copy_to_guest(name.encode())
@@ -396,39 +398,41 @@ class System(Host):
 
     # --- paths --------------------------------------------------------------------------------
 
-    @on_file("open-at", returns="I", error_at=4)
+    @descriptor_call("open-at", returns="I", error_at=4)
     def open(self, *arguments: int) -> tuple[int]:
         handle, _, address, size, mode, flags = arguments
         if self._descriptor_count >= OPEN_MAX:
             raise Denied(Errno.MFILE)
         entry = self._disk.open(
-            *self._name(handle, address, size), mode, to_write=bool(flags & WRITE)
+            *self._read_base_and_path(handle, address, size), mode, to_write=bool(flags & WRITE)
         )
         return (self._add_handle(Descriptor(entry, flags & 0xFF)),)
 
-    @on_file("create-directory-at")
+    @descriptor_call("create-directory-at")
     def make_folder(self, *arguments: int) -> None:
-        self._disk.make_folder(*self._disk.locate(*self._name(*arguments)))
+        self._disk.make_folder(*self._disk.locate(*self._read_base_and_path(*arguments)))
 
-    @on_file("remove-directory-at")
+    @descriptor_call("remove-directory-at")
     def remove_folder(self, *arguments: int) -> None:
-        self._disk.remove_folder(*self._disk.locate(*self._name(*arguments)))
+        self._disk.remove_folder(*self._disk.locate(*self._read_base_and_path(*arguments)))
 
-    @on_file("unlink-file-at")
+    @descriptor_call("unlink-file-at")
     def remove_file(self, *arguments: int) -> None:
-        self._disk.remove_file(*self._disk.locate(*self._name(*arguments)))
+        self._disk.remove_file(*self._disk.locate(*self._read_base_and_path(*arguments)))
 
-    @on_file("rename-at")
+    @descriptor_call("rename-at")
     def rename(self, *arguments: int) -> None:
-        self._rename(*self._name(*arguments[:3]), *self._name(*arguments[3:]))
+        self._rename(
+            *self._read_base_and_path(*arguments[:3]), *self._read_base_and_path(*arguments[3:])
+        )
 
-    @on_file("readlink-at", returns="2I", error_at=4)
+    @descriptor_call("readlink-at", returns="2I", error_at=4)
     def read_link(self, *arguments: int) -> None:
         """Always fails, as there are no links. Resolving a path calls this for each component."""
-        self._disk.find(*self._name(*arguments))
+        self._disk.find(*self._read_base_and_path(*arguments))
         raise Denied(Errno.INVAL)
 
-    @on_file("link-at", "symlink-at")
+    @descriptor_call("link-at", "symlink-at")
     def link(self, *_: int) -> None:
         raise Denied(Errno.NOTSUP)
 
@@ -450,27 +454,27 @@ class System(Host):
         if isinstance(resource, Descriptor):
             self._descriptor_count -= 1
 
-    def _get(self, handle: int, kind: type[T]) -> T:
+    def _get_resource(self, handle: int, kind: type[T]) -> T:
         if not isinstance(resource := self._handles.get(handle), kind):
             raise Denied(Errno.FAULT)
         return resource
 
     def _get_file(self, handle: int, flag: int) -> File:
-        opened = self._get(handle, Descriptor)
+        opened = self._get_resource(handle, Descriptor)
         file = require_file(opened.entry)
         if not opened.flags & flag:
             raise Denied(Errno.BADF)
         return file
 
-    def _name(self, handle: int, address: int, size: int) -> tuple[Folder, str]:
+    def _read_base_and_path(self, handle: int, address: int, size: int) -> tuple[Folder, str]:
         """Read a path from the guest's memory; return its base folder and the path."""
         return require_folder(self._find(handle)), self._read_path(address, size)
 
     def _find(self, handle: int, _flags: int = 0, *path: int) -> File | Folder:
         """The open file or folder, or the one that a path from there leads to."""
         if path:
-            return self._disk.find(*self._name(handle, *path))
-        return self._get(handle, Descriptor).entry
+            return self._disk.find(*self._read_base_and_path(handle, *path))
+        return self._get_resource(handle, Descriptor).entry
 
     def _read(self, file: File, start: int, size: int) -> tuple[int, int]:
         with memoryview(file.data)[start : start + size] as piece:

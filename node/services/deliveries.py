@@ -25,12 +25,12 @@ from node.replication.blob_store import BlobAbsent
 from node.replication.file_transfers import HOLDS_AT_ONCE, FileUnavailable
 from node.replication.receipts import NotHeld
 from node.services.files import Files
-from protocols.economy.operations.receipts import name_with_files
+from protocols.economy.operations.receipts import compute_digest_with_files
 from protocols.files.tree import rank_holders
 
-SPARE_SECONDS, SPARE_BYTES_PER_SECOND = 10.0, 5 << 20
-"""A member is expected to fetch the files within SPARE_SECONDS plus their transfer time at this
-rate. Whenever that much time passes without success, one more member is asked.
+FETCH_BASE_SECONDS, FETCH_BYTES_PER_SECOND = 10.0, 5 << 20
+"""A member is expected to fetch the files within FETCH_BASE_SECONDS plus their transfer time at
+this rate. Whenever that much time passes without success, one more member is asked.
 """
 TRIES, _RETRY_SECONDS = 4, 5.0
 """How often a member that does not answer is asked (it may be restarting), and the pause between
@@ -40,7 +40,7 @@ QUEUED_REQUESTS_MAX = 32
 """The most requests for receipts that a member queues for one seller."""
 
 
-def list_returned(output: bytes) -> set[FileRef]:
+def list_output_files(output: bytes) -> set[FileRef]:
     """The files that a task's output names, in all results if the task has many inputs."""
     results = [output]
     count = int.from_bytes(output[len(RESULT_LABEL) : len(RESULT_LABEL) + 4])
@@ -70,7 +70,7 @@ class Deliveries:
 
     async def _read(self, output: bytes) -> set[FileRef]:
         data = await self._place.node.blobs.store.get(output)
-        return await trio.to_thread.run_sync(list_returned, data)
+        return await trio.to_thread.run_sync(list_output_files, data)
 
     # --- as a member --------------------------------------------------------------------------
 
@@ -86,7 +86,9 @@ class Deliveries:
                 output = self._requests[peer].popleft()
                 with suppress(BlobAbsent):
                     if all(map(self._holds, await self._read(output))):
-                        self._place.receipts.give(peer, (output, name_with_files(output)))
+                        self._place.receipts.send_receipt(
+                            peer, (output, compute_digest_with_files(output))
+                        )
         finally:
             del self._requests[peer]
 
@@ -144,7 +146,9 @@ class Deliveries:
         """
         candidates = deque(key for key in ranked if key not in holders)
         active_searches = 0
-        pause_s = SPARE_SECONDS + needed * sum(file.size for file in files) / SPARE_BYTES_PER_SECOND
+        pause_s = (
+            FETCH_BASE_SECONDS + needed * sum(file.size for file in files) / FETCH_BYTES_PER_SECOND
+        )
 
         async def find_one() -> None:
             nonlocal active_searches
@@ -189,7 +193,7 @@ class Deliveries:
         """Whether the member takes the file; None if it does not answer."""
         unanswered = 0
         while unanswered < TRIES:
-            answer = await self._files.transfers.offer(file, member, SPARE_SECONDS)
+            answer = await self._files.transfers.offer(file, member, FETCH_BASE_SECONDS)
             if answer is None:
                 unanswered += 1
                 await trio.sleep(_RETRY_SECONDS)

@@ -6,7 +6,7 @@ from heapq import nlargest
 import trio
 
 from crdt.direct_reputation import (
-    SUMMARY,
+    SUMMARY_ADDRESS,
     TALLIES_MAX,
     WorkTally,
     compute_masses,
@@ -21,7 +21,7 @@ from protocols.bounded import put_newest
 
 RATERS_MAX = 128
 """The most buyers whose summaries are read: those with the most credits."""
-_FRESH_SECONDS = 10.0
+_CACHE_SECONDS = 10.0
 
 
 class DirectScores:
@@ -33,21 +33,24 @@ class DirectScores:
         self._computed_at = float("-inf")
 
     @cached_property
-    def own(self) -> dict[bytes, WorkTally]:
+    def own_tallies(self) -> dict[bytes, WorkTally]:
         """This node's tallies by seller, the latest last. They continue its published summary."""
         return {tally.seller: tally for tally in self._read(self._node.key.public)}
 
     def add(self, outcome: WorkTally) -> None:
-        previous = self.own.get(outcome.seller)
+        previous = self.own_tallies.get(outcome.seller)
         put_newest(
-            self.own, outcome.seller, previous.add(outcome) if previous else outcome, TALLIES_MAX
+            self.own_tallies,
+            outcome.seller,
+            previous.add(outcome) if previous else outcome,
+            TALLIES_MAX,
         )
 
     def read_score(self, seller: bytes) -> int:
         """A seller's recent score in millionths; 0 for an unknown seller."""
         return self.list_masses().get(seller, Masses()).score_ppm()
 
-    def list_masses(self, age_s_max: float = _FRESH_SECONDS) -> dict[bytes, Masses]:
+    def list_masses(self, age_s_max: float = _CACHE_SECONDS) -> dict[bytes, Masses]:
         """Each seller's weighted rating totals (masses), recomputed if older than `age_s_max`."""
         if trio.current_time() >= self._computed_at + age_s_max:
             self._masses = self._compute()
@@ -59,13 +62,13 @@ class DirectScores:
         authors = filter(self._is_rater, self._node.logs.directory.get_authors())
         raters = nlargest(RATERS_MAX, authors, key=self._count_credits)
         summaries = {rater: self._read(rater) for rater in raters}
-        summaries[me] = tuple(self.own.values())
+        summaries[me] = tuple(self.own_tallies.values())
         credits = {rater: self._count_credits(rater) for rater in summaries}
         return compute_masses(summaries, share_allowances(credits, me), read_clock_ms())
 
     def _is_rater(self, account: bytes) -> bool:
         directory = self._node.logs.directory
-        if directory.get_data(account, *SUMMARY) is None or directory.is_frozen(account):
+        if directory.get_data(account, *SUMMARY_ADDRESS) is None or directory.is_frozen(account):
             return False
         return not self._node.main.chain.state.is_banned(account)
 
@@ -74,7 +77,7 @@ class DirectScores:
         return stake.get(account, "free") + stake.get(account, "bonded")
 
     def _read(self, rater: bytes) -> tuple[WorkTally, ...]:
-        published = self._node.logs.directory.get_data(rater, *SUMMARY)
+        published = self._node.logs.directory.get_data(rater, *SUMMARY_ADDRESS)
         try:
             return decode_summary(published.value).tallies if published else ()
         except InvalidBytes:  # an invalid summary rates nobody

@@ -30,13 +30,13 @@ from protocols.files.tree import rank_holders
 from protocols.step import Executed
 
 POLL_SECONDS = 5.0
-HELD_SECONDS = 60.0
+CONFIRMATION_SECONDS = 60.0
 """For this long after a member has confirmed that it holds a file, it is not asked again."""
 SMALL_BYTES, SMALL_SECONDS = 4 << 20, 2.0
 """Before a task is opened, this node waits up to SMALL_SECONDS for members to fetch each file of up
 to SMALL_BYTES. Larger files are transferred while the task is already open.
 """
-REMEMBERED_MAX = 4_096
+CONFIRMATIONS_MAX = 4_096
 LEAVE_SECONDS_MAX = 5.0
 EXPIRE_SECONDS = 300.0
 """The time between two searches for unused files.
@@ -85,7 +85,7 @@ class Files:
                     self._release_ended_tasks()
                     self._dial()
         finally:  # a stopped node keeps no decrypted copy
-            self._remove_copies(set().union(*self.used_by_task.values()))
+            self._remove_decrypted_copies(set().union(*self.used_by_task.values()))
 
     def _dial(self) -> None:
         self._node.dial("files", self.transfers.list_awaited() + self.transfers.list_co_sellers())
@@ -220,9 +220,12 @@ class Files:
             reason = f"the most room is {max(free_bytes)} bytes" if free_bytes else "none answers"
             raise FileUnavailable(f"no member holds a file of {file.size} bytes: {reason}")
         all_have_file = all(acceptances)  # False is the answer of a member that is still fetching
-        seconds = HELD_SECONDS if all_have_file else POLL_SECONDS
+        seconds = CONFIRMATION_SECONDS if all_have_file else POLL_SECONDS
         put_newest(
-            self._confirmed_until, (place.id, file), trio.current_time() + seconds, REMEMBERED_MAX
+            self._confirmed_until,
+            (place.id, file),
+            trio.current_time() + seconds,
+            CONFIRMATIONS_MAX,
         )
 
     async def _expire(self) -> None:
@@ -235,11 +238,11 @@ class Files:
         places = self._node.places.values()
         for task in list(self.used_by_task):
             if not any(task in place.chain.state.books.tasks for place in places):
-                self._remove_copies(
+                self._remove_decrypted_copies(
                     self.used_by_task.pop(task).difference(*self.used_by_task.values())
                 )
 
-    def _remove_copies(self, files: set[FileRef]) -> None:
+    def _remove_decrypted_copies(self, files: set[FileRef]) -> None:
         for file in files:
             if file in self.store.entries and self.store.entries[file].is_private:
                 self.store.remove(file)
@@ -248,7 +251,7 @@ class Files:
         return any(place.committee.is_member(key) for place in self._node.places.values())
 
 
-class Spreader(Woken):
+class FileReplicator(Woken):
     """Keeps this node's task files replicated at the members of one committee.
 
     These are the files of the open tasks that it has bought, and the files that it has returned as
@@ -262,8 +265,8 @@ class Spreader(Woken):
         self._files = place.services[Files]
         self.returned: dict[bytes, set[FileRef]] = {}
         """The files that each task's run returned, until its result is revealed."""
-        self._due: set[FileRef] = set()
-        self._sending = 0
+        self._files_to_send: set[FileRef] = set()
+        self._active_sends = 0
 
     def on_executed(self, executed: Executed) -> None:
         me = self._place.node.key.public
@@ -272,7 +275,7 @@ class Spreader(Woken):
         for fact in executed.find(WorkRevealed):
             assert isinstance(fact, WorkRevealed)  # works on light nodes, too
             if fact.party == me and (files := self.returned.pop(fact.task, None)):
-                self._due |= files
+                self._files_to_send |= files
                 self._news.set()
 
     async def run(self) -> None:
@@ -284,10 +287,10 @@ class Spreader(Woken):
                 with trio.move_on_after(POLL_SECONDS):
                     await self._news.wait()
                 self._news = trio.Event()
-                due = self._due
-                self._due = set()
+                due = self._files_to_send
+                self._files_to_send = set()
                 if due:
-                    self._sending += 1
+                    self._active_sends += 1
                     nursery.start_soon(self._send, due)
                     continue
                 tasks = place.chain.state.books.tasks
@@ -305,14 +308,14 @@ class Spreader(Woken):
 
     async def leave(self) -> None:
         with trio.move_on_after(LEAVE_SECONDS_MAX):
-            while self._sending or self._due:
+            while self._active_sends or self._files_to_send:
                 await trio.sleep(0.05)
 
     async def _send(self, files: set[FileRef]) -> None:
         try:
-            await self._files.spread(self._place, files, HELD_SECONDS)
+            await self._files.spread(self._place, files, CONFIRMATION_SECONDS)
         finally:
-            self._sending -= 1
+            self._active_sends -= 1
 
 
 def read_sealed(path: Path, size: int, key: bytes) -> Iterator[bytes]:
@@ -321,7 +324,7 @@ def read_sealed(path: Path, size: int, key: bytes) -> Iterator[bytes]:
         if not file_sealing.is_sealed_file(file.read(file_sealing.HEAD_BYTES)):
             raise InvalidSeal("the file is not sealed")
         pieces = read_pieces(file, file_sealing.SEALED_SEGMENT_BYTES)
-        yield from file_sealing.open_segments(key, size, pieces)
+        yield from file_sealing.decrypt_segments(key, size, pieces)
 
 
 async def _receive(draft: Draft, pieces: AsyncIterable[bytes], size: int) -> None:
@@ -364,6 +367,6 @@ def _copy(draft: Draft, source: BinaryIO, size: int, make_head: MakeHead | None)
     if make_head is not None:
         head, key = make_head(digest_file(source))
         draft.write([head])
-        pieces = file_sealing.seal_segments(key, size, pieces)
+        pieces = file_sealing.encrypt_segments(key, size, pieces)
     draft.write(pieces)
     return draft.finish()

@@ -107,7 +107,7 @@ async def _recall_earlier_attempt(place: Place) -> Ordered | None:
     return find_own(earlier, api_request.begun.index)
 
 
-async def forget_lost(place: Place) -> None:
+async def discard_unexecuted_attempt(place: Place) -> None:
     """Treat the request as a new one if its earlier operation never took effect."""
     api_request = ASKED.get()
     if api_request is None or api_request.is_known or api_request.begun is None:
@@ -136,7 +136,7 @@ def is_repeated() -> bool:
     return api_request is not None and api_request.begun is not None
 
 
-def get_begun_committee() -> bytes | None:
+def get_earlier_attempt_committee() -> bytes | None:
     """The committee for which an earlier attempt at the running request has signed an operation."""
     api_request = ASKED.get()
     if api_request is None or api_request.begun is None:

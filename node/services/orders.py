@@ -15,7 +15,12 @@ from node.schemas.facts import describe_fact
 from node.schemas.refusals import Rejection, explain_reason, explain_refusal
 from node.schemas.service import Executed
 from node.services import once
-from node.services.trading import AWAITS_PARTNERS, CATCHING_UP, find_refusal, lacks_own_operations
+from node.services.trading import (
+    AWAITS_PARTNERS,
+    CATCHING_UP,
+    find_refusal,
+    may_lack_own_operations,
+)
 from protocols.economy.model import Refused
 from protocols.economy.operations.operation import AnyBody, Transfer
 
@@ -73,7 +78,7 @@ async def _check_can_sign(place: Place) -> None:
 
 def _must_wait(place: Place, refusal: Problem | None) -> bool:
     if refusal is None:
-        return lacks_own_operations(place)
+        return may_lack_own_operations(place)
     return refusal.type in (AWAITS_PARTNERS, CATCHING_UP)
 
 

@@ -33,7 +33,7 @@ class ProofService:
         settle: Callable[[bytes], Awaitable[None]] = lambda _: trio.lowlevel.checkpoint(),
     ) -> None:
         self._path = path
-        self._settle = settle
+        self._wait_certified = settle
         self._network = genesis.compute_network_id()
         self._anchor = make_anchor(genesis)
         self._trust = Trust(genesis, self._anchor)
@@ -44,17 +44,19 @@ class ProofService:
         `prefix` begins the task's id. Problems: not-found, ambiguous, not-certified,
         epoch-not-held.
         """
-        await self._settle(committee)
-        return await trio.to_thread.run_sync(lambda: self._prove_light(committee, task=prefix))
+        await self._wait_certified(committee)
+        return await trio.to_thread.run_sync(
+            lambda: self._build_light_proof(committee, task=prefix)
+        )
 
     async def of_entry(self, committee: bytes, position: int) -> bytes:
         """The proof of all facts of the entry at `position`. Problems: as for `of_task`."""
-        await self._settle(committee)
+        await self._wait_certified(committee)
         return await trio.to_thread.run_sync(
-            lambda: self._prove_light(committee, position=position)
+            lambda: self._build_light_proof(committee, position=position)
         )
 
-    def _prove_light(self, committee: bytes, *, task: str = "", position: int = 0) -> bytes:
+    def _build_light_proof(self, committee: bytes, *, task: str = "", position: int = 0) -> bytes:
         return encode_bundle(
             ledger_prove.prove(self._path, self._network, committee, task=task, position=position)
         )
@@ -68,15 +70,17 @@ class ProofService:
         "" for the members. Problems: not-found, not-certified, not-provable, epoch-not-held,
         too-large.
         """
-        await self._settle(committee)
+        await self._wait_certified(committee)
         if committee != self._anchor.committee:
             now_ms = time.time_ns() // 1_000_000
             return await trio.to_thread.run_sync(
                 prove_formed, self._path, self._trust, committee, about, id_, item, now_ms
             )
-        return await trio.to_thread.run_sync(self._prove, about, id_, item)
+        return await trio.to_thread.run_sync(self._prove_in_founding_committee, about, id_, item)
 
-    def _prove(self, about: About, id_: str, item: ProvenItem | None) -> Proven:
+    def _prove_in_founding_committee(
+        self, about: About, id_: str, item: ProvenItem | None
+    ) -> Proven:
         """Build the proof document for the founding committee; runs in a thread.
 
         The check of the proof's age is disabled by passing the genesis's time as the present: this

@@ -15,7 +15,7 @@ waits for its peers to send it the missing part of the log.
 CATCHING_UP = "catching-up"
 STALLED_SECONDS = 30.0
 """A committee that leaves an operation waiting this long counts as stalled."""
-DIALLING_MS = 15_000
+CONNECT_GRACE_MS = 15_000
 """For this long after a start or a change of members, missing connections are no alarm."""
 _NAMED_MAX = 4
 _NEW_ADDRESS_ADVICE = (
@@ -39,7 +39,7 @@ def list_trading_alarms(place: Place) -> list[str]:
     """An alarm if this node's operations are delayed by a cause that will not go away by itself.
     The reasons for signing nothing at all (`find_refusal`) have their own alarms.
     """
-    if place.node.count_dialling_ms() < DIALLING_MS or find_refusal(place) is not None:
+    if place.node.count_dialling_ms() < CONNECT_GRACE_MS or find_refusal(place) is not None:
         return []
     problem = _find_delay(place)
     if problem is None or problem.type in (CATCHING_UP, "no-credits"):
@@ -72,13 +72,13 @@ def find_refusal(place: Place) -> Problem | None:
     return None
 
 
-def lacks_own_operations(place: Place) -> bool:
+def may_lack_own_operations(place: Place) -> bool:
     """Whether this node was restored from a backup and has not caught up with any member yet. The
     log may then hold later operations of its account, so its next nonce is unknown."""
     seat = place.seat
     if place.light is not None or not seat.core.memory.is_restored:
         return False
-    return seat.catch_up.is_behind() or not seat.catch_up.count_reached()
+    return seat.catch_up.is_behind() or not seat.catch_up.count_members_not_ahead()
 
 
 def _find_delay(place: Place) -> Problem | None:
@@ -88,13 +88,13 @@ def _find_delay(place: Place) -> Problem | None:
     if (problem := _find_missing_members(place, now_ms)) is not None:
         return problem
     is_behind = seat.catch_up.is_behind() and (place.light is not None or _is_far_behind(place))
-    if is_behind or lacks_own_operations(place):
+    if is_behind or may_lack_own_operations(place):
         return Problem(
             CATCHING_UP,
             f"this node is fetching the ledger, from position {place.chain.get_position()} on",
             remedy="wait a moment",
         )
-    if (waiting_s := place.account.count_waiting_s()) >= STALLED_SECONDS:
+    if (waiting_s := place.account.get_oldest_pending_age_s()) >= STALLED_SECONDS:
         return Problem(
             "committee-stalled",
             f"committee {place.name} has left an operation of this node waiting for"
@@ -126,16 +126,17 @@ def _find_missing_members(place: Place, now_ms: int) -> Problem | None:
     if committee.n - len(absent) >= committee.q:
         return Problem(
             "members-paused",
-            f"{_name(paused)} of committee {place.name} orders nothing for now: it was restored"
+            f"{_format_members(paused)} of committee {place.name} orders nothing for now:"
+            " it was restored"
             " from a backup and waits for its partners, or it has found a split of the ledger",
             remedy="keep this node running, and have that member's owner run `econode status`",
         )
     if committee.n == 1:
-        detail = f"{_name(absent)}, the only node that keeps the ledger, is not connected"
+        detail = f"{_format_members(absent)}, the only node that keeps the ledger, is not connected"
     else:
         detail = (
             f"committee {place.name} needs {committee.q} of its {committee.n} members, and these"
-            f" are not connected: {_name(absent)}"
+            f" are not connected: {_format_members(absent)}"
         )
     advice = _LOST_QUORUM_ADVICE if place.id == node.main_id else ""
     if node.observed_address and not node.transport.reach.addresses:
@@ -149,7 +150,7 @@ def _find_missing_members(place: Place, now_ms: int) -> Problem | None:
     )
 
 
-def _name(members: list[bytes]) -> str:
+def _format_members(members: list[bytes]) -> str:
     named = ", ".join(map(compute_peer_id, members[:_NAMED_MAX]))
     omitted = len(members) - _NAMED_MAX
     return f"{named} and {omitted} more" if omitted > 0 else named

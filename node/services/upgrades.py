@@ -6,7 +6,7 @@ import trio
 
 from crdt.facts import EpochBegan, Fact, UpgradeConsented
 from identity.keys import compute_peer_id
-from node.monitoring.versions import name_feature
+from node.monitoring.versions import make_rules_feature_name
 from node.place import Place
 from node.schemas import upgrades as service
 from node.schemas.refusals import explain_reason
@@ -31,7 +31,7 @@ class UpgradeService:
         self._place = place
 
     async def show(self) -> service.Upgrades:
-        answers = await self._ask_partners()
+        answers = await self._query_rules_support()
         state = self._place.chain.state
         committee = state.committee
         announced = state.announced()
@@ -60,7 +60,7 @@ class UpgradeService:
             unreachable=tuple(peer for peer, answer in answers.items() if answer is None),
         )
 
-    async def _ask_partners(self) -> dict[str, bool | None]:
+    async def _query_rules_support(self) -> dict[str, bool | None]:
         """Whether each other account's node supports our newest rules; None if unreachable."""
         node = self._place.node
         books = self._place.chain.state.books
@@ -76,7 +76,9 @@ class UpgradeService:
 
         async def ask(key: bytes) -> None:
             with trio.move_on_after(_ASK_SECONDS_MAX):
-                answers[key] = await node.transport.features.ask(key, name_feature(SUPPORTED))
+                answers[key] = await node.transport.features.ask(
+                    key, make_rules_feature_name(SUPPORTED)
+                )
 
         async with trio.open_nursery() as nursery:
             for key in answers:

@@ -69,10 +69,10 @@ class ViewsService:
             root=compute_root([schema.encode(score) for score in all_scores]).hex(),
             scores=scores,
             next=next_cursor,
-            direct=() if cursor else self._list_direct(wanted)[:limit],
+            direct=() if cursor else self._list_direct_scores(wanted)[:limit],
         )
 
-    def _list_direct(self, wanted: bytes | None) -> tuple[Score, ...]:
+    def _list_direct_scores(self, wanted: bytes | None) -> tuple[Score, ...]:
         """The scores for direct work of all sellers or of one, the best first."""
         if self._place is not self._node.main:
             return ()
@@ -120,7 +120,7 @@ class ViewsService:
     ) -> service.Cards:
         """The valid cards of sellers that offer `capability` (name or id) and pass every filter."""
         await trio.lowlevel.checkpoint()
-        id_, name = _read_capability(capability)
+        id_, name = _parse_capability(capability)
         query = Query(id_, name, score_min, bond_min, price_max)
         matches = self._node.logs.directory.find(read_clock_ms(), query, self._get_standing)
         page, next_cursor = cut_page(matches, lambda match: match[0].agent.hex(), limit, cursor)
@@ -192,7 +192,7 @@ class ViewsService:
         )
 
 
-def _read_capability(text: str | None) -> tuple[bytes | None, str | None]:
+def _parse_capability(text: str | None) -> tuple[bytes | None, str | None]:
     """Interpret `text` as a capability's id (64 hex digits) or else its name; returns (id,
     name).
     """

@@ -6,11 +6,11 @@ SHOWN_BYTES_MAX = 48
 _BLOCK_BYTES = 4_096
 
 
-def show_digest(digest: bytes) -> str:
+def format_digest(digest: bytes) -> str:
     return f"SHA-256 {digest.hex()[:16]}"
 
 
-def show_both(one: bytes, other: bytes) -> tuple[str, str]:
+def format_differing_excerpts(one: bytes, other: bytes) -> tuple[str, str]:
     """For each of two results, an escaped excerpt around the first differing byte, and its
     digest.
     """
@@ -29,6 +29,6 @@ def show_both(one: bytes, other: bytes) -> tuple[str, str]:
         prefix = "…" if start else ""
         suffix = "…" if end < len(data) else ""
         text = prefix + repr(data[start:end])[1:] + suffix  # without the b of b'...'
-        return f"{text} ({show_digest(hashlib.sha256(data).digest())})"
+        return f"{text} ({format_digest(hashlib.sha256(data).digest())})"
 
     return show(one), show(other)

@@ -64,24 +64,24 @@ class OutputFolder:
 
     def __init__(self, path: Path, *, replaces: bool) -> None:
         self._path = path
-        self._replaces = replaces
+        self._may_overwrite = replaces
 
     def check(self, name: Path) -> None:
         """Raise Problem if no file of this name may be written now."""
         target = self._path / name
         if ".." in name.parts or not target.parent.resolve().is_relative_to(self._path.resolve()):
-            raise _refuse(target, "the file would be written outside the folder")
+            raise _make_unwritable_problem(target, "the file would be written outside the folder")
         ancestor = next(parent for parent in target.parents if os.path.lexists(parent))
         if not ancestor.is_dir() or not os.access(ancestor, os.W_OK | os.X_OK):
-            raise _refuse(ancestor, "this is not a writable folder")
+            raise _make_unwritable_problem(ancestor, "this is not a writable folder")
         if not os.path.lexists(target):
             return
         status = target.lstat()
         if not stat.S_ISREG(status.st_mode) or status.st_nlink > 1:
-            raise _refuse(target, "the path is a link, a device or a folder")
-        if not self._replaces:
+            raise _make_unwritable_problem(target, "the path is a link, a device or a folder")
+        if not self._may_overwrite:
             remedy = "name another folder, or add --force; finished tasks are paid again if rerun"
-            raise _refuse(target, "the file already exists", remedy)
+            raise _make_unwritable_problem(target, "the file already exists", remedy)
 
     def write(self, name: Path, data: bytes | Path) -> Path:
         """Write these bytes, or a copy of this file, as `name`.
@@ -104,11 +104,15 @@ class OutputFolder:
         try:
             target.parent.mkdir(parents=True, exist_ok=True)
         except OSError as error:
-            raise _refuse(target.parent, f"cannot make the folder: {error.strerror}") from None
+            raise _make_unwritable_problem(
+                target.parent, f"cannot make the folder: {error.strerror}"
+            ) from None
         return target
 
 
-def _refuse(target: Path, detail: str, remedy: str = "name another folder") -> Problem:
+def _make_unwritable_problem(
+    target: Path, detail: str, remedy: str = "name another folder"
+) -> Problem:
     return Problem("unwritable", detail, where=str(target), remedy=remedy)
 
 

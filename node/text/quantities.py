@@ -83,8 +83,9 @@ def _read_digits(cleaned: str, text: str) -> int:
     if ambiguous := _AMBIGUOUS.fullmatch(cleaned):
         whole, rest = ambiguous.groups()
         raise Unclear(
-            f"{_quote(text)} could mean {whole}{rest} or {_join(whole, rest)}: write {whole}{rest}"
-            f" or {_join(whole, rest)}"
+            f"{_quote(text)} could mean {whole}{rest} or {_format_decimal(whole, rest)}:"
+            f" write {whole}{rest}"
+            f" or {_format_decimal(whole, rest)}"
         )
     cents = _CENTS.fullmatch(cleaned)
     whole, point = (cents[1], cents[2]) if cents else (cleaned, "")
@@ -96,7 +97,7 @@ def _read_digits(cleaned: str, text: str) -> int:
     return int(whole)
 
 
-def _join(whole: str, rest: str) -> str:
+def _format_decimal(whole: str, rest: str) -> str:
     """Format the decimal number `whole`.`rest` without trailing zeros."""
     rest = rest.rstrip("0")
     return f"{whole}.{rest}" if rest else whole
@@ -169,7 +170,8 @@ def _multiply(number: str, unit: str, factor: int, text: str) -> int:
     if ambiguous := _AMBIGUOUS.fullmatch(number):
         whole, rest = ambiguous.groups()
         raise Unclear(
-            f"{_quote(text)} could mean {whole}{rest} {unit} or {_join(whole, rest)} {unit}: write"
+            f"{_quote(text)} could mean {whole}{rest} {unit} or"
+            f" {_format_decimal(whole, rest)} {unit}: write"
             " one of them"
         )
     decimals = re.fullmatch(r"([0-9]+)[.,]([0-9]+)", number)

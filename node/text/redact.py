@@ -5,9 +5,9 @@ from urllib.parse import unquote, urlsplit
 
 REMOVED = "[removed]"
 _URL = re.compile(r"\b([a-z][a-z0-9+.-]*://)([^\s<>\"'`\\]+)", re.IGNORECASE)
-_VALUE = re.compile(r"=[^&;#]+")
+_QUERY_VALUE = re.compile(r"=[^&;#]+")
 # Matches `Authorization: Bearer abc` or `"api_key": "abc"`. Groups: the name, and the separator.
-_HEADER = re.compile(
+_NAMED_SECRET = re.compile(
     r"\b((?:proxy-)?authorization|(?:set-)?cookie|[\w-]{0,40}(?:api[-_]?key|token|secret|pass(?:word|wd|phrase)))"
     r"(\\?[\"']?\s*[:=]\s*\\?[\"']?)(?:(?:bearer|basic|digest)\s+)?[^\s\"'\\,;&]+",
     re.IGNORECASE,
@@ -22,7 +22,7 @@ def hide_secrets(text: str) -> str:
     if "://" in text:
         text = _URL.sub(_hide_in_url, text)
     if "=" in text or ":" in text:
-        text = _HEADER.sub(rf"\1\2{REMOVED}", text)
+        text = _NAMED_SECRET.sub(rf"\1\2{REMOVED}", text)
     return _BEARER.sub(rf"\1 {REMOVED}", text)
 
 
@@ -36,7 +36,7 @@ def _hide_in_url(match: re.Match[str]) -> str:
         match[1]
         + authority
         + rest[path_start:query_start]
-        + _VALUE.sub(f"={REMOVED}", rest[query_start:])
+        + _QUERY_VALUE.sub(f"={REMOVED}", rest[query_start:])
     )
 
 

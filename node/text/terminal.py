@@ -3,7 +3,7 @@
 import codecs
 import re
 
-_SEQUENCE = re.compile(
+_CONTROL_SEQUENCE = re.compile(
     r"\x1b\[[0-?]{0,64}[ -/]{0,4}[@-~]"  # CSI: colours and cursor movement
     r"|\x1b[\]PX^_][^\x07\x1b\n]{0,512}(?:\x07|\x1b\\)"  # control strings, such as a window title
     r"|\x1b[()][ -~]"  # choice of a character set
@@ -13,7 +13,7 @@ _UNFINISHED_CHARS_MAX = 70
 _UNFINISHED = re.compile(r"\x1b(?:\[[0-?]{0,64})?\Z")
 _ALLOWED = re.compile(r"\x1b\[[0-9;:]*m|\x1b\[[0-9]{0,3}[CDGK]|\x08")
 """Colours, and movement within the line."""
-_UP_OR_LINE = re.compile(r"\n|\x1b\[([0-9]{0,3})A")
+_NEWLINE_OR_CURSOR_UP = re.compile(r"\n|\x1b\[([0-9]{0,3})A")
 
 
 class TerminalFilter:
@@ -31,12 +31,12 @@ class TerminalFilter:
         unfinished = _UNFINISHED.search(text, max(0, len(text) - _UNFINISHED_CHARS_MAX))
         end = unfinished.start() if unfinished else len(text)
         self._unfinished_sequence = text[end:]
-        return _UP_OR_LINE.sub(
-            self._limit_movement, _SEQUENCE.sub(self._filter_sequence, text[:end])
+        return _NEWLINE_OR_CURSOR_UP.sub(
+            self._limit_movement, _CONTROL_SEQUENCE.sub(self._filter_sequence, text[:end])
         )
 
     def _filter_sequence(self, match: re.Match[str]) -> str:
-        is_allowed = _ALLOWED.fullmatch(match[0]) or _UP_OR_LINE.fullmatch(match[0])
+        is_allowed = _ALLOWED.fullmatch(match[0]) or _NEWLINE_OR_CURSOR_UP.fullmatch(match[0])
         return match[0] if is_allowed and not self._is_plain else ""
 
     def _limit_movement(self, match: re.Match[str]) -> str:

@@ -83,7 +83,7 @@ class Admission:
             return "the task needs more than [agent] in config.toml states"
         return None
 
-    def get_left(self) -> Amounts:
+    def get_unclaimed_resources(self) -> Amounts:
         """The memory, cores and GPUs that remain after the needs of all runs. An amount is negative
         if waiting runs need more than there is.
         """
@@ -104,7 +104,7 @@ class Admission:
         claim = _Claim(needs.amounts)
         self._claims.append(claim)
         try:
-            self._grant()
+            self._grant_fitting_claims()
             await claim.granted.wait()
             token = ASSIGNED_GPUS.set(claim.gpus)
             try:
@@ -113,9 +113,9 @@ class Admission:
                 ASSIGNED_GPUS.reset(token)
         finally:
             self._claims.remove(claim)
-            self._grant()
+            self._grant_fitting_claims()
 
-    def _grant(self) -> None:
+    def _grant_fitting_claims(self) -> None:
         remaining = self.resources.amounts
         for claim in self._claims:
             if not claim.granted.is_set() and is_within(claim.amounts, remaining):

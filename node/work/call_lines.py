@@ -38,7 +38,7 @@ class _Line:
         self._unread.clear()
         return status == [b"101"]
 
-    def is_idle(self) -> bool:
+    def is_reusable(self) -> bool:
         """Whether the line can be reused: the program has neither closed it nor sent
         unasked data.
         """
@@ -112,7 +112,7 @@ class CallLines:
 
     def _take_idle(self) -> _Line | None:
         while self._idle:
-            if (line := self._idle.pop()).is_idle():
+            if (line := self._idle.pop()).is_reusable():
                 return line
             line.stream.socket.close()
         return None

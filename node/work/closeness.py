@@ -10,7 +10,7 @@ from itertools import zip_longest
 
 from econode import values
 from econode.formats import file_list
-from econode.values.tree import write_tree
+from econode.values.tree import encode_tree
 
 _NPY_MAGIC = b"\x93NUMPY"
 _NPY_TYPE = re.compile(rb"'descr': '(<[fc][0-9]{1,2})'")
@@ -59,7 +59,7 @@ def _compare_arrays(reference: bytes, other: bytes, tolerance: float) -> str | N
     if float_type is None:
         return "the arrays differ, and do not hold floats"
     reference_array, other_array = (
-        write_tree(["array", float_type[1].decode(), 0, data[header_end:]])
+        encode_tree(["array", float_type[1].decode(), 0, data[header_end:]])
         for data in (reference, other)
     )
     return values.find_difference(reference_array, other_array, tolerance)

@@ -202,7 +202,7 @@ class Executor:
         """
         self._lent_limits[spec.id] = limits or self._limits
         if (former := self._specs.get(spec.id)) and former.target != spec.target:
-            self._forget(spec.id)
+            self._drop_runner_state(spec.id)
         self._specs[spec.id] = spec
         self._lent_slots.setdefault(spec.id, trio.CapacityLimiter(jobs)).total_tokens = jobs
         self.health.add(spec)
@@ -242,12 +242,12 @@ class Executor:
     def take_back(self, capability_id: bytes) -> None:
         """Remove a lent capability, so that its calls are refused."""
         if self._lent_slots.pop(capability_id, None) is not None:
-            self._forget(capability_id)
+            self._drop_runner_state(capability_id)
             del self._specs[capability_id], self._lent_limits[capability_id]
             self.health.remove(capability_id)
             self._pace.forget(capability_id)
 
-    def _forget(self, capability_id: bytes) -> None:
+    def _drop_runner_state(self, capability_id: bytes) -> None:
         for runner in self._runner_context.runners:
             runner.forget(capability_id)
 
@@ -258,7 +258,11 @@ class Executor:
         pool = self._lent_slots.get(capability_id, self._slots)
         bytes_max = self.get_limits(capability_id).input_bytes_max
         load = self._pace.get_load(capability_id, pool, bytes_max)
-        return replace(load, whole=self.admission.resources.amounts, left=self.admission.get_left())
+        return replace(
+            load,
+            whole=self.admission.resources.amounts,
+            left=self.admission.get_unclaimed_resources(),
+        )
 
     @asynccontextmanager
     async def occupy(self, needs: Needs) -> AsyncIterator[None]:
@@ -333,11 +337,11 @@ class Executor:
 
             self._runs_by_name[name] = run
             try:
-                return await self._hold_worker(run, call)
+                return await self._run_on_worker(run, call)
             finally:
                 self._runs_by_name.pop(name, None)
 
-        return await self._open_run(capability_id, name, lease_ms, context, work)
+        return await self._run_with_log(capability_id, name, lease_ms, context, work)
 
     async def execute_items(
         self,
@@ -352,9 +356,9 @@ class Executor:
         """
 
         async def work(runner: Runner, run: Run) -> ItemsRun | Failed:
-            return await self._hold_worker(run, partial(self._call_items, runner, run, items))
+            return await self._run_on_worker(run, partial(self._call_items, runner, run, items))
 
-        return await self._open_run(capability_id, name, lease_ms, context, work)
+        return await self._run_with_log(capability_id, name, lease_ms, context, work)
 
     async def execute_turn(
         self, capability_id: bytes, items: Sequence[bytes], context: RunContext
@@ -372,11 +376,11 @@ class Executor:
             return TurnRun(results or [await self._call(runner, run, items[0])])
 
         async def work(runner: Runner, run: Run) -> TurnRun | Failed:
-            return await self._hold_worker(run, partial(call, runner, run))
+            return await self._run_on_worker(run, partial(call, runner, run))
 
-        return await self._open_run(capability_id, None, 0, context, work)
+        return await self._run_with_log(capability_id, None, 0, context, work)
 
-    async def _open_run(
+    async def _run_with_log(
         self,
         id_: bytes,
         name: bytes | None,
@@ -439,12 +443,12 @@ class Executor:
             return convert_failure(failed)
 
     def _note_health(self, runner: Runner, run: Run, result: RunResult) -> None:
-        if runner.shows_health(result):
+        if runner.counts_for_health(result):
             self.health.note(
                 run.spec.id, None if isinstance(result, bytes) else convert_failure(result)
             )
 
-    async def _hold_worker(
+    async def _run_on_worker(
         self, run: Run, work: Callable[[], Awaitable[Timed | Failed]]
     ) -> Timed | Failed:
         """Wait for a worker and for the resources that the task needs, then run and time `work`."""
@@ -474,7 +478,7 @@ class Executor:
                     if isinstance(outcome, Failed):
                         return outcome
                     if context.turn is None:  # a turn is only part of a task, so is not timed
-                        self._pace.note_result(tracked)
+                        self._pace.record_run_time(tracked)
                     run_us = round(1e6 * (trio.current_time() - tracked.began_s - run.visit.held_s))
                     return replace(outcome, run_us=max(1, run_us))
         finally:
@@ -490,7 +494,7 @@ def _find_refusal(runner: Runner, run: Run, data: bytes) -> RunResult | None:
     if len(data) > run.limits.input_bytes_max:
         cause = f"its input is too large: {len(data)} bytes"
         return make_limit_failure("refused", cause, "input_bytes_max", run.limits)
-    return runner.refuse(run, data)
+    return runner.find_refusal(run, data)
 
 
 def _make_outcome(result: RunResult) -> Outcome:

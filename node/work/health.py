@@ -48,13 +48,13 @@ class _State:
     """The health of one capability.
 
     `obstacle` says why it cannot run, and `since` from when (trio's clock). It is not checked again
-    before `until`. `transient_failures` counts consecutive transient failures, `failures` all
-    consecutive ones, and `pauses` the pauses since it last worked.
+    before `paused_until`. `transient_failures` counts consecutive transient failures, `failures`
+    all consecutive ones, and `pauses` the pauses since it last worked.
     """
 
     obstacle: str = ""
     since: float = float("-inf")
-    until: float = float("-inf")
+    paused_until: float = float("-inf")
     transient_failures: int = 0
     failures: int = 0
     pauses: int = 0
@@ -130,7 +130,7 @@ class Health:
         ):
             state.obstacle = f"it keeps failing: {failed.reason}: {failed.detail}"
             pause_s = min(PAUSE_SECONDS_MIN * 2**state.pauses, PAUSE_SECONDS_MAX)
-            state.until = trio.current_time() + pause_s
+            state.paused_until = trio.current_time() + pause_s
             state.pauses = min(state.pauses + 1, 16)
             state.since = trio.current_time()
             self._report_change(capability)
@@ -139,13 +139,13 @@ class Health:
         """Check all capabilities periodically, until cancelled."""
         while True:
             for id_ in list(self._specs):
-                await self._look(id_)
+                await self._check_capability(id_)
             await await_beat(LOOK_SECONDS)
 
-    async def _look(self, id_: bytes) -> None:
+    async def _check_capability(self, id_: bytes) -> None:
         spec = self._specs.get(id_)
         state = self._states.get(id_)
-        if spec is None or state is None or trio.current_time() < state.until:
+        if spec is None or state is None or trio.current_time() < state.paused_until:
             return
         if spec.kind == "http":
             obstacle = await find_silence(str(spec.target)) if state.obstacle else None

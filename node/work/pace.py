@@ -42,7 +42,7 @@ class RunTracker:
         finally:
             self._runs.remove(run)
 
-    def note_result(self, run: TrackedRun) -> None:
+    def record_run_time(self, run: TrackedRun) -> None:
         """Record the time of a successful run. Failures are not timed: most come at once."""
         assert run.began_s is not None
         now = trio.current_time()

@@ -79,7 +79,7 @@ async def move_on_when_due(
         raise group.exceptions[0] from None
 
 
-def can_fail(duty: Duty) -> bool:
+def may_report_failure(duty: Duty) -> bool:
     """Whether this node may answer the duty by reporting that its run failed.
 
     It may not if it recomputes a result to reveal it after committing to its hash. Such a run is

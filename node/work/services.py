@@ -14,8 +14,8 @@ from econode.selling.calling import (
     DETAIL_CHARS_MAX,
     REJECTING_STATUSES,
     RunFailed,
-    make_code,
     make_output_failure,
+    make_rejection_code,
 )
 from econode.selling.runs import TAIL_BYTES_MAX
 from econode.selling.serving import (
@@ -35,14 +35,14 @@ from node.work.limits import Limits
 from node.work.run_logs import RunLog
 from node.work.runners.base import Run
 
-LOG_SECONDS = 0.5
+LOG_POLL_SECONDS = 0.5
 """The time between two requests for the standard error of a hosted program's run."""
-LOG_SECONDS_MAX = 2.0
+LOG_TIMEOUT_SECONDS = 2.0
 """The timeout of one such request."""
 
 _TRANSIENT_STATUSES = (429, 502, 503, 504)
 _LIMIT_NAMES = frozenset(field.name for field in fields(Limits))
-_REPLY_BYTES = 32
+_REPLY_OVERHEAD_BYTES = 32
 _Failure = tuple[str, str, bool, str | None, str | None]
 _NO_COMPRESSION = {"accept-encoding": "identity"}
 
@@ -59,14 +59,14 @@ class _LogFollower:
 
     async def follow(self) -> None:
         while True:
-            await trio.sleep(LOG_SECONDS)
+            await trio.sleep(LOG_POLL_SECONDS)
             if not await self.fetch():
                 return
 
     async def fetch(self) -> bool:
         """Fetch the new part of the log. Returns False if the program serves no log."""
         headers = _NO_COMPRESSION | {TASK_HEADER: self._name.hex(), LOG_HEADER: str(self.offset)}
-        with trio.move_on_after(LOG_SECONDS_MAX), suppress(httpx.HTTPError):
+        with trio.move_on_after(LOG_TIMEOUT_SECONDS), suppress(httpx.HTTPError):
             async with self._client.stream("GET", self._url, headers=headers) as response:
                 if LOG_HEADER not in response.headers:
                     return False
@@ -122,7 +122,7 @@ async def call_hosted_several(
     """
     bytes_max = run.limits.output_bytes_max
     response_headers = httpx.Headers()
-    size_max = ITEMS_BYTES + bytes_max + _REPLY_BYTES * (len(items) + 1)
+    size_max = ITEMS_BYTES + bytes_max + _REPLY_OVERHEAD_BYTES * (len(items) + 1)
     try:
         body = await call_hosted(
             client, run, encode_items(items), size_max, response_headers, len(items)
@@ -140,7 +140,7 @@ def read_reply(reply: bytes, bytes_max: int) -> bytes | RunFailed:
             return reply[1:]
         return make_output_failure(None, bytes_max)
     reason, detail, is_transient, code, limit = msgspec.json.decode(reply[1:], type=_Failure)
-    rejection = make_code(code) if code else None
+    rejection = make_rejection_code(code) if code else None
     return RunFailed(
         reason, detail, is_transient, rejection, limit if limit in _LIMIT_NAMES else None
     )
@@ -175,7 +175,9 @@ async def call_service(
             if not response.is_success:
                 may_forward = is_uncompressed and _is_meant_for_buyer(response)
                 body = await _read_body(response, DETAIL_CHARS_MAX) if may_forward else b""
-                raise _read_refusal(response, body[:DETAIL_CHARS_MAX].decode(errors="replace"))
+                raise _convert_error_response(
+                    response, body[:DETAIL_CHARS_MAX].decode(errors="replace")
+                )
             if not is_uncompressed:
                 raise RunFailed("refused", "the service compressed its answer")
             is_streaming = emit is not None
@@ -214,7 +216,7 @@ def _is_meant_for_buyer(response: httpx.Response) -> bool:
     return FAILURE_HEADER in response.headers or response.status_code in REJECTING_STATUSES
 
 
-def _read_refusal(response: httpx.Response, body: str) -> RunFailed:
+def _convert_error_response(response: httpx.Response, body: str) -> RunFailed:
     """Convert an error response to RunFailed. A hosted program states the kind of failure in
     headers (see `econode.selling.serving`). For any other service the HTTP status decides.
     """
@@ -233,6 +235,6 @@ def _read_refusal(response: httpx.Response, body: str) -> RunFailed:
         headers[FAILURE_HEADER],
         body or status_text,
         is_transient,
-        make_code(code) if code else None,
+        make_rejection_code(code) if code else None,
         limit if limit in _LIMIT_NAMES else None,
     )

@@ -16,7 +16,7 @@ import trio
 
 from econode.formats.pack_format import encode_items
 from econode.selling import worker
-from econode.selling.worker_failures import REPORT_BYTES_MAX, read_report
+from econode.selling.worker_failures import REPORT_BYTES_MAX, parse_exit_report
 from econode.selling.worker_failures import Ended as Ended
 from identity.errors import EconodeError
 from node.machine.gpus import make_gpu_environment
@@ -124,16 +124,16 @@ class WorkerProcess:
         Raises WorkerEnded when the process dies or answers nonsense. After a cancellation the
         worker must be closed: a reply may still be under way.
         """
-        self._read_errors(_ignore)  # discard output from between calls: not this buyer's
+        self._forward_stderr(_ignore)  # discard output from between calls: not this buyer's
         reply: tuple[bytes, bytes] | WorkerEnded
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._follow_errors, listen)
+            nursery.start_soon(self._follow_stderr, listen)
             try:
                 reply = await self._exchange(target, data, output_bytes_max)
             except WorkerEnded as error:
                 reply = error
             nursery.cancel_scope.cancel()
-        self._read_errors(listen)
+        self._forward_stderr(listen)
         if isinstance(reply, WorkerEnded):
             raise reply
         return reply
@@ -159,13 +159,13 @@ class WorkerProcess:
             raise WorkerEnded(Ended(None))
         return replies
 
-    async def _follow_errors(self, listen: Listen) -> None:
+    async def _follow_stderr(self, listen: Listen) -> None:
         while True:
             await trio.lowlevel.wait_readable(self._stderr)
-            if not self._read_errors(listen):
+            if not self._forward_stderr(listen):
                 return
 
-    def _read_errors(self, listen: Listen) -> bool:
+    def _forward_stderr(self, listen: Listen) -> bool:
         """Pass the available standard error to `listen`. Returns False at the end of the pipe."""
         try:
             data = os.read(self._stderr.fileno(), _READ_BYTES)
@@ -177,7 +177,7 @@ class WorkerProcess:
     async def _exchange(
         self, target: str, data: bytes, output_bytes_max: int
     ) -> tuple[bytes, bytes]:
-        head = worker.make_head(target, len(data))
+        head = worker.encode_request_header(target, len(data))
         try:
             parts = (head + data,) if len(data) < _READ_BYTES else (head, data)
             for part in parts:
@@ -255,7 +255,7 @@ class WorkerProcess:
     async def _read_exit_report(self) -> Ended:
         """The supervisor's report, once its child has ended."""
         try:
-            return read_report(await self._control.receive_some(REPORT_BYTES_MAX))
+            return parse_exit_report(await self._control.receive_some(REPORT_BYTES_MAX))
         except trio.BrokenResourceError:
             return Ended(None)
 
@@ -278,7 +278,7 @@ class WorkerProcess:
         """
         with trio.CancelScope(shield=True):
             if _list_entries(self.folder):
-                await trio.to_thread.run_sync(_empty, self.folder)
+                await trio.to_thread.run_sync(_delete_contents, self.folder)
         return self.folder.is_dir() and not _list_entries(self.folder)
 
 
@@ -302,7 +302,7 @@ def environment(folder: Path) -> dict[str, str]:
 
 def remove_tree(folder: Path) -> None:
     """Remove `folder`. Files that cannot be deleted are left for the node's next start."""
-    _empty(folder)
+    _delete_contents(folder)
     with contextlib.suppress(OSError):
         folder.rmdir()
 
@@ -314,18 +314,18 @@ def _list_entries(folder: Path) -> list[Path]:
         return []
 
 
-def _empty(folder: Path) -> None:
+def _delete_contents(folder: Path) -> None:
     for entry in _list_entries(folder):
         try:
             if entry.is_dir() and not entry.is_symlink():
-                shutil.rmtree(entry, onerror=_make_removable)
+                shutil.rmtree(entry, onerror=_chmod_and_remove)
             else:
                 entry.unlink()
         except OSError:
             continue  # the caller looks at what is left
 
 
-def _make_removable(remove: Callable[[str], Any], path: str, _: Any) -> None:
+def _chmod_and_remove(remove: Callable[[str], Any], path: str, _: Any) -> None:
     """An error handler for `rmtree`: restore permissions that a run removed, and retry once."""
     parent = os.path.dirname(path)
     for folder in (parent, path):

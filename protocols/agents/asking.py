@@ -42,23 +42,23 @@ def plan_asking(
         if duty.kind == "ask" and (duty.task, duty.round) not in already_asked
     ]
     requests = [
-        AskedVoters(task.id, task.round, _choose_more(state, task, agree))
+        AskedVoters(task.id, task.round, _count_extra_voters(state, task, agree))
         for task in tasks[:VOTES_MAX]
     ]
     return AskVoters(tuple(requests)) if requests else None
 
 
-def _choose_more(state: EconomyState, task: Task, agree: Callable[[bytes], bytes]) -> int:
+def _count_extra_voters(state: EconomyState, task: Task, agree: Callable[[bytes], bytes]) -> int:
     """How many more voters to ask: half the first number while the outcome is uncertain, else 0."""
     terms = task.terms.votes
     assert terms
-    votes = _read_votes(state, task, agree)
+    votes = _decrypt_votes(state, task, agree)
     if votes and count_votes(terms, votes).sure_ppm >= terms.sure_ppm:
         return 0
     return min(max(MORE_MIN, terms.seats // 2), count_room(state.books, task))
 
 
-def _read_votes(state: EconomyState, task: Task, agree: Callable[[bytes], bytes]) -> list[Vote]:
+def _decrypt_votes(state: EconomyState, task: Task, agree: Callable[[bytes], bytes]) -> list[Vote]:
     """Decrypt the committed votes. A vote that the buyer cannot decrypt is left out here, but still
     counts once its seller reveals it.
     """

@@ -10,7 +10,7 @@ STEADY_MS = DAY_MS
 """How long an applicant must be connected. A machine that is off every night never qualifies."""
 SILENT_MS = 3 * DAY_MS
 """A member that has been absent for this long (more than a weekend) counts as silent."""
-GAP_MS = 600_000
+SHORT_ABSENCE_MS = 600_000
 """Absences up to this length are ignored: a restart or a change of address takes less time."""
 
 
@@ -32,7 +32,7 @@ class Attendance:
         """The last moment of each account's last long absence."""
         self._outage_since_ms: int | None = None
 
-    def note(
+    def record_connected(
         self,
         now_ms: int,
         members: Collection[bytes],
@@ -65,8 +65,8 @@ class Attendance:
 
     def note_outage(self, now_ms: int) -> None:
         """Record that no quorum is connected now. Such time counts towards nobody's silence."""
-        self.interrupt()
-        if self._outage_since_ms is None or now_ms - self._outage_since_ms > GAP_MS:
+        self.forget_current_absences()
+        if self._outage_since_ms is None or now_ms - self._outage_since_ms > SHORT_ABSENCE_MS:
             self._discount_outage(now_ms)  # in parts, so that a restart forgets little of it
             self._outage_since_ms = now_ms
 
@@ -77,7 +77,7 @@ class Attendance:
         }
         self._outage_since_ms = None
 
-    def interrupt(self) -> None:
+    def forget_current_absences(self) -> None:
         """Forget the absences in progress: this node slept or was cut off, and observed nothing."""
         self._missed_since = {}
 
@@ -94,4 +94,4 @@ class Attendance:
         )
 
     def _is_long_absent(self, key: bytes, now_ms: int) -> bool:
-        return now_ms - self._missed_since.get(key, now_ms) > GAP_MS
+        return now_ms - self._missed_since.get(key, now_ms) > SHORT_ABSENCE_MS

@@ -22,9 +22,9 @@ TURNS = 40
 TURN_MS_MIN = 3_000
 TURNS_MISSED = 10
 """A voter submits its ballot itself if no member has done so within this many turns."""
-CLOSING_MS, OWN_MS = 60_000, 20_000
-"""During the last CLOSING_MS of a poll, turns take only TURN_MS_MIN. During the last OWN_MS there
-are no turns, and voters submit their ballots themselves.
+CLOSING_MS, SELF_SUBMIT_MS = 60_000, 20_000
+"""During the last CLOSING_MS of a poll, turns take only TURN_MS_MIN. During the last SELF_SUBMIT_MS
+there are no turns, and voters submit their ballots themselves.
 """
 FEW_VOTERS = 16
 """In a poll with at most this many voters, each carries its own ballot."""
@@ -49,7 +49,7 @@ def find_turn(poll: Poll, now_ms: int) -> int | None:
     if (
         len(poll.choices) <= FEW_VOTERS
         or not poll.has_all_voters
-        or now_ms >= poll.ends_ms - OWN_MS
+        or now_ms >= poll.ends_ms - SELF_SUBMIT_MS
     ):
         return None
     closing_elapsed_ms = max(0, now_ms - (poll.ends_ms - CLOSING_MS))
@@ -58,22 +58,22 @@ def find_turn(poll: Poll, now_ms: int) -> int | None:
     return long_turns + closing_elapsed_ms // TURN_MS_MIN
 
 
-def draw_representative(committee: Committee, poll: bytes, turn: int) -> bytes:
+def choose_carrier(committee: Committee, poll: bytes, turn: int) -> bytes:
     ranked = sorted(committee.members, key=lambda key: hashlib.sha256(poll + key).digest())
     return ranked[turn % committee.n]
 
 
-def choose_own_ms(opened_ms: int, ends_ms: int, voters: int, cast_ms: int) -> int:
+def choose_self_submit_ms(opened_ms: int, ends_ms: int, voters: int, cast_ms: int) -> int:
     """The time at which a voter stops waiting for members and submits its ballot itself, if the
     ballot that it cast at `cast_ms` has not been counted by then.
     """
     if voters <= FEW_VOTERS:
         return cast_ms
     timeout_at_ms = cast_ms + TURNS_MISSED * _compute_turn_ms(opened_ms, ends_ms)
-    return max(cast_ms, min(timeout_at_ms, ends_ms - OWN_MS + TURN_MS_MIN))
+    return max(cast_ms, min(timeout_at_ms, ends_ms - SELF_SUBMIT_MS + TURN_MS_MIN))
 
 
-def gather(
+def batch_uncounted_ballots(
     books: Books, poll: Poll, read: Callable[[bytes], bytes]
 ) -> Iterator[CarryBallots | None]:
     """Yield operations that submit the published ballots which are not counted yet.

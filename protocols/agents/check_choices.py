@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from crdt.facts import TaskTerms
 from protocols.economy.books import Books
 from protocols.economy.checking import read_checking
-from protocols.economy.sampling import ONE_IN, WORKERS_DRAWN, compute_spot_fine
+from protocols.economy.sampling import SAMPLE_ONE_IN, WORKERS_DRAWN, compute_spot_fine
 from protocols.economy.task_terms import compute_bond_min, compute_check_fee
 from protocols.economy.tasks.spot_terms import choose_checks, has_comparers
 from protocols.genesis import PPM
@@ -59,7 +59,8 @@ def list_choices(
         checkers = min(WORKERS_DRAWN, len(eligible) - 1)
         obstacle = ""
         promise = (
-            f"too few members offer the work, so workers each run one input in {ONE_IN} again; "
+            "too few members offer the work,"
+            f" so workers each run one input in {SAMPLE_ONE_IN} again; "
             "nobody is fined, and this node settles a dispute"
         )
     else:
@@ -68,10 +69,11 @@ def list_choices(
             obstacle = "bonds_too_small_to_sample"
         promise = (
             f"a lie is a loss, but no single result is proven: verifiers each run one input in "
-            f"{ONE_IN} again, and a wrong one costs {compute_spot_fine(1, 1)} times its price"
+            f"{SAMPLE_ONE_IN} again,"
+            f" and a wrong one costs {compute_spot_fine(1, 1)} times its price"
         )
-    spot_fees = -(-checkers * fees // ONE_IN)  # rounded up
-    runs_ppm = checkers * PPM // ONE_IN
+    spot_fees = -(-checkers * fees // SAMPLE_ONE_IN)  # rounded up
+    runs_ppm = checkers * PPM // SAMPLE_ONE_IN
     return check_all, Choice(checks or "spot", promise, spot_fees, runs_ppm, STAGES + 1, obstacle)
 
 
@@ -95,4 +97,6 @@ def _list_within_tolerance(
         return Choice(checks, promise, total_fees, runs_ppm, STAGES + 1, obstacle)
 
     check_all = describe("all_within_tolerance", "every input", 1)
-    return check_all, describe("spot_within_tolerance", f"one input in {ONE_IN}", ONE_IN)
+    return check_all, describe(
+        "spot_within_tolerance", f"one input in {SAMPLE_ONE_IN}", SAMPLE_ONE_IN
+    )

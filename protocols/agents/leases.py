@@ -9,7 +9,7 @@ itself.
 import msgspec
 
 from crdt.facts import TaskTerms
-from protocols.economy.task_terms import compute_chosen_lease_ms
+from protocols.economy.task_terms import compute_default_lease_ms
 from protocols.genesis import Parameters
 from protocols.named_rules import get_rules
 
@@ -36,7 +36,7 @@ def choose_terms(
     Do not use it for sandboxed capabilities whose lease also sets their instruction budget (fuel):
     that budget bounds their runs.
     """
-    lease_ms = compute_chosen_lease_ms(parameters, terms, duration_ms)
+    lease_ms = compute_default_lease_ms(parameters, terms, duration_ms)
     if (
         get_rules(rules_version).open_leases
         or terms.lease_ms

@@ -38,7 +38,7 @@ token is shared out as if LATER_IN_LIMIT more tasks were to follow.
 """
 
 
-def add_stated_time(state: EconomyState, supply: Supply, terms: TaskTerms) -> TaskTerms:
+def add_default_run_time(state: EconomyState, supply: Supply, terms: TaskTerms) -> TaskTerms:
     """Give terms without an expected run time a default one, because only a task that states a run
     time can pay by time. The default is the longest time for which no seller's price by time
     exceeds its flat price.
@@ -78,7 +78,7 @@ def add_meter(
     return replace(terms, meter=Meter(0, 0, None if wanted.budget else rate, check_rate))
 
 
-def count_spare(state: EconomyState, buyer: bytes) -> int:
+def count_spare_credits(state: EconomyState, buyer: bytes) -> int:
     """The buyer's free credits that may go into reserves. Half of its credits, counting those in
     its tasks' escrow, are kept for other uses.
     """

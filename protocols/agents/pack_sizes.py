@@ -54,9 +54,9 @@ LONG_ITEMS, LONG_RUN_US = 8, 32_000_000
 seller with the minimum bond may hold only one such task at a time, so it idles during each auction
 and check; fewer tasks mean less idling.
 """
-SURE_TASKS, UNSURE_RUN_US = 3, 10_000_000
-"""Until SURE_TASKS tasks of a job have been timed, new tasks state a run time of at most
-UNSURE_RUN_US for each input, because a first run may be mostly start-up time.
+TIMED_TASKS_MIN, EARLY_RUN_US_MAX = 3, 10_000_000
+"""Until TIMED_TASKS_MIN tasks of a job have been timed, new tasks state a run time of at most
+EARLY_RUN_US_MAX for each input, because a first run may be mostly start-up time.
 """
 
 
@@ -197,13 +197,13 @@ def choose_run_us(earlier: Sequence[MeasuredTask]) -> int:
     by_executor: dict[bytes, list[MeasuredTask]] = {}
     for task in packs or timed:
         by_executor.setdefault(task.executor, []).append(task)
-    run_us = max(1, median_low(map(_estimate_us, by_executor.values()))) if timed else 0
-    if len(timed) >= SURE_TASKS:
+    run_us = max(1, median_low(map(_estimate_typical_us, by_executor.values()))) if timed else 0
+    if len(timed) >= TIMED_TASKS_MIN:
         return run_us
-    return min(run_us, UNSURE_RUN_US)
+    return min(run_us, EARLY_RUN_US_MAX)
 
 
-def _estimate_us(timed: Sequence[MeasuredTask]) -> int:
+def _estimate_typical_us(timed: Sequence[MeasuredTask]) -> int:
     """The run time of one item: the mean over packs if there are any, else the median of single
     runs, which may include the start of a worker process.
     """
@@ -216,7 +216,7 @@ def _estimate_us(timed: Sequence[MeasuredTask]) -> int:
 def _estimate_mean_us(timed: Sequence[MeasuredTask]) -> int:
     """The mean run time of one item, for sizing packs. If a few items take most of the time, the
     median makes packs too long, and workers idle while the last packs end."""
-    usual_us = _estimate_us(timed)
+    usual_us = _estimate_typical_us(timed)
     if any(task.items > 1 for task in timed):
         return usual_us
     mean_us = sum(task.run_us for task in timed) // len(timed)

@@ -15,7 +15,9 @@ def list_leaves(items: Sequence[bytes], results: Sequence[ItemResult]) -> list[b
     return [make_leaf(item, result) for item, result in zip(items, results, strict=True)]
 
 
-def finish_pack(items: Sequence[bytes], results: Sequence[ItemResult]) -> tuple[bytes, Output]:
+def encode_pack_output(
+    items: Sequence[bytes], results: Sequence[ItemResult]
+) -> tuple[bytes, Output]:
     """The bytes of a pack's result, and their digest and root."""
     data = encode_results(results)
     root = summarize_leaves(list_leaves(items, results))

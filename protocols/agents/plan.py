@@ -24,8 +24,8 @@ from identity.schema import U63_MAX
 from protocols.agents import inventories, spot
 from protocols.agents.answering import seal_answers, select_offerable
 from protocols.agents.said import (
-    ANSWERS,
-    SAID_AS,
+    RECORDED_KINDS,
+    RESPONSES_BY_PHASE,
     list_executable,
     list_fulfilled,
     list_fulfilled_by_bodies,
@@ -35,7 +35,7 @@ from protocols.agents.strategies import (
     Costs,
     SeededChance,
     Strategy,
-    count_lots,
+    count_priced_units,
     get_price,
     make_offered_quote,
     view_duty,
@@ -140,7 +140,7 @@ class Findings:
     - `away`: capabilities that cannot run now, for which it does not bid.
     - `answers`: its answers to voted tasks, packed by `protocols/votes/answers.py`.
     - `loads`: the workload of each capability; without an entry it bids on everything.
-    - `samples`: its results in spot checks, by `spot.name_run`.
+    - `samples`: its results in spot checks, by `spot.make_run_key`.
     - `undelivered`: tasks whose returned files the members did not accept.
     """
 
@@ -199,7 +199,7 @@ class Planner:
         due = [
             duty
             for duty in duties
-            if (SAID_AS.get(duty.kind, duty.kind), duty.task, duty.round) not in submitted
+            if (RECORDED_KINDS.get(duty.kind, duty.kind), duty.task, duty.round) not in submitted
         ]
         bid_openings = _drop_none(self._open_bid(duty) for duty in due)
         work_openings = _drop_none(self._open_work(duty, outcomes) for duty in due)
@@ -220,7 +220,7 @@ class Planner:
         ]
         work_reveals = [*(RevealWork(part) for part in _split(work_openings)), *deliveries]
         done = submitted.union(list_fulfilled_by_bodies((*votes, *commits, *work_reveals)))
-        beats = _drop_none(_plan_beat(duty, done, findings) for duty in due)
+        beats = _drop_none(_plan_heartbeat(duty, done, findings) for duty in due)
         bids = self._seal_bids(state, duties, submitted, findings)
         held = list(held)
         inventory = self._take_inventory(state, due, held)
@@ -267,7 +267,7 @@ class Planner:
         price = get_price(strategy.decide(view_duty(adjusted, cost), rng))
         if price is None:
             return None
-        return min(price * count_lots(duty, cost), price_max)
+        return min(price * count_priced_units(duty, cost), price_max)
 
     def _stretch(self, duty: Duty, amount: int) -> int:
         """The highest asking price at which the agent still accepts a payment of `amount`.
@@ -331,7 +331,9 @@ class Planner:
         free = state.stake.get(self.me, "free") - fees
         sent = [duty for duty in bids if ("bid", duty.task, duty.round) in submitted]
         free -= sum(duty.deposit for duty in sent)
-        open_bids = Counter(duty.capability for duty in sent) + _count_sealed(state, self.me)
+        open_bids = Counter(duty.capability for duty in sent) + _count_committed_bids(
+            state, self.me
+        )
         items = []
         for duty in bids:
             if ("bid", duty.task, duty.round) in submitted:
@@ -401,7 +403,7 @@ class Planner:
         outcome = outcomes.get(duty.task)
         is_rejection = duty.kind == "deliver" and isinstance(outcome, Rejection)
         if is_rejection or duty.kind == "reveal_work":
-            return self._open(duty, outcome)
+            return self._make_work_opening(duty, outcome)
         return None
 
     def _open_delivered_work(
@@ -410,7 +412,7 @@ class Planner:
         outcome = outcomes.get(duty.task)
         has_receipts = duty.kind == "deliver" and duty.task in findings.receipts
         if has_receipts and isinstance(outcome, Output):
-            return self._open(duty, outcome)
+            return self._make_work_opening(duty, outcome)
         return None
 
     def find_sealed(self, duty: Duty, blobs: Iterable[tuple[bytes, int]]) -> Output | None:
@@ -424,7 +426,7 @@ class Planner:
             return False
         return self._compute_work_seal(duty, outcome) == duty.commitment
 
-    def _open(self, duty: Duty, outcome: Outcome | None) -> WorkOpening | None:
+    def _make_work_opening(self, duty: Duty, outcome: Outcome | None) -> WorkOpening | None:
         if not isinstance(outcome, Output | Rejection):
             return None
         if self._compute_work_seal(duty, outcome) != duty.commitment:
@@ -454,7 +456,7 @@ class Planner:
         if duty.kind != "sample" or self.find_refusal(state, duty):
             return None
         task = state.books.tasks[duty.task]
-        sample = findings.samples.get(spot.name_run(task))
+        sample = findings.samples.get(spot.make_run_key(task))
         if isinstance(sample, spot.Sample):
             seal = self._compute_sample_seal(task, sample)
             run_us = sample.run_us if task.is_metered else 0
@@ -475,7 +477,7 @@ class Planner:
             if duty.kind != "open_sample":
                 continue
             task = state.books.tasks[duty.task]
-            sample = findings.samples.get(spot.name_run(task))
+            sample = findings.samples.get(spot.make_run_key(task))
             if not isinstance(sample, spot.Sample):
                 continue
             if self._compute_sample_seal(task, sample) == duty.commitment:
@@ -486,7 +488,7 @@ class Planner:
         self, state: EconomyState, duties: list[Duty], findings: Findings
     ) -> Iterator[AnyBody]:
         for task in (state.books.tasks[duty.task] for duty in duties if duty.kind == "accept"):
-            sample = findings.samples.get(spot.name_run(task))
+            sample = findings.samples.get(spot.make_run_key(task))
             own = sample if isinstance(sample, spot.Sample) else None
             if task.checking.compares_values:
                 if own:
@@ -585,7 +587,7 @@ class Planner:
         items = []
         for duty in inventory_duties:
             task = state.books.tasks[duty.task]
-            kinds = ANSWERS[duty.phase]
+            kinds = RESPONSES_BY_PHASE[duty.phase]
             if state.time_ms >= task.result_due_ms:
                 # the result is due, so a heartbeat no longer counts as a response
                 kinds = tuple(kind for kind in kinds if kind != "beat")
@@ -631,7 +633,7 @@ def plan_offer(
     offer = make_offer(state, capabilities, quotes, resources, buyers)
     if agent is not None:
         offers_same = agent.capabilities == capabilities and not agent.paused
-        is_current = offers_same and is_quoted(state, me, offer)
+        is_current = offers_same and are_offer_details_current(state, me, offer)
         if agent.banned or is_current:
             return None
     elif not capabilities:
@@ -670,7 +672,7 @@ def make_offer(
     )
 
 
-def is_quoted(state: EconomyState, me: bytes, offer: Offer) -> bool:
+def are_offer_details_current(state: EconomyState, me: bytes, offer: Offer) -> bool:
     """Whether the committee has exactly this offer's quotes, buyers and resources for `me`."""
     agent = state.books.agents.get(me)
     ids = {entry.id for entry in offer.capabilities}
@@ -712,7 +714,7 @@ def list_judging(state: EconomyState, me: bytes, findings: Findings) -> list[Dut
     ]
 
 
-def _count_sealed(state: EconomyState, me: bytes) -> Counter[bytes]:
+def _count_committed_bids(state: EconomyState, me: bytes) -> Counter[bytes]:
     """The number of auctions in which `me` has a committed bid, by capability."""
     return Counter(
         task.capability
@@ -730,7 +732,7 @@ def _give_up_delivery(
     return WorkCommitment(duty.task, duty.round, None, NO_FILE)
 
 
-def _plan_beat(duty: Duty, done: set[Said], findings: Findings) -> Beat | None:
+def _plan_heartbeat(duty: Duty, done: set[Said], findings: Findings) -> Beat | None:
     """A heartbeat, unless the result is being submitted: a later heartbeat would be refused."""
     is_due = duty.kind == "beat" and duty.task in findings.beats
     is_delivery = duty.phase == "delivery" and duty.task not in findings.undelivered

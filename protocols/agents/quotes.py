@@ -152,7 +152,7 @@ def make_quote(state: EconomyState, supply: Supply, wanted: RequestedTerms) -> Q
     asks = supply.list_asks(wanted.input_bytes, terms.lease_ms)
     budget = wanted.budget or choose_budget(supply, wanted.input_bytes, terms)
     if terms.checks and not read_checking(terms).admits_any_pair:
-        budget = _fit_least_bond(state, asks, budget)
+        budget = _cap_budget_by_minimum_bond(state, asks, budget)
     duration_ms = wanted.duration_ms or choose_duration_ms(state, terms)
     terms = replace(terms, mechanism=wanted.mechanism or choose_mechanism(state, supply))
     terms = add_check_fee(state, supply, wanted.input_bytes, terms, state.committee.f)
@@ -161,7 +161,7 @@ def make_quote(state: EconomyState, supply: Supply, wanted: RequestedTerms) -> Q
     return Quote(budget, duration_ms, terms, tuple(asks))
 
 
-def cut_budget(
+def make_affordable_quote(
     state: EconomyState, payer: bytes | None, supply: Supply, wanted: RequestedTerms
 ) -> Quote:
     """Like `make_quote`, but lowers a budget that is so high that the task would fail.
@@ -184,7 +184,7 @@ def cut_budget(
     sellers_lack_deposits = has_deposits and deposits > top_two_balances[0]
     if not is_too_large and not sellers_lack_deposits:
         return quote
-    sellers_paid = count_paid(quote.terms)
+    sellers_paid = count_paid_sellers(quote.terms)
     supply = supply.with_flat_prices(wanted.input_bytes, wanted.terms)
     enough = max(
         quote.asks[-1] * sellers_paid, choose_budget(supply, wanted.input_bytes, wanted.terms)
@@ -278,7 +278,7 @@ def _get_second_lowest(asks: Sequence[int]) -> int:
     return asks[1] if len(asks) > 1 else asks[0]
 
 
-def _fit_least_bond(state: EconomyState, asks: Sequence[int], budget: int) -> int:
+def _cap_budget_by_minimum_bond(state: EconomyState, asks: Sequence[int], budget: int) -> int:
     """Lower the budget of a task with spot checks, so that enough sellers are invited.
 
     The fine for a wrong result grows with the budget, and only sellers whose bonds (locked credits)
@@ -331,14 +331,14 @@ def compute_ceiling(state: EconomyState, buyer: bytes, budget: int | None) -> in
 def check_ceiling(state: EconomyState, buyer: bytes, wanted: RequestedTerms, quote: Quote) -> None:
     """Raises TooExpensive if the node chose a budget or fee that needs the buyer's approval."""
     ceiling = compute_ceiling(state, buyer, wanted.budget)
-    chosen = [] if wanted.budget else [quote.budget // count_paid(quote.terms)]
+    chosen = [] if wanted.budget else [quote.budget // count_paid_sellers(quote.terms)]
     if wanted.terms.check_fee is UNSET:
         chosen.append(quote.terms.check_fee or 0)
     if max(chosen, default=0) > ceiling:
         raise TooExpensive(max(chosen), ceiling)
 
 
-def count_paid(terms: TaskTerms) -> int:
+def count_paid_sellers(terms: TaskTerms) -> int:
     """The number of sellers that share a task's budget."""
     return terms.votes.seats_max if terms.votes else 1
 

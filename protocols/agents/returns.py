@@ -28,7 +28,7 @@ FREE_PARTS = 3
 """One round of returns takes at most 1/FREE_PARTS of the account's free credits."""
 
 
-def count_work(earned: dict[bytes, int], fact: Fact, me: bytes) -> None:
+def add_work_payments(earned: dict[bytes, int], fact: Fact, me: bytes) -> None:
     """Add a fact's payments for tasks and calls to `earned`, the net earnings by partner."""
     is_work = isinstance(fact, TabClaimed) or fact.topic == "task"
     # A `Paid` may settle work on account. It only registers the partner here, because

@@ -32,7 +32,7 @@ from protocols.economy.state import EconomyState
 Said = tuple[str, bytes, int]
 """The duty that a submitted item fulfils: its kind, task and round."""
 
-SAID_AS: dict[str, str] = {
+RECORDED_KINDS: dict[str, str] = {
     "judge": "work",
     "answer": "work",
     "deliver": "reveal_work",
@@ -41,7 +41,7 @@ SAID_AS: dict[str, str] = {
     "open_sample": "reveal_work",
 }
 """Maps a kind of duty to the kind under which its operation is recorded, where those differ."""
-ANSWERS: dict[Phase, tuple[str, ...]] = {
+RESPONSES_BY_PHASE: dict[Phase, tuple[str, ...]] = {
     "bid_commit": ("bid",),
     "bid_reveal": ("reveal_bid",),
     "lease": ("work", "beat"),

@@ -20,12 +20,12 @@ from itertools import combinations
 from protocols.agents.attendance import STEADY_MS, Attendance
 from protocols.committee import BYZANTINE_MEMBERS_MIN
 from protocols.economy.books import Books
-from protocols.economy.members.seats import VOTE_MS, list_candidates
+from protocols.economy.members.seats import VOTE_LIFETIME_MS, list_candidates
 from protocols.economy.operations.seats import ConsentSeat, VoteSeats
 from protocols.economy.seat_model import Applicant
 from protocols.seats import ShowReadiness
 
-GROWN_SIZES = (BYZANTINE_MEMBERS_MIN, 7)
+TARGET_SIZES = (BYZANTINE_MEMBERS_MIN, 7)
 SPONSORED_MAX = 2
 """The most seats that automatic consent gives to members with one sponsor. They may all be one
 owner's machines, and must not become a quorum.
@@ -33,7 +33,7 @@ owner's machines, and must not become a quorum.
 COMPARED_MAX = 16
 """The most ready candidates that are searched for a fully connected group."""
 
-PAUSE_MS_MAX = 64 * VOTE_MS
+PAUSE_MS_MAX = 64 * VOTE_LIFETIME_MS
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +69,7 @@ class VotePacer:
         self._voters: set[bytes] = set()
         self._pause_ms = self._next_ms = 0
 
-    def take_turn(self, books: Books, vote: VoteSeats, now_ms: int) -> bool:
+    def try_cast(self, books: Books, vote: VoteSeats, now_ms: int) -> bool:
         """Whether to cast `vote` now. A changed vote is cast at once. An unchanged vote is repeated
         after the pause, or as soon as another member begins to vote for a candidate.
         """
@@ -81,7 +81,7 @@ class VotePacer:
         elif voters <= self._voters and now_ms < self._next_ms:
             return False
         self._voters |= voters
-        next_pause_ms = 2 * self._pause_ms if self._pause_ms else VOTE_MS
+        next_pause_ms = 2 * self._pause_ms if self._pause_ms else VOTE_LIFETIME_MS
         self._pause_ms = min(next_pause_ms, PAUSE_MS_MAX)
         # Align repeats to multiples of the pause. Votes expire, so members must repeat theirs at
         # about the same time for a quorum of them to be valid at once.
@@ -89,7 +89,7 @@ class VotePacer:
         return True
 
 
-def choose_step(books: Books, observer: Observer) -> ConsentSeat | VoteSeats | None:
+def choose_operation(books: Books, observer: Observer) -> ConsentSeat | VoteSeats | None:
     """The operation that the member should submit now, if any."""
     for applicant in books.seating.applicants.values():
         if (consents := _choose_consent(books, observer, applicant)) is not None:
@@ -163,7 +163,7 @@ def _plan_seats(books: Books, observer: Observer) -> tuple[tuple[bytes, ...], tu
         ]
         if group := _find_group(books, observer, owner_approved, 1, ()):
             return group, ()
-    for size in GROWN_SIZES:
+    for size in TARGET_SIZES:
         if size > n:
             return _find_group(books, observer, ready, size - n, ()), ()
     return (), ()

@@ -79,7 +79,7 @@ class Sample:
         return compute_root(self.leaves)
 
 
-def name_run(task: Task) -> RunName:
+def make_run_key(task: Task) -> RunName:
     if task.checking.compares_values and task.stage == "acceptance":
         return task.id, task.round, 2 + len(task.spot.checks)
     is_dispute = bool(task.spot.disputed) or task.stage == "acceptance"
@@ -117,7 +117,7 @@ def make_opening(task: Task, salt: bytes, sample: Sample) -> SampleOpening | Rec
     return open_sample(task, salt, sample.leaves, claimed)
 
 
-def choose_shown(task: Task, salt: bytes, differing: Sequence[int]) -> int:
+def choose_item_to_prove(task: Task, salt: bytes, differing: Sequence[int]) -> int:
     """Choose the item that a checker proves, as an index into its sample, which must not be empty.
 
     `differing` are the indexes of the results that differ beyond the tolerance. Among them, an item

@@ -11,7 +11,7 @@ from contextlib import suppress
 from crdt.facts import COMMON
 from crdt.facts.amendments import Amendment
 from protocols.economy.books import Books
-from protocols.economy.members.amendments import CONSENTS_MAX, check_consent, list_open
+from protocols.economy.members.amendments import CONSENTS_MAX, check_consent, list_pending_consents
 from protocols.economy.model import Refused
 from protocols.economy.operations.amendments import ConsentAmendment
 
@@ -34,7 +34,7 @@ def choose_consent(
     many. It uses only half of a member's CONSENTS_MAX open consents, and leaves the others for the
     owner to give by hand.
     """
-    consents = list_open(books)
+    consents = list_pending_consents(books)
     own_consents = [consent.amendment for consent in consents if consent.member == me]
     if 2 * len(own_consents) >= CONSENTS_MAX:
         return None

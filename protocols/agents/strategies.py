@@ -197,7 +197,7 @@ def flatten_cost(cost: Cost, input_bytes: int, run_us: int, items: int = 1) -> C
     return Cost(items * by_size + by_time, margin_ppm=cost.margin_ppm)
 
 
-def count_lots(duty: Duty, cost: Cost) -> int:
+def count_priced_units(duty: Duty, cost: Cost) -> int:
     """The number by which a seller multiplies its unit price to get its bid: the task's number of
     inputs, or 1 if the whole task is priced by its run time.
     """
@@ -225,7 +225,7 @@ def make_offered_quote(capability: bytes, cost: Cost, strategy: Strategy) -> Off
 
 def view_duty(duty: Duty, cost: Cost) -> View:
     """The view of a task's auction for a seller with this cost. Cost and budget are for one unit of
-    the task; the bid is the unit price times `count_lots`.
+    the task; the bid is the unit price times `count_priced_units`.
     """
     is_charged = cost.sells_fuel or not duty.is_lease_chosen
     size = compute_item_bytes(duty.input_bytes, duty.items)
@@ -236,7 +236,7 @@ def view_duty(duty: Duty, cost: Cost) -> View:
         kind="vickrey",
         direction="reverse",
         auction=duty.task,
-        worth=(Worth(ONE_LOT, run_cost, duty.budget // count_lots(duty, cost)),),
+        worth=(Worth(ONE_LOT, run_cost, duty.budget // count_priced_units(duty, cost)),),
         margin_ppm=cost.margin_ppm,
         capability=duty.capability,
         input_bytes=size,

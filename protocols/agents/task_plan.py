@@ -160,11 +160,11 @@ def _plan_auctions(
     parameters = state.parameters
     committee = state.committee
     terms = demand.terms or TaskTerms(verification=demand.verification)
-    bidders = list_fitting(state, demand.capability, requester, terms)
+    bidders = list_capable_sellers(state, demand.capability, requester, terms)
     eligible = [
         key for key in bidders if not WAYS[demand.verification].reruns or committee.is_member(key)
     ]
-    needed = _count_needed(demand.verification, terms, committee.f)
+    needed = _count_needed_checkers(demand.verification, terms, committee.f)
     verifiers = min(needed, max(0, len(eligible) - 1))
     verifiers_min = verifiers_max = verifiers
     if WAYS[demand.verification].reruns:
@@ -180,7 +180,7 @@ def _plan_auctions(
     n = committee.n
     per_batch = _count_batch_messages(n)
     escrow = demand.count * compute_escrow(parameters, n, demand.budget, terms)
-    price, source = _expect_price(demand, terms, recent_prices, is_drawn=is_drawn)
+    price, source = _estimate_price(demand, terms, recent_prices, is_drawn=is_drawn)
     if committee.rules.deposits_by_price:
         deposit = parameters.bond_min // BID_DEPOSITS_PER_BOND
     else:
@@ -229,7 +229,7 @@ def _plan_votes(
     parameters = state.parameters
     n = state.committee.n
     terms = demand.terms or TaskTerms(verification="votes")
-    sellers = list_fitting(state, demand.capability, requester, terms)
+    sellers = list_capable_sellers(state, demand.capability, requester, terms)
     voters = list(filter(votes.admits, sellers))
     chosen = "invited agents vote" if votes.invited else "agents are drawn"
     price = demand.budget // votes.seats_max
@@ -288,7 +288,7 @@ def list_bidders(state: EconomyState, capability: bytes, requester: bytes) -> li
     ]
 
 
-def list_fitting(
+def list_capable_sellers(
     state: EconomyState, capability: bytes, requester: bytes, terms: TaskTerms
 ) -> list[bytes]:
     """The sellers from `list_bidders` that serve this buyer and can run a task with these terms."""
@@ -305,7 +305,7 @@ def find_check_fee(parameters: Parameters, terms: TaskTerms, budget: int) -> int
     return compute_check_fee(parameters, terms, budget)
 
 
-def expect_award(asks: Sequence[int], terms: TaskTerms, budget: int) -> int:
+def estimate_award_price(asks: Sequence[int], terms: TaskTerms, budget: int) -> int:
     """The expected price of an auction among sellers with these `asks` (ascending, not empty). The
     result is above the budget if no seller would bid.
     """
@@ -315,7 +315,7 @@ def expect_award(asks: Sequence[int], terms: TaskTerms, budget: int) -> int:
     return asks[0]
 
 
-def _expect_price(
+def _estimate_price(
     demand: Demand, terms: TaskTerms, recent: Sequence[int], *, is_drawn: bool
 ) -> tuple[int | None, str]:
     bids = [ask for ask in demand.asks if ask <= demand.budget]
@@ -324,13 +324,13 @@ def _expect_price(
         tenths = 3 if terms.mechanism == "vickrey" else 1
         return bids[len(bids) * tenths // 10], "asks"
     if demand.asks:
-        return expect_award(demand.asks, terms, demand.budget), "asks"
+        return estimate_award_price(demand.asks, terms, demand.budget), "asks"
     if recent:
         return sorted(recent)[len(recent) // 2], "recent"
     return None, "unknown"
 
 
-def _count_needed(verification: Verification, terms: TaskTerms, faults: int) -> int:
+def _count_needed_checkers(verification: Verification, terms: TaskTerms, faults: int) -> int:
     """How many equal results, or how many judges, are needed to decide on a result."""
     if WAYS[verification].reruns:
         return max(2, faults + 1)

@@ -1,6 +1,6 @@
 """Wishes: buyers' public requests for a capability that nobody sells at the moment.
 
-A seller may respond with an on-demand offer; `Linger` decides how long that stays. A buyer
+A seller may respond with an on-demand offer; `OnDemandOffer` decides how long that stays. A buyer
 publishes its wishes as one value of its application data. They bind nobody.
 """
 
@@ -68,7 +68,7 @@ def find_objection(wish: Wish, price: int, free: int, *, is_served: bool) -> str
 
 
 @dataclass(slots=True)
-class Linger:
+class OnDemandOffer:
     """Decides when an on-demand offer begins and ends.
 
     Making and withdrawing an offer cost a fee each, and keeping it is free. So each offer that
@@ -83,7 +83,7 @@ class Linger:
     _needed_ms: int = 0
 
     @property
-    def stay_ms(self) -> int:
+    def offer_duration_ms(self) -> int:
         return self.base_ms << self._in_vain
 
     def note_work(self, now_ms: int) -> None:
@@ -97,7 +97,7 @@ class Linger:
         if is_wished:
             self.is_offered = True
             self._needed_ms = now_ms
-        elif was_offered and now_ms >= self._needed_ms + self.stay_ms:
+        elif was_offered and now_ms >= self._needed_ms + self.offer_duration_ms:
             if not self._has_worked:
                 self._in_vain += 1
             self.is_offered = self._has_worked = False

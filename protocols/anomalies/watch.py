@@ -129,8 +129,8 @@ class Watch:
         self._verdicts = Rates()
         self._low_payments = Rates()
         self._votes = Rates()
-        self._views = Rates()
-        self._times: dict[tuple[bytes, bytes], deque[tuple[int, int]]] = {}
+        self._view_changes = Rates()
+        self._run_times: dict[tuple[bytes, bytes], deque[tuple[int, int]]] = {}
         """By (capability, seller): when each result was committed, and how long after the award."""
         self._prices: dict[bytes, deque[tuple[int, int]]] = {}
         self._net_gains: dict[bytes, int] = {}
@@ -182,7 +182,7 @@ class Watch:
             if last_epoch != epoch:
                 self._votes = Rates()  # former members cannot vote, and views restart at 0
             else:
-                self._views.note(b"", time_ms, view > last_view)
+                self._view_changes.note(b"", time_ms, view > last_view)
         self._place = (epoch, view)
         for member in members:
             self._votes.note(member, time_ms, member in voters)
@@ -191,7 +191,11 @@ class Watch:
         """The current anomalies, in a fixed order. `balances` holds each account's total
         credits.
         """
-        anomalies = [*self._list_rates(), *self._list_times(), *self._list_prices()]
+        anomalies = [
+            *self._list_rate_anomalies(),
+            *self._list_slow_sellers(),
+            *self._list_price_jumps(),
+        ]
         anomalies += self._list_drains(balances)
         return sorted(
             anomalies, key=lambda anomaly: (anomaly.kind, anomaly.subject, anomaly.about or b"")
@@ -225,9 +229,9 @@ class Watch:
                 fact.party == task.executor and task.items == 1 and task.is_uniform
             ):
                 key = (task.capability, task.executor)
-                times = self._times.get(key) or deque(maxlen=PAST_MAX)
+                times = self._run_times.get(key) or deque(maxlen=PAST_MAX)
                 times.append((time_ms, time_ms - task.awarded_ms))
-                put_newest(self._times, key, times, SUBJECTS_MAX)
+                put_newest(self._run_times, key, times, SUBJECTS_MAX)
             case WorkRevealed() if task.outputs is not None:
                 task.outputs[fact.party] = fact.output
             case Accepted() if task.outputs is not None:
@@ -279,12 +283,12 @@ class Watch:
 
     # --- reporting ---------------------------------------------------------------------------
 
-    def _list_rates(self) -> Iterator[Anomaly]:
+    def _list_rate_anomalies(self) -> Iterator[Anomaly]:
         high: tuple[tuple[Kind, Rates, int, int], ...] = (
             ("fails_often", self._failures, AGREEMENTS_MIN, FAIL_FLOOR_PPM),
             ("withholds_bids", self._withheld, BIDS_MIN, WITHHOLD_FLOOR_PPM),
             ("pays_little", self._low_payments, ANSWERS_MIN, PAYS_LITTLE_FLOOR_PPM),
-            ("view_changes", self._views, PROOFS_MIN, VIEW_FLOOR_PPM),
+            ("view_changes", self._view_changes, PROOFS_MIN, VIEW_FLOOR_PPM),
         )
         for kind, rates, trials_min, floor_ppm in high:
             for unusual in rates.find_high(trials_min=trials_min, floor_ppm=floor_ppm):
@@ -295,9 +299,9 @@ class Watch:
         for unusual in self._votes.find_low(trials_min=PROOFS_MIN, share_ppm=VOTES_SHARE_PPM):
             yield _make_rate_anomaly("seldom_votes", unusual, is_high=False)
 
-    def _list_times(self) -> Iterator[Anomaly]:
+    def _list_slow_sellers(self) -> Iterator[Anomaly]:
         by_capability: dict[bytes, dict[bytes, int]] = {}
-        for (capability, executor), times in self._times.items():
+        for (capability, executor), times in self._run_times.items():
             newest = [took_ms for _, took_ms in times][-NEWEST:]
             if len(newest) == NEWEST:
                 by_capability.setdefault(capability, {})[executor] = compute_median(newest)
@@ -315,14 +319,14 @@ class Watch:
     def _compare_time(
         self, kind: Kind, capability: bytes, executor: bytes, high: int
     ) -> Iterator[Anomaly]:
-        newest = list(self._times[capability, executor])[-NEWEST:]
+        newest = list(self._run_times[capability, executor])[-NEWEST:]
         observed = compute_median([took_ms for _, took_ms in newest])
         if observed > high:
             since_ms = next(at_ms for at_ms, took_ms in newest if took_ms > high)
             count = len(newest)
             yield Anomaly(kind, executor, capability, "ms", observed, None, high, count, since_ms)
 
-    def _list_prices(self) -> Iterator[Anomaly]:
+    def _list_price_jumps(self) -> Iterator[Anomaly]:
         for capability, points in self._prices.items():
             prices = [price for _, price in points]
             past = prices[:-NEWEST]

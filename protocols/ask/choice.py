@@ -21,11 +21,11 @@ from protocols.agents.quotes import (
     choose_budget,
     choose_mechanism,
     compute_max_cost,
-    count_paid,
+    count_paid_sellers,
 )
 from protocols.agents.quotes import fit_budget as fit_budget
 from protocols.agents.strategies import Cost
-from protocols.agents.task_plan import expect_award, find_check_fee
+from protocols.agents.task_plan import estimate_award_price, find_check_fee
 from protocols.ask.past import count_bad, expect_price, is_unrepeatable, is_unwanted
 from protocols.ask.rules import Rule, Stakes
 from protocols.economy.model import Refused
@@ -173,13 +173,13 @@ def _follow(rule: Rule, request: Request, way: Way, ways: Sequence[Way]) -> Choi
     is_priced = price is not None or bool(way.supply and supply.list_asks(request.input_bytes))
     if is_priced and not any(map(is_unwanted, way.past)):
         each = max(price or 0, *way.agents.values()) * rule.offer_percent // 100
-        budget = min(budget, each * count_paid(terms))
+        budget = min(budget, each * count_paid_sellers(terms))
     try:
         check_terms(state.parameters, terms, request.duration_ms, budget)
     except Refused as refused:
         raise Unfit(_explain_refusal(state, terms, refused.reason)) from None
     if way.supply and (asks := supply.list_asks(request.input_bytes)):
-        price = expect_award(asks, terms, budget)
+        price = estimate_award_price(asks, terms, budget)
     most = compute_max_cost(state, terms, budget)
     expected = _expect_cost(state, terms, budget, price)
     return Choice(rule, way, terms, budget, most, expected, (bad, known))
@@ -215,7 +215,7 @@ def _choose_size(
     for first, most in _list_possible(rule, way):
         terms = _make_terms(rule, request, way, first, most)
         budget = fit_budget(state, terms, total)
-        paid = count_paid(terms)
+        paid = count_paid_sellers(terms)
         least = max(1, hints[paid - 1]) * paid
         usual = max(least, (price or 0) * paid)
         if budget > spurned and 100 * budget >= ROOM_PERCENT * usual:

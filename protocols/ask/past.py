@@ -5,7 +5,7 @@ Other buyers' tasks are ignored: anybody can make its own tasks fail, or pay its
 
 from collections.abc import Iterable, Sequence
 
-from crdt.tasks import TaskRow, find_code
+from crdt.tasks import TaskRow, find_failure_code
 from econode.formats import failure_codes
 from protocols.agents.strategies import KIB
 from protocols.economy.checking import WAYS
@@ -26,7 +26,7 @@ def select_recent(rows: Iterable[TaskRow], capability: bytes, now_ms: int) -> li
         for row in rows
         if row.capability == capability
         and row.state in ("settled", "failed")
-        and find_code(row) != failure_codes.INPUT_REJECTED
+        and find_failure_code(row) != failure_codes.INPUT_REJECTED
         and (row.ended_ms or 0) > now_ms - REMEMBERED_MS
     ]
     return sorted(found, key=lambda row: (-(row.ended_ms or 0), row.task))[:REMEMBERED]
@@ -44,7 +44,7 @@ def is_unrepeatable(row: TaskRow) -> bool:
 
 def deserves_another(row: TaskRow) -> bool:
     """Whether the task failed in a way that other terms may avoid."""
-    is_rejected = find_code(row) == failure_codes.INPUT_REJECTED
+    is_rejected = find_failure_code(row) == failure_codes.INPUT_REJECTED
     return not is_rejected and (is_unwanted(row) or is_unrepeatable(row))
 
 

@@ -54,7 +54,7 @@ class Contest:
 
 def clear(contest: Contest) -> Outcome | NeedsSolution:
     """The outcome of an auction whose bids are all in."""
-    return _RULES[contest.terms.kind](contest)
+    return _CLEAR_BY_KIND[contest.terms.kind](contest)
 
 
 def _clear_one_lot(contest: Contest) -> Outcome:
@@ -98,7 +98,7 @@ def _clear_bundles(contest: Contest) -> Outcome | NeedsSolution:
     return outcome
 
 
-_RULES: dict[AuctionKind, Callable[[Contest], Outcome | NeedsSolution]] = {
+_CLEAR_BY_KIND: dict[AuctionKind, Callable[[Contest], Outcome | NeedsSolution]] = {
     "first_price": _clear_one_lot,
     "vickrey": _clear_one_lot,
     "multi_unit": _clear_one_lot,
@@ -111,4 +111,4 @@ _RULES: dict[AuctionKind, Callable[[Contest], Outcome | NeedsSolution]] = {
 
 def has_rule(kind: AuctionKind) -> bool:
     """True for kinds whose outcome `clear` can find."""
-    return kind in _RULES
+    return kind in _CLEAR_BY_KIND

@@ -94,7 +94,7 @@ class Screening:
         self._shills: dict[tuple[bytes, bytes], Shill] = {}
         self._auctions_by_opener: dict[bytes, int] = {}
         """The number of english auctions that each account has held."""
-        self._edges: dict[tuple[bytes, bytes], Payments] = {}
+        self._payment_graph: dict[tuple[bytes, bytes], Payments] = {}
 
     def apply(self, fact: Fact, time_ms: int) -> None:
         """Count a fact that came true at agreed time `time_ms`."""
@@ -123,8 +123,8 @@ class Screening:
 
     def list_evidence(self, *, only_suspicious: bool = True) -> list[Evidence]:
         """The screens' findings about all facts applied so far, in a fixed order."""
-        evidence = self._list_covers() + self._list_rotations() + self._list_shills()
-        for wash in screen_wash_trading(self._edges):
+        evidence = self._list_cover_bids() + self._list_rotations() + self._list_shills()
+        for wash in screen_wash_trading(self._payment_graph):
             numbers = asdict(wash)
             del numbers["accounts"]
             evidence.append(
@@ -204,13 +204,13 @@ class Screening:
             ends = (move.source, move.target)
             if move.source == move.target or COMMON in ends or any(map(is_transit_account, ends)):
                 continue
-            before = self._edges.get(ends, Payments(0, 0))
+            before = self._payment_graph.get(ends, Payments(0, 0))
             paid = Payments(before.count + 1, before.total + move.amount)
-            put_newest(self._edges, ends, paid, EDGES_MAX)
+            put_newest(self._payment_graph, ends, paid, EDGES_MAX)
 
     # --- reporting ---------------------------------------------------------------------------
 
-    def _list_covers(self) -> list[Evidence]:
+    def _list_cover_bids(self) -> list[Evidence]:
         evidence = []
         for (market, winner), spreads in sorted(self._spreads.items()):
             cover = screen_cover_bids(spreads)

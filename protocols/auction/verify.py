@@ -47,7 +47,7 @@ def verify_auction(fact: AuctionEnded) -> Outcome:
         fault = bundles.find_fault(terms, bid.bundles, BUNDLES_MAX)
         if fault is not None:
             raise InvalidResult(f"a bid that nobody could open: {fault}")
-    _check_open_bids(fact)
+    _check_bid_sequence(fact)
     if fact.work_max > AUCTION_WORK_MAX:
         raise InvalidResult("more work than any network allows")
     contest = Contest(fact.auction, terms, fact.opened_ms, fact.bids, fact.seed, fact.work_max)
@@ -88,7 +88,7 @@ def _make_expected_bids(fact: AuctionEnded, outcome: Outcome) -> tuple[AuctionBi
     return (msgspec.structs.replace(fact.bids[0], bundles=single),)
 
 
-def _check_open_bids(fact: AuctionEnded) -> None:
+def _check_bid_sequence(fact: AuctionEnded) -> None:
     terms = fact.terms
     bids = fact.bids
     if terms.kind == "dutch" and len(bids) > 1:
@@ -97,12 +97,12 @@ def _check_open_bids(fact: AuctionEnded) -> None:
         for bid in bids:
             if not open_prices.is_within(terms, bid.bundles[0].price):
                 raise InvalidResult("an open bid beyond the limits")
-        _check_rising(fact, bids)
+        _check_each_beats_previous(fact, bids)
     elif terms.kind != "dutch" and bids != tuple(sorted(bids, key=lambda bid: bid.bidder)):
         raise InvalidResult("sealed bids stand in the order of their bidders")
 
 
-def _check_rising(fact: AuctionEnded, bids: Sequence[AuctionBid]) -> None:
+def _check_each_beats_previous(fact: AuctionEnded, bids: Sequence[AuctionBid]) -> None:
     """Raise InvalidResult unless each bid of an english auction beats the one before it."""
     for before, bid in pairwise(bids):
         standing = (before.bundles[0].price, before.weight_ppm)

@@ -36,10 +36,10 @@ WHOLE_PAUSE_MS, TASK_PAUSE_MS = 500, 2
 """After serving a whole brief, a member serves that subscriber no other for WHOLE_PAUSE_MS, plus
 TASK_PAUSE_MS for each of the subscriber's tasks.
 """
-WHOLE_POSITIONS, WHOLES_LATER = 16, 2
+WHOLE_INTERVAL, WHOLE_REPEATS = 16, 2
 """A light node needs equal whole briefs from several members, but busy members are seldom at the
-same log position when asked. So each member sends a whole brief again at the next WHOLES_LATER
-positions that are multiples of WHOLE_POSITIONS.
+same log position when asked. So each member sends a whole brief again at the next WHOLE_REPEATS
+positions that are multiples of WHOLE_INTERVAL.
 """
 _SINGLE_PARTY_FACTS = frozenset({BidCommitted, BidRevealed, Progressed})
 """The log records (facts) that note one party's action, and give other parties nothing new to do.
@@ -93,7 +93,7 @@ class Briefer:
         """Begin or renew a subscription. `head` is the hash of the newest log entry. A node that is
         not a member answers only with its epoch.
         """
-        self._move_to(self._state.position, self._position)
+        self._advance_or_reset(self._state.position, self._position)
         committee = self._state.committee
         if not committee.is_member(self._me):
             return [Send(peer, Subscribed(committee.epoch, 0, clock_ms, committee=committee.id))]
@@ -110,7 +110,7 @@ class Briefer:
         elif now_ms >= subscriber.whole_due_ms:
             tasks = self._list_tasks_by_peer({peer})[peer]
             subscriber.whole_due_ms = now_ms + WHOLE_PAUSE_MS + TASK_PAUSE_MS * len(tasks)
-            subscriber.whole_briefs_left = WHOLES_LATER
+            subscriber.whole_briefs_left = WHOLE_REPEATS
             self._awaiting_whole.add(peer)
             sends += self._make_sends(peer, "whole", 0, self._make_brief(peer, head, tasks))
         return sends
@@ -126,7 +126,7 @@ class Briefer:
     ) -> list[Send]:
         """The briefs to send for a batch. Call it before the next batch changes the state."""
         header = entry.header
-        self._move_to(header.position, self._position + 1)
+        self._advance_or_reset(header.position, self._position + 1)
         if not self._subscribers:
             return []
         self._encoded.clear()
@@ -138,7 +138,7 @@ class Briefer:
             subscriber = self._subscribers[peer]
             sends += self._make_sends(peer, "brief", subscriber.after, brief)
             subscriber.after = header.position
-        if not self._awaiting_whole or header.position % WHOLE_POSITIONS != 0:
+        if not self._awaiting_whole or header.position % WHOLE_INTERVAL != 0:
             return sends
         for peer, tasks in self._list_tasks_by_peer(self._awaiting_whole).items():
             sends += self._make_sends(peer, "whole", 0, self._make_brief(peer, head, tasks))
@@ -147,7 +147,7 @@ class Briefer:
                 self._awaiting_whole.remove(peer)
         return sends
 
-    def _move_to(self, position: int, expected: int) -> None:
+    def _advance_or_reset(self, position: int, expected: int) -> None:
         """Advance to `position`. If a state transfer skipped batches, all subscriptions end."""
         if position != expected or not self._subscribers:
             for table in (

@@ -77,7 +77,7 @@ class BriefedLater(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit
     tabs: tuple[HeldTab, ...] = ()
 
 
-_NOTHING_LATER = BriefedLater()
+_EMPTY_LATER_FIELDS = BriefedLater()
 
 
 class Brief(_Row, frozen=True):
@@ -96,7 +96,7 @@ class Brief(_Row, frozen=True):
     tasks: tuple[tuple[Digest, bytes], ...] = ()
     gone: tuple[Digest, ...] = ()
     entry: BriefedEntry | None = None
-    later: BriefedLater = _NOTHING_LATER
+    later: BriefedLater = _EMPTY_LATER_FIELDS
 
     def encode(self) -> bytes:
         """Encode the brief. An empty `later` is left out, to match the bytes of earlier
@@ -105,7 +105,7 @@ class Brief(_Row, frozen=True):
         data = schema.encode(self)
         # Drop the last element: lower the array's length, which is in the first byte, and cut off
         # the one byte that encodes the empty map.
-        if self.later == _NOTHING_LATER:
+        if self.later == _EMPTY_LATER_FIELDS:
             return bytes([data[0] - 1]) + data[1:-1]
         return data
 

@@ -73,14 +73,14 @@ class _ReceivedBrief(NamedTuple):
 
 @dataclass(slots=True)
 class _Peer:
-    joiner: Reassembler = field(default_factory=Reassembler)
+    reassembler: Reassembler = field(default_factory=Reassembler)
     briefs: deque[_ReceivedBrief] = field(default_factory=deque)
     size: int = 0
     whole_briefs: deque[_ReceivedBrief] = field(
         default_factory=lambda: deque(maxlen=WHOLES_KEPT_MAX)
     )
     after: int = 0
-    ends_due_ms: int = 0
+    next_epoch_query_ms: int = 0
 
     def put(self, received: _ReceivedBrief) -> None:
         self.briefs.append(received)
@@ -127,7 +127,7 @@ class Follower:
         self._tasks = set(tasks)
         self._peers: dict[bytes, _Peer] = {}
         self._polls: dict[int, Poll] = {}
-        self._ends_asked: set[int] = set()
+        self._epoch_end_queries: set[int] = set()
         self._fetch: _Fetch | None = None
         self._query_number = self._renew_ms = 0
         self._ahead_since_ms: int | None = None
@@ -154,7 +154,7 @@ class Follower:
                 poll.close()
             if poll.is_over:
                 del self._polls[number]
-                self._ends_asked.discard(number)
+                self._epoch_end_queries.discard(number)
         if self._fetch is not None:
             self._continue_fetch(self._fetch, now_ms)
         if self.is_following:
@@ -167,13 +167,13 @@ class Follower:
         peer = self._peers.get(key)
         if peer is None:
             return
-        if message.epoch > self.committee.epoch and now_ms >= peer.ends_due_ms:
-            peer.ends_due_ms = now_ms + RETRY_MS
+        if message.epoch > self.committee.epoch and now_ms >= peer.next_epoch_query_ms:
+            peer.next_epoch_query_ms = now_ms + RETRY_MS
             self.ask("ends", now_ms, after=self.committee.epoch, peer=key)
-            self._ends_asked.add(self._query_number)
+            self._epoch_end_queries.add(self._query_number)
         if isinstance(message, Subscribed):
             peer.after = message.after
-        elif (data := peer.joiner.add(message)) is not None:
+        elif (data := peer.reassembler.add(message)) is not None:
             self._handle_assembled(key, message, data, now_ms)
 
     def ask(
@@ -205,7 +205,7 @@ class Follower:
             self._handle_answer(key, message.number, data, now_ms)
         elif message.kind == "brief":
             self._peers[key].put(received)
-            self._advance()
+            self._accept_agreed_briefs()
         elif not self.is_following and self._fetch is None:
             self._peers[key].whole_briefs.append(received)
             self._check_whole_quorum(received, now_ms)
@@ -216,12 +216,12 @@ class Follower:
             return
         items = schema.decode(data, MemberAnswer, size_max=PAYLOAD_BYTES_MAX).items
         poll.hear(key, items)
-        if number in self._ends_asked:
-            self._follow_ends(items, now_ms)
+        if number in self._epoch_end_queries:
+            self._apply_epoch_ends(items, now_ms)
         elif self._fetch is not None and poll is self._fetch.poll and poll.items is not None:
             self._continue_fetch(self._fetch, now_ms)
 
-    def _follow_ends(self, items: Iterable[bytes], now_ms: int) -> None:
+    def _apply_epoch_ends(self, items: Iterable[bytes], now_ms: int) -> None:
         for item in items:
             end = schema.decode(item, light.EpochEnd, size_max=EPOCH_END_BYTES_MAX)
             if light.read_ended(end) >= self.committee.epoch:
@@ -230,7 +230,7 @@ class Follower:
                 self._renew_ms = now_ms
                 if not self.is_following or self.committee.semantics > SUPPORTED:
                     self._start_seeking(now_ms)
-        self._advance()  # remaining members kept sending briefs, so continue with those
+        self._accept_agreed_briefs()  # the remaining members have kept sending briefs
 
     def _start_seeking(self, now_ms: int) -> None:
         self.is_following = False
@@ -287,9 +287,9 @@ class Follower:
         self._accept_update(Update(fetch.brief, () if gap else tuple(fetch.entries), gap))
         self.is_following = True
         self._fetch = None
-        self._advance()
+        self._accept_agreed_briefs()
 
-    def _advance(self) -> None:
+    def _accept_agreed_briefs(self) -> None:
         """Accept each next brief on which f+1 members agree, if they skipped none before it."""
         members = [self._peers[key] for key in self.list_members()]
         while self.is_following:

@@ -63,7 +63,7 @@ class Account(msgspec.Struct, frozen=True, array_like=True):
         return self.paid < self.awaited and self.waited_s >= OVERDUE_SECONDS
 
 
-def count_payments(account: Account, books: Books) -> Account:
+def apply_payments(account: Account, books: Books) -> Account:
     """The account with the payments that the ledger shows. A ledger that lags changes nothing."""
     cell = count_prepaid(books.cells, account.buyer, account.seller, PURPOSE)
     series, settled = divmod(cell, SERIES_UNIT)
@@ -88,7 +88,7 @@ def drop_lost_payments(account: Account, books: Books) -> Account:
     return replace(account, series=series, settled=settled, settled_before=before, waited_s=0)
 
 
-def count_wait(account: Account, seconds: int) -> Account:
+def add_waiting_time(account: Account, seconds: int) -> Account:
     """The account after `seconds` in which its buyer could have settled it."""
     if not account.owed or account.is_overdue:
         return account

@@ -25,7 +25,7 @@ class Fund(NamedTuple):
     slots: int
 
 
-def plan_raise(rate: int, ahead_ms: int, funds: Sequence[Fund]) -> int:
+def plan_ceiling_raise_ms(rate: int, ahead_ms: int, funds: Sequence[Fund]) -> int:
     """The milliseconds to add to the ceiling of a run that has `ahead_ms` left, at `rate` each.
 
     The runs share three quarters of each fund, so that further calls can still begin.

@@ -40,14 +40,14 @@ class Tab:
         return self.cover - round_up(self.amount)
 
     @property
-    def left(self) -> int:
+    def unspent_micro(self) -> int:
         """The millionths of the cover that are not spent yet."""
         return self.cover * MICRO - self.amount
 
     @property
     def free(self) -> int:
         """The cover and credit that are neither spent nor reserved for calls under way."""
-        return self.left + self.credit - self._reserved_sum
+        return self.unspent_micro + self.credit - self._reserved_sum
 
     @property
     def reserved(self) -> int:
@@ -104,11 +104,11 @@ class Tab:
 
     def resize(self, call: int, price_max: int) -> None:
         """Change a call's reservation to `price_max`."""
-        self.drop(call)
+        self.release_call(call)
         self._reserved[call] = price_max
         self._reserved_sum += price_max
 
-    def drop(self, call: int) -> None:
+    def release_call(self, call: int) -> None:
         """Release a call's reservation."""
         self._reserved_sum -= self._reserved.pop(call, 0)
 

@@ -12,7 +12,7 @@ SHORTFALL_TOKENS_MAX = 32_768
 """The most unpaid tokens that a seller forgives one buyer."""
 _AHEAD_TOKENS_MIN = 1_024
 _AHEAD_TOKENS_MAX = 4_096
-_FORGIVEN_PARTS = 10
+_PAID_TOKENS_PER_FORGIVEN = 10
 _BUYERS_MAX = 4_096
 
 
@@ -21,7 +21,7 @@ def find_lowest_limits(meter: TokenMeter, context: int) -> Limits:
     if meter.path == "tokenize":  # it is free
         return Limits(0, 0)
     inputs = min(meter.estimate_inputs(context) + TEMPLATE_TOKENS, meter.bound_inputs(context))
-    return Limits(inputs, min(meter.outputs_max, OUTPUT_TOKENS_MIN * meter.asked.count_choices()))
+    return Limits(inputs, min(meter.outputs_max, OUTPUT_TOKENS_MIN * meter.request.count_choices()))
 
 
 def fit_limits(meter: TokenMeter, rates: Rates, context: int, budget: int) -> Limits:
@@ -32,7 +32,7 @@ def fit_limits(meter: TokenMeter, rates: Rates, context: int, budget: int) -> Li
     outputs_max = meter.outputs_max
     if context:
         longest = max(context, OUTPUT_TOKENS_USUAL)
-        outputs_max = min(outputs_max, longest * meter.asked.count_choices())
+        outputs_max = min(outputs_max, longest * meter.request.count_choices())
     minimum = find_lowest_limits(meter, context)
     spare = budget - rates.compute_price(minimum.inputs, minimum.outputs)
     if spare < 0:
@@ -44,19 +44,21 @@ def fit_limits(meter: TokenMeter, rates: Rates, context: int, budget: int) -> Li
     return Limits(inputs, _raise_limit(minimum.outputs, outputs_max, spare, rates.per_output))
 
 
-def plan_ahead(outputs: int, outputs_max: int) -> int:
+def count_tokens_ahead(outputs: int, outputs_max: int) -> int:
     """How many tokens beyond the `outputs` so far an answer's price ceiling should cover."""
     ahead = min(max(_AHEAD_TOKENS_MIN, outputs), _AHEAD_TOKENS_MAX)
     return max(0, min(ahead, outputs_max - outputs))
 
 
-def plan_growth(meter: TokenMeter, rates: Rates, context: int, budget: int) -> tuple[Limits, int]:
+def plan_initial_ceiling(
+    meter: TokenMeter, rates: Rates, context: int, budget: int
+) -> tuple[Limits, int]:
     """The token limits and initial price ceiling of a call whose buyer raises the ceiling as the
     answer grows. The limits allow the whole request; the ceiling covers the likely input and the
     beginning of the output."""
-    limits = Limits(meter.bound_inputs(context), meter.asked.bound_outputs())
+    limits = Limits(meter.bound_inputs(context), meter.request.bound_outputs())
     minimum = find_lowest_limits(meter, context)
-    wanted = rates.compute_price(minimum.inputs, plan_ahead(0, limits.outputs))
+    wanted = rates.compute_price(minimum.inputs, count_tokens_ahead(0, limits.outputs))
     return limits, max(min(wanted, budget), rates.compute_price(minimum.inputs, minimum.outputs))
 
 
@@ -74,7 +76,7 @@ class Shortfalls:
         self._owed: dict[bytes, int] = {}
 
     def note(self, buyer: bytes, unpaid: int, paid: int) -> None:
-        owed = self._owed.pop(buyer, 0) + unpaid - paid // _FORGIVEN_PARTS
+        owed = self._owed.pop(buyer, 0) + unpaid - paid // _PAID_TOKENS_PER_FORGIVEN
         if owed > 0:
             put_newest(self._owed, buyer, owed, _BUYERS_MAX)
 

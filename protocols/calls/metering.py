@@ -47,8 +47,8 @@ the node. A line of output may have four times as many brackets.
 
 Path = Literal["chat/completions", "completions", "embeddings", "rerank", "tokenize", "messages"]
 PATHS: tuple[Path, ...] = get_args(Path)
-_ANSWERED_PATHS = ("chat/completions", "completions", "messages")
-LATER_PATHS = ("rerank", "tokenize")
+_GENERATING_PATHS = ("chat/completions", "completions", "messages")
+PATHS_NEEDING_LIMITS = ("rerank", "tokenize")
 """The API paths that only sellers which take `Limits` support."""
 _NULL = msgspec.Raw(b"null")
 """The default of fields that earlier releases ignore. Such fields are kept as raw JSON, so that no
@@ -205,11 +205,11 @@ class TokenMeter(ByteMeter):
         if not paths:
             raise InvalidSchema(f"expected one of {', '.join(PATHS)} on the first line")
         self.path = paths[0]
-        self.asked: Asked = decode_request(_REQUEST_DECODER, self.body)
-        if 0 in (self.asked.max_tokens, self.asked.max_completion_tokens):
+        self.request: Asked = decode_request(_REQUEST_DECODER, self.body)
+        if 0 in (self.request.max_tokens, self.request.max_completion_tokens):
             raise InvalidSchema("expected a limit of at least 1 token, got 0")
-        choices = self.asked.count_choices() if self.path in _ANSWERED_PATHS else 0
-        self.is_streamed = bool(self.asked.stream and choices)
+        choices = self.request.count_choices() if self.path in _GENERATING_PATHS else 0
+        self.is_streamed = bool(self.request.stream and choices)
         sizes = (match.end() - match.start() for match in PICTURE.finditer(self.body))
         uncounted = sum(max(0, size - PICTURE_TOKENS) for size in sizes)
         self._rerank_bytes = 0
@@ -220,13 +220,13 @@ class TokenMeter(ByteMeter):
         self.inputs_possible = len(self.body) - uncounted + self._rerank_bytes + TEMPLATE_TOKENS
         """The most tokens that the request's bytes can have, whatever the buyer's limits."""
         self.inputs_max = 0 if self.path == "tokenize" else self.inputs_possible
-        self.outputs_max = choices * (self.asked.get_limit() or OUTPUT_TOKENS_USUAL)
+        self.outputs_max = choices * (self.request.get_limit() or OUTPUT_TOKENS_USUAL)
         self._frame_tokens = FRAME_TOKENS * choices
         self._partial_line: list[bytes] = []
         self._has_line = False
-        self.finished = 0
+        self.finished_choices = 0
         """The number of answers that have ended. A server may give fewer than were asked for."""
-        self.texts = 0
+        self.text_line_count = 0
         """The number of output lines with text so far; when streaming, about one for each token."""
 
     @cached_property
@@ -245,14 +245,14 @@ class TokenMeter(ByteMeter):
         bound = len(self.body) + self._rerank_bytes + TEMPLATE_TOKENS
         for size in self._media_sizes:
             bound -= max(0, size - PICTURE_TOKENS - size // _MEDIA_BYTES_PER_TOKEN)
-        if context and self.path in _ANSWERED_PATHS:
-            bound = min(bound, context * self.asked.count_prompts())
+        if context and self.path in _GENERATING_PATHS:
+            bound = min(bound, context * self.request.count_prompts())
         return min(bound, self.inputs_possible)
 
     def narrow(self, limits: Limits, *, grows: bool = False) -> None:
         if grows and self.outputs_max:
-            self.outputs_max = self.asked.bound_outputs()
-        if self.outputs_max and limits.outputs < self.asked.count_choices():
+            self.outputs_max = self.request.bound_outputs()
+        if self.outputs_max and limits.outputs < self.request.count_choices():
             raise InvalidSchema("expected a limit of at least one token for each choice")
         self.inputs_max = min(self.inputs_max, limits.inputs)
         self.outputs_max = min(self.outputs_max, limits.outputs)
@@ -260,7 +260,7 @@ class TokenMeter(ByteMeter):
 
     @property
     def is_answer(self) -> bool:
-        return self._has_line and (self.finished > 0 or not self.is_streamed)
+        return self._has_line and (self.finished_choices > 0 or not self.is_streamed)
 
     def limit(self, inputs: int, outputs: int) -> tuple[int, int]:
         return super().limit(inputs if self._has_line else 0, outputs)
@@ -279,7 +279,7 @@ class TokenMeter(ByteMeter):
             if b"\r" in line:
                 raise InvalidSchema("expected lines without a carriage return")
             choices = read_choices(line)
-            self.finished += sum(bool(choice.finish_reason) for choice in choices)
+            self.finished_choices += sum(bool(choice.finish_reason) for choice in choices)
             size = sum(map(measure_choice, choices))
             # Count `function_call` only with limits: earlier releases, which send no limits, do not
             # count it, and both sides must reach the same count.
@@ -287,11 +287,11 @@ class TokenMeter(ByteMeter):
                 size += sum(map(_measure_function_call, choices))
             if self.path == "messages" and (message := read_message_line(line)).type:
                 if message.is_last:
-                    self.finished += 1
+                    self.finished_choices += 1
                 size = measure_message_line(message)
             if size:
-                self.outputs_seen += size + (0 if self.texts else self._frame_tokens)
-                self.texts += 1
+                self.outputs_seen += size + (0 if self.text_line_count else self._frame_tokens)
+                self.text_line_count += 1
         return lines
 
 

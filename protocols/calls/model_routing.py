@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from crdt.reputation import PPM
 from protocols.calls.messages import ModelLoad
-from protocols.calls.routing import MEMORY_MS, SPREAD_FACTOR, SellerRecord
+from protocols.calls.routing import HISTORY_MS, SPREAD_FACTOR, SellerRecord
 
 OVERHEAD_TOKENS = 256
 """A server's fixed time for a request counts as that of so many tokens of input."""
@@ -17,9 +17,9 @@ _FLOOR_MS = 1_000
 """Added to each expected time, so that a few milliseconds cannot outweigh a price."""
 _WAIT_WEIGHT = 2
 """How much more queueing time counts than generating time, during which a user can read."""
-_UNCACHED_PARTS = 10
+_CACHE_SPEEDUP = 10
 _USUAL_OUTPUTS = 256
-_PREFERENCE = 2
+_PREFERENCE_FACTOR = 2
 """The owner's server, and one that has the conversation cached, may be so many times slower."""
 
 
@@ -55,7 +55,7 @@ def read_load(record: SellerRecord, inputs: int, now_ms: int) -> ModelLoad:
     """A seller's load. Earlier releases state none, so the buyer's own measurement stands in."""
     if record.quote is not None and record.quote.load:
         return record.quote.load
-    is_known = record.under_way or now_ms < record.measured_ms + MEMORY_MS
+    is_known = record.under_way or now_ms < record.measured_ms + HISTORY_MS
     first_byte_us = (record.first_byte_us or 0) if is_known else 0
     input_us = first_byte_us // (inputs + OVERHEAD_TOKENS)
     return ModelLoad(max(1, record.window // 2), 0, 0, input_us, 0)
@@ -92,10 +92,10 @@ def _costs_far_more(one: Candidate, other: Candidate) -> bool:
 def _rank(candidate: Candidate, rivals: Sequence[Candidate], demand: Demand, now_ms: int) -> int:
     """The expected finish, weighted by price; lower is better."""
     is_cached = candidate.record.seller == demand.previous_server
-    markup_ppm = _compute_markup(candidate, rivals, now_ms)
+    markup_ppm = _compute_relative_price_ppm(candidate, rivals, now_ms)
     if is_cached and markup_ppm <= SPREAD_FACTOR * PPM:
-        markup_ppm = min(markup_ppm, PPM) // _PREFERENCE
-    inputs = demand.inputs // _UNCACHED_PARTS if is_cached else demand.inputs
+        markup_ppm = min(markup_ppm, PPM) // _PREFERENCE_FACTOR
+    inputs = demand.inputs // _CACHE_SPEEDUP if is_cached else demand.inputs
     # An unmeasured server counts as the fastest, so that it gets measured.
     input_us = candidate.load.input_us or _find_lowest_measured(
         [server.load.input_us for server in rivals]
@@ -118,9 +118,11 @@ def _estimate_outputs(servers: Sequence[Candidate]) -> int:
     return min([_USUAL_OUTPUTS, *(1000 * load.call_ms // load.output_us for load in loads)])
 
 
-def _compute_markup(candidate: Candidate, rivals: Sequence[Candidate], now_ms: int) -> int:
+def _compute_relative_price_ppm(
+    candidate: Candidate, rivals: Sequence[Candidate], now_ms: int
+) -> int:
     if candidate.price is None:
-        return PPM // _PREFERENCE
+        return PPM // _PREFERENCE_FACTOR
     lowest = min(
         server.record.weigh(server.price, now_ms) for server in rivals if server.price is not None
     )

@@ -11,7 +11,7 @@ FIRST_BYTE_US_FLOOR = 50_000
 """Added to each measured time, so that a few milliseconds cannot outweigh a doubled price."""
 SPREAD_FACTOR = 3
 """If the best seller is busy, a call goes to one that ranks at most this many times worse."""
-MEMORY_MS = 60_000
+HISTORY_MS = 60_000
 """How long a seller's measured latency counts, and its failures after its pause has ended."""
 PAUSE_MS = 1_000
 PAUSE_MS_MAX = 600_000
@@ -20,7 +20,7 @@ STALL_MS, STALL_FACTOR = 10_000, 10
 """If a caller gives up after at least STALL_MS without output, the seller is paused for
 STALL_FACTOR times that wait.
 """
-SECOND_PRICE_MIN = 100 * MICRO
+RETRY_PRICE_FLOOR = 100 * MICRO
 UNKNOWN_MARKUP_PPM = 250_000
 """A seller with a score of 0 ranks as if it cost this much more than one with a perfect score. No
 score is lower than a new key's, so dropping a key gains nothing."""
@@ -66,7 +66,7 @@ class SellerRecord:
         """The time until a new call would end, in millionths of its run time, given the calls of
         other buyers. A seller that has stated no load lately counts as idle."""
         quote = self.quote
-        if quote is None or not quote.capacity or now_ms >= self.quoted_ms + MEMORY_MS:
+        if quote is None or not quote.capacity or now_ms >= self.quoted_ms + HISTORY_MS:
             return PPM
         ahead = quote.capacity.queue + 1 - quote.capacity.free_slots - self.under_way_at_quote
         slots = quote.slots or max(1, quote.window // 2)
@@ -78,12 +78,12 @@ class SellerRecord:
 
     def weigh(self, price: int, now_ms: int) -> int:
         """Weigh a price by recent failures and reputation."""
-        failures = self.failures if now_ms < self.paused_until_ms + MEMORY_MS else 0
+        failures = self.failures if now_ms < self.paused_until_ms + HISTORY_MS else 0
         markup_ppm = PPM + UNKNOWN_MARKUP_PPM * (PPM - self.score_ppm) // PPM
         return (price + 1) * markup_ppm * max(1, failures)
 
     def note_first_byte(self, waited_us: int, now_ms: int) -> None:
-        before = self.first_byte_us if now_ms < self.measured_ms + MEMORY_MS else None
+        before = self.first_byte_us if now_ms < self.measured_ms + HISTORY_MS else None
         self.measured_ms = now_ms
         self.first_byte_us = waited_us if before is None else (3 * before + waited_us) // 4
 
@@ -115,12 +115,12 @@ class SellerRecord:
         return self.paused_until_ms > now_ms + PAUSE_MS_MAX
 
 
-def limit_second_price(first: int) -> int:
+def compute_retry_price_max(first: int) -> int:
     """The highest price at which an input that one seller rejected is retried at another. `first`
     is the first seller's price. Without a limit, a seller could post a huge price and collect it
     for every faulty input.
     """
-    return max(SPREAD_FACTOR * first, SECOND_PRICE_MIN)
+    return max(SPREAD_FACTOR * first, RETRY_PRICE_FLOOR)
 
 
 def choose(
@@ -147,7 +147,7 @@ def choose(
     )
 
     def rank(record: SellerRecord, price: int) -> int:
-        is_known = record.under_way or now_ms < record.measured_ms + MEMORY_MS
+        is_known = record.under_way or now_ms < record.measured_ms + HISTORY_MS
         latency_us = record.first_byte_us if is_known and record.first_byte_us else fastest
         return record.rank(price, now_ms) * (FIRST_BYTE_US_FLOOR + latency_us)
 

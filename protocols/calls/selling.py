@@ -15,7 +15,7 @@ from protocols.calls.tabs import Terms
 
 WINDOW_MIN = 4
 DEBTORS_MAX = 4_096
-EARNED_BACK = 4
+REPAYMENT_FACTOR = 4
 """A loss caused by a buyer is forgotten once that buyer has paid this many times the loss."""
 PAUSE_MS = 5_000
 PAUSE_MS_MAX = 86_400_000
@@ -26,7 +26,7 @@ def choose_window(concurrency: int) -> int:
     return min(max(WINDOW_MIN, 2 * concurrency), WINDOW_MAX)
 
 
-class Billed(NamedTuple):
+class IssuedBill(NamedTuple):
     """A bill for a run, with the total (`calls` and `amount`) that pays it."""
 
     run: bytes
@@ -36,7 +36,7 @@ class Billed(NamedTuple):
     amount: int
 
 
-class Till:
+class SellerTab:
     """The seller's account of one tab during one session. `calls` and `amount` are the highest
     total that the buyer has signed, and `signed` is its statement."""
 
@@ -45,13 +45,13 @@ class Till:
         self.calls = 0
         self.amount = 0
         self.signed = b""
-        self._unpaid: deque[Billed] = deque()
+        self._unpaid: deque[IssuedBill] = deque()
 
     @property
     def billed(self) -> int:
         return max(self.amount, self._unpaid[-1].amount if self._unpaid else 0)
 
-    def take(self, statement: bytes) -> list[Billed]:
+    def accept_total(self, statement: bytes) -> list[IssuedBill]:
         """Keep a signed total unless it is lower than an earlier one, and return the bills that it
         pays. Raises InvalidBytes."""
         total = self.terms.read(statement)
@@ -76,7 +76,7 @@ class Till:
         calls = self._unpaid[-1].calls if self._unpaid else self.calls
         if is_last:
             calls += 1
-        self._unpaid.append(Billed(run, price, is_last, calls, self.billed + price))
+        self._unpaid.append(IssuedBill(run, price, is_last, calls, self.billed + price))
 
 
 @dataclass(slots=True)
@@ -102,7 +102,7 @@ class Debtors:
         if debt.losses:
             doublings = 2 * min(debt.losses - 1, 16)
             debt.until_ms = now_ms + min(PAUSE_MS << doublings, PAUSE_MS_MAX)
-        debt.left += EARNED_BACK * amount
+        debt.left += REPAYMENT_FACTOR * amount
         debt.losses += 1
         put_newest(self._debts, buyer, debt, DEBTORS_MAX)
 

@@ -85,13 +85,13 @@ class Terms:
 
     def read(self, statement: bytes) -> Total:
         """Verify a signed total of this tab, and return it. Raises InvalidBytes."""
-        signer, total = read_total(statement, self.network, self.committee)
+        signer, total = verify_total(statement, self.network, self.committee)
         if (signer, total.seller, total.tab) != (self.buyer, self.seller, self.tab):
             raise InvalidSchema("a total of another buyer, seller or tab")
         return total
 
 
-def read_total(data: bytes, network: bytes, committee: bytes) -> tuple[bytes, Total]:
+def verify_total(data: bytes, network: bytes, committee: bytes) -> tuple[bytes, Total]:
     """The signer and the content of a statement. Raises InvalidBytes."""
     statement = envelope.parse(data, size_max=STATEMENT_BYTES_MAX)
     if (statement.kind, statement.committee, statement.epoch) != (Total.KIND, committee, 0):

@@ -35,18 +35,18 @@ class TimeMeter(ByteMeter):
             self.outputs_max = read_head(data).allowance_ms
         except InvalidPack as error:
             raise InvalidSchema(str(error)) from None
-        self._read_ms = read_ms
+        self._read_clock_ms = read_ms
         self._began_ms = read_ms()
 
     def backdate(self, age_ms: int) -> None:
         """Count the call as at least this old, for example after a restart."""
-        self._began_ms = min(self._began_ms, self._read_ms() - age_ms)
+        self._began_ms = min(self._began_ms, self._read_clock_ms() - age_ms)
 
     @property
     def is_answer(self) -> bool:
         return self.size > 0
 
     def limit(self, inputs: int, outputs: int) -> tuple[int, int]:
-        elapsed_ms = self._read_ms() - self._began_ms + 1
+        elapsed_ms = self._read_clock_ms() - self._began_ms + 1
         elapsed_ms += elapsed_ms // _DRIFT_PARTS
         return min(inputs, self.inputs_max), min(outputs, self.outputs_max, elapsed_ms)

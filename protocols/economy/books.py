@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable, Sequence
 
 import msgspec
 
-from crdt.ascending import Ascending
+from crdt.ascending import SortedKeysCache
 from crdt.facts import Bucket, Fact, Move, Phase, TaskTerms, Verification
 from crdt.facts.tasks import SLOTS_MAX
 from crdt.reputation import ReputationView
@@ -59,7 +59,7 @@ EPOCHS_KEPT_MAX = 64
 """How many epochs' members the state remembers, so that an offence in those epochs can still be
 proven. Evidence from older epochs is rejected. This bounds the state to 64 x 100 keys."""
 
-LOOK_MS = 60_000
+QUEUE_CHECK_MS = 60_000
 """How often a queued task checks whether any seller can run it; see `room.py`."""
 
 DUE_FACTS_MAX = 8_192
@@ -177,7 +177,7 @@ class Books(Stages):
         `statefile_tables.py`."""
         self._unsorted: set[bytes] = set()
         """Capabilities whose entry in `_offering` is not in the order of its keys."""
-        self._sellers, self._ascending = Sellers(), Ascending()
+        self._sellers, self._ascending = Sellers(), SortedKeysCache()
         self._index_entries: dict[bytes, list[tuple[Seller, Status]]] = {}
         """Each seller's entries in `_sellers`."""
         self.roll = Roll()
@@ -318,13 +318,13 @@ class Books(Stages):
             self._offering.setdefault(capability.id, {})[key] = capability.verification
             self._unsorted.add(capability.id)
         self._unindex_seller(key)
-        self.note_change(key)
+        self.mark_seller_changed(key)
 
     def list_agents(self) -> list[bytes]:
         """The keys of `agents`, ascending."""
         return self._ascending.list_keys(self.agents)
 
-    def note_change(self, key: bytes) -> None:
+    def mark_seller_changed(self, key: bytes) -> None:
         """Mark a seller whose offer, slots, status or standing bond changed, for reindexing. Moves
         of bonded credits and changes of a task's stage do this by themselves.
         """
@@ -337,7 +337,7 @@ class Books(Stages):
             self._reindex_seller(self._changed.pop())
         return self._sellers
 
-    def find_free(self, key: bytes, capability: bytes) -> Seller | None:
+    def find_available_offer(self, key: bytes, capability: bytes) -> Seller | None:
         """The seller's present offer of the capability, if it has unreserved capacity for it."""
         self.get_sellers()
         for seller, status in self._index_entries.get(key, ()):
@@ -518,7 +518,9 @@ class Books(Stages):
         if task.rules.waiting_for_room and task.round:
             waiting.move_to_end(task.number, last=False)
         due_ms = (
-            self.time_ms + LOOK_MS if task.rules.waiting_for_room else self.lone_bidding_ms(task)
+            self.time_ms + QUEUE_CHECK_MS
+            if task.rules.waiting_for_room
+            else self.lone_bidding_ms(task)
         )
         self.schedule(task, min(due_ms, task.stage_deadline_ms))
 

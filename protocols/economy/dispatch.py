@@ -152,7 +152,7 @@ def execute(books: Books, ordered: OrderedOperation) -> list[tuple[int, str]]:  
         case body if isinstance(body, _BETWEEN_COMMITTEES):
             _execute_cross_committee(books, ordered)
         case body if isinstance(body, EPOCH_CHANGES):
-            _change_epoch(books, ordered)
+            _execute_governance(books, ordered)
         case Offer() as body:
             accounts.offer(books, ordered, body)
         case OpenTasks() as body:
@@ -205,7 +205,7 @@ def _execute_cross_committee(books: Books, ordered: OrderedOperation) -> None:
             reopenings.reopen(books, ordered, body)
 
 
-def _change_epoch(books: Books, ordered: OrderedOperation) -> None:
+def _execute_governance(books: Books, ordered: OrderedOperation) -> None:
     match ordered.operation.body:
         case JoinCommittee() | Volunteer() as body:
             membership.join(books, ordered, body)

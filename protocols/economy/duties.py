@@ -6,7 +6,7 @@ from protocols.economy.model import Duty, DutyKind, Stage, Task, compute_seat_pr
 from protocols.economy.task_terms import (
     compute_beat_ms,
     compute_check_fee,
-    compute_chosen_lease_ms,
+    compute_default_lease_ms,
     extend_lease_ms,
 )
 from protocols.genesis import Parameters
@@ -37,7 +37,7 @@ def list_kinds(task: Task, party: bytes) -> list[DutyKind]:
     can_read = not task.terms.sealed or party in task.keys
     kinds = [kind] if can_read or kind not in _NEEDING_INPUT else []
     if task.rules.heartbeats:
-        needs_heartbeats = can_read and task.needs_beats
+        needs_heartbeats = can_read and task.needs_heartbeats
     else:
         needs_heartbeats = task.stage == "lease" and task.terms.heartbeat_ms > 0
     return [*kinds, "beat"] if needs_heartbeats else kinds
@@ -56,7 +56,7 @@ def make_duty(rules: Parameters, now_ms: int, task: Task, kind: DutyKind, me: by
     assert task.stage != "queued"
     done = task.works.get(task.executor) if task.executor is not None else None
     is_shown = task.checking.delivers_first
-    chosen_ms = compute_chosen_lease_ms(rules, terms, task.deadline_ms - task.opened_ms)
+    chosen_ms = compute_default_lease_ms(rules, terms, task.deadline_ms - task.opened_ms)
     may_refuse = task.rules.check_fees and task.checking.reruns
     return Duty(
         kind=kind,

@@ -20,7 +20,7 @@ from protocols.economy.auctions import phases as auctions
 from protocols.economy.auctions import results as auction_results
 from protocols.economy.auctions import variable_reports as reports
 from protocols.economy.auctions.terms import LOTS_KINDS
-from protocols.economy.books import LOOK_MS, Books
+from protocols.economy.books import QUEUE_CHECK_MS, Books
 from protocols.economy.cells import rules as cells
 from protocols.economy.members import allowances, bonds, committees, votes
 from protocols.economy.model import OrderedOperation, Refused, Task
@@ -58,7 +58,7 @@ def pass_time(books: Books) -> None:
     tabs.end_due(books)
     prices.pass_time(books)
     floods.forget_idle(books)
-    strikes.forget_old(books)
+    strikes.drop_expired(books)
     reports.pass_time(books)
     while not books.is_batch_full() and (task := books.pop_due(books.time_ms)) is not None:
         if isinstance(task, Auction):
@@ -169,7 +169,7 @@ def _look_at_queued(books: Books, task: Task) -> None:
     elif was_deserted and task.is_deserted:
         bidding.fail_task(books, task, deserted=True)
     else:
-        books.schedule(task, min(books.time_ms + LOOK_MS, task.stage_deadline_ms))
+        books.schedule(task, min(books.time_ms + QUEUE_CHECK_MS, task.stage_deadline_ms))
 
 
 def _matches_overdue_stage(staged: Staged, inventory: Held) -> bool:

@@ -415,10 +415,10 @@ class Task:
         """The final deadline of the present stage, which heartbeats cannot extend."""
         if self.stage == "lease":
             return self.lease_ms + self.terms.grace_ms
-        return self.checks_ms if self.needs_beats else self.stage_deadline_ms
+        return self.checks_ms if self.needs_heartbeats else self.stage_deadline_ms
 
     @property
-    def needs_beats(self) -> bool:
+    def needs_heartbeats(self) -> bool:
         """Whether the awaited accounts must send heartbeats in the present stage (from version 5
         on)."""
         return self.rules.heartbeats and (self.stage == "delivery" or self.stage in COMMIT_STAGES)

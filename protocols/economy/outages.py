@@ -61,7 +61,7 @@ def find_missed_pulse_ms(books: Books, time_ms: int) -> int | None:
     return None
 
 
-def excuse_outage(books: Books, time_ms: int) -> None:
+def postpone_after_outage(books: Books, time_ms: int) -> None:
     """Postpone all deadlines if a batch at `time_ms` is late. Call it before the time is set."""
     if find_missed_pulse_ms(books, time_ms) is None:
         return
@@ -75,7 +75,7 @@ def excuse_outage(books: Books, time_ms: int) -> None:
             books, auction, outage_ms if auction.stage == "auction_accept" else delay_ms
         )
     move_long_deadlines(books, outage_ms)
-    _move_variables(books, delay_ms - outage_ms)
+    _move_variable_deadlines(books, delay_ms - outage_ms)
     books.emit(DeadlinesPostponed(outage_ms=outage_ms))
 
 
@@ -128,10 +128,10 @@ def move_long_deadlines(books: Books, by_ms: int) -> None:
         seating.successions[account] = replace(succession, due_ms=move(succession.due_ms))
     for member, vote in seating.votes.items():
         seating.votes[member] = replace(vote, until_ms=move(vote.until_ms))
-    _move_variables(books, by_ms)
+    _move_variable_deadlines(books, by_ms)
 
 
-def _move_variables(books: Books, by_ms: int) -> None:
+def _move_variable_deadlines(books: Books, by_ms: int) -> None:
     for id_, variable in books.variables.items():
         if variable.stage != "auction":
             books.variables[id_] = replace(variable, deadline_ms=shift(variable.deadline_ms, by_ms))

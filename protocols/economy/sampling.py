@@ -19,11 +19,11 @@ from econode.formats.pack_format import LEFT_OUT, OUTPUT, PACK_ITEMS_MAX
 from protocols.auction.commit_reveal import compute_pack_digest
 from protocols.genesis import PPM, Parameters
 
-ONE_IN = 32
+SAMPLE_ONE_IN = 32
 """A checker runs each item again with a chance of one in this many."""
-FINE_PRICES = 2
+FINE_MULTIPLE = 2
 """The fine for a wrong result is this many times what the lie could have earned."""
-PAID_SPARE = 4
+EXTRA_PAID_RUNS = 4
 """A checker is paid for at most twice the mean sample size, plus this many runs."""
 FEES_PER_MEMBER = 2
 """The escrow holds this many of the highest fees for each member, because a round that catches a
@@ -82,7 +82,7 @@ class Spot(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
 def list_sample(salt: bytes, items: int) -> list[int]:
     """The numbers of the items that a checker with this secret runs, ascending."""
     random_bytes = hashlib.shake_256(b"econode/sample" + salt).digest(items)
-    return [number for number, byte in enumerate(random_bytes) if byte < 256 // ONE_IN]
+    return [number for number, byte in enumerate(random_bytes) if byte < 256 // SAMPLE_ONE_IN]
 
 
 def choose_challenge(output: bytes, salt: bytes, sample_size: int) -> int:
@@ -109,21 +109,21 @@ def is_contradiction(first: bytes, second: bytes) -> bool:
     return first != second and LEFT_OUT not in (first[0], second[0])
 
 
-def count_paid_max(items: int) -> int:
+def count_paid_runs_max(items: int) -> int:
     """The most runs that one checker is paid for. There is a cap because a checker could try
     secrets until its sample is large.
     """
-    return min(items, 2 * items // ONE_IN + PAID_SPARE)
+    return min(items, 2 * items // SAMPLE_ONE_IN + EXTRA_PAID_RUNS)
 
 
 def compute_sample_fee(check_fee: int, items: int, runs: int) -> int:
     """The share of the whole task's `check_fee` for `runs` runs, rounded up."""
-    return -(-check_fee * min(runs, count_paid_max(items)) // items)
+    return -(-check_fee * min(runs, count_paid_runs_max(items)) // items)
 
 
 def compute_spot_fine(price: int, items: int) -> int:
     """The seller's fine: twice an item's price, divided by the chance of its check."""
-    return -(-FINE_PRICES * ONE_IN * price // items)
+    return -(-FINE_MULTIPLE * SAMPLE_ONE_IN * price // items)
 
 
 def compute_bond_at_risk(

@@ -144,7 +144,9 @@ class _Span:
         return seller
 
 
-def _iterate(spans: Iterable[_Span], fits: Fits, barred: Container[bytes]) -> Iterator[Seller]:
+def _iterate_fitting(
+    spans: Iterable[_Span], fits: Fits, barred: Container[bytes]
+) -> Iterator[Seller]:
     for span in spans:
         for seller in map(span.get, range(span.count)):
             if span.admits(seller, fits, barred):
@@ -255,7 +257,9 @@ class Sellers:
         needs: Needs | UnsetType = UNSET,
     ) -> Iterator[Seller]:
         """The sellers that fit and are not barred, one at a time."""
-        return _iterate(self._list_spans(capability, statuses, fits, buyer, needs), fits, barred)
+        return _iterate_fitting(
+            self._list_spans(capability, statuses, fits, buyer, needs), fits, barred
+        )
 
     def has(
         self,
@@ -288,7 +292,7 @@ class Sellers:
         """
         spans = list(self._list_spans(capability, statuses, fits, buyer, needs))
         if sum(span.count for span in spans) <= count:
-            return list(_iterate(spans, fits, barred))
+            return list(_iterate_fitting(spans, fits, barred))
         drawn: list[Seller] = []
         parts = count
         misses = 0

@@ -13,7 +13,7 @@ from protocols.economy.model import COMMIT_STAGES, Task
 
 Staged = Task | Auction
 
-_STALE_MAX = 256
+_STALE_DEADLINES_MAX = 256
 """The heap of deadlines is rebuilt once it has more than two entries per task and auction plus this
 many, since the excess entries are outdated."""
 
@@ -81,7 +81,10 @@ class Stages:
 
     def schedule(self, staged: Staged, due_ms: int) -> None:
         staged.due_ms = due_ms
-        if len(self._deadline_heap) > 2 * (len(self.tasks) + len(self.auctions)) + _STALE_MAX:
+        if (
+            len(self._deadline_heap)
+            > 2 * (len(self.tasks) + len(self.auctions)) + _STALE_DEADLINES_MAX
+        ):
             self._deadline_heap = [
                 (other.due_ms, other.number, other.id) for other in self._list_staged()
             ]

@@ -145,7 +145,7 @@ class EconomyState:
         if position != books.position + 1:
             raise ValueError(f"position {position} does not follow {books.position}")
         books.position = position
-        outages.excuse_outage(books, time_ms)
+        outages.postpone_after_outage(books, time_ms)
         books.roll.pass_time(books.time_ms, time_ms)
         books.time_ms = max(books.time_ms, time_ms)
         books.seed = batch_digest

@@ -282,7 +282,7 @@ def dump(books: Books) -> bytes:
         clocks=tuple(report for _, report in sorted(books.clocks.items())),
         excuses=tuple(sorted(books.excuses.items())),
     )
-    return _encode(_add_pacing(record, books))
+    return _encode(_add_fields_since_version_5(record, books))
 
 
 def _dump_version_6(books: Books) -> dict[str, Any]:
@@ -334,10 +334,10 @@ def _dump_accounts(books: Books) -> dict[str, Any]:
 def _encode(record: StateRecord) -> bytes:
     """Encode like `schema.encode`, but faster: the long fields contain no maps, so they are not
     searched for keys to sort."""
-    to_plain = cache(_to_plain)  # many tasks have the same terms
+    to_plain = cache(_to_ordered_builtins)  # many tasks have the same terms
     tasks = [replace(task, terms=to_plain(task.terms)) for task in record.tasks]
     long_fields = {name: getattr(record, name) for name in _FIELDS_WITHOUT_MAPS} | {"tasks": tasks}
-    plain = _to_plain(replace(record, **dict.fromkeys(long_fields, ())))
+    plain = _to_ordered_builtins(replace(record, **dict.fromkeys(long_fields, ())))
     plain |= {name: _to_builtins(value) for name, value in long_fields.items() if value}
     return cbor.encode_ordered({name: plain[name] for name in cbor.order_keys(plain)})
 
@@ -346,11 +346,11 @@ def _to_builtins(value: Any) -> Any:
     return msgspec.to_builtins(value, builtin_types=(bytes,))
 
 
-def _to_plain(value: Any) -> Any:
+def _to_ordered_builtins(value: Any) -> Any:
     return cbor.put_in_order(_to_builtins(value))
 
 
-def _add_pacing(record: StateRecord, books: Books) -> StateRecord:
+def _add_fields_since_version_5(record: StateRecord, books: Books) -> StateRecord:
     """Return `record` with the fields that version 5 and later added to the state."""
     refusals = [
         (key, agent.refused_ms)
@@ -382,7 +382,7 @@ def _add_pacing(record: StateRecord, books: Books) -> StateRecord:
 
 def load(data: bytes, books: Books) -> None:
     """Decode `data` into a newly created `books`. Raises InvalidCbor or InvalidSchema."""
-    record = _read_record(_decode(data))
+    record = _convert_record(_decode(data))
     if record.version != VERSION:
         raise InvalidSchema(f"a state of version {record.version}, this program reads {VERSION}")
     books.position = record.position
@@ -428,7 +428,7 @@ def load(data: bytes, books: Books) -> None:
             books.tasks[id_].keys = dict(keys)
         for id_, answers in record.answers:
             books.tasks[id_].answers = _load_answers(answers)
-        _load_pacing(record, books)
+        _load_fields_since_version_5(record, books)
         books.restore_indexes(record.queued)
     except KeyError as error:
         raise InvalidSchema(f"the state names {error}, which it does not hold") from None
@@ -452,8 +452,8 @@ def _load_members(record: StateRecord, books: Books) -> None:
     books.clocks = {report.member: report for report in record.clocks}
 
 
-def _load_pacing(record: StateRecord, books: Books) -> None:
-    """The inverse of `_add_pacing`. Raises KeyError."""
+def _load_fields_since_version_5(record: StateRecord, books: Books) -> None:
+    """The inverse of `_add_fields_since_version_5`. Raises KeyError."""
     for pacing in record.pacings:
         _load_task_pacing(books.tasks[pacing.task], pacing)
     for id_, credits in record.key_fees:
@@ -499,7 +499,7 @@ def dump_task(task: Task) -> bytes:
         key_fees=task.key_fees,
         readings=_dump_readings(task),
     )
-    fields = _to_plain(record)
+    fields = _to_ordered_builtins(record)
     # Leave out the trailing fields that have their defaults.
     if not task.readings:
         fields = fields[:-1]
@@ -532,7 +532,7 @@ def _decode(data: bytes) -> Any:
         return cbor.decode_wide(data, size_max=STATE_BYTES_MAX)
 
 
-def _read_record(value: Any) -> StateRecord:
+def _convert_record(value: Any) -> StateRecord:
     """Convert decoded CBOR to a record. Raises UnsupportedSemantics if that fails because the state
     follows a newer version of the rules.
     """
@@ -632,7 +632,9 @@ def _dump_pacing(task: Task) -> PacingRecord:
             sorted((key, work.rejection) for key, work in task.works.items() if work.rejection)
         ),
         packs=tuple(
-            (key, _to_plain(work.pack)) for key, work in sorted(task.works.items()) if work.pack
+            (key, _to_ordered_builtins(work.pack))
+            for key, work in sorted(task.works.items())
+            if work.pack
         ),
         spot=task.spot,
         quotes=tuple(sorted(task.quotes.items())),

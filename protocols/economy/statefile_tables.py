@@ -91,7 +91,7 @@ def load_changes(changes: Changes) -> dict[bytes, Entry]:
     offers = changes.offers
     for offer in offers:
         _check_distinct([offered for offered, *_ in offer])
-    for key, bond, index in _read_rows(changes.agents):
+    for key, bond, index in _unpack_rows(changes.agents):
         if not 0 <= index < len(offers):
             raise InvalidSchema(f"an agent had offer {index}, and there are {len(offers)}")
         changed[key] = tuple(make_seller(key, bond, *fields) for fields in offers[index])
@@ -122,7 +122,7 @@ def load_tables(tables: Tables, books: Books) -> None:
     """Add the tables to `books`, which hold the rest of the state. Raises InvalidBytes."""
     balances = list(books.stake.list_balances())
     accounts = []
-    for key, free, bonded, nonce in _read_rows(tables.accounts):
+    for key, free, bonded, nonce in _unpack_rows(tables.accounts):
         accounts.append(key)
         balances += [(key, "free", free), (key, "bonded", bonded)]
         if nonce:
@@ -133,7 +133,7 @@ def load_tables(tables: Tables, books: Books) -> None:
     ]
     for profile in profiles:
         _check_distinct(profile.capabilities)
-    for key, index in _read_rows(tables.agents):
+    for key, index in _unpack_rows(tables.agents):
         if not 0 <= index < len(profiles):
             raise InvalidSchema(f"an agent has profile {index}, and there are {len(profiles)}")
         profile = profiles[index]
@@ -147,7 +147,7 @@ def load_tables(tables: Tables, books: Books) -> None:
             resources=profile.resources,
             buyers=profile.buyers,
         )
-    books.reputation.restore([Score(*row) for row in _read_rows(tables.scores)], tables.ratings)
+    books.reputation.restore([Score(*row) for row in _unpack_rows(tables.scores)], tables.ratings)
 
 
 def _check_distinct(offered: Sequence[OfferedCapability]) -> None:
@@ -175,7 +175,7 @@ def _pack_column(numbers: Iterable[int]) -> bytes:
     return struct.pack(f">{len(values)}q", *values)
 
 
-def _read_rows(columns: Sequence[bytes]) -> Iterable[tuple[Any, ...]]:
+def _unpack_rows(columns: Sequence[bytes]) -> Iterable[tuple[Any, ...]]:
     """The rows of a table whose first column holds keys. Raises InvalidSchema."""
     count = len(columns[0]) // _KEY_BYTES
     decoded = []

@@ -33,7 +33,7 @@ def compute_lease_ms(rules: Parameters, terms: TaskTerms) -> int:
     return (terms.lease_ms or rules.work_phase_ms) + compute_key_ms(rules, terms)
 
 
-def compute_chosen_lease_ms(rules: Parameters, terms: TaskTerms, duration_ms: int) -> int:
+def compute_default_lease_ms(rules: Parameters, terms: TaskTerms, duration_ms: int) -> int:
     """The default lease that a buyer's node sets before version 5: half of the task's duration. The
     other half is for the queue, and for a retry by another seller.
     """

@@ -26,7 +26,7 @@ SLOW_MS = 600
 """If even a peer's fastest chunk took longer than this, its window may shrink to one chunk."""
 LATE_MS = 1_000
 """After this time an idle holder is asked for a chunk that another one has not delivered."""
-CHUNK_MS_MAX = 20_000
+CHUNK_TIMEOUT_MS = 20_000
 ASK_MS_MIN, ASK_MS_MAX = 50, 1_000
 """The pause between two queries to holders that lack chunks; it doubles each time."""
 SEARCH_MS_MAX = 10_000
@@ -74,10 +74,10 @@ class _Fetch:
     have: bytearray
     """One flag for each chunk: 1 if it has been received."""
     missing_count: int
-    progress_ms: int
+    last_progress_ms: int
     deadline_ms: int
-    ask_ms: int
-    pause_ms: int = ASK_MS_MIN
+    next_query_ms: int
+    query_interval_ms: int = ASK_MS_MIN
     is_patient: bool = False
     was_found: bool = False
     first_missing: int = 0
@@ -113,10 +113,10 @@ class _FlowControl:
 
     window: int = 2
     in_flight: int = 0
-    min_delay_ms: int = CHUNK_MS_MAX
+    min_delay_ms: int = CHUNK_TIMEOUT_MS
     last_delay_ms: int = 0
     shrunk_ms: int = 0
-    chunk_ms: int = 0
+    last_chunk_ms: int = 0
     """When the last verified chunk from this peer arrived."""
 
     def note_delay(self, asked_ms: int, now_ms: int) -> None:
@@ -158,9 +158,9 @@ class Fetches:
             file,
             have=flags,
             missing_count=flags.count(0),
-            progress_ms=now_ms,
+            last_progress_ms=now_ms,
             deadline_ms=now_ms + SEARCH_MS_MAX,
-            ask_ms=now_ms + ASK_MS_MIN,
+            next_query_ms=now_ms + ASK_MS_MIN,
             first_missing=flags.index(0),
         )
 
@@ -207,7 +207,7 @@ class Fetches:
     def is_co_seller(self, file: FileRef, peer: bytes) -> bool:
         return file in self._fetches and self._fetches[file].is_co_seller(peer)
 
-    def list_coming(self, file: FileRef) -> set[int]:
+    def list_requested_chunks(self, file: FileRef) -> set[int]:
         """The chunks of a running fetch for which others than co-sellers have been asked."""
         fetch = self._fetches[file]
         return {
@@ -236,11 +236,11 @@ class Fetches:
         if have.coming and fetch.is_patient:
             # while a member delivers other files, this one may be queued
             flow = self._flows.get(peer)
-            fetch.progress_ms = max(fetch.progress_ms, flow.chunk_ms if flow else 0)
-            until_ms = min(now_ms + SEARCH_MS_MAX, fetch.progress_ms + COMING_MS_MAX)
+            fetch.last_progress_ms = max(fetch.last_progress_ms, flow.last_chunk_ms if flow else 0)
+            until_ms = min(now_ms + SEARCH_MS_MAX, fetch.last_progress_ms + COMING_MS_MAX)
             fetch.deadline_ms = max(fetch.deadline_ms, until_ms)
         if have.coming and have.chunks > fetch.holders[peer]:
-            fetch.pause_ms = ASK_MS_MIN
+            fetch.query_interval_ms = ASK_MS_MIN
         fetch.holders[peer] = have.chunks
         return self._request_chunks(now_ms)
 
@@ -268,11 +268,11 @@ class Fetches:
         fetch.missing_count -= 1
         if fetch.swap is not None:  # while chunks flow, reports soon go stale
             fetch.swap.note_received(index)
-            fetch.pause_ms = ASK_MS_MIN
-            fetch.ask_ms = min(fetch.ask_ms, now_ms + ASK_MS_MIN)
+            fetch.query_interval_ms = ASK_MS_MIN
+            fetch.next_query_ms = min(fetch.next_query_ms, now_ms + ASK_MS_MIN)
         fetch.timeouts.clear()
         fetch.was_found = True
-        fetch.progress_ms = now_ms
+        fetch.last_progress_ms = now_ms
         fetch.deadline_ms = now_ms + STALL_MS_MAX
         if fetch.missing_count:
             fetch.first_missing = fetch.have.index(0, fetch.first_missing)
@@ -309,13 +309,15 @@ class Fetches:
                 actions.append(Failed(fetch.file, _explain_failure(fetch)))
                 continue
             requests = (request for peers in fetch.asked.values() for request in peers.items())
-            timed_out = {peer for peer, asked_ms in requests if now_ms - asked_ms >= CHUNK_MS_MAX}
+            timed_out = {
+                peer for peer, asked_ms in requests if now_ms - asked_ms >= CHUNK_TIMEOUT_MS
+            }
             for peer in sorted(timed_out):
                 fetch.timeouts[peer] = fetch.timeouts.get(peer, 0) + 1
                 self._suspend(fetch, peer)
-            if now_ms >= fetch.ask_ms:
-                fetch.pause_ms = min(2 * fetch.pause_ms, ASK_MS_MAX)
-                fetch.ask_ms = now_ms + fetch.pause_ms
+            if now_ms >= fetch.next_query_ms:
+                fetch.query_interval_ms = min(2 * fetch.query_interval_ms, ASK_MS_MAX)
+                fetch.next_query_ms = now_ms + fetch.query_interval_ms
                 lacking = (
                     peer for peer, available in fetch.holders.items() if available < len(fetch.have)
                 )
@@ -326,7 +328,7 @@ class Fetches:
         """After `peer` delivered a chunk, extend the deadlines of other files queued for it."""
         if (flow := self._flows.get(peer)) is None:
             return
-        flow.chunk_ms = now_ms
+        flow.last_chunk_ms = now_ms
         for fetch in self._fetches.values():
             is_waiting = not fetch.asked and fetch.holders.get(peer, 0) > fetch.first_missing
             if is_waiting and fetch.was_found and not fetch.is_overdue(peer):

@@ -44,7 +44,7 @@ class Recipients:
     def _is_recipient(self, file: FileRef, peer: bytes) -> bool:
         return file in self._files and peer in self._files[file].chunks_due
 
-    def take_due_chunk(self, file: FileRef, peer: bytes) -> bool:
+    def count_first_copy_chunk(self, file: FileRef, peer: bytes) -> bool:
         """Count a chunk for a peer. Returns whether it is part of a recipient's first copy."""
         if not (self._is_recipient(file, peer) and self._files[file].chunks_due[peer]):
             return False

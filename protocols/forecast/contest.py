@@ -2,9 +2,9 @@
 
 from collections.abc import Mapping
 
-MEMORY = 100
+DECAY_SAMPLES = 100
 """An error's weight decays to about a third over this many later errors."""
-TRIALS = 20
+WARMUP_SAMPLES = 20
 """The default forecaster is used until this many errors are recorded; earlier leads are luck."""
 
 
@@ -20,9 +20,9 @@ class Contest:
         """Record each forecaster's latest error. A new forecaster starts with the worst score."""
         worst = max(self._errors.values(), default=0.0)
         self._errors = {
-            name: self._errors.get(name, worst) * (1 - 1 / MEMORY) + error
+            name: self._errors.get(name, worst) * (1 - 1 / DECAY_SAMPLES) + error
             for name, error in errors.items()
         }
         self._count += 1
-        if self._count >= TRIALS:
+        if self._count >= WARMUP_SAMPLES:
             self.best = min(self._errors, key=self._errors.__getitem__)

@@ -11,25 +11,25 @@ from protocols.economy.model import Task
 from protocols.economy.operations.operation import TaskSpec
 from protocols.economy.tasks.room import can_be_checked
 
-ONE_IN = 10
+TASKS_PER_COPY = 10
 """One in this many tasks may be copied."""
-SAVED_MAX = 5
+SAVED_COPIES_MAX = 5
 """The most unused copies that are saved up."""
 _STAGES_BEFORE_RESULT = ("queued", "bid_commit", "bid_reveal", "lease")
 
 
 @dataclass(slots=True)
-class Allowance:
+class CopyBudget:
     """A token bucket that limits copies to a tenth of the tasks. It starts with one copy."""
 
-    tenths: int = ONE_IN
+    tenths: int = TASKS_PER_COPY
 
     def note_awarded(self) -> None:
-        self.tenths = min(self.tenths + 1, ONE_IN * SAVED_MAX)
+        self.tenths = min(self.tenths + 1, TASKS_PER_COPY * SAVED_COPIES_MAX)
 
     def take(self) -> bool:
-        if has_enough := self.tenths >= ONE_IN:
-            self.tenths -= ONE_IN
+        if has_enough := self.tenths >= TASKS_PER_COPY:
+            self.tenths -= TASKS_PER_COPY
         return has_enough
 
 

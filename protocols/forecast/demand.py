@@ -9,8 +9,8 @@ from statistics import median
 from protocols.forecast.contest import Contest
 from protocols.forecast.net import Net
 
-AHEAD = 2
-LAST = "the last interval"
+HORIZON_INTERVALS = 2
+LAST_INTERVAL_FORECASTER = "the last interval"
 _SPANS = (2, 5, 20)
 """The lengths of the moving averages, in intervals."""
 _DAY_MS = 86_400_000
@@ -27,7 +27,9 @@ class Demand:
         }
         self._values: deque[float] = deque(maxlen=7 * intervals_per_day + 1)
         self._means: dict[int, float] = {}
-        self._pending: deque[tuple[dict[str, float], list[float], float]] = deque(maxlen=AHEAD)
+        self._pending: deque[tuple[dict[str, float], list[float], float]] = deque(
+            maxlen=HORIZON_INTERVALS
+        )
         """The forecasts that await their outcome, each with the net's inputs and their scale."""
         self._net = Net(inputs=6, quantile=0.5)
         self.contest = Contest(f"the mean of {_SPANS[0]} intervals")
@@ -35,7 +37,7 @@ class Demand:
 
     def record(self, value: float) -> None:
         """Record the demand of the interval that has just ended, and update `forecast`."""
-        if len(self._pending) == AHEAD:
+        if len(self._pending) == HORIZON_INTERVALS:
             forecasts, inputs, scale = self._pending[0]
             self.contest.record_errors(
                 {name: abs(forecast - value) for name, forecast in forecasts.items()}
@@ -55,11 +57,15 @@ class Demand:
 
     def _make_simple_forecasts(self) -> dict[str, float]:
         values = self._values
-        forecasts = {LAST: values[-1]} | {
+        forecasts = {LAST_INTERVAL_FORECASTER: values[-1]} | {
             f"the mean of {span} intervals": mean for span, mean in self._means.items()
         }
         for name, cycle in self._cycles.items():
             # Expect the change that followed the same interval one cycle ago.
-            change = values[AHEAD - 1 - cycle] - values[-1 - cycle] if len(values) > cycle else 0
+            change = (
+                values[HORIZON_INTERVALS - 1 - cycle] - values[-1 - cycle]
+                if len(values) > cycle
+                else 0
+            )
             forecasts[name] = max(0.0, values[-1] + change)
         return forecasts

@@ -24,7 +24,7 @@ class Durations:
         self._quantile = quantile
         self._net = Net(1, quantile)
         self._mean_log_size = 0.0
-        self._all: deque[float] = deque(maxlen=KEPT)
+        self._recent_ms: deque[float] = deque(maxlen=KEPT)
         self._by_size: dict[int, deque[float]] = {}
         self.contest = Contest(ALL)
         self.held = deque[bool](maxlen=OUTCOMES_MAX)
@@ -34,9 +34,9 @@ class Durations:
 
     def list_forecasts(self, size: int) -> dict[str, float]:
         """Each forecaster's time for an input of this size; empty while too few tasks are known."""
-        if len(self._all) < SAMPLES_MIN:
+        if len(self._recent_ms) < SAMPLES_MIN:
             return {}
-        overall = self._compute_quantile(self._all)
+        overall = self._compute_quantile(self._recent_ms)
         same_size = self._by_size.get(size.bit_length(), ())
         by_size = self._compute_quantile(same_size) if len(same_size) >= SAMPLES_MIN else overall
         return {
@@ -58,7 +58,7 @@ class Durations:
             self._net.learn(self._make_net_inputs(size), log(duration_ms / forecasts[BY_SIZE]))
         else:
             self._mean_log_size += log2(size + 1) / SAMPLES_MIN
-        self._all.append(duration_ms)
+        self._recent_ms.append(duration_ms)
         self._by_size.setdefault(size.bit_length(), deque(maxlen=KEPT)).append(duration_ms)
 
     def _make_net_inputs(self, size: int) -> list[float]:

@@ -16,12 +16,12 @@ from protocols.forecast.durations import KEPT, OUTCOMES_MAX, Durations
 from protocols.pbft.clock import STALE_MS_MAX
 
 CAPABILITIES_MAX = 128
-OPEN_MAX = 65_536
+OPEN_TASKS_MAX = 65_536
 INTERVAL_MS = 300_000
-GAP_MAX = 48
+GAP_INTERVALS_MAX = 48
 """After a gap of more intervals than this, the demand forecast starts afresh."""
-SHARE_MS = 3_600_000
-SHARE = 25
+BUYER_WINDOW_MS = 3_600_000
+BUYER_SAMPLES_MAX = 25
 """The most of the retained samples that one buyer may supply within that window."""
 RUNS_MIN = 3
 _PROGRESS_FACTS = (Awarded, WorkCommitted, TaskEnded)
@@ -43,7 +43,7 @@ class _OpenTask:
     run_us: int = 0
 
 
-class Track:
+class TaskStats:
     """Statistics of one capability's ended tasks. A duration runs from the first award to a seller
     until the task's end, so it includes failed attempts. Packs (tasks with many inputs) count only
     towards run times and failures.
@@ -91,13 +91,13 @@ class CapabilityStats:
     the current interval.
     """
 
-    own: Track = field(default_factory=Track)
-    public: Track = field(default_factory=Track)
+    own: TaskStats = field(default_factory=TaskStats)
+    public: TaskStats = field(default_factory=TaskStats)
     requesters: deque[tuple[bytes, int]] = field(default_factory=lambda: deque(maxlen=KEPT))
     demand: Demand = field(default_factory=lambda: Demand(INTERVAL_MS))
     count: int = 0
 
-    def choose_track(self) -> Track:
+    def choose_stats(self) -> TaskStats:
         has_own = self.own.p90.forecast(0) or len(self.own.failed) >= len(self.public.failed)
         return self.own if has_own else self.public
 
@@ -108,14 +108,14 @@ class History:
     def __init__(self, me: bytes) -> None:
         self._me = me
         self._interval = 0
-        self._open: dict[bytes, _OpenTask] = {}
+        self._open_tasks: dict[bytes, _OpenTask] = {}
         self.stats: dict[bytes, CapabilityStats] = {}
 
     def pass_time(self, now_ms: int) -> None:
         if (intervals := now_ms // INTERVAL_MS - self._interval) > 0:
             self._interval += intervals
             for stats in self.stats.values():
-                if intervals > GAP_MAX:
+                if intervals > GAP_INTERVALS_MAX:
                     stats.demand = Demand(INTERVAL_MS)
                     stats.count = 0
                     continue
@@ -131,9 +131,10 @@ class History:
                 stats = self.stats.get(fact.capability) or CapabilityStats()
                 stats.count += fact.terms.items or 1
                 put_newest(self.stats, fact.capability, stats, CAPABILITIES_MAX)
-                put_newest(self._open, fact.task, _OpenTask(fact), OPEN_MAX)
+                put_newest(self._open_tasks, fact.task, _OpenTask(fact), OPEN_TASKS_MAX)
             elif (
-                not isinstance(fact, _PROGRESS_FACTS) or (task := self._open.get(fact.task)) is None
+                not isinstance(fact, _PROGRESS_FACTS)
+                or (task := self._open_tasks.get(fact.task)) is None
             ):
                 continue
             elif isinstance(fact, Awarded):
@@ -142,12 +143,12 @@ class History:
                 task.executor = fact.winner
                 task.run_us = 0
             elif isinstance(fact, TaskEnded):
-                self._end(self._open.pop(fact.task), fact.outcome, now_ms)
+                self._record_ended(self._open_tasks.pop(fact.task), fact.outcome, now_ms)
             elif fact.party == task.executor:
                 task.run_us = cap_reported_run_us(fact, now_ms - task.awarded_ms)
                 task.committed_ms = max(now_ms, task.awarded_ms + task.run_us // 1_000)
 
-    def _end(self, task: _OpenTask, outcome: str, now_ms: int) -> None:
+    def _record_ended(self, task: _OpenTask, outcome: str, now_ms: int) -> None:
         requester = task.opened.requester
         stats = self.stats.get(task.opened.capability)
         if stats is None:
@@ -155,8 +156,8 @@ class History:
         if requester == self._me:
             stats.own.record(task, outcome, now_ms)
         recent_buyers = [
-            buyer for buyer, time_ms in stats.requesters if time_ms > now_ms - SHARE_MS
+            buyer for buyer, time_ms in stats.requesters if time_ms > now_ms - BUYER_WINDOW_MS
         ]
-        if recent_buyers.count(requester) < SHARE:
+        if recent_buyers.count(requester) < BUYER_SAMPLES_MAX:
             stats.requesters.append((requester, now_ms))
             stats.public.record(task, outcome, now_ms)

@@ -18,7 +18,7 @@ from crdt.facts import Awarded, TaskTerms
 
 SPEED_MAX = 4.0
 """The speed stays between 1/SPEED_MAX and SPEED_MAX, whatever buyers state."""
-FADING = 0.01
+SPEED_DECAY = 0.01
 """Each lost auction moves the speed towards 1 by this fraction."""
 PRIOR_RUNS = 2
 """The initial speed of 1 weighs as much as this many runs."""
@@ -32,13 +32,13 @@ TINY_PARTS = 16
 """A run whose stated time is below 1/TINY_PARTS of the usual one gets less weight. It costs its
 buyer next to nothing, and must not set the price of long runs.
 """
-AWARDS = 64
+PAST_AUCTIONS_MAX = 64
 MARKUPS = tuple(1 + n / 20 for n in range(11))
 CHANGE_MIN, RAISE_MAX = 1.05, 1.15
 """The smallest and the largest factor of one price change. Buyers' budgets and check fees leave
 room for two raises by RAISE_MAX: one that is pending when a task opens, and one after that.
 """
-HOLD_MS = 3_600_000
+RAISE_WAIT_MS_MAX = 3_600_000
 """A further raise waits until the tasks opened before the last raise have ended. Anybody can keep a
 task open, so after this time the price may rise anyway, up to the owner's rate.
 """
@@ -55,7 +55,7 @@ class _PastAuction:
     """
 
     seconds: float
-    rival: int
+    rival_bid: int
     at_bid: bool
 
 
@@ -73,7 +73,7 @@ class Learner:
         self._usual_us = 0.0
         self._priced_speed = 1.0
         self._variance = 0.0
-        self._awards: deque[_PastAuction] = deque(maxlen=AWARDS)
+        self._past_auctions: deque[_PastAuction] = deque(maxlen=PAST_AUCTIONS_MAX)
         self._turnover = self._raised_ms = 0
 
     def note_run(self, terms: TaskTerms, run_us: int) -> None:
@@ -106,30 +106,30 @@ class Learner:
             return
         self._turnover += award.price
         if award.winner != self._me:
-            self.speed += FADING * (1 - self.speed)
+            self.speed += SPEED_DECAY * (1 - self.speed)
             self._update_priced_speed()
         # Skip auctions without a rival bid: they would only teach the seller to ask the buyer's
         # whole budget.
         if rivals := [bid.price for bid in award.bids if bid.bidder != self._me]:
             seconds = terms.run_us * (terms.items or 1) / 1e6
-            self._awards.append(
+            self._past_auctions.append(
                 _PastAuction(seconds, min(rivals), terms.mechanism == "first_price")
             )
-        elif self._awards:
-            self._awards.popleft()
+        elif self._past_auctions:
+            self._past_auctions.popleft()
 
     def choose_markup(self) -> float:
         rate = self.rate * self._priced_speed / 1e6
 
         def compute_profit(auction: _PastAuction, markup: float) -> float:
-            pay = markup * rate * auction.seconds if auction.at_bid else auction.rival
+            pay = markup * rate * auction.seconds if auction.at_bid else auction.rival_bid
             return pay - rate * auction.seconds
 
         def sum_profits(markup: float) -> float:
             won = (
                 auction
-                for auction in self._awards
-                if markup * rate * auction.seconds <= auction.rival - 1
+                for auction in self._past_auctions
+                if markup * rate * auction.seconds <= auction.rival_bid - 1
             )
             return sum(compute_profit(auction, markup) for auction in won)
 
@@ -147,7 +147,7 @@ class Learner:
         new_price = min(new_price, self.posted * RAISE_MAX)
         has_task_from_before_raise = oldest_ms <= self._raised_ms
         if has_task_from_before_raise:
-            is_overdue = now_ms >= self._raised_ms + HOLD_MS
+            is_overdue = now_ms >= self._raised_ms + RAISE_WAIT_MS_MAX
             new_price = min(new_price, max(self.posted, self.rate if is_overdue else 0))
         # Round to two digits, so that sellers with similar prices share a bucket in the committee's
         # index of sellers.

@@ -14,7 +14,7 @@ import msgspec
 
 from crdt.facts import Accepted, Fact, TaskEnded, TaskOpened
 from crdt.log import compute_root
-from econode.formats.pack_format import LEFT_OUT, OUTPUT, share_price
+from econode.formats.pack_format import LEFT_OUT, OUTPUT, compute_price_share
 from identity.errors import InvalidSchema
 from protocols.graphs.graph import File, Graph, GraphError, read_graph
 from protocols.graphs.inputs import Inputs, Job, Piece, join, read_piece
@@ -227,5 +227,5 @@ def share_cost(cost: int, statuses: Sequence[int]) -> list[int]:
     """Each item's part of a pack's cost, by the items' statuses. Items that were left out cost
     nothing, and the parts add up to the cost."""
     run = [number for number, status in enumerate(statuses) if status != LEFT_OUT]
-    shares = {number: share_price(cost, len(run), rank) for rank, number in enumerate(run)}
+    shares = {number: compute_price_share(cost, len(run), rank) for rank, number in enumerate(run)}
     return [shares.get(number, 0) for number in range(len(statuses))]

@@ -10,10 +10,10 @@ from dataclasses import dataclass
 
 from crdt.facts import TaskTerms, Verification
 from protocols.economy.state import EconomyState
-from protocols.growth.consent import Consent, compute_reserve, count_held, has_joined
+from protocols.growth.consent import Consent, compute_reserve, has_joined, sum_credits
 from protocols.growth.load import count_waiting
 
-SUM_TASKS = 128
+LUMP_SUM_TASKS = 128
 """A lump sum pays for this many tasks, or for twice the sellers' slots if that is more."""
 LOW_PARTS = 4
 """The next lump sum is sent when less than 1/LOW_PARTS of one is left unspent."""
@@ -81,13 +81,13 @@ def count_spendable(consent: Consent, grown: EconomyState) -> int:
     """
     reserve = 0
     if has_joined(consent.me, grown):
-        _bond, reserve = consent.compute_share(grown.parameters)
+        _bond, reserve = consent.compute_bond_and_free(grown.parameters)
     return max(0, grown.stake.get(consent.me, "free") - reserve - grown.parameters.operation_fee)
 
 
 def needs_top_up(consent: Consent, grown: EconomyState, queue: Queue, cost_max: int) -> bool:
     """Whether a buyer of tasks that cost up to `cost_max` each should send a further sum."""
-    return count_spendable(consent, grown) < _count_sum_tasks(queue) * cost_max // LOW_PARTS
+    return count_spendable(consent, grown) < _count_lump_sum_tasks(queue) * cost_max // LOW_PARTS
 
 
 def compute_lump_sum(
@@ -108,8 +108,8 @@ def compute_lump_sum(
     me = consent.me
     parameters = main.parameters
     amount = min(
-        _count_sum_tasks(queue) * cost_max,
-        consent.credits_max // committees - count_held(me, grown),
+        _count_lump_sum_tasks(queue) * cost_max,
+        consent.credits_max // committees - sum_credits(me, grown),
         (main.stake.get(me, "free") - compute_reserve(parameters)) // (committees + 1),
         allowance,
     )
@@ -120,11 +120,11 @@ def compute_lump_sum(
     return amount if amount >= amount_min else 0
 
 
-def compute_return(consent: Consent, grown: EconomyState) -> int:
+def compute_withdrawal(consent: Consent, grown: EconomyState) -> int:
     """The credits that an idle buyer takes back from a grown committee; 0 if not worth the fee."""
     amount = count_spendable(consent, grown)
     return amount if amount >= compute_reserve(grown.parameters) else 0
 
 
-def _count_sum_tasks(queue: Queue) -> int:
-    return max(SUM_TASKS, 2 * queue.slots)
+def _count_lump_sum_tasks(queue: Queue) -> int:
+    return max(LUMP_SUM_TASKS, 2 * queue.slots)

@@ -38,7 +38,7 @@ class Consent:
     queue_tasks: int
     queue_ms: int
 
-    def compute_share(self, parameters: Parameters) -> tuple[int, int]:
+    def compute_bond_and_free(self, parameters: Parameters) -> tuple[int, int]:
         """The bond and the free credits of a member or a worker, raised to what the rules need."""
         return max(self.bond, parameters.bond_min, 1), max(self.free, compute_reserve(parameters))
 
@@ -80,7 +80,7 @@ def can_export(committee: Committee) -> bool:
     return committee.n >= FORMED_MEMBERS_MIN
 
 
-def count_held(me: bytes, state: EconomyState) -> int:
+def sum_credits(me: bytes, state: EconomyState) -> int:
     """All credits of an account in one committee."""
     return sum(state.stake.get(me, bucket) for bucket in ("free", "bonded", "locked", "escrow"))
 
@@ -92,7 +92,7 @@ def compute_allowance(
     credits have been sent there and have not arrived yet.
     """
     promised = main.stake.get(consent.me, "transit")
-    held = sum(count_held(consent.me, state) for state in grown)
+    held = sum(sum_credits(consent.me, state) for state in grown)
     return max(0, consent.credits_max - held - promised - in_transit)
 
 

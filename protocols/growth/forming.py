@@ -47,8 +47,8 @@ class Founder:
     pressure_ms: int = 0
     _failures: int = 0
     _grown_count: int = 0
-    _watched: Proposal | None = None
-    _misses: Counter[bytes] = field(default_factory=Counter)
+    _watched_proposal: Proposal | None = None
+    _missed_proposals: Counter[bytes] = field(default_factory=Counter)
     """For each peer, the number of proposals that expired without its consent."""
 
     def plan(
@@ -86,7 +86,7 @@ class Founder:
         self, main: EconomyState, candidates: list[bytes], allowance: int
     ) -> FormCommittee | None:
         me = self.consent.me
-        (bond, free) = self.consent.compute_share(main.parameters)
+        (bond, free) = self.consent.compute_bond_and_free(main.parameters)
         members = [me, *(key for key in candidates if key != me)][:FORMED_MEMBERS_MIN]
         has_enough = len(members) == FORMED_MEMBERS_MIN
         if not has_enough or not can_spare(self.consent, main, allowance, bond + free):
@@ -107,15 +107,15 @@ class Founder:
         ]
 
     def _track_outcomes(self, main: EconomyState, pending: list[Proposal]) -> None:
-        watched = self._watched
+        watched = self._watched_proposal
         books = main.books
         if watched and not (
             watched.committee in books.proposals or watched.committee in books.formed
         ):
             if watched.proposer != self.consent.me:  # `_propose` has counted this node's own
                 self._failures += 1
-            self._misses.update(set(watched.members).difference(watched.consented))
-        self._watched = pending[0] if pending else None
+            self._missed_proposals.update(set(watched.members).difference(watched.consented))
+        self._watched_proposal = pending[0] if pending else None
         if (grown_count := len(list_grown(self.consent, main))) != self._grown_count:
             self._grown_count = grown_count
             self._failures = 0
@@ -132,14 +132,17 @@ class Founder:
         """The peers that could become members, the best first. Peers that missed fewer proposals
         come first; among equals, those that are not already members of the founding committee.
         """
-        needed = sum(self.consent.compute_share(main.parameters)) + compute_reserve(main.parameters)
+        needed = sum(self.consent.compute_bond_and_free(main.parameters)) + compute_reserve(
+            main.parameters
+        )
         eligible = (
             key
             for key in self.consent.peers - seated
             if main.stake.get(key, "free") >= needed and not main.is_banned(key)
         )
         return sorted(
-            eligible, key=lambda peer: (self._misses[peer], main.committee.is_member(peer), peer)
+            eligible,
+            key=lambda peer: (self._missed_proposals[peer], main.committee.is_member(peer), peer),
         )
 
 

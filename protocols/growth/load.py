@@ -16,10 +16,10 @@ from identity.schema import U63, CommitteeId
 from protocols.economy.state import EconomyState
 from protocols.growth.consent import Consent
 
-REPORT = Place("econode", "load")
+REPORT_LOCATION = Place("econode", "load")
 """The namespace and the key of a member's report in its application data."""
 REPORT_BYTES_MAX = 256
-_WAITING = frozenset(
+_WAITING_STAGES = frozenset(
     ("bid_commit", "bid_reveal", "work_commit", "work_reveal", "extra_commit", "extra_reveal")
 )
 
@@ -61,7 +61,7 @@ def count_waiting(state: EconomyState) -> int:
         for capability, queue in books.queue.items()
         if books.list_eligible(capability, b"", None)
     )
-    return sum(queued) + sum(task.stage in _WAITING for task in books.tasks.values())
+    return sum(queued) + sum(task.stage in _WAITING_STAGES for task in books.tasks.values())
 
 
 def count_workers(state: EconomyState, excluded: Container[bytes] = ()) -> int:

@@ -16,18 +16,18 @@ from protocols.growth.consent import Consent, can_spare, has_joined, list_grown
 from protocols.growth.load import Report, count_workers
 
 FILL_MS_MAX = 120_000
-WORKER_MS = 4_000
+TURN_INTERVAL_MS = 4_000
 """Workers' turns are this far apart, or less if filling a committee would exceed FILL_MS_MAX."""
 DISTANCE_FACTOR = 20
 """A worker's turn is delayed by this many times its round-trip time to the committee, so that
 nearby workers join first.
 """
-NEAR_MS = 20
+ROUND_TRIP_OFFSET_MS = 20
 """Added to each round-trip time, so that differences far below it hardly count."""
 
 
 @dataclass(slots=True)
-class Mover:
+class CommitteeChooser:
     """Chooses the grown committees of one worker."""
 
     consent: Consent
@@ -38,7 +38,7 @@ class Mover:
     this worker's turn came.
     """
 
-    def list_joinable(
+    def update_joinable(
         self,
         main: EconomyState,
         reports: Mapping[bytes, Report],
@@ -62,7 +62,7 @@ class Mover:
             for formed in grown
             if formed.committee in reports and formed.committee not in joined
         ]
-        credits_needed = sum(consent.compute_share(main.parameters))
+        credits_needed = sum(consent.compute_bond_and_free(main.parameters))
         can_join = main.get_offer(consent.me) and can_spare(
             consent, main, allowance, credits_needed
         )
@@ -70,7 +70,7 @@ class Mover:
             return []
         members = {key for formed in grown for key in formed.members}
         equal_share = -(-count_workers(main, members) // (len(grown) + 1))
-        round_ms = max(1, (len(grown) + 1) * min(equal_share * WORKER_MS, FILL_MS_MAX))
+        round_ms = max(1, (len(grown) + 1) * min(equal_share * TURN_INTERVAL_MS, FILL_MS_MAX))
         for id_ in (formed.committee for formed in candidates):
             if reports[id_].workers < equal_share:
                 waited_ms = self._waited_ms[id_] = waited_before.get(id_, 0) + elapsed_ms
@@ -81,12 +81,12 @@ class Mover:
         return [formed for formed in candidates if formed.committee in self._joinable]
 
     def choose(self, round_trips_ms: Mapping[bytes, int]) -> bytes | None:
-        """Choose among the committees that `list_joinable` returned, preferring few workers and a
+        """Choose among the committees that `update_joinable` returned, preferring few workers and a
         short round trip. A committee that is missing from `round_trips_ms` is unreachable, and is
         not chosen.
         """
         ranked = [
-            ((workers + 1) * (round_trips_ms[id_] + NEAR_MS), id_)
+            ((workers + 1) * (round_trips_ms[id_] + ROUND_TRIP_OFFSET_MS), id_)
             for id_, (workers, late_ms) in self._joinable.items()
             if id_ in round_trips_ms and late_ms >= DISTANCE_FACTOR * round_trips_ms[id_]
         ]
@@ -103,7 +103,7 @@ def plan_move(
     """
     if in_transit or has_joined(consent.me, target):
         return None
-    bond, free = consent.compute_share(target.parameters)
+    bond, free = consent.compute_bond_and_free(target.parameters)
     missing = bond + free - target.stake.get(consent.me, "free")
     if missing <= target.parameters.operation_fee:
         return Bond(bond)

@@ -47,7 +47,7 @@ def sign_change(key: PrivateKey, group: bytes, change: Change) -> bytes:
     return envelope.sign(key, Context(group, _NO_COMMITTEE, 0, kind), schema.encode(change)).data
 
 
-def read_change(data: bytes, group: bytes) -> tuple[bytes, Change]:
+def verify_change(data: bytes, group: bytes) -> tuple[bytes, Change]:
     """The signer and the content of a record. Raises InvalidBytes."""
     statement = envelope.parse(data, size_max=RECORD_BYTES_MAX)
     if statement.kind not in KINDS or statement.committee != _NO_COMMITTEE or statement.epoch:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 import msgspec
 
 from identity.schema import Digest, Key
-from protocols.machines.records import MACHINES_MAX, MachineAdded, MachineRemoved, read_change
+from protocols.machines.records import MACHINES_MAX, MachineAdded, MachineRemoved, verify_change
 
 RECORDS_MAX = 3 * MACHINES_MAX
 """The most records with an effect. Each machine accounts for three: it is added, dropped along with
@@ -65,7 +65,7 @@ class Roster:
         """Apply a record, unless it is void or says nothing new. Raises InvalidBytes."""
         if data in self.records:
             return
-        signer, change = read_change(data, self.group.id)
+        signer, change = verify_change(data, self.group.id)
         if signer not in self.machines:
             return
         if isinstance(change, MachineAdded):

@@ -16,7 +16,7 @@ import msgspec
 from identity import schema
 from identity.errors import InvalidSchema
 from identity.schema import Digest
-from protocols.memory.documents_text import Splice, Spliced, Text
+from protocols.memory.documents_text import AuthoredSplice, Splice, Text
 from protocols.memory.notes import OPERATION_BYTES_MAX, Label
 
 AMOUNT_MAX = (1 << 53) - 1
@@ -59,7 +59,7 @@ Operation = Count | Put | Splice
 
 
 @dataclass(frozen=True, slots=True)
-class Signed:
+class AuthoredOperation:
     """An operation, with its id and its author as recorded in the author's signed log."""
 
     id: bytes
@@ -72,10 +72,10 @@ def decode_operation(data: bytes) -> Operation:
     decoded: Operation = schema.decode(data, Operation, size_max=OPERATION_BYTES_MAX)  # type: ignore[arg-type]
     if isinstance(decoded, Put):
         for entry in decoded.entries:
-            if decoded.kind == "set" and write_json(_read_json(entry.key)) != entry.key:
+            if decoded.kind == "set" and to_canonical_json(_parse_json(entry.key)) != entry.key:
                 raise InvalidSchema("expected a set's member as compact JSON with sorted keys")
             if entry.value is not None:
-                _read_json(entry.value)
+                _parse_json(entry.value)
     return decoded
 
 
@@ -88,12 +88,12 @@ def count_parts(operation: Operation) -> int:
     return len(operation.deleted) if isinstance(operation, Splice) else 0
 
 
-def write_json(value: Any) -> str:
+def to_canonical_json(value: Any) -> str:
     """The canonical JSON text of a value: compact, with sorted keys."""
     return msgspec.json.encode(value, order="sorted").decode()
 
 
-def _read_json(text: str) -> Any:
+def _parse_json(text: str) -> Any:
     try:
         value = msgspec.json.decode(text)
     except (msgspec.DecodeError, RecursionError) as error:
@@ -114,7 +114,7 @@ def _read_json(text: str) -> Any:
 class Document:
     """The content that a set of operations yields. Each kind of field has its own namespace."""
 
-    def __init__(self, operations: Iterable[Signed] = ()) -> None:
+    def __init__(self, operations: Iterable[AuthoredOperation] = ()) -> None:
         self.counters: dict[str, int] = {}
         self.collections: dict[tuple[Collection, str], dict[str, dict[bytes, str]]] = {}
         """For each key, its concurrent values by the ids of their operations."""
@@ -140,9 +140,9 @@ class Document:
             b"".join(self._digests[group] for group in sorted(self._ids))
         ).digest()
 
-    def add(self, operations: Iterable[Signed]) -> None:
+    def add(self, operations: Iterable[AuthoredOperation]) -> None:
         """Take in more operations, in any order. Known ones are skipped. None can be taken out."""
-        splices = defaultdict[str, list[Spliced]](list)
+        splices = defaultdict[str, list[AuthoredSplice]](list)
         for signed in operations:
             ids = self._ids[signed.id[0]]
             if signed.id in ids:

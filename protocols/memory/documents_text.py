@@ -60,7 +60,7 @@ class Splice(_Part, frozen=True, tag="splice"):
     text: str
 
 
-Spliced = tuple[bytes, bytes, Splice]
+AuthoredSplice = tuple[bytes, bytes, Splice]
 """The id of a splice, its author, and the splice."""
 
 
@@ -95,8 +95,8 @@ class Text:
 
     def _clear(self) -> None:
         self.size = 0
-        self._steps = 0
-        self._splices: list[Spliced] = []
+        self._tree_steps = 0
+        self._splices: list[AuthoredSplice] = []
         self._texts: dict[bytes, str] = {}
         self._authors: dict[bytes, bytes] = {}
         self._missing_ids: set[bytes] = set()
@@ -118,11 +118,11 @@ class Text:
                 )
         return "".join(block.value or "" for block in self._blocks)
 
-    def add(self, splices: Sequence[Spliced]) -> None:
+    def add(self, splices: Sequence[AuthoredSplice]) -> None:
         """Apply new splices. The whole text is rebuilt if a splice arrives after one that refers to
         it. It is also rebuilt if walking deep branches of the tree would cost more than that.
         """
-        self._steps = 0
+        self._tree_steps = 0
         if any(id_ in self._missing_ids for id_, _, _ in splices):
             splices = [*self._splices, *splices]
             self._clear()
@@ -133,7 +133,7 @@ class Text:
         waiting = defaultdict[bytes | None, list[tuple[bool, bytes, Anchor | None]]](list)
         for id_, _, splice in splices:
             if splice.text:
-                anchor = next(filter(self._exists, splice.anchors), None)
+                anchor = next(filter(self._resolve_anchor, splice.anchors), None)
                 # Text placed at a fallback anchor sorts before text that chose that anchor first.
                 is_first_choice = not splice.anchors or anchor is splice.anchors[0]
                 waiting[anchor.id if anchor else None].append((is_first_choice, id_, anchor))
@@ -142,14 +142,14 @@ class Text:
             for is_first_choice, id_, anchor in sorted(waiting.pop(parent, ())):
                 self._place(id_, anchor, is_first_choice)
                 parents.append(id_)
-                if self._steps > _STEPS_PER_SPLICE * len(self._splices):
+                if self._tree_steps > _STEPS_PER_SPLICE * len(self._splices):
                     everything = self._splices
                     self._clear()
                     self.add(everything)
                     return
         self._delete(stretch for _, _, splice in splices for stretch in splice.deleted)
 
-    def _exists(self, anchor: Anchor) -> bool:
+    def _resolve_anchor(self, anchor: Anchor) -> bool:
         """Whether the anchor's character exists. An unknown insertion is recorded as missing."""
         if anchor.id not in self._texts:
             self._missing_ids.add(anchor.id)
@@ -193,7 +193,7 @@ class Text:
             if not children:
                 return self._pieces[id_][side]
             _, id_ = children[side]
-            self._steps += 1
+            self._tree_steps += 1
 
     def _split_at(self, id_: bytes, offset: int) -> int:
         """Split the insertion so that a piece begins at `offset`; return that piece's index."""

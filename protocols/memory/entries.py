@@ -16,13 +16,13 @@ from identity.errors import InvalidSchema
 from identity.keys import PrivateKey
 from identity.schema import Digest
 from protocols.memory.notes import BODY_BYTES_MAX, Nonce
-from protocols.memory.roster import ALL
+from protocols.memory.roster import ALL_ENTRIES
 
 KIND = "space_entry"
 ITEMS_MAX = 1_000
 REPLACED_MAX = 64
 ENTRY_BYTES_MAX = 256 * 1024
-FIRST = bytes(32)
+NO_PREVIOUS = bytes(32)
 """The value of `previous` in the first entry of a log."""
 _NO_COMMITTEE = bytes(envelope.COMMITTEE_ID_BYTES)
 
@@ -60,13 +60,13 @@ class SpaceEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """
 
     nonce: Nonce
-    position: Annotated[int, msgspec.Meta(ge=0, le=ALL - 1)]
+    position: Annotated[int, msgspec.Meta(ge=0, le=ALL_ENTRIES - 1)]
     previous: Digest
     items: Annotated[tuple[Item, ...], msgspec.Meta(min_length=1, max_length=ITEMS_MAX)]
 
 
 @dataclass(frozen=True, slots=True)
-class Signed:
+class SignedEntry:
     """An entry whose signature has been verified. `data` is the signed statement's bytes."""
 
     author: bytes
@@ -85,12 +85,12 @@ def count_ids(item: Item) -> int:
     return 1 + len(item.replaces) if isinstance(item, Add) else 1
 
 
-def sign_entry(key: PrivateKey, space: bytes, entry: SpaceEntry) -> Signed:
+def sign_entry(key: PrivateKey, space: bytes, entry: SpaceEntry) -> SignedEntry:
     context = envelope.Context(space, _NO_COMMITTEE, 0, KIND)
     return _describe(space, envelope.sign(key, context, schema.encode(entry)), entry)
 
 
-def open_entry(data: bytes, space: bytes) -> Signed:
+def verify_entry(data: bytes, space: bytes) -> SignedEntry:
     """Verify and decode a signed entry of this space. Raises InvalidBytes."""
     statement = envelope.parse(data, size_max=ENTRY_BYTES_MAX)
     if (statement.kind, statement.committee, statement.epoch) != (KIND, _NO_COMMITTEE, 0):
@@ -100,7 +100,7 @@ def open_entry(data: bytes, space: bytes) -> Signed:
     return _describe(space, statement, entry)
 
 
-def _describe(space: bytes, statement: envelope.Statement, entry: SpaceEntry) -> Signed:
+def _describe(space: bytes, statement: envelope.Statement, entry: SpaceEntry) -> SignedEntry:
     log = compute_log_id(space, statement.signer, entry.nonce)
     digest = hashlib.sha256(statement.payload).digest()
-    return Signed(statement.signer, log, digest, entry, statement.data)
+    return SignedEntry(statement.signer, log, digest, entry, statement.data)

@@ -14,18 +14,18 @@ from identity.errors import InvalidSchema
 from identity.schema import U63, Digest, Key
 from protocols.memory.entries import ENTRY_BYTES_MAX
 from protocols.memory.notes import BODY_BYTES_MAX, Nonce
-from protocols.memory.roster import ACCOUNTS_MAX, ALL, ROSTER_BYTES_MAX
+from protocols.memory.roster import ACCOUNTS_MAX, ALL_ENTRIES, ROSTER_BYTES_MAX
 
 FEATURE = "spaces"
 """The last part of the stream's protocol id. A peer of an earlier release declines it."""
 MESSAGE_BYTES_MAX = 4 * 1024 * 1024
 BATCH_MAX = 1_000
 """The most entries or bodies in one message."""
-VALUES_MAX = 4_096
+CBOR_ITEMS_MAX = 4_096
 """The most CBOR items in one message. Anybody can send one, and decoding it delays consensus."""
 _HEAD = struct.Struct(">16sI32s?")
 
-_Position = Annotated[int, msgspec.Meta(ge=0, le=ALL)]
+_Position = Annotated[int, msgspec.Meta(ge=0, le=ALL_ENTRIES)]
 _Batch = msgspec.Meta(max_length=BATCH_MAX)
 
 
@@ -130,8 +130,8 @@ _KINDS: dict[object, type[SpaceMessage]] = {
 
 def decode_space_message(frame: bytes) -> SpaceMessage:
     """Decode a frame into a message about spaces. Raises InvalidBytes."""
-    if cbor.has_more_items(frame, VALUES_MAX):
-        raise InvalidSchema(f"expected a message of at most {VALUES_MAX} items, got more")
+    if cbor.has_more_items(frame, CBOR_ITEMS_MAX):
+        raise InvalidSchema(f"expected a message of at most {CBOR_ITEMS_MAX} items, got more")
     value = cbor.decode_hop(frame, size_max=MESSAGE_BYTES_MAX)
     message: SpaceMessage = schema.convert_tagged(value, _KINDS, "a message about spaces")
     if isinstance(message, SpaceWantEntries) and len(message.heads) % _HEAD.size:

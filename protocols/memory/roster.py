@@ -17,7 +17,7 @@ from identity.errors import InvalidSchema
 from identity.schema import U63, Digest, Key, Positive
 from protocols.memory.notes import Moment, Nonce
 
-SPACES = "names/space/"
+SPACE_CELL_PREFIX = "names/space/"
 """The name prefix of a roster's cell. From version 5 of the rules on, only its owner can write a
 cell whose name begins with `names/`.
 """
@@ -29,7 +29,7 @@ LOGS_MAX = 256
 ROSTER_BYTES_MAX = 1024 * 1024
 NOTES_DEFAULT = 100_000
 BYTES_DEFAULT = 64 * 1024 * 1024
-ALL = (1 << 32) - 1
+ALL_ENTRIES = (1 << 32) - 1
 """A log length that stands for "all entries"; no real log reaches it."""
 
 Role = Literal["reader", "writer", "editor", "removed", "closed"]
@@ -41,7 +41,7 @@ class Cut(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=Tr
     """The first `length` entries of a log."""
 
     log: Nonce
-    length: Annotated[int, msgspec.Meta(ge=0, le=ALL)]
+    length: Annotated[int, msgspec.Meta(ge=0, le=ALL_ENTRIES)]
 
 
 Cuts = Annotated[tuple[Cut, ...], msgspec.Meta(max_length=LOGS_MAX)]
@@ -61,8 +61,8 @@ class RosterMember(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_
     def count_valid(self, log: bytes) -> tuple[int, int]:
         """How many leading entries of this account's `log` are valid: (at all, as an editor's)."""
         return (
-            ALL if self.role in WRITING_ROLES else _find_length(self.written, log),
-            ALL if self.role == "editor" else _find_length(self.edited, log),
+            ALL_ENTRIES if self.role in WRITING_ROLES else _find_length(self.written, log),
+            ALL_ENTRIES if self.role == "editor" else _find_length(self.edited, log),
         )
 
 

@@ -56,7 +56,7 @@ class CatchUp:
 
     def __init__(self, core: Core) -> None:
         self._core = core
-        self._progress: tuple[int, ...] = ()
+        self._last_progress: tuple[int, ...] = ()
         self._next_status_ms = 0
         self._stuck_after_ms = 0
         self._complaint_view: int | None = None
@@ -69,9 +69,9 @@ class CatchUp:
         self._timed_out_peers: dict[bytes, None] = {}
         """Peers whose answer to a fetch has timed out, but is still accepted."""
         self._claims: dict[bytes, int] = {}
-        self._ahead: tuple[bytes, int] | None = None
+        self._peer_ahead: tuple[bytes, int] | None = None
         """The last peer that claimed more executed batches than this node has, and its claim."""
-        self._same_epoch: set[bytes] = set()
+        self._same_epoch_members: set[bytes] = set()
         """Members whose last `Status` was of this epoch, so that this node can verify their
         states."""
         self._claims_until_ms: int | None = None
@@ -105,9 +105,9 @@ class CatchUp:
         """The batches that this node lacks, by the claims of f+1 members."""
         return max(0, self._get_lead(self._claims))
 
-    def count_reached(self) -> int:
+    def count_members_not_ahead(self) -> int:
         """The other members of this epoch that claim no more batches than this node has."""
-        return sum(self._claims[peer] <= self._core.executed for peer in self._same_epoch)
+        return sum(self._claims[peer] <= self._core.executed for peer in self._same_epoch_members)
 
     def end_wait(self, now_ms: int) -> Step:
         """Stop waiting for followers' batches after a restore from a backup (see
@@ -116,7 +116,7 @@ class CatchUp:
         step = Step()
         if core.memory.is_waiting_alone():
             self._claims.clear()
-            self._same_epoch.clear()
+            self._same_epoch_members.clear()
             self.transfer = StateTransfer(core)
         core.memory.end_wait(now_ms, step)
         self.announce_resumed(now_ms, step)
@@ -169,21 +169,23 @@ class CatchUp:
         self._fetch_after_transfer(executed_before, now_ms, step)
         progress = (core.executed, core.heads.certified, core.checkpoints.low)
         is_stuck = (
-            self._is_waiting() and progress == self._progress and now_ms >= self._stuck_after_ms
+            self._has_pending_work()
+            and progress == self._last_progress
+            and now_ms >= self._stuck_after_ms
         )
-        if is_stuck or progress != self._progress:
+        if is_stuck or progress != self._last_progress:
             self._stuck_after_ms = now_ms + stretch(STATUS_STUCK_MS, core.committee)
         complaint_view = core.view if core.suspicion.has_reason(now_ms) else None
         if is_stuck or now_ms >= self._next_status_ms or complaint_view != self._complaint_view:
             status = self._make_status(is_stuck, now_ms)
             step.sends += [Send(peer, status) for peer in (None, *sorted(self.guides))]
             self._next_status_ms = now_ms + STATUS_IDLE_MS
-        self._progress = progress
+        self._last_progress = progress
         self._complaint_view = complaint_view
         core.memory.on_timer(now_ms, step)
         if not self.is_behind():
             core.on_timer(now_ms, step)
-        step.wake(now_ms + (STATUS_STUCK_MS if self._is_waiting() else STATUS_IDLE_MS))
+        step.wake(now_ms + (STATUS_STUCK_MS if self._has_pending_work() else STATUS_IDLE_MS))
         step.wake(core.suspicion.get_due_ms(now_ms))
         deadline = core.application.get_next_deadline_ms()
         if deadline is not None and core.is_primary:
@@ -219,11 +221,11 @@ class CatchUp:
         epoch = core.committee.epoch
         core.suspicion.on_status(peer, status, now_ms, step)
         if peer in self._claims and status.epoch == epoch:
-            self._same_epoch.add(peer)
+            self._same_epoch_members.add(peer)
         else:
-            self._same_epoch.discard(peer)
+            self._same_epoch_members.discard(peer)
         if status.executed > core.executed:
-            self._ahead = peer, status.executed
+            self._peer_ahead = peer, status.executed
         if status.executed > core.executed or status.epoch > epoch:
             self._seek_state(now_ms, step)
             self._start_fetch(peer, now_ms, step)
@@ -259,7 +261,7 @@ class CatchUp:
         was restored from a backup: then only followers can supply the missing batches."""
         if self._core.memory.is_waiting_alone() and status.executed > self._core.executed:
             put_newest(self._claims, peer, status.executed, FOLLOWERS_MAX)
-            self._same_epoch.intersection_update(self._claims)
+            self._same_epoch_members.intersection_update(self._claims)
             self._failed_sources.intersection_update(self._claims)
 
     def _note_guide(self, peer: bytes, executed: int) -> None:
@@ -269,7 +271,7 @@ class CatchUp:
 
     def notify_followers(self, now_ms: int, step: Step) -> None:
         """Send this member's `Status` to its followers, after a batch, a pause or its end."""
-        if followers := self._followers.list_present(now_ms):
+        if followers := self._followers.prune_and_list(now_ms):
             status = self._make_status(is_stuck=False, now_ms=now_ms)
             step.sends += [Send(peer, status) for peer in followers]
 
@@ -298,11 +300,11 @@ class CatchUp:
     def follow(self, former: "CatchUp", now_ms: int, step: Step) -> None:
         """In a new epoch, continue with the peer that was ahead in the former one."""
         self.guides = former.guides.difference(self._core.committee.members)
-        if former._ahead is None:
+        if former._peer_ahead is None:
             return
-        peer, claim = former._ahead
+        peer, claim = former._peer_ahead
         if claim > self._core.executed:
-            self._ahead = former._ahead
+            self._peer_ahead = former._peer_ahead
             self._start_fetch(peer, now_ms, step)
 
     def on_fetch(self, peer: bytes, fetch: FetchBatches) -> Step:
@@ -416,7 +418,7 @@ class CatchUp:
         ahead = {peer for peer, claim in self._claims.items() if claim > core.executed}
         # Fewer than f+1 claims suffice from members in another epoch: few members of an old epoch
         # may be left, and their answers carry proofs anyway.
-        if (lead > 0 or ahead - self._same_epoch) and ahead <= self._failed_sources:
+        if (lead > 0 or ahead - self._same_epoch_members) and ahead <= self._failed_sources:
             self.transfer.followers = frozenset(ahead if is_alone else self.guides)
             self.transfer.seek(1, now_ms, step)
 
@@ -435,7 +437,7 @@ class CatchUp:
             )
             self.transfer.seek(gain_min, now_ms, step)
 
-    def _waits_for_claims(self, now_ms: int) -> bool:
+    def _defer_fetch_for_claims(self, now_ms: int) -> bool:
         """Whether to delay fetching batches, for at most CLAIMS_WAIT_MS, because f or fewer members
         have reported and one is far ahead. If f+1 turn out to be far ahead, this node fetches a
         state, and batches fetched now would be wasted."""
@@ -454,7 +456,7 @@ class CatchUp:
     ) -> None:
         """Ask for the batches from `start` on; without it, for those that come next."""
         core = self._core
-        if self.transfer.is_active or self._waits_for_claims(now_ms):
+        if self.transfer.is_active or self._defer_fetch_for_claims(now_ms):
             return
         if self._fetch is not None or now_ms < self._shunned_until_ms.get(peer, 0):
             return
@@ -465,7 +467,7 @@ class CatchUp:
         step.sends.append(Send(peer, fetch))
         step.wake(now_ms + FETCH_TIMEOUT_MS)
 
-    def _is_waiting(self) -> bool:
+    def _has_pending_work(self) -> bool:
         core = self._core
         if core.end is not None:
             return True

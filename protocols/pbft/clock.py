@@ -43,15 +43,15 @@ class OwnClock:
         """The wall clock minus the monotonic time of timers; it changes when somebody sets the
         clock.
         """
-        self._agreed: tuple[int, int] | None = None
+        self._agreed_anchor: tuple[int, int] | None = None
         """An agreed time, and the monotonic time at which it was reached."""
 
     def follow(self, agreed_ms: int, now_ms: int) -> None:
         """Note that agreed time has reached `agreed_ms`, unless the extrapolated time is already
         later. An agreed time that has gone back was corrected by the members, and always counts."""
-        is_corrected = self._agreed is not None and agreed_ms < self._agreed[0]
+        is_corrected = self._agreed_anchor is not None and agreed_ms < self._agreed_anchor[0]
         if is_corrected or agreed_ms > self.go_on(now_ms):
-            self._agreed = agreed_ms, now_ms
+            self._agreed_anchor = agreed_ms, now_ms
 
     def read(self, now_ms: int) -> int:
         return max(self.read_wall(now_ms), self.go_on(now_ms))
@@ -61,9 +61,9 @@ class OwnClock:
 
     def go_on(self, now_ms: int) -> int:
         """Extrapolate agreed time: its last value plus the time since, slowed by 1/SLOWER_SHARE."""
-        if self._agreed is None:
+        if self._agreed_anchor is None:
             return 0
-        agreed_ms, since_ms = self._agreed
+        agreed_ms, since_ms = self._agreed_anchor
         return agreed_ms + (now_ms - since_ms) * (SLOWER_SHARE - 1) // SLOWER_SHARE
 
 

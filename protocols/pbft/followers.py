@@ -40,7 +40,7 @@ class Followers:
         if len(self._last_seen_ms) > FOLLOWERS_MAX:
             del self._last_seen_ms[next(iter(self._last_seen_ms))]
 
-    def list_present(self, now_ms: int) -> list[bytes]:
+    def prune_and_list(self, now_ms: int) -> list[bytes]:
         self._last_seen_ms = {
             key: seen_ms
             for key, seen_ms in self._last_seen_ms.items()

@@ -61,7 +61,7 @@ class Memory:
         self._answers: dict[bytes, GiveMemory] = {}
         self._forgotten: Statement | None = None
         self._forgotten_position = 0
-        self._observe_until = 0
+        self._observe_until_position = 0
         self._asked_ms: int | None = None
         self._is_restored = False
         self._signed_view = 0
@@ -73,7 +73,7 @@ class Memory:
         return not self._is_restored and self._is_past_forgotten_votes()
 
     def _is_past_forgotten_votes(self) -> bool:
-        return self.is_settled and self._core.base >= self._observe_until
+        return self.is_settled and self._core.base >= self._observe_until_position
 
     def is_observing(self) -> bool:
         """True while this member must not sign, because it has lost some of its own statements or
@@ -182,7 +182,7 @@ class Memory:
                 claims = sorted((reply.highest for reply in self._answers.values()), reverse=True)
                 # The f highest claims may be lies.
                 credible = claims[min(core.committee.f, len(claims) - 1)]
-                self._observe_until = max(credible, self._forgotten_position) + BEYOND_MAX
+                self._observe_until_position = max(credible, self._forgotten_position) + BEYOND_MAX
             core.speak(now_ms, step)
         return step
 

@@ -58,7 +58,7 @@ class Pace:
         self._reset_measurements(now_ms)
 
     def _reset_measurements(self, now_ms: int) -> None:
-        self._last_ms = now_ms
+        self._last_batch_ms = now_ms
         self._debt_ms = 0
         self._share_ppm = SHARE_FIRST_PPM
         self._waited_ms = self._squared_waits = 0
@@ -69,7 +69,7 @@ class Pace:
 
     def skip(self, now_ms: int) -> None:
         """Note a batch that does not count in measuring the primary, such as a fetched one."""
-        self._last_ms = now_ms
+        self._last_batch_ms = now_ms
 
     def on_batch(
         self, operations: int, since_ms: int | None, left_since_ms: int | None, now_ms: int
@@ -79,8 +79,8 @@ class Pace:
         """
         if not operations:
             return
-        last_ms = self._last_ms
-        self._last_ms = now_ms
+        last_ms = self._last_batch_ms
+        self._last_batch_ms = now_ms
         self._debt_ms = max(0, self._debt_ms - (now_ms - last_ms) // REPAID_SHARE)
         if since_ms is None:
             return

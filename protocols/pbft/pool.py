@@ -50,7 +50,7 @@ class Pool:
         self._by_digest: dict[bytes, Request] = {}
         self._turns: deque[bytes] = deque()
         self._queued_accounts: set[bytes] = set()
-        self._ready_ms: dict[bytes, int] = {}
+        self._waiting_since_ms: dict[bytes, int] = {}
         """For each account, the time since which its next request has been waiting; oldest
         first."""
         self._wait_start_ms = 0
@@ -70,7 +70,7 @@ class Pool:
 
     def get_oldest_ms(self) -> int | None:
         """The time since which the longest-waiting executable request has waited, or None."""
-        return next(iter(self._ready_ms.values()), None)
+        return next(iter(self._waiting_since_ms.values()), None)
 
     def add(self, request: Request, now_ms: int) -> bool:
         """Add a request. False if the pool is full, or already has a request with that account and
@@ -84,7 +84,7 @@ class Pool:
         nonces[nonce] = request
         self._by_digest[request.digest] = request
         if nonce == self._get_nonce(request.signer):
-            self._ready_ms.setdefault(request.signer, now_ms)
+            self._waiting_since_ms.setdefault(request.signer, now_ms)
         if request.signer not in self._queued_accounts:
             self._queued_accounts.add(request.signer)
             self._turns.append(request.signer)
@@ -147,7 +147,7 @@ class Pool:
                 for request in self._by_account.pop(account).values():
                     del self._by_digest[request.digest]
                 self._proposed.pop(account, None)
-                self._ready_ms.pop(account, None)
+                self._waiting_since_ms.pop(account, None)
 
     def get_next(self, account: bytes) -> Request | None:
         """The request with the account's next nonce."""
@@ -158,7 +158,7 @@ class Pool:
         accounts that wait longest. At least one if there is any."""
         found: list[Request] = []
         size = 0
-        for account in self._ready_ms:
+        for account in self._waiting_since_ms:
             nonces = self._by_account[account]
             nonce = self._get_unproposed(account)
             while (request := nonces.get(nonce)) is not None:
@@ -194,9 +194,9 @@ class Pool:
             next_nonce = self._get_nonce(account)
             for nonce in [n for n in nonces if n < next_nonce]:
                 del self._by_digest[nonces.pop(nonce).digest]
-            self._ready_ms.pop(account, None)
+            self._waiting_since_ms.pop(account, None)
             if next_nonce in nonces:
-                self._ready_ms[account] = now_ms
+                self._waiting_since_ms[account] = now_ms
             if not nonces:
                 del self._by_account[account]
                 self._proposed.pop(account, None)

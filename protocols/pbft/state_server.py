@@ -34,7 +34,7 @@ class StateServer:
     def on_ask(self, peer: bytes, ask: AskState, now_ms: int) -> Step:
         step = Step()
         may_have = ask.after < self._core.executed or ask.epoch is not None
-        if may_have and self._may_offer(peer, now_ms):
+        if may_have and self._try_reserve_offer(peer, now_ms):
             step.serve.append(ServeOffer(self._core.committee.id, peer, ask.after, ask.epoch))
         return step
 
@@ -52,7 +52,7 @@ class StateServer:
             step.serve.append(ServeChunks(self._core.committee.id, peer, fetch.position, chunks))
         return step
 
-    def _may_offer(self, peer: bytes, now_ms: int) -> bool:
+    def _try_reserve_offer(self, peer: bytes, now_ms: int) -> bool:
         offered_ms = self._offered_ms.get(peer)
         if offered_ms is not None and now_ms < offered_ms + OFFER_PAUSE_MS:
             return False

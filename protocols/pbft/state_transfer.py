@@ -111,7 +111,7 @@ class StateTransfer:
         self._gain_min = 1
         self._idle_until_ms = 0
         self._is_fetching = False
-        self._late: set[bytes] = set()
+        self._late_peers: set[bytes] = set()
         """Members that had not answered when the wait for offers ended without any."""
         self._proven_epochs = Followed(core.committee)
         self._asked_epoch = core.committee.epoch
@@ -201,9 +201,9 @@ class StateTransfer:
             return step
         if not self.is_active:
             self._accept_certificate(offer, step)
-            if peer not in self._late:
+            if peer not in self._late_peers:
                 return step
-            self._late.remove(peer)
+            self._late_peers.remove(peer)
             self._asking_until_ms = now_ms + OFFER_WAIT_MS
             step.wake(self._asking_until_ms)
         self._proven_epochs.take(offer.epochs)
@@ -290,7 +290,7 @@ class StateTransfer:
             else:
                 self._pause_until(now_ms + SEEK_PAUSE_MS)
                 heard = {peer for peer, source in self._sources.items() if source.has_answered}
-                self._late = {*self._core.committee.members, *self.followers} - heard
+                self._late_peers = {*self._core.committee.members, *self.followers} - heard
             return
         known = None if self._target is None else self._target.place
         if not self._chunks or known not in [target.place for target in offered]:
@@ -316,7 +316,7 @@ class StateTransfer:
         self._is_fetching = False
         self._asking_until_ms = None
         self._idle_until_ms = until_ms
-        self._late.clear()
+        self._late_peers.clear()
         for source in self._sources.values():
             source.target = None
             source.asked.clear()

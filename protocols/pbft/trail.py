@@ -38,11 +38,11 @@ class Trail:
 
     def __init__(self, interval: int, last: int) -> None:
         self._interval = interval
-        self._after = last - WINDOW_CHECKPOINTS * interval
+        self._window_start = last - WINDOW_CHECKPOINTS * interval
         self.passed: list[Passed] = []
 
     def note(self, application: Application) -> None:
         """Call after each replayed batch: records a checkpoint if one is due at this position."""
         position = application.get_position()
-        if position % self._interval == 0 and position > self._after:
+        if position % self._interval == 0 and position > self._window_start:
             self.passed.append(Passed.make(application))

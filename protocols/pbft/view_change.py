@@ -96,7 +96,7 @@ class ViewChanger:
         self._timeout_ms = TIMEOUT_MS
         self._deadline_ms: int | None = None
         self._entered_ms = 0
-        self._progress = -1
+        self._last_executed = -1
         self._resend_after_ms = 0
         self._relay_after_ms = 0
         self._last_seen_ms: dict[bytes, int] = {}
@@ -118,8 +118,8 @@ class ViewChanger:
         is_starving = self.is_active and core.is_starving(
             now_ms, self._entered_ms, 2 * self._timeout_ms
         )
-        if core.executed > self._progress:
-            self._progress = core.executed
+        if core.executed > self._last_executed:
+            self._last_executed = core.executed
             self._deadline_ms = None
             if self.is_active:
                 self._timeout_ms = TIMEOUT_MS

@@ -28,8 +28,8 @@ LOG_HEAD = struct.Struct(">BI")
 
 _Count = Annotated[int, msgspec.Meta(ge=0, le=1 << 62)]
 _Text = Annotated[str, msgspec.Meta(max_length=2_000)]
-_Run = Annotated[bytes, msgspec.Meta(min_length=16, max_length=16)]
-_Side = Annotated[int, msgspec.Meta(ge=0, le=10_000)]
+_RunId = Annotated[bytes, msgspec.Meta(min_length=16, max_length=16)]
+_TerminalDimension = Annotated[int, msgspec.Meta(ge=0, le=10_000)]
 
 
 class Order(msgspec.Struct, frozen=True, kw_only=True):
@@ -48,7 +48,7 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     variables: dict[bytes, bytes]
     has_input: bool = False
     terminals: tuple[Literal[1, 2], ...] = ()
-    size: tuple[_Side, _Side] = (0, 0)
+    size: tuple[_TerminalDimension, _TerminalDimension] = (0, 0)
     is_merged: bool = False
     is_one_of_many: bool = False
 
@@ -99,7 +99,7 @@ class Poll(msgspec.Struct, frozen=True, tag="poll"):
     """Asks for a run's log from `offset` on, or for its end if that is None. If the buyer gives the
     `phase` that it knows, the response waits some seconds for news."""
 
-    run: _Run
+    run: _RunId
     offset: _Count | None
     phase: _Text | None = None
 
@@ -118,7 +118,7 @@ class Progress(msgspec.Struct, frozen=True, tag="progress"):
 class Input(msgspec.Struct, frozen=True, tag="input"):
     """Standard input from `offset` on. Unless it `is_spooled`, the command's reading paces it."""
 
-    run: _Run
+    run: _RunId
     offset: _Count
     data: bytes
     is_last: bool
@@ -128,13 +128,13 @@ class Input(msgspec.Struct, frozen=True, tag="input"):
 class Interrupt(msgspec.Struct, frozen=True, tag="interrupt"):
     """Ctrl-C. Only a run's first counts."""
 
-    run: _Run
+    run: _RunId
 
 
 class Collect(msgspec.Struct, frozen=True, tag="collect"):
     """Asks for a run's changes so far."""
 
-    run: _Run
+    run: _RunId
 
 
 class Collected(msgspec.Struct, frozen=True, tag="collected"):
@@ -144,7 +144,7 @@ class Collected(msgspec.Struct, frozen=True, tag="collected"):
 class Fetched(msgspec.Struct, frozen=True, tag="fetched"):
     """The buyer has a run's final files, so the seller may delete them when it needs the space."""
 
-    run: _Run
+    run: _RunId
 
 
 class Done(msgspec.Struct, frozen=True, tag="done"):

@@ -15,7 +15,7 @@ from protocols.calls.rates import MICRO
 from protocols.calls.tabs import Terms, Total
 from protocols.committee import Committee
 from protocols.economy.books import Books
-from protocols.economy.tabs.rules import compute_due
+from protocols.economy.tabs.rules import compute_payout
 
 
 def carry_debts(
@@ -36,7 +36,7 @@ def carry_debts(
         if (
             tab
             and tab.number == total.tab
-            and (unclaimed_micro := compute_due(tab, total.amount) * MICRO)
+            and (unclaimed_micro := compute_payout(tab, total.amount) * MICRO)
         ):
             debt = debts_by_pair.get(pair, Account(*pair))
             debts_by_pair[pair] = replace(

@@ -20,8 +20,8 @@ from protocols.genesis import (
     Genesis,
     InvalidGenesis,
     Member,
+    derive_network_name,
     dump_genesis,
-    name_after_founder,
     parse_genesis,
 )
 from protocols.predecessor import CarriedBond, CarriedCell, CarriedWriter, Predecessor
@@ -71,7 +71,7 @@ def make_successor(
         min(books.parameters.member_bond_min, founder_credits // 2),
     )
     genesis = Genesis(
-        name=name_after_founder(founder) if former.is_made_by_up() else former.name,
+        name=derive_network_name(founder) if former.is_made_by_up() else former.name,
         created_ms=now_ms,
         members=(Member(compute_peer_id(founder), address, bonded, founder_credits - bonded),),
         accounts=tuple(Allotment(compute_peer_id(key), free[key]) for key in sorted(free)),
@@ -102,8 +102,8 @@ def check_successor(
     address = offered.members[0].address
     derived = make_successor(former, books, head, founder, address, offered.created_ms)
     expected = replace(derived, semantics=offered.semantics)
-    offered_free = _list_free(offered)
-    for peer, credits in _list_free(expected).items():
+    offered_free = _map_free_credits(offered)
+    for peer, credits in _map_free_credits(expected).items():
         if offered_free.get(peer, 0) != credits:
             raise InvalidSuccessor(
                 f"expected {credits} free credits for {peer}, got {offered_free.get(peer, 0)}"
@@ -137,7 +137,7 @@ def list_banned(books: Books) -> list[bytes]:
     return sorted(filter(books.is_banned, books.agents))
 
 
-def _list_free(genesis: Genesis) -> dict[str, int]:
+def _map_free_credits(genesis: Genesis) -> dict[str, int]:
     of_accounts = {account.peer: account.free for account in genesis.accounts}
     return of_accounts | {member.peer: member.free for member in genesis.members}
 

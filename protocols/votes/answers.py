@@ -57,7 +57,7 @@ def parse_form(text: str) -> AnswerForm:
     """
     kind, _, tolerance = text.partition(":")
     if kind == "number":
-        margin = _read_number(tolerance) if tolerance else 0
+        margin = _parse_number(tolerance) if tolerance else 0
         if margin < 0:
             raise InvalidAnswers(f"answers {text!r}: the difference is negative")
         return AnswerForm("number", tolerance=margin)
@@ -107,7 +107,7 @@ def read_output(terms: VoteTerms, output: bytes) -> bytes:
         raise InvalidAnswers(
             f"{len(lines)} lines for {terms.questions} questions: write one answer a line"
         )
-    return pack(terms, [_read_line(terms.form, _normalise(line)) for line in lines])
+    return pack(terms, [_parse_line(terms.form, _normalise(line)) for line in lines])
 
 
 def pack(terms: VoteTerms, answers: list[Answer]) -> bytes:
@@ -155,7 +155,7 @@ def write_text(form: AnswerForm, answers: tuple[Answer, ...]) -> str:
     return "\n".join(_format_answer(form, answer) for answer in answers)
 
 
-def _read_line(form: AnswerForm, line: str) -> Answer:
+def _parse_line(form: AnswerForm, line: str) -> Answer:
     if not line:
         return None
     if form.kind == "text":
@@ -164,10 +164,10 @@ def _read_line(form: AnswerForm, line: str) -> Answer:
         if line not in form.options:
             raise InvalidAnswers(f"{line[:48]!r} is none of {', '.join(form.options)}")
         return form.options.index(line)
-    return _read_number(line)
+    return _parse_number(line)
 
 
-def _read_number(line: str) -> int:
+def _parse_number(line: str) -> int:
     """Parse a decimal number into millionths. Raises InvalidAnswers."""
     try:
         number = Decimal(line)

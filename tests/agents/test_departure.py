@@ -88,7 +88,7 @@ async def test_a_long_check_holds_up_a_stop_for_a_bounded_time(autojump_clock, c
     town.submit()
     town.until(facts.VerifiersDrawn, 1_000)
     took_s = await _stop_executor(town)
-    assert took_s == pytest.approx(departure.SEALED_SECONDS_MAX, abs=0.1)
+    assert took_s == pytest.approx(departure.REVEAL_WAIT_SECONDS_MAX, abs=0.1)
     assert "stops with 1 results or bids that it has not revealed" in caplog.text
 
 

@@ -26,7 +26,7 @@ from node.work import admission
 from node.work.admission import Admission, read_resources
 from node.work.context import NO_TASK, RunContext
 from node.work.executor import Completed, Executor, Limits, Reason
-from protocols.agents.plan import is_quoted, make_offer
+from protocols.agents.plan import are_offer_details_current, make_offer
 from protocols.agents.workload import Load, adjust_for_needs, assess
 from tests.agents.test_workload import make_duty
 from tests.economy.town import Town
@@ -124,7 +124,7 @@ async def test_runs_never_exceed_the_machine_and_a_large_one_is_not_overtaken(nu
     assert await end("b") == {"large", "cores", "plain"}
     await end("c")  # while it waits
     assert await end("large") == {"d", "cores", "plain"}
-    assert gate.get_left() == (1, 0, 0)
+    assert gate.get_unclaimed_resources() == (1, 0, 0)
 
 
 async def start_offers(nursery, folder, *items, **agent):
@@ -218,9 +218,9 @@ def test_resources_and_buyers_are_offered_from_version_5_on_and_again_when_they_
     offer = make(machine, {CAPABILITY: frozenset({FRIEND})})
     assert bool(offer.resources) == bool(offer.buyers) == (semantics == 5)
     town.run(town.sign("m1", offer))
-    assert is_quoted(town.state, town.keys["m1"], offer)
+    assert are_offer_details_current(town.state, town.keys["m1"], offer)
     for other in (make(machine), make(None, {CAPABILITY: frozenset({FRIEND})})):
-        assert is_quoted(town.state, town.keys["m1"], other) == (semantics == 4)
+        assert are_offer_details_current(town.state, town.keys["m1"], other) == (semantics == 4)
 
 
 @pytest.mark.parametrize(("left", "fit"), [(8, "fits"), (2, "busy")])

@@ -105,7 +105,7 @@ async def test_another_number_of_jobs_keeps_run_times_and_runs_under_way(offers)
     executor, id_ = offers._executor, offers.lend(make_item(), 2).spec.id
     with executor._pace.hold(id_, executor._lent_slots[id_]) as run:
         run.began_s = trio.current_time() - 7
-        executor._pace.note_result(run)
+        executor._pace.record_run_time(run)
         assert offers.lend(make_item(), 5).jobs == 5
         load = executor.get_load(id_)
     assert (load.workers, load.held, load.mean_ms // 1_000) == (5, 1, 7)

@@ -13,7 +13,7 @@ from protocols.agents.wishes import (
     LIFE_MS_MAX,
     WISHES,
     WISHES_MAX,
-    Linger,
+    OnDemandOffer,
     Wish,
     encode_wishes,
     find_objection,
@@ -80,10 +80,10 @@ def test_a_wish_counts_only_if_its_buyer_may_and_can_pay():
 
 
 def test_a_year_of_empty_wishes_costs_few_fees_and_work_restores_the_short_stay():
-    linger, year = Linger(10 * MINUTE), 365 * 24 * 60 * MINUTE
+    linger, year = OnDemandOffer(10 * MINUTE), 365 * 24 * 60 * MINUTE
     times = range(0, year, 5 * MINUTE)
     assert sum(linger.advance(now, is_wished=not linger.is_offered) for now in times) == 31
     linger.note_work(year)
     assert not linger.advance(year + 10 * MINUTE - 1, is_wished=False)
     assert linger.advance(year + 10 * MINUTE, is_wished=False)
-    assert (linger.is_offered, linger.stay_ms) == (False, 10 * MINUTE)
+    assert (linger.is_offered, linger.offer_duration_ms) == (False, 10 * MINUTE)

@@ -90,7 +90,7 @@ async def test_the_backlog_counts_other_capabilities_and_runs_that_outlast_the_m
     with pace.hold(CAPABILITY, pool) as run:
         run.began_s = trio.current_time()
         await trio.sleep(4)
-        pace.note_result(run)
+        pace.record_run_time(run)
     with pace.hold(CAPABILITY, pool), pace.hold(digest("other"), pool) as other:
         other.began_s = trio.current_time()
         await trio.sleep(30)

@@ -183,5 +183,5 @@ def test_tables_forget_the_oldest(monkeypatch):
     result = Screening()
     for number in range(100):
         result.apply(pay(AGENTS[0], key(f"payee {number}"), 1), 0)
-    assert len(result._edges) == 4
-    assert (AGENTS[0], key("payee 99")) in result._edges
+    assert len(result._payment_graph) == 4
+    assert (AGENTS[0], key("payee 99")) in result._payment_graph

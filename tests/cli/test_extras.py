@@ -13,7 +13,7 @@ from tests.system.network import ROOT, Network, wait_until
 def test_the_extras_are_those_of_the_package():
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     assert project["optional-dependencies"] == installation.EXTRAS
-    assert installation.list_unfit_extras() == []
+    assert installation.list_incompatible_extras() == []
 
 
 @pytest.mark.parametrize(
@@ -29,7 +29,7 @@ def test_versions_are_compared_by_their_numbers(monkeypatch, package, version, f
     monkeypatch.setattr(
         installation.metadata, "version", lambda x: version if x == package else real(x)
     )
-    assert (installation.list_unfit_extras() == []) == fits
+    assert (installation.list_incompatible_extras() == []) == fits
 
 
 @pytest.mark.networks

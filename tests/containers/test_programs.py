@@ -7,7 +7,7 @@ import pytest
 import trio
 
 from node.containers.container import open_container
-from node.containers.cores import take_cpus
+from node.containers.cores import reserve_cpus
 from node.containers.spec import Mount, has_program
 from tests.containers.running import PATH, PYTHON, make_spec, python, run, shell, start
 
@@ -86,9 +86,9 @@ async def test_a_program_counts_the_cores_that_it_pays_for(tmp_path, cores):
 
 
 def test_concurrent_containers_get_different_cpus():
-    with take_cpus(2, range(4)) as first:
+    with reserve_cpus(2, range(4)) as first:
         for _ in range(3):
-            with take_cpus(2, range(4)) as second:
+            with reserve_cpus(2, range(4)) as second:
                 assert sorted(first + second) == [0, 1, 2, 3]
 
 

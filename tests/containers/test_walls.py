@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from econode.selling.calling import RunFailed
-from node.containers.spec import Mount, check_path
+from node.containers.spec import Mount, find_mount_obstacle
 from node.machine import priority
 from node.machine.descendants import list_descendants
 from node.native import folders
@@ -134,7 +134,7 @@ async def test_cores_and_priority_cannot_be_raised(tmp_path, monkeypatch):
     "path", ["", "/", "a", "/a/../usr", "//a", "/usr/lib/a", "/proc/1", "/run", "/a\0", "/\ud800"]
 )
 async def test_a_path_cannot_cover_the_system(tmp_path, path):
-    assert "move the folder" in check_path(path)
+    assert "move the folder" in find_mount_obstacle(path)
     for change in ({"path": path}, {"mounts": [Mount(tmp_path, path)]}):
         with pytest.raises(RunFailed, match="move the folder"):
             await run(tmp_path, ["true"], **change)

@@ -284,11 +284,11 @@ def test_a_peer_that_makes_up_differences_is_held_within_bounds() -> None:
     node, state = world.nodes[0], world.nodes[0]._peers[b"\x01"]
     shorts = bytes(SHORTS_BYTES)
     for _ in range(2_000):
-        asks = [ask.prefix for ask in (RangeAsk(p, 0) for p in state.asked)]
+        asks = [ask.prefix for ask in (RangeAsk(p, 0) for p in state.asked_ranges)]
         if not asks or len(asks[0]) == PLACE_DIGITS:
             break
         node.handle(b"\x01", LogRanges(tuple(Range(p, shorts, ()) for p in asks)))
-        assert len(state.stack) <= antientropy.STACK_MAX + RANGES_MAX
+        assert len(state.ranges_to_ask) <= antientropy.STACK_MAX + RANGES_MAX
     for number in range(20):
         lines = tuple(
             HeadLine(hashlib.sha256(b"%d-%d" % (number, i)).digest(), 9, (bytes(32),))

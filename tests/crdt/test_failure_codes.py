@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from crdt import tasks
 from econode.errors import Refused
 from econode.formats import failure_codes
-from econode.formats.failure_codes import OTHER, choose_code, had_ended, read_code
+from econode.formats.failure_codes import OTHER, choose_code, is_task_ended_refusal, read_code
 from node.schemas.refusals import explain_reason
 
 ROW = tasks.TaskRow(**dict.fromkeys(tasks.TaskRow.__struct_fields__))
@@ -22,7 +22,7 @@ TEXTS = {
 
 
 def find_code(reason):
-    return tasks.find_code(replace(ROW, reason=reason))
+    return tasks.find_failure_code(replace(ROW, reason=reason))
 
 
 @pytest.mark.parametrize("name", TEXTS)
@@ -73,7 +73,7 @@ def test_the_manual_lists_each_code():
 def test_the_nodes_refusal_for_an_ended_task_differs_from_the_committees():
     def is_by_node(detail, where=""):
         problem = explain_reason("unknown_task", detail, where=where)
-        return had_ended(Refused(409, problem.type, problem.detail, problem.where, ""))
+        return is_task_ended_refusal(Refused(409, problem.type, problem.detail, problem.where, ""))
 
     assert is_by_node("in other words", "task 3f9a")
     assert is_by_node("the task has ended: it is settled")

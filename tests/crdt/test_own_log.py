@@ -6,7 +6,7 @@ from crdt import log
 from crdt.directory import Directory
 from crdt.exchange import CarriedEntry, LogEntries
 from crdt.items import Begin, Data, encode_item
-from crdt.own_log import RENEWALS_MAX, RENEWALS_MS, LogEnded, OwnLog
+from crdt.own_log import RENEWAL_WINDOW_MS, RENEWALS_MAX, LogEnded, OwnLog
 from crdt.replica import BEGIN_POSITION_MAX, GENERATION_POSITIONS, ReplicaFull
 from tests.crdt.logs import NETWORK, make_replica, prove
 from tests.crdt.test_upkeep import KEY, ME, Crowd
@@ -56,12 +56,12 @@ def test_no_part_of_a_message_has_an_unstored_signature():
     author = Author()
     written = [author.set("key", b"%d" % n) for n in range(2)]
     carried = tuple(CarriedEntry(each.entry, each.proof) for each in written)
-    assert author.log.release(0) == [LogEntries(ME, 1, carried[:1])]
+    assert author.log.mark_stored(0) == [LogEntries(ME, 1, carried[:1])]
     message = LogEntries(ME, 2, carried, b"fork")
-    assert author.log.withhold(message) == LogEntries(ME, 2, carried[:1])
-    assert author.log.withhold(LogEntries(ME, 2, carried, None, carried[1])).begin is None
-    author.log.release(1)
-    assert author.log.withhold(message) == message
+    assert author.log.without_unstored(message) == LogEntries(ME, 2, carried[:1])
+    assert author.log.without_unstored(LogEntries(ME, 2, carried, None, carried[1])).begin is None
+    author.log.mark_stored(1)
+    assert author.log.without_unstored(message) == message
 
 
 def test_renewals_and_positions_are_bounded():
@@ -71,8 +71,8 @@ def test_renewals_and_positions_are_bounded():
     for _ in range(RENEWALS_MAX):
         assert author.log.may_renew(0)
         author.log.renew(0, 0)
-    assert not author.log.may_renew(RENEWALS_MS - 1)
-    assert author.log.may_renew(RENEWALS_MS)
+    assert not author.log.may_renew(RENEWAL_WINDOW_MS - 1)
+    assert author.log.may_renew(RENEWAL_WINDOW_MS)
     author.log.restart(BEGIN_POSITION_MAX, 0)
     with pytest.raises(ReplicaFull, match="new key"):
         author.log.renew(0, 0)

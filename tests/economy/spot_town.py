@@ -67,7 +67,7 @@ class SpotTown(Town):
                     make_receipt(self.keys[each], output.digest) for each in self.members[:2]
                 )
             elif duty.kind in ("sample", "open_sample", "accept"):
-                samples[spot.name_run(task)] = self.sample(name, task, duty)
+                samples[spot.make_run_key(task)] = self.sample(name, task, duty)
         findings = replace(
             self.find(name, ""), receipts={} if name in self.slow else receipts, samples=samples
         )

@@ -15,7 +15,7 @@ from devnet.vectors.stories import RIGHT
 from devnet.vectors.village import OFFERED, SECOND_PRICE, Village, list_tags
 from identity.sealing import BOX_BYTES
 from node.agents.supply import read_supply
-from protocols.agents.meters import add_stated_time
+from protocols.agents.meters import add_default_run_time
 from protocols.economy import outages, statefile
 from protocols.economy.members import clocks
 from protocols.economy.operations.members import ReportClock
@@ -163,7 +163,7 @@ def test_a_missed_delivery_is_free_where_workers_check():
 def test_a_buyer_pays_by_time_before_the_sellers_price_list_has_come():
     state = open_short_task(8).chain.state
     supply = read_supply(state, Directory(), bytes(32), OFFERED.id, "exact")
-    assert add_stated_time(state, supply, facts.TaskTerms()).run_us == 40_000_000
+    assert add_default_run_time(state, supply, facts.TaskTerms()).run_us == 40_000_000
 
 
 def report(village, clock_ms, names=("m1", "m2", "m3")):
@@ -183,7 +183,7 @@ def test_the_time_goes_back_only_by_a_quorum_of_fresh_reports_and_after_open_tas
     village.offer()
     village.act(wait_ms=YEAR_MS)
     report(village, CREATED_MS, ["m4"])
-    village.act(wait_ms=clocks.REPORT_MS)
+    village.act(wait_ms=clocks.REPORT_LIFETIME_MS)
     assert report(village, CREATED_MS, ["m1", "m2", "m2"]) == ["clock_reported"] * 3
     village.open_task()
     assert report(village, CREATED_MS, ["m3"]) == ["clock_reported"]

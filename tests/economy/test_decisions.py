@@ -119,7 +119,7 @@ def test_nobody_votes_before_the_opener_has_named_each_voter_once():
     again = NameVoters(town.poll, (town.key("m1"),))
     assert [town.do("bob", again), town.do("alice", again)] == ["not_pollster", "wrong_voters"]
     assert town.vote(m1=0) == "voters_missing"
-    town.act(wait_ms=rules.NAMING_MS)
+    town.act(wait_ms=rules.VOTER_NAMING_TIMEOUT_MS)
     assert [each.winner for each in list_facts(town, PollEnded)] == [None]
 
 

@@ -25,7 +25,7 @@ from protocols.agents.plan import plan_offer
 from protocols.agents.strategies import (
     STRATEGIES,
     Cost,
-    count_lots,
+    count_priced_units,
     get_price,
     make_offered_quote,
     underbid,
@@ -419,7 +419,7 @@ def test_an_agents_quote_is_what_its_strategy_bids(strategy):
         offered = replace(CAPABILITY, second_price=cost.second_price or UNSET)
         (duty,) = market.state.duties(market.workers[0])
         quote = make_offered_quote(CAPABILITY.id, cost, strategy)
-        assert room.compute_quote(task, make_seller(b"", 1, offered, quote)) == count_lots(
+        assert room.compute_quote(task, make_seller(b"", 1, offered, quote)) == count_priced_units(
             duty, cost
         ) * get_price(strategy.decide(view_duty(duty, cost), rng))
 

@@ -17,7 +17,7 @@ from node.problem import Problem
 from protocols.economy.operations.operation import Operation, Transfer
 from protocols.economy.operations.tabs import FundTab
 from protocols.economy.operations.tasks import GiveKeys, TaskKey
-from protocols.economy.sampling import ONE_IN, compute_spot_fine
+from protocols.economy.sampling import SAMPLE_ONE_IN, compute_spot_fine
 from protocols.economy.statefile import dump_task, load_task
 from protocols.economy.task_terms import compute_time_price
 from tests.economy.test_decisions import Town
@@ -106,5 +106,5 @@ def test_a_pack_costs_less_than_a_credit_an_item():
 @given(st.integers(1, 10**7), st.integers(1, 10**7), st.integers(1, PACK_ITEMS_MAX), st.data())
 def test_no_lie_pays_however_small_the_price(rate, run_us, items, data):
     price, lies = compute_time_price(rate, run_us, items), data.draw(st.integers(1, items))
-    caught = 1 - (1 - 1 / ONE_IN) ** lies
+    caught = 1 - (1 - 1 / SAMPLE_ONE_IN) ** lies
     assert caught * (price + compute_spot_fine(price, items)) > lies * rate * run_us / 1e12

@@ -101,7 +101,7 @@ def test_days_without_a_quorum_make_no_member_silent():
 
     def list_silent(now_ms):
         for each_ms in (now_ms - 3_600_000, now_ms):
-            attendance.note(each_ms, [b"absent"], (), ())
+            attendance.record_connected(each_ms, [b"absent"], (), ())
         return attendance.list_silent(now_ms)
 
     for day in range(1, 10):

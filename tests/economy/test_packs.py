@@ -13,7 +13,7 @@ from econode.formats.pack_format import LEFT_OUT, OUTPUT, PACK_ITEMS_MAX, REJECT
 from identity.errors import InvalidSchema
 from protocols.agents.answering import select_offerable
 from protocols.agents.pack_sizes import MeasuredTask, choose_pack_size
-from protocols.agents.packs import finish_pack, list_leaves
+from protocols.agents.packs import encode_pack_output, list_leaves
 from protocols.agents.plan import Output
 from protocols.economy.operations.operation import Offer, Operation
 from protocols.economy.semantics import check_operation
@@ -206,7 +206,7 @@ RESULTS = st.tuples(st.sampled_from([OUTPUT, REJECTED]), st.binary()) | st.just(
 def test_each_item_comes_back_and_is_proven_by_its_path(pairs, data):
     items, results = map(list, zip(*pairs, strict=True))
     assert pack_format.decode_items(pack_format.encode_items(items), len(items)) == items
-    blob, output = finish_pack(items, results)
+    blob, output = encode_pack_output(items, results)
     assert pack_format.decode_results(blob, len(items)) == results
     assert len(blob) == pack_format.count_result_overhead(len(items)) + sum(
         len(payload) for _, payload in results
@@ -217,7 +217,7 @@ def test_each_item_comes_back_and_is_proven_by_its_path(pairs, data):
 
 @given(st.integers(0, 10**9), st.integers(1, 50))
 def test_the_items_prices_add_up(price, count):
-    assert sum(pack_format.share_price(price, count, at) for at in range(count)) == price
+    assert sum(pack_format.compute_price_share(price, count, at) for at in range(count)) == price
 
 
 @pytest.mark.parametrize(

@@ -84,7 +84,9 @@ def test_reserves_leave_half_of_the_credits_and_never_hold_a_task_back():
     )
     least = compute_max_cost(state, bare.terms, bare.budget)
     for count in (1, 256):
-        specs = meters.add_reserves(state, buyer, [bare] * count, meters.count_spare(state, buyer))
+        specs = meters.add_reserves(
+            state, buyer, [bare] * count, meters.count_spare_credits(state, buyer)
+        )
         assert (
             count * least < sum(compute_max_cost(state, x.terms, x.budget) for x in specs) <= 50_000
         )
@@ -200,6 +202,6 @@ def test_the_referee_finds_a_bound_that_is_wrong(monkeypatch, name, defect, chea
 
 
 def test_the_referee_finds_a_wrong_bill(monkeypatch):
-    monkeypatch.setattr(metering, "_compute_millionths", lambda reading, _: reading.agreed * PPM)
+    monkeypatch.setattr(metering, "_compute_pay_micro", lambda reading, _: reading.agreed * PPM)
     with pytest.raises(Breach, match="bills sum to"):
         TimedMarket(TEN).buy(50)

@@ -10,8 +10,8 @@ from crdt.facts.amendments import Amendment, NewValue
 from devnet.vectors.places import make_key
 from devnet.vectors.village import Village
 from identity.errors import InvalidSchema
-from protocols.agents.attendance import DAY_MS, GAP_MS, SILENT_MS, Attendance
-from protocols.agents.seating import Observer, VotePacer, choose_step
+from protocols.agents.attendance import DAY_MS, SHORT_ABSENCE_MS, SILENT_MS, Attendance
+from protocols.agents.seating import Observer, VotePacer, choose_operation
 from protocols.economy.chain import Chain
 from protocols.economy.members import seats
 from protocols.economy.members.votes import VETO_MS
@@ -28,7 +28,7 @@ from protocols.economy.operations.receipts import check_receipt
 from protocols.economy.operations.seats import ConsentSeat, Volunteer, VoteSeats
 from protocols.economy.semantics import check_operation
 from protocols.economy.state import OrderedOperation
-from protocols.genesis import Allotment, name_after_founder
+from protocols.genesis import Allotment, derive_network_name
 from protocols.seats import ShowReadiness
 
 BOND = 10_000
@@ -44,7 +44,7 @@ class Club(Village):
         self.keys |= {each: make_key(each) for each in GUESTS}
         self.genesis = replace(
             self.genesis,
-            name=name or name_after_founder(self.key("m1")),
+            name=name or derive_network_name(self.key("m1")),
             members=self.genesis.members[:founders],
             accounts=tuple(Allotment(self._peer(each), 100_000) for each in GUESTS),
         )
@@ -99,7 +99,7 @@ class Club(Village):
         for step_ms in (0, wait_ms):
             self.time_ms += step_ms
             watched = self.books.committee.members, self.books.seating.applicants
-            self.attendance.note(self.time_ms, *watched, linked)
+            self.attendance.record_connected(self.time_ms, *watched, linked)
         cut = {self.key(one): self.key(other) for one, other in unlinked}
         reports = {
             key: ShowReadiness(0, running_ms, tuple(linked - {cut.get(key)}), committee=bytes(16))
@@ -110,7 +110,7 @@ class Club(Village):
             for name in set(self.seated.split()) - self.off:
                 known = self.attendance, self.decisions.get(name, {}), standing
                 observer = Observer(self.key(name), self.time_ms, linked, reports, *known)
-                if name in self.seated.split() and (step := choose_step(self.books, observer)):
+                if name in self.seated.split() and (step := choose_operation(self.books, observer)):
                     is_content = False
                     assert not self.do(name, step)
             if is_content:
@@ -136,7 +136,7 @@ def test_a_vote_lapses_and_a_candidate_needs_its_bond():
     club.admit("b c d")
     club.do("d", Unbond(1))
     club.vote("m1", "b c d")
-    club.do("d", JoinCommittee(1, 7), wait_ms=seats.VOTE_MS)
+    club.do("d", JoinCommittee(1, 7), wait_ms=seats.VOTE_LIFETIME_MS)
     assert club.seated == "m1"
     club.vote("m1", "b c d")
     assert club.seated == "b c d m1"
@@ -260,13 +260,15 @@ def test_a_silent_key_is_replaced_after_a_week(is_removed, seated):
 def test_volunteers_are_seated_after_a_steady_day_if_all_are_connected():
     club = Club()
     club.invite("m1", "b c d")
-    assert club.live(DAY_MS - GAP_MS) == "m1"
-    assert club.live(GAP_MS, running_ms=DAY_MS - 1) == "m1"
+    assert club.live(DAY_MS - SHORT_ABSENCE_MS) == "m1"
+    assert club.live(SHORT_ABSENCE_MS, running_ms=DAY_MS - 1) == "m1"
     assert club.live(unlinked=[("b", "d")]) == "m1"
     assert club.live() == "b c d m1"
 
 
-@pytest.mark.parametrize(("off_ms", "seated"), [(GAP_MS // 2, "b c d m1"), (8 * 3_600_000, "m1")])
+@pytest.mark.parametrize(
+    ("off_ms", "seated"), [(SHORT_ABSENCE_MS // 2, "b c d m1"), (8 * 3_600_000, "m1")]
+)
 def test_a_night_off_begins_the_day_anew_whatever_the_volunteer_says(off_ms, seated):
     club = Club()
     club.invite("m1", "b c d")
@@ -285,8 +287,8 @@ def test_standing_consent_replaces_a_silent_member(standing, seated):
     club.invite("b", "e")
     assert not club.do("f", Volunteer(BOND, 7))  # no member has invited it
     before = get_credits(club, "m1")
-    assert club.live(SILENT_MS - GAP_MS, standing=standing) == "b c d m1"
-    assert club.live(GAP_MS, standing=standing) == seated
+    assert club.live(SILENT_MS - SHORT_ABSENCE_MS, standing=standing) == "b c d m1"
+    assert club.live(SHORT_ABSENCE_MS, standing=standing) == seated
     assert get_credits(club, "m1") >= before
     assert not club.books.seating.applicants[club.key("f")].consents
 
@@ -332,10 +334,10 @@ def test_spare_candidates_wait_until_there_can_be_seven():
 def test_a_member_that_was_off_itself_waits_before_it_calls_another_silent():
     absent = bytes(32)
     attendance = Attendance({absent: 0})
-    attendance.note(SILENT_MS, [absent], [], ())
-    assert attendance.list_silent(SILENT_MS + GAP_MS) == []
-    assert attendance.list_silent(SILENT_MS + GAP_MS + 1) == [absent]
-    attendance.note(SILENT_MS + 1, [absent], [], {absent})
+    attendance.record_connected(SILENT_MS, [absent], [], ())
+    assert attendance.list_silent(SILENT_MS + SHORT_ABSENCE_MS) == []
+    assert attendance.list_silent(SILENT_MS + SHORT_ABSENCE_MS + 1) == [absent]
+    attendance.record_connected(SILENT_MS + 1, [absent], [], {absent})
     assert attendance.silent_since == {}
 
 
@@ -363,7 +365,11 @@ def test_without_standing_consent_only_the_owners_fill_a_seat():
 def test_a_vote_that_cannot_win_is_repeated_rarely_until_another_member_joins_it():
     club, pacer = Club().grow(), VotePacer()
     vote = VoteSeats(1, (club.key("e"),), ())
-    times = [ms for ms in range(0, DAY_MS, seats.VOTE_MS) if pacer.take_turn(club.books, vote, ms)]
+    times = [
+        ms
+        for ms in range(0, DAY_MS, seats.VOTE_LIFETIME_MS)
+        if pacer.try_cast(club.books, vote, ms)
+    ]
     assert 5 < len(times) < 12
     club.vote("b", "e")
-    assert [pacer.take_turn(club.books, vote, DAY_MS) for _ in range(2)] == [True, False]
+    assert [pacer.try_cast(club.books, vote, DAY_MS) for _ in range(2)] == [True, False]

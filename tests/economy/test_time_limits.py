@@ -12,7 +12,7 @@ from devnet.vectors.places import digest
 from devnet.vectors.village import OFFERED, PACK, RUNNING, SECOND_PRICE, SERVED, SERVICE, Village
 from econode.formats.pack_format import LEFT_OUT, OUTPUT, REJECTED
 from identity.schema import U63_MAX
-from protocols.agents.packs import finish_pack
+from protocols.agents.packs import encode_pack_output
 from protocols.agents.plan import Planner
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.auction.commit_reveal import compute_work_commitment
@@ -148,7 +148,7 @@ def test_the_size_of_an_item_that_was_left_out_is_not_paid():
     shop._planners["w0"].costs[SERVICE] = Cost(base=0, per_kib=30, second_price=100_000)
     shop.open_task(capability=SERVICE, items=3, run_us=10**6)
     results = [(OUTPUT, b"ONE"), (REJECTED, b"KeyError"), (LEFT_OUT, b"")]  # those of PACK
-    receipts = shop.sign_receipts(finish_pack([b"one", b"two", b"three"], results)[1].digest)
+    receipts = shop.sign_receipts(encode_pack_output([b"one", b"two", b"three"], results)[1].digest)
     shop.sign_receipts = lambda _: receipts
     shop.play({"w0": PACK})
     while shop.task is not None:

@@ -62,7 +62,7 @@ class CloseTown(SpotTown):
         if claimed is None or not numbers:
             return spot.Sample(leaves, claimed, spot.Finding())
         far = [at for at, n in enumerate(numbers) if self.differ(name, leaves[at], claimed[n])]
-        at = spot.choose_shown(task, self.planners[name].derive_spot_salt(task), far)
+        at = spot.choose_item_to_prove(task, self.planners[name].derive_spot_salt(task), far)
         others = (x for x in list_dissents(task) if far and x.item == numbers[at])
         near = next((x.party for x in others if not self.differ(name, x.found, leaves[at])), None)
         return spot.Sample(leaves, claimed, spot.Finding(tuple(far), at, 7, near))

@@ -22,7 +22,7 @@ from protocols.economy.operations.operation import (
     StorageReceipt,
     TaskSpec,
 )
-from protocols.economy.operations.receipts import name_with_files
+from protocols.economy.operations.receipts import compute_digest_with_files
 from protocols.economy.state import EconomyState, OrderedOperation
 from protocols.genesis import Allotment, Genesis, Member, Parameters, compute_committee_id
 from tests.economy.voting import FORM, answer, make_agree, make_votes
@@ -178,7 +178,7 @@ class World:
         holders = self.members[: self.committee.f + 1]
         blob = digest(word)
         receipts = tuple(
-            make_receipt(self.keys[each], blob, name_with_files(blob)) for each in holders
+            make_receipt(self.keys[each], blob, compute_digest_with_files(blob)) for each in holders
         )
         return Findings(
             scores={(d.task, d.round): score for d in duties},

@@ -25,7 +25,7 @@ from node.features.models.message_requests import translate_message
 from node.features.models.response_events import ResponseEvents
 from node.features.models.response_requests import translate_request
 from node.features.models.server_errors import read_rejection
-from node.features.models.usage import read_report
+from node.features.models.usage import build_report
 from protocols import compression
 from protocols.calls import messages
 from protocols.calls.accounts import Account
@@ -80,7 +80,7 @@ def meter_call(data):
     meter = TokenMeter(request)
     meter.has_limits = True
     meter.feed(output)
-    assert meter.outputs_seen <= len(output) + 16 * meter.asked.count_choices()
+    assert meter.outputs_seen <= len(output) + 16 * meter.request.count_choices()
 
 
 def make_calls():
@@ -98,7 +98,7 @@ def translate_response(data):
     meter = TokenMeter(join_request("chat/completions", drop_unknown(chat.body)[0]))
     make_request(meter, "m")
     receipt = Receipt(SELLER, Paid(0, 0, 0), meter.feed(output))
-    whole = ResponseEvents(asked, tools, list).make_whole(receipt)
+    whole = ResponseEvents(asked, tools, list).encode_unstreamed(receipt)
     assert msgspec.json.decode(whole)["model"] == asked["model"]
 
 
@@ -109,7 +109,9 @@ def translate_messages(data):
     meter = TokenMeter(join_request("chat/completions", translate_message(asked).body))
     make_request(meter, "m")
     events, receipt = MessageEvents(asked), Receipt(SELLER, Paid(0, 0, 0), [])
-    assert (events.take(meter.feed(output)) + events.end(receipt)).count(b"event: message_stop\n")
+    assert (events.convert_lines(meter.feed(output)) + events.end(receipt)).count(
+        b"event: message_stop\n"
+    )
 
 
 def pass_message(data):
@@ -130,8 +132,8 @@ def pass_message(data):
         thread.submit(trio.run, ask).result()
     receipt = Receipt(SELLER, Paid(0, 0, 0), lines)
     events = MessageEvents({})
-    assert (events.take(lines) + events.end(receipt)).count(b"event: message_stop\n") == 1
-    MessageEvents({}).make_whole(receipt)
+    assert (events.convert_lines(lines) + events.end(receipt)).count(b"event: message_stop\n") == 1
+    MessageEvents({}).encode_unstreamed(receipt)
 
 
 def make_native_messages():
@@ -158,7 +160,7 @@ def read_server(data):
         assert work.discount <= 1_000 * work.count_units()[0]
 
     read_rejection(Unpaid("", report=data))
-    assert read_report(Receipt(SELLER, Paid(0, 1, 1, data), []))["usage"]["total_tokens"] >= 2
+    assert build_report(Receipt(SELLER, Paid(0, 1, 1, data), []))["usage"]["total_tokens"] >= 2
     with ThreadPoolExecutor(1) as thread:  # the caller's thread runs trio already
         thread.submit(trio.run, ask).result()
 

@@ -1,14 +1,21 @@
 """Operations on shared documents: whatever is decoded must fold, and stay editable."""
 
 from identity import schema
-from protocols.memory.documents import Count, Document, Entry, Put, Signed, decode_operation
+from protocols.memory.documents import (
+    AuthoredOperation,
+    Count,
+    Document,
+    Entry,
+    Put,
+    decode_operation,
+)
 from protocols.memory.documents_text import Anchor, Splice, Stretch
 
-FIRST = Signed(bytes(32), b"ann", Splice("t", (), (), "hello"))
+FIRST = AuthoredOperation(bytes(32), b"ann", Splice("t", (), (), "hello"))
 
 
 def fold(data: bytes) -> None:
-    document = Document([FIRST, Signed(b"\1" * 32, b"eve", decode_operation(data))])
+    document = Document([FIRST, AuthoredOperation(b"\1" * 32, b"eve", decode_operation(data))])
     text = document.get_text("t")
     text.make_splice(len(text.value) // 2, len(text.value) // 2, "x")
 

@@ -23,7 +23,7 @@ from zeroconf import DNSIncoming
 
 from devnet.vectors.places import CLIENT
 from identity.errors import InvalidBytes
-from node.home.addresses import is_websocket, read_websocket
+from node.home.addresses import is_websocket, parse_websocket
 from node.links import gossip, gossip_control, libp2p_shims
 from node.links.address_book import is_usable
 from node.links.circuit import RelayedStream, is_circuit, read_circuit, receive_message
@@ -135,7 +135,7 @@ def read_address(data: bytes) -> object:
     except ValueError as error:
         raise AssertionError("a bad address must only be left out") from error
     if is_websocket(text):
-        assert read_websocket(text).authority.isprintable()
+        assert parse_websocket(text).authority.isprintable()
     return read_circuit(text)
 
 

@@ -4,7 +4,7 @@ from aioice import stun
 
 from identity import schema
 from identity.keys import PrivateKey
-from node.features.router.stun import read_response
+from node.features.router.stun import parse_response
 from node.links.observed import classify_nat
 from protocols import rendezvous
 
@@ -14,7 +14,7 @@ TRANSACTION = bytes(12)
 
 def read_reply(data):
     line = rendezvous._encode_line(data, NETWORK)
-    assert rendezvous.write_reply(rendezvous.read_reply(line, NETWORK), NETWORK) == line
+    assert rendezvous.format_reply(rendezvous.parse_reply(line, NETWORK), NETWORK) == line
 
 
 def make_replies():
@@ -23,7 +23,7 @@ def make_replies():
 
 
 def read_stun(data):
-    return classify_nat(("10.0.0.2", 4710), read_response(data, TRANSACTION))
+    return classify_nat(("10.0.0.2", 4710), parse_response(data, TRANSACTION))
 
 
 def make_stun():

@@ -8,12 +8,12 @@ import zipfile
 from econode import values
 from econode.pool.results.differences import Differ
 from econode.pool.results.large_values import join_reply
-from econode.values.tree import write_tree
+from econode.values.tree import encode_tree
 
 _TEXT = b"score 7 in 0.5 s"
 _GZIP = gzip.compress(_TEXT, mtime=0)
 _ARRAY = ["array", "<f8", ["tuple", 1, 2], bytes(16)]
-_VALUE = write_tree(["tuple", "returned", ["dict", "a", _ARRAY, "b", ["list", 1.5, "c 1", _GZIP]]])
+_VALUE = encode_tree(["tuple", "returned", ["dict", "a", _ARRAY, "b", ["list", 1.5, "c 1", _GZIP]]])
 
 
 def make_values() -> list[bytes]:

@@ -48,12 +48,12 @@ from identity.file_sealing import join_keys, split_keys
 from node.environments.description import decode_description, decode_variables
 from node.features.calls.wares import CallFailed
 from node.features.invitations.founding import BOND, FREE, read_founder
-from node.features.tasks.logs import make_readable
+from node.features.tasks.logs import decode_report_text
 from node.links.framing import FrameSplitter, FrameViolation
 from node.links.yamux import YamuxViolation
 from node.problem import Problem
 from protocols.actors.effects import NoRoom, _prepend
-from protocols.addresses import read_present
+from protocols.addresses import decode_connected_peers
 from protocols.agents.price_list import decode_prices, encode_prices
 from protocols.agents.samples import Sample, decode_samples, encode_samples
 from protocols.agents.strategies import Cost
@@ -185,7 +185,7 @@ def answer_copy_token(data: bytes) -> str:
     check.answer(FIRST_TOKEN, b"1" * NONCE_BYTES, 0)
     token = check.answer(data, b"2" * NONCE_BYTES, 0)
     assert len(token) == len(FIRST_TOKEN)
-    assert check.seen_ms is None
+    assert check.copy_seen_ms is None
     return "echoed" if any(token[NONCE_BYTES : 2 * NONCE_BYTES]) else "ignored"
 
 
@@ -215,7 +215,7 @@ def read_answers(data: bytes) -> str | None:
 
 def read_run_report(data: bytes) -> None:
     """An agent's report, up to the text that a terminal gets."""
-    text, _ = make_readable(decode_report(data))
+    text, _ = decode_report_text(decode_report(data))
     assert "\x1b" not in text
 
 
@@ -291,7 +291,7 @@ def make_packs() -> list[bytes]:
 def read_line_frames(data: bytes) -> int:
     """A line's frames, each read as the end that gets such a frame would."""
     count = 0
-    for kind, _, body in direct_packs.Frames().feed(data):
+    for kind, _, body in direct_packs.FrameParser().feed(data):
         if kind == direct_packs.RUN:
             count += len(direct_packs.decode_input(bytes(body[direct_packs.TARGET.size :]))[1])
         else:
@@ -349,7 +349,7 @@ TARGETS: dict[str, Target] = {
     "punch": Target(links.read_punch, BAD_STREAM, lambda: seeds.make_libp2p()["punch"]),
     "join-reply": Target(rendezvous.read_reply, (InvalidReply,), rendezvous.make_replies),
     "stun": Target(rendezvous.read_stun, (ValueError,), rendezvous.make_stun),
-    "present": Target(read_present, (InvalidBytes,), lambda: [bytes(64)]),
+    "present": Target(decode_connected_peers, (InvalidBytes,), lambda: [bytes(64)]),
     "gossip": Target(links.read_gossip, (DecodeError,), seeds.make_gossip),
     "nearby": Target(links.read_packet, (), seeds.make_packets),
     "presence": Target(read_presence, (InvalidBytes,), lambda: [seeds.make_presence()]),

@@ -7,7 +7,7 @@ import trio.testing
 from crdt import log
 from identity import envelope
 from identity.errors import EconodeError
-from node.consensus.account import SPREAD_SECONDS, Account, Ordered
+from node.consensus.account import BROADCAST_DELAY_SECONDS, Account, Ordered
 from protocols import submitter
 from protocols.economy.operations.operation import (
     BidCommitment,
@@ -267,11 +267,11 @@ async def test_all_members_get_a_bid_that_the_primary_does_not_order(
     bench = await Backup().start(nursery)
     ordered = bench.account.try_submit(BID)
     assert bench.list_sends() == [(bench.primary, [2])]
-    await trio.sleep(0.9 * SPREAD_SECONDS)
+    await trio.sleep(0.9 * BROADCAST_DELAY_SECONDS)
     assert bench.list_sends() == []
     if is_ordered:
         bench.account.on_executed(bench.execute(ordered.request))
-    await trio.sleep(0.2 * SPREAD_SECONDS)
+    await trio.sleep(0.2 * BROADCAST_DELAY_SECONDS)
     assert bench.list_sends() == ([] if is_ordered else [(None, [2])])
     bench.account.try_submit(BID)
     assert bench.list_sends() == [(bench.primary if is_ordered else None, [3])]
@@ -282,7 +282,7 @@ async def test_later_bids_do_not_put_off_an_earlier_one(nursery, autojump_clock)
     for _ in range(2):
         bench.account.try_submit(BID)
         bench.list_sends()
-        await trio.sleep(0.6 * SPREAD_SECONDS)
+        await trio.sleep(0.6 * BROADCAST_DELAY_SECONDS)
     assert bench.list_sends() == [(None, [2, 3])]
 
 
@@ -298,7 +298,7 @@ async def test_another_operation_leaves_no_gap_in_the_nonces(nursery, autojump_c
 async def test_a_bid_goes_to_all_at_once_if_the_primary_is_in_doubt(
     nursery, autojump_clock, trouble
 ):
-    bench = await Backup().start(nursery, 2 * SPREAD_SECONDS * (trouble == "slow"))
+    bench = await Backup().start(nursery, 2 * BROADCAST_DELAY_SECONDS * (trouble == "slow"))
     bench.seat.on_link(bench.primary, trouble != "lost", 0)
     bench.seat.core.views.is_active = trouble != "changing"
     bench.account.try_submit(BID)

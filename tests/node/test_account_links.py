@@ -9,7 +9,7 @@ from linking import address_of, exchange, find_link, make, running
 
 from devnet.manifest import choose_ports
 from node.links import accounts, host, link, transport, yamux
-from node.links.accounts import Accounts
+from node.links.accounts import AccountConnections
 from node.links.transport import PeerAddress
 from tests.waiting import until
 
@@ -25,7 +25,7 @@ def _limit_files(monkeypatch, limit: int) -> None:
 async def test_1024_accounts_stay_and_only_a_bond_displaces_one(monkeypatch, caplog):
     _limit_files(monkeypatch, 4_096)
     bonded = {_key(0), _key(2_000), _key(2_001), _key(2_002)}
-    held = Accounts[int](lambda _: False, bonded.__contains__)
+    held = AccountConnections[int](lambda _: False, bonded.__contains__)
     assert [held.admit(_key(number), number) for number in range(1_024)] == [[]] * 1_024
     assert held.admit(_key(1_024), 1_024) == [1_024]
     assert "1024 are connected" in caplog.text
@@ -41,7 +41,7 @@ async def test_1024_accounts_stay_and_only_a_bond_displaces_one(monkeypatch, cap
 
 async def test_an_account_that_dials_again_displaces_only_itself(monkeypatch):
     monkeypatch.setattr(accounts, "ACCOUNTS_MAX", 8)
-    held = Accounts[str](lambda _: False, lambda _: False)
+    held = AccountConnections[str](lambda _: False, lambda _: False)
     for number in range(8):
         held.admit(_key(number), f"first of {number}")
     assert held.admit(_key(3), "second of 3") == []
@@ -51,7 +51,7 @@ async def test_an_account_that_dials_again_displaces_only_itself(monkeypatch):
 async def test_an_account_that_became_a_member_frees_its_slot(monkeypatch):
     monkeypatch.setattr(accounts, "ACCOUNTS_MAX", 1)
     members: set[bytes] = set()
-    held = Accounts[int](members.__contains__, lambda key: key == _key(2))
+    held = AccountConnections[int](members.__contains__, lambda key: key == _key(2))
     held.admit(_key(1), 1)
     members.add(_key(1))
     assert held.admit(_key(2), 2) == []
@@ -60,7 +60,7 @@ async def test_an_account_that_became_a_member_frees_its_slot(monkeypatch):
 @pytest.mark.parametrize(("limit", "room"), [(256, 32), (1_024, 128), (2_048, 1_024)])
 def test_accounts_leave_files_for_the_node(monkeypatch, limit, room):
     _limit_files(monkeypatch, limit)
-    assert accounts.count_room() == room
+    assert accounts.compute_account_limit() == room
 
 
 def test_all_others_together_leave_room_for_members():
@@ -155,7 +155,7 @@ async def test_idle_pings_need_no_turn_but_a_flood_of_them_does():
         await until(lambda: caller.reach._answers)  # it has asked whether it can be dialled
         await until(lambda: len(muxed.streams) == len(theirs.streams) == 4)  # frames and gossip
         await until(lambda: theirs._is_idle)
-        node._host.swarm._account_pace.owe(1_000)  # the accounts' share is used up for an hour
+        node._host.swarm._account_limiter.owe(1_000)  # the accounts' share is used up for an hour
         asked = trio.current_time()
         muxed.ping(asked)
         await until(lambda: muxed.answered_at > asked)

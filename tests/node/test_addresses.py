@@ -74,5 +74,5 @@ def test_a_laptop_tells_its_lan_vpn_and_stable_ipv6_addresses(monkeypatch, tmp_p
 def test_a_rendezvous_is_sought_only_on_the_internet():
     hosts = "127.0.0.1 0.0.0.0 169.254.1.1 224.0.0.1 255.255.255.255 10.0.0.1 100.64.0.1 x"
     hosts += " :: ::1 fe80::1 ff02::1 fd00::1 ::ffff:10.0.0.1 203.0.113.1 203.0.113.2"
-    found = find_internet_hosts(addresses.write_tcp(host, 1) for host in hosts.split())
+    found = find_internet_hosts(addresses.format_tcp_address(host, 1) for host in hosts.split())
     assert list(found.values()) == ["203.0.113.1"]

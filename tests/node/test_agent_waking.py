@@ -17,7 +17,7 @@ def make_sleeper(town, name="m1"):
     agent = Agent.__new__(Agent)
     agent._place = SimpleNamespace(chain=town, account=[])
     agent._node = SimpleNamespace(key=SimpleNamespace(public=town.keys[name]))
-    agent._news, agent._seen = trio.Event(), agent._describe_work()
+    agent._news, agent._seen = trio.Event(), agent._snapshot_work()
     return agent
 
 
@@ -45,7 +45,7 @@ def test_any_batch_wakes_one_that_was_behind_or_has_lost_an_operation():
     behind, loser = make_sleeper(Town()), make_sleeper(Town())
     behind._seen = None
     loser._place.account = [object()]
-    loser._seen, loser._place.account = loser._describe_work(), []
+    loser._seen, loser._place.account = loser._snapshot_work(), []
     assert is_woken(behind)
     assert is_woken(loser)
 

@@ -26,14 +26,14 @@ def test_a_restart_another_key_and_replayed_tokens_prove_nothing(monkeypatch):
     known = [carry(former, former), carry(present, stranger)]
     for _ in range(6):
         known += [carry(present, token=each) for each in reversed(known)]
-    assert present.seen_ms is None
+    assert present.copy_seen_ms is None
 
 
 def test_a_replayed_proof_does_not_prolong_the_alarm():
     one = CopyCheck(KEY, NETWORK)
     proof = carry(one, CopyCheck(KEY, NETWORK), now_ms=5)
     carry(one, token=proof, now_ms=1_000)
-    assert one.seen_ms == 5
+    assert one.copy_seen_ms == 5
 
 
 async def test_a_common_peer_shows_both_copies_to_each_other(monkeypatch, caplog):

@@ -64,7 +64,7 @@ def tiny(monkeypatch):
 async def drop(logs, ledger):
     """Delete what was let go, as the running node does."""
     with trio.move_on_after(0.5):
-        await logs._drop_rows()
+        await logs._delete_compacted_rows()
     return len(await ledger.read_log(KEY.public, 0, count_max=256))
 
 

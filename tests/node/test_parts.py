@@ -18,7 +18,7 @@ async def test_a_part_that_fails_is_an_alarm_and_begins_again(autojump_clock, er
             async with trio.open_nursery():
                 raise error
 
-    async with troubles.open_parts() as parts:
+    async with troubles.open_supervised_nursery() as parts:
         parts.start_soon(flaky)
     assert starts == [0, 1, 3]
     (alarm,) = troubles.list_alarms()
@@ -33,7 +33,7 @@ async def test_a_failed_ledger_or_a_vital_part_ends_all(start, error):
         raise error("gone")
 
     with pytest.RaisesGroup(error, flatten_subgroups=True):
-        async with Troubles().open_parts() as parts:
+        async with Troubles().open_supervised_nursery() as parts:
             getattr(parts, start)(fail)
 
 

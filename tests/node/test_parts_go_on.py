@@ -137,7 +137,7 @@ async def test_work_that_a_failure_ended_is_begun_again(autojump_clock, kind):
     )
     part = kind(node) if kind is Collector else kind(node, Fake(exact={b"a": "item"}, loans={}))
     part._collect = part._decide = part._run = work
-    part._list_due, part._unsampled = lambda: {(b"a", b"b")}, {b"a": "sample"}
+    part._list_due, part._pending_inputs = lambda: {(b"a", b"b")}, {b"a": "sample"}
     part._publish = part._compare = lambda _: None
     with trio.move_on_after(120):
         await Troubles().supervise(part.run)

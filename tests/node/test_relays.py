@@ -15,8 +15,8 @@ from node.links import punch, reach
 from node.links.circuit import (
     HOP_PROTOCOL,
     is_circuit,
+    parse_relay_key,
     read_circuit,
-    read_relay_key,
     receive_message,
     send_message,
     write_circuit,
@@ -24,7 +24,7 @@ from node.links.circuit import (
 from node.links.host import DialError
 from node.links.link import AWAY_SECONDS, Link
 from node.links.relay import PLACE_SECONDS, RelayLimits
-from node.links.relayed import choose_renewal, wrap
+from node.links.relayed import compute_renewal_delay, wrap
 from node.links.transport import PeerAddress
 from tests.waiting import until
 
@@ -37,7 +37,7 @@ def test_addresses_of_circuits():
     circuit = write_circuit(key, NOWHERE)
     assert str(Multiaddr(circuit)) == circuit
     assert (read_circuit(circuit), read_circuit(NOWHERE)) == ((key, NOWHERE), None)
-    assert read_relay_key(circuit) == read_relay_key(write_circuit(key, "")) == key
+    assert parse_relay_key(circuit) == parse_relay_key(write_circuit(key, "")) == key
     for bad in ("/p2p-circuit", f"{NOWHERE}/p2p-circuit", f"{NOWHERE}/p2p/x/p2p-circuit"):
         with pytest.raises(ValueError, match="not the address of a relay"):
             read_circuit(bad)
@@ -223,4 +223,4 @@ async def test_a_peer_that_moves_all_the_time_is_not_dialled_more_often(autojump
 
 @pytest.mark.parametrize("skew_s", [-1e9, -7200, -3599, 0, 7200, 1e9])
 def test_a_reservation_is_renewed_in_time_and_seldom_whatever_the_clocks_say(skew_s):
-    assert 30 <= choose_renewal(PLACE_SECONDS + skew_s) <= PLACE_SECONDS / 2
+    assert 30 <= compute_renewal_delay(PLACE_SECONDS + skew_s) <= PLACE_SECONDS / 2

@@ -10,9 +10,9 @@ import trio
 from libp2p.peer.id import ID
 from trio.testing import memory_stream_pair
 
-from node.features.recovery.waiting import LISTEN_MS
+from node.features.recovery.waiting import WAIT_MS_MIN
 from node.links import yamux
-from node.links.activity import REST_AFTER_SECONDS
+from node.links.activity import IDLE_AFTER_SECONDS
 from node.links.link import RETRY_SECONDS_MAX
 from node.links.rate import Pace
 
@@ -52,7 +52,7 @@ async def pair(request, nursery, monkeypatch):
             muxer.find_pace = lambda: Pace(1)
         nursery.start_soon(muxer.start)
     stream = await ours.open_stream()
-    while trio.current_time() < REST_AFTER_SECONDS + 5.5:
+    while trio.current_time() < IDLE_AFTER_SECONDS + 5.5:
         await trio.sleep(0.5)
     return SimpleNamespace(ours=ours, theirs=theirs, lines=lines, stream=stream)
 
@@ -79,14 +79,14 @@ async def test_pings_are_few_but_keep_routers_open_and_find_a_restored_founder(
     for line in pair.lines:
         assert 35 <= len(line.writes) <= 45
         gap_s = max(b - a for a, b in zip(line.writes, line.writes[1:], strict=False))
-        assert gap_s + RETRY_SECONDS_MAX < LISTEN_MS / 1000
+        assert gap_s + RETRY_SECONDS_MAX < WAIT_MS_MIN / 1000
 
 
 async def test_routine_messages_do_not_end_the_rest(autojump_clock, pair):
     for _ in range(30):
         await pair.stream.write(b"status")
         await trio.sleep(10)
-        assert pair.ours.activity.is_resting(trio.current_time())
+        assert pair.ours.activity.is_idle(trio.current_time())
 
 
 @pytest.mark.parametrize(("side", "seconds"), [("ours", 21), ("theirs", 35)])
@@ -118,7 +118,7 @@ async def test_a_second_connection_ends_a_resting_one_only_if_that_is_dead(autoj
 @pytest.mark.parametrize("side", ["ours", "theirs"])
 async def test_a_peer_that_never_rests_keeps_its_connection(autojump_clock, pair, side):
     """Earlier releases are such peers."""
-    getattr(pair, side).activity.is_resting = lambda _: False
+    getattr(pair, side).activity.is_idle = lambda _: False
     await trio.sleep(300)
     assert not pair.ours.is_closed
     assert not pair.theirs.is_closed

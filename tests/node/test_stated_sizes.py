@@ -23,4 +23,4 @@ async def test_a_wrong_size_hides_no_blob(tmp_path, nursery, stated):
     digest = await nodes[HOLDER].store.put(b"7 bytes")
     with pytest.raises(BlobUnavailable):
         await nodes[TAKER].fetch(digest, stated, [HOLDER])
-    assert await nodes[TAKER].fetch_stated(digest, stated, [HOLDER]) == b"7 bytes"
+    assert await nodes[TAKER].fetch_with_untrusted_size(digest, stated, [HOLDER]) == b"7 bytes"

@@ -16,7 +16,7 @@ from multiaddr import Multiaddr
 
 from devnet.manifest import choose_ports
 from node.features.invitations.founding import read_founders
-from node.home.addresses import check_dialable, read_websocket
+from node.home.addresses import check_dialable, parse_websocket
 from node.home.config_file import load_config
 from node.links import accounts, host, websocket
 from node.links.host import DialError, ListenError, make_peer_id
@@ -39,7 +39,7 @@ def _no_proxies(monkeypatch):
 
 
 def _read_port(node) -> int:
-    return read_websocket(node.listen_addresses()[0]).port
+    return parse_websocket(node.listen_addresses()[0]).port
 
 
 async def _pass_large_frames(one, other) -> None:
@@ -153,7 +153,7 @@ async def test_a_proxy_of_the_environment_opens_a_tunnel(tmp_path, monkeypatch, 
 
 def test_which_addresses_go_through_the_proxy(monkeypatch):
     def find(address):
-        proxy = find_proxy(read_websocket(address))
+        proxy = find_proxy(parse_websocket(address))
         return proxy and proxy.hostname
 
     monkeypatch.setenv("HTTPS_PROXY", "http://proxy.test:3128")
@@ -248,4 +248,4 @@ async def test_addresses_that_cannot_work_are_refused_with_a_remedy(tmp_path):
         read_founders("village=wss://a.test,b.test:4710")
     for bad in ("/dns4/a\r\nX: y/tcp/1/ws", "/ip6/::1%a@b/tcp/1/ws", "/ip4/127.0.0.1/udp/1/ws"):
         with pytest.raises(Unclear):
-            read_websocket(bad)
+            parse_websocket(bad)

@@ -190,6 +190,6 @@ def test_a_follower_hears_at_once_that_the_member_goes_on(cause) -> None:
     if cause == "restore":
         member.drive(member.seat.end_wait(world.now_ms))
     else:
-        member.drive(member.seat.proceed(member.core.executed, world.now_ms))
+        member.drive(member.seat.unpause(member.core.executed, world.now_ms))
     world.tick(100)
     assert not follower.seat.catch_up.list_paused(world.now_ms)

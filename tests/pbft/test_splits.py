@@ -29,7 +29,7 @@ def search(ours, theirs, page, *, held_from=1, sends_hash=True):
         held = [at for at in range(start, start + page) if at in theirs and start >= held_from]
         previous = theirs[start][1] if held and sends_hash else b""
         batches = tuple(theirs[at][0] for at in held)
-        found.take(Batches(committee=COMMITTEE, batches=batches, previous=previous), own)
+        found.handle_answer(Batches(committee=COMMITTEE, batches=batches, previous=previous), own)
         rounds += 1
         assert rounds <= 9
     return found

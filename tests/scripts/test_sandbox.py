@@ -220,7 +220,7 @@ def test_no_call_raises_what_would_cost_the_agent_its_deposit(run, rng):
     disk.put("a/b", b"content")
     system = wasi2.System(["a"], {"A": "b"}, b"input", disk, lambda _: None, lambda _: 64, b"")
     numbers = (0, 0, 1, 1, 1, 2, 2, 3, 3, 4, 5, 6, 8, 66, 255, -1, 1 << 63)
-    calls = [each for each in sandbox._load()[2] if "sockets" not in each[0]]
+    calls = [each for each in sandbox._load_interpreter()[2] if "sockets" not in each[0]]
     for interface, name, _, bits in rng.choices(calls, k=1_000):
         system.memory = memoryview(bytearray(b"a/b/..\xff\0" + struct.pack("<II", 1, 5) * 63))
         with contextlib.suppress(Ended):

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from econode import offering
 from econode.errors import Error
-from econode.selling.calling import classify_exit, make_code
+from econode.selling.calling import classify_exit, make_rejection_code
 from econode.selling.serving import Host
 from econode.selling.workers import Workers
 from node.features.offers.commands.program import _open_services
@@ -153,11 +153,12 @@ async def test_an_exception_of_a_sandboxs_host_is_no_rejection(start, monkeypatc
 @given(st.text(), st.integers() | st.none(), st.text())
 def test_a_code_is_always_a_name(name, code, errors):
     for made in filter(
-        None, (make_code(name), classify_exit(code if code is None else code % 256, errors)[0])
+        None,
+        (make_rejection_code(name), classify_exit(code if code is None else code % 256, errors)[0]),
     ):
         assert 1 <= len(made.encode()) <= 64
         assert made.isprintable()
-    assert make_code(make_code(name)) == make_code(name) != ""
+    assert make_rejection_code(make_rejection_code(name)) == make_rejection_code(name) != ""
 
 
 @pytest.mark.parametrize("data", [b"key", b"too much output"])
@@ -247,7 +248,7 @@ async def test_standard_error_and_progress_reach_the_node_as_they_come(start, st
         script = f"sh -c 'echo begun >&2; echo 40 > $TMPDIR/progress; {wait}; printf done >&2'"
         spec = lend(executor, host_command(stack, script))
     elif way == "offered":
-        stack.enter_context(offering._copying_errors())
+        stack.enter_context(offering._tee_stderr())
         spec = lend(executor, host_thread(stack, picky.narrate))
     async with trio.open_nursery() as nursery:
         nursery.start_soon(executor.execute, spec.id, bytes(go), b"task")

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from mcp_types import CallToolResult, TextContent
 
-from econode.gateways.mcp_tool import McpTool, _read_answer
+from econode.gateways.mcp_tool import McpTool, _encode_result
 from econode.selling.serving import RunFailed
 from node.maintenance.doctor_network import try_connect
 from tests.waiting import wait_until
@@ -78,4 +78,4 @@ def test_a_server_at_a_url_may_go_and_come_back():
 def test_an_answer_without_text_is_its_structured_content(texts, sold):
     content = [TextContent(type="text", text=text) for text in texts]
     answer = CallToolResult(content=content, structured_content={"left": 731, "a": 1})
-    assert _read_answer(answer) == sold
+    assert _encode_result(answer) == sold

@@ -73,6 +73,6 @@ class Publisher:
     def _store_and_send(self) -> None:
         entries = list(self._process.log.unstored)
         self._disk += entries
-        self._process.log.release(entries[-1].entry.header.position)
+        self._process.log.mark_stored(entries[-1].entry.header.position)
         self._sent += entries
         self._partner.receive(entries)

@@ -22,7 +22,7 @@ from devnet.sim.market.parties.party import check_receipt
 from identity.keys import compute_peer_id
 from node.home.credits import FOUNDER_BOND, FOUNDER_FREE
 from protocols.agents.attendance import Attendance
-from protocols.agents.seating import Observer, choose_step, list_ready
+from protocols.agents.seating import Observer, choose_operation, list_ready
 from protocols.economy.books import Books
 from protocols.economy.members.votes import has_quorum
 from protocols.economy.operations.members import TakePlace, VetoSuccession, VoteMember
@@ -35,7 +35,7 @@ from protocols.economy.operations.seats import ConsentSeat, Volunteer, VoteSeats
 from protocols.economy.outages import find_missed_pulse_ms
 from protocols.economy.semantics import SUPPORTED
 from protocols.economy.state import EconomyState
-from protocols.genesis import Allotment, Genesis, Member, name_after_founder
+from protocols.genesis import Allotment, Genesis, Member, derive_network_name
 from protocols.seats import ShowReadiness
 
 CREDITS = 26_000
@@ -52,7 +52,7 @@ class Life:
         self._machines = {each.key: each for each in (*machines, *self._heirs.values())}
         founder, *others = self._machines
         genesis = Genesis(
-            name=name_after_founder(founder),
+            name=derive_network_name(founder),
             created_ms=0,
             members=(Member(compute_peer_id(founder), "", FOUNDER_BOND, FOUNDER_FREE),),
             accounts=tuple(Allotment(compute_peer_id(key), CREDITS) for key in others),
@@ -109,7 +109,7 @@ class Life:
                 key: x for key, x in self._decisions[member].items() if key not in members
             }
             if member in on and self._has_quorum(on):
-                self._attendances[member].note(hour * HOUR_MS, members, applicants, on)
+                self._attendances[member].record_connected(hour * HOUR_MS, members, applicants, on)
             elif member in on:
                 self._attendances[member].note_outage(hour * HOUR_MS)
         return on
@@ -184,7 +184,7 @@ class Life:
             is_asked = heir_.joins <= self._hour and books.committee.is_member(lost)
             if is_asked and lost != me and (me, lost) not in books.votes:
                 yield VoteMember(lost, heir_.key)
-        if books.seating.applicants and (step := choose_step(books, observer)) is not None:
+        if books.seating.applicants and (step := choose_operation(books, observer)) is not None:
             yield step
 
     def _wish_as_guest(self, machine: Machine) -> Iterator[AnyBody]:

@@ -11,7 +11,7 @@ from identity import cbor
 from protocols.economy.members import clocks
 from protocols.economy.operations import operation as op
 from protocols.economy.operations.members import ReportClock
-from protocols.economy.operations.receipts import name_with_files
+from protocols.economy.operations.receipts import compute_digest_with_files
 from protocols.economy.operations.tasks import AcceptWork, Beat, Heartbeat
 from protocols.economy.state import EconomyState
 from protocols.genesis import PPM
@@ -127,7 +127,7 @@ class Work:
             yield op.Inventory((op.Held(task.id, task.round, task.stage, ()),))
 
     def _list_receipts(self) -> tuple[bytes, ...]:
-        held = [_BLOB, name_with_files(_BLOB)]
+        held = [_BLOB, compute_digest_with_files(_BLOB)]
         committee = self._state.committee
         return tuple(cbor.encode([key, held]) for key in committee.members[: committee.f + 1])
 

@@ -81,7 +81,9 @@ class _Election:
         times = (self.poll.opened_ms, self.poll.ends_ms)
         turn = None
         coming = sorted(self.cast, key=lambda each: -each[0])
-        own = [(ballots.choose_own_ms(*times, len(coming), at_ms), x) for at_ms, x in coming]
+        own = [
+            (ballots.choose_self_submit_ms(*times, len(coming), at_ms), x) for at_ms, x in coming
+        ]
         while poll := state.books.polls.get(self.poll.id):
             while coming and coming[-1][0] <= state.time_ms:
                 ballot = coming.pop()[1]
@@ -89,8 +91,10 @@ class _Election:
             former = turn
             turn = ballots.find_turn(poll, state.time_ms)
             if turn is not None and turn != former:
-                carrier = ballots.draw_representative(state.committee, poll.id, turn)
-                for body in ballots.gather(state.books, poll, lambda x: self.published.get(x, b"")):
+                carrier = ballots.choose_carrier(state.committee, poll.id, turn)
+                for body in ballots.batch_uncounted_ballots(
+                    state.books, poll, lambda x: self.published.get(x, b"")
+                ):
                     carried = body.ballots if body else ()
                     if carried := self._spoil(carried) if carrier in self.cheats else carried:
                         self.order(carrier, CarryBallots(poll.id, carried))

@@ -26,7 +26,7 @@ from protocols.agents.quotes import RequestedTerms, Seller, Supply, make_quote, 
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.economy.model import Duty
 from protocols.economy.operations.operation import AnyBody, OpenTasks, TaskSpec, Transfer
-from protocols.economy.operations.receipts import name_with_files
+from protocols.economy.operations.receipts import compute_digest_with_files
 from protocols.economy.operations.tasks import AcceptWork
 from protocols.economy.semantics import SUPPORTED
 from protocols.forecast.history import History
@@ -140,13 +140,17 @@ class TimedMarket:
         known = self._history.stats.get(_BLOB)
         run_us = known.own.find_run_us() if known else 0
         terms = TaskTerms(verification=self._way, run_us=run_us or UNSET)
-        wanted = RequestedTerms(_INPUT_BYTES, meters.add_stated_time(state, supply, terms), budget)
+        wanted = RequestedTerms(
+            _INPUT_BYTES, meters.add_default_run_time(state, supply, terms), budget
+        )
         quote = make_quote(state, supply, wanted)
         if items > 1:
             quote = quote_pack(state, supply, wanted, quote, items)
         terms = meters.add_meter(state, supply, wanted, quote.terms)
         spec = TaskSpec(_BLOB, _BLOB, _INPUT_BYTES * items, quote.budget, quote.duration_ms, terms)
-        return meters.add_reserves(state, buyer, [spec], meters.count_spare(state, buyer))[0]
+        return meters.add_reserves(state, buyer, [spec], meters.count_spare_credits(state, buyer))[
+            0
+        ]
 
     def open(self, spec: TaskSpec) -> None:
         self.crowd.run([(self.crowd.buyer, OpenTasks((spec,), self._make_receipts()))])
@@ -202,7 +206,7 @@ class TimedMarket:
         return Output(_BLOB, 10, pack, max(1, round(1_000 * run_ms * behaviour.says)))
 
     def _make_receipts(self) -> tuple[bytes, ...]:
-        held = [_BLOB, name_with_files(_BLOB)]
+        held = [_BLOB, compute_digest_with_files(_BLOB)]
         return tuple(cbor.encode([key, held]) for key in self.crowd.members[:2])
 
     def _note(self, facts: Sequence[Fact]) -> None:

@@ -29,7 +29,7 @@ from identity.errors import InvalidSchema
 from protocols.agents.plan import Output
 from protocols.auction.commit_reveal import compute_draw
 from protocols.economy.operations.operation import AnyBody, Operation
-from protocols.economy.operations.receipts import name_with_files
+from protocols.economy.operations.receipts import compute_digest_with_files
 from protocols.economy.semantics import check_operation
 from protocols.economy.state import EconomyState, OrderedOperation
 from protocols.named_rules import get_rules
@@ -203,7 +203,7 @@ class MarketWorld:
     def make_receipts(
         self, holders: Sequence[bytes], blob: bytes, *, with_files: bool = True
     ) -> tuple[bytes, ...]:
-        names = [blob, name_with_files(blob)] if with_files else [blob]
+        names = [blob, compute_digest_with_files(blob)] if with_files else [blob]
         return tuple(cbor.encode([key, names]) for key in holders)
 
     # --- running -----------------------------------------------------------------------------

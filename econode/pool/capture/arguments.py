@@ -47,7 +47,7 @@ class ArgumentPacker:
         self._is_chunked = is_chunked
         self._packer = packer
         self._seen = seen
-        self._was_large = False
+        self._last_had_large_parts = False
         self._ever_seen_ids = set(seen)
         self._seen_once_ids: set[int] = set()
 
@@ -72,24 +72,28 @@ class ArgumentPacker:
         self._ever_seen_ids |= self._seen_once_ids
 
     def _pack_large(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Pickled:
-        if not (self._was_large or any(map(_seems_large, chain(args, kwargs.values())))):
+        if not (self._last_had_large_parts or any(map(_seems_large, chain(args, kwargs.values())))):
             whole = self._packer.dump_inline((args, kwargs), self._seen)
             if len(whole.data) < LARGE_BYTES:
                 return whole
-        parts = self._find_parts([*args[0]] if self._is_chunked else [*args, *kwargs.values()])
+        parts = self._share_large_parts(
+            [*args[0]] if self._is_chunked else [*args, *kwargs.values()]
+        )
         if not parts:  # a small container may be large as a whole
-            parts = self._find_parts([*args, *kwargs.values()], descends=False)
-        self._was_large = False
+            parts = self._share_large_parts([*args, *kwargs.values()], descends=False)
+        self._last_had_large_parts = False
         if parts:
             stand_ins = {id(part.value): shared for part, shared in parts.items()}
             rest = self._packer.dump_inline((args, kwargs), self._seen, stand_ins=stand_ins)
             others = _list_objects(rest).keys() - {id(kwargs)}
-            if len(rest.paths) < FILES_MAX // 2 and _are_separate(list(parts), others):
-                self._was_large = True
-                return self._packer.shorten(rest, self._seen)
+            if len(rest.paths) < FILES_MAX // 2 and _share_no_objects(list(parts), others):
+                self._last_had_large_parts = True
+                return self._packer.spill_if_large(rest, self._seen)
         return self._packer.pack((args, kwargs), self._seen)
 
-    def _find_parts(self, values: list[Any], *, descends: bool = True) -> dict[_LargeValue, Shared]:
+    def _share_large_parts(
+        self, values: list[Any], *, descends: bool = True
+    ) -> dict[_LargeValue, Shared]:
         """Find the large values, also within small containers, chunks and joblib's batches."""
         parts: dict[_LargeValue, Shared] = {}
         visited: set[int] = set()
@@ -140,7 +144,7 @@ def _list_objects(pickled: Pickled) -> dict[int, Any]:
     }
 
 
-def _are_separate(parts: list[_LargeValue], others: set[int]) -> bool:
+def _share_no_objects(parts: list[_LargeValue], others: set[int]) -> bool:
     if others and not all(part.objects.keys().isdisjoint(others) for part in parts):
         return False
     return all(

@@ -16,7 +16,7 @@ _COMPILED_SUFFIXES = (".so", ".pyd", ".dylib", ".dll")
 _METADATA_FILES = ("METADATA", "entry_points.txt", "top_level.txt")
 
 
-def list_needed(names: Iterable[str]) -> set[str]:
+def list_with_dependencies(names: Iterable[str]) -> set[str]:
     """The installed packages among `names`, with their transitive dependencies on this machine."""
     from packaging.requirements import InvalidRequirement, Requirement
 
@@ -39,7 +39,7 @@ def list_needed(names: Iterable[str]) -> set[str]:
     return {name for name, _ in visited}
 
 
-def is_pure(name: str) -> bool:
+def is_pure_python(name: str) -> bool:
     """Whether an installed package lists its files, and none of them is compiled code."""
     files = metadata.files(name)
     return bool(files) and not any(

@@ -10,9 +10,9 @@ import os
 import re
 from collections.abc import Collection, Mapping
 
-from econode.pool.capture.secret_files import holds_secret, recode
+from econode.pool.capture.secret_files import holds_secret, to_utf8
 
-_NAME = re.compile(
+_SECRET_NAME = re.compile(
     r"(KEY|TOKEN|SECRET|PASS|PASSWD|PASSWORD|PASSPHRASE|_PWD|CREDENTIAL|AUTH|DSN|COOKIE)S?(_|$)"
 )
 _URL_PASSWORD = re.compile(r"://[^/:@\s]*:([^/@\s]+)@")
@@ -28,19 +28,19 @@ class Secrets:
 
     def __init__(self, variables: Mapping[str, str], allowed_names: Collection[str] = ()) -> None:
         allowed = {variables[name] for name in allowed_names if name in variables}
-        self._names: dict[bytes, str] = {}
+        self._name_by_secret: dict[bytes, str] = {}
         for name, value in variables.items():
             for secret in _list_secrets(name, value):
                 if not any(secret in allowed_value for allowed_value in allowed):
-                    self._names.setdefault(os.fsencode(secret), name)
+                    self._name_by_secret.setdefault(os.fsencode(secret), name)
 
     def compute_digest(self) -> bytes:
         """A digest of the secrets, to notice changes. It is too short to reveal them."""
-        return hashlib.sha256(b"\0".join(sorted(self._names))).digest()[:3]
+        return hashlib.sha256(b"\0".join(sorted(self._name_by_secret))).digest()[:3]
 
     def find(self, data: bytes) -> str:
         """The name of a variable whose secret occurs in the data; empty if there is none."""
-        return next((name for secret, name in self._names.items() if secret in data), "")
+        return next((name for secret, name in self._name_by_secret.items() if secret in data), "")
 
 
 def _list_secrets(name: str, value: str) -> list[str]:
@@ -49,15 +49,15 @@ def _list_secrets(name: str, value: str) -> list[str]:
         password = url[1]
         return [in_url, password] if len(password) >= _CHARS_MIN else [in_url]
     is_path = value.startswith(("/", "~")) and os.path.exists(os.path.dirname(value))
-    is_secret = _NAME.search(name.upper()) or _RANDOM.search(value)
+    is_secret = _SECRET_NAME.search(name.upper()) or _RANDOM.search(value)
     if is_secret and not is_path and len(value) >= _CHARS_MIN:
         return [value]
     return []
 
 
-def holds_key(content: bytes, secrets: Secrets) -> bool:
+def contains_credentials(content: bytes, secrets: Secrets) -> bool:
     """Whether a file holds a key, a token, a password, or one of the environment's `secrets`."""
-    readings = {content, recode(content)}  # A binary file may only seem to be UTF-16.
+    readings = {content, to_utf8(content)}  # A binary file may only seem to be UTF-16.
     return any(secrets.find(text) or holds_secret(text) for text in readings)
 
 

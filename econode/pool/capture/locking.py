@@ -47,7 +47,7 @@ class Locker:
         self._requirements = requirements
         self._runs_locally = runs_locally
         self._warn = warn
-        self._required_names = set(map(modules.read_name, requirements))
+        self._required_names = set(map(modules.parse_requirement_name, requirements))
 
     def lock(self, name: str, packages: set[str], obstacle: str) -> Locked:
         """Lock the `packages` that the function `name` uses. Raises Error.
@@ -66,7 +66,7 @@ class Locker:
             return _LOCAL_ONLY
         locked = _list_locked(lock)
         installed = modules.list_versions()
-        differing = _compare(lock)
+        differing = _find_differing_packages(lock)
         mismatches = [
             f"{package} {locked[package]} (here {installed[package]})"
             for package in sorted(differing)
@@ -108,7 +108,7 @@ class Locker:
             lock, carried = self._resolve(packages)
         except Error:
             return None
-        if carried - first.carried or _compare(lock) & packages:
+        if carried - first.carried or _find_differing_packages(lock) & packages:
             return None
         self._warn_of_builds(
             {
@@ -133,14 +133,17 @@ class Locker:
             )
         except NoWheel:
             with suppress(Error):  # report the first error, which names the user's requirements
-                return self._resolve_carrying(packages)
+                return self._resolve_with_installed_pins(packages)
             raise
-        if _compare(lock) & installed.keys() and not _compare(lock) & self._required_names:
+        if (
+            _find_differing_packages(lock) & installed.keys()
+            and not _find_differing_packages(lock) & self._required_names
+        ):
             with suppress(Error):
-                return self._resolve_carrying(packages)
+                return self._resolve_with_installed_pins(packages)
         return lock, set()
 
-    def _resolve_carrying(self, packages: set[str]) -> tuple[bytes, set[str]]:
+    def _resolve_with_installed_pins(self, packages: set[str]) -> tuple[bytes, set[str]]:
         """Pin pure Python packages to their installed versions.
 
         Packages without a wheel in the index are returned separately, to be sent as files. Raises
@@ -148,10 +151,18 @@ class Locker:
         """
         installed = modules.list_versions()
         carried = set[str]()
-        needed = distributions.list_needed(packages | self._required_names)
-        pure = {name for name in needed if distributions.is_pure(name) and self._permits(name)}
+        needed = distributions.list_with_dependencies(packages | self._required_names)
+        pure = {
+            name
+            for name in needed
+            if distributions.is_pure_python(name) and self._permits_installed_version(name)
+        }
         while True:
-            lines = [line for line in self._requirements if modules.read_name(line) not in carried]
+            lines = [
+                line
+                for line in self._requirements
+                if modules.parse_requirement_name(line) not in carried
+            ]
             lines += sorted((needed | packages) - pure - self._required_names)
             lines += [f"{name}=={installed[name]}" for name in sorted(pure - carried)]
             try:
@@ -161,14 +172,14 @@ class Locker:
                     raise
                 carried.add(error.package)
 
-    def _permits(self, name: str) -> bool:
+    def _permits_installed_version(self, name: str) -> bool:
         """Whether the user's requirements permit the installed version of a package."""
         from packaging.requirements import Requirement
 
         requirements = (
             line.partition("--hash")[0]
             for line in self._requirements
-            if modules.read_name(line) == name
+            if modules.parse_requirement_name(line) == name
         )
         version = modules.list_versions()[name]
         return all(
@@ -186,7 +197,7 @@ def _list_locked(lock: bytes) -> dict[str, str]:
     return {package.name: package.version for package in environments.decode_lock(lock).packages}
 
 
-def _compare(lock: bytes) -> set[str]:
+def _find_differing_packages(lock: bytes) -> set[str]:
     """The locked packages that this machine lacks, or has in another release."""
     installed = modules.list_versions()
     return {

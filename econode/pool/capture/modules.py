@@ -83,7 +83,7 @@ class _Folder:
         # No package owns the path: it is the user's, unless it is an installer's file.
         if not packages:
             is_installer_file = first[:1] in "_." or first.endswith(_METADATA_SUFFIXES)
-            return _is_site(self.path) and is_installer_file
+            return _is_site_packages(self.path) and is_installer_file
         if all(package.is_own for package in packages):
             return first.startswith("__editable__")
         return not any(package.is_own and package.has(relative) for package in packages)
@@ -92,7 +92,7 @@ class _Folder:
 _open_folder = lru_cache(256)(_Folder)
 
 
-def _is_site(path: str) -> bool:
+def _is_site_packages(path: str) -> bool:
     return path.endswith(("/site-packages", "/dist-packages")) or path in site.getsitepackages()
 
 
@@ -103,7 +103,7 @@ def _scan(path: str, *stamp: int) -> _Folder:
 
     An egg-info outside site-packages is ignored: it is left over from building a project.
     """
-    suffixes = _METADATA_SUFFIXES if _is_site(path) else _METADATA_SUFFIXES[:1]
+    suffixes = _METADATA_SUFFIXES if _is_site_packages(path) else _METADATA_SUFFIXES[:1]
     names = sorted(name for name in os.listdir(path) if name.endswith(suffixes))
     return _open_folder(
         path, tuple((name, os.lstat(f"{path}/{name}").st_mtime_ns) for name in names)
@@ -146,20 +146,20 @@ def _is_own_path(path: str) -> bool:
             if path.startswith(start):
                 if folder.is_installed(path[len(start) : -1]):
                     return False
-                is_in_site |= _is_site(folder.path)
+                is_in_site |= _is_site_packages(folder.path)
     return is_in_site or not path.startswith(_list_standard_folders())
 
 
-def name_packages(modules: Iterable[str]) -> set[str]:
+def find_providing_packages(modules: Iterable[str]) -> set[str]:
     """Name the installed packages that have these modules. Unknown names are passed over."""
     top_names = {name.partition(".")[0] for name in modules} - sys.stdlib_module_names
     top_names -= {"econode", "__main__"}
     folders = _list_folders() if top_names else ()
-    return {name for top in top_names for name in _name_providers(top, folders)}
+    return {name for top in top_names for name in _find_providers(top, folders)}
 
 
 @lru_cache(_CACHE_SIZE)
-def _name_providers(top: str, folders: tuple[_Folder, ...]) -> frozenset[str]:
+def _find_providers(top: str, folders: tuple[_Folder, ...]) -> frozenset[str]:
     packages = [package for folder in folders for package in folder.by_top_level_name.get(top, ())]
     spec = PathFinder.find_spec(top) if packages else None
     if spec and spec.origin and is_own(spec.origin):  # the user's module hides the package's
@@ -188,7 +188,7 @@ def list_own_metadata() -> list[Path]:
     ]
 
 
-def read_name(requirement: str) -> str:
+def parse_requirement_name(requirement: str) -> str:
     """Return the name of the package that a requirement such as `pandas>=3` asks for."""
     return normalize(re.split(r"[^\w.-]", requirement.strip(), maxsplit=1)[0])
 

@@ -12,11 +12,11 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Any
 
-_PARTS_MAX, _TEXT_CHARS_MAX, _MATCHES_MAX = 1_024, 4_096, 64
-_QUOTED = re.compile(r"""'([^'\n]+)'|"([^"\n]+)"|([^\s'"]+)""")
+_VISITED_VALUES_MAX, _TEXT_CHARS_MAX, _MATCHES_MAX = 1_024, 4_096, 64
+_QUOTED_TEXT_OR_WORD = re.compile(r"""'([^'\n]+)'|"([^"\n]+)"|([^\s'"]+)""")
 
 
-def list_named(values: Iterable[Any]) -> list[str]:
+def list_exact_paths(values: Iterable[Any]) -> list[str]:
     """The existing files whose whole path is one of the strings or paths in `values`."""
     folder = os.path.join(os.getcwd(), "")
     paths = filter(os.path.isfile, dict.fromkeys(_list_texts(values)))
@@ -32,7 +32,7 @@ def find_mentioned(values: Iterable[Any]) -> dict[str, tuple[int, int]]:
     files = {}
     folder = os.path.join(os.getcwd(), "")
     for text in dict.fromkeys(_list_texts(values)):
-        for word in dict.fromkeys([text, *map("".join, _QUOTED.findall(text))]):
+        for word in dict.fromkeys([text, *map("".join, _QUOTED_TEXT_OR_WORD.findall(text))]):
             is_pattern = "*" in word and "." in word and not word.startswith(("/", "~"))
             candidates = islice(glob.iglob(word), _MATCHES_MAX) if is_pattern else [word]
             for path in candidates:
@@ -44,14 +44,14 @@ def find_mentioned(values: Iterable[Any]) -> dict[str, tuple[int, int]]:
 
 
 def _list_texts(values: Iterable[Any]) -> Iterator[str]:
-    waiting = list(islice(values, _PARTS_MAX))
-    for value in islice(waiting, _PARTS_MAX):  # the list grows meanwhile
+    waiting = list(islice(values, _VISITED_VALUES_MAX))
+    for value in islice(waiting, _VISITED_VALUES_MAX):  # the list grows meanwhile
         if isinstance(value, str | os.PathLike):
             text = os.fsdecode(value)
             if len(text) <= _TEXT_CHARS_MAX and "\0" not in text:
                 yield text
-        elif len(waiting) < _PARTS_MAX:
-            waiting += islice(_list_parts(value), _PARTS_MAX)
+        elif len(waiting) < _VISITED_VALUES_MAX:
+            waiting += islice(_list_parts(value), _VISITED_VALUES_MAX)
 
 
 def _list_parts(value: Any) -> Iterable[Any]:

@@ -12,10 +12,10 @@ from bisect import bisect
 from collections.abc import Collection, Iterable
 
 from econode.formats.file_list import FILES_MAX, decode_with_files, encode_with_files
-from econode.formats.folder_listing import FOLDER, Entry, Listing, name_content
+from econode.formats.folder_listing import FOLDER, Entry, Listing, make_content_name
 from econode.pool.calls import Call
 from econode.pool.capture.environment_secrets import Secrets
-from econode.pool.capture.offer_contents import SMALL_BYTES, Contents, Group
+from econode.pool.capture.offer_contents import SMALL_BYTES, ContentUploader, Group
 from econode.pool.capture.offer_listing import Listed, Lister, read_entry
 from econode.pool.capture.offer_rules import OfferRules
 from econode.pool.capture.store import Store
@@ -37,11 +37,11 @@ class Offer:
         self._variables = variables
         self._store = store
         self._lister = Lister(rules, store)
-        self._contents = Contents(rules, store)
+        self._contents = ContentUploader(rules, store)
         self._whole_folder: Group | None = None
         self._lock = threading.Lock()
 
-    def is_quick(self, call: Call) -> bool:
+    def needs_no_io(self, call: Call) -> bool:
         """Whether `supply` reads and uploads nothing for this call."""
         return not (self.rules.roots or any(map(self._store.needs_upload, call.paths)))
 
@@ -55,7 +55,7 @@ class Offer:
         if not reads.is_uploaded:
             uploaded = dict(self._store.upload(file, call.paths[file]) for file in files)
             files = list(uploaded)
-            body = self._store.translate(body)
+            body = self._store.rewrite_references(body)
             call.paths = {**call.paths, **uploaded}
         if call.program.packages is not None:
             reads.lock = call.program.packages.prepare()
@@ -73,7 +73,7 @@ class Offer:
         with self._lock:
             if reads.listing.get(name, FOLDER) == FOLDER:
                 return False
-            _count_missed(call, {name} - reads.missed)
+            _record_missed(call, {name} - reads.missed)
             self._supply_files(call)
             return name in reads.sent
 
@@ -81,7 +81,7 @@ class Offer:
         reads = call.reads
         program = call.program
         names = [*sorted(reads.missed), *reads.named, *program.common, *program.read_twice]
-        if not self._is_current(_select(reads.listing, names).items()):
+        if not self._is_current(_select_files(reads.listing, names).items()):
             reads.listed = self._lister.renew()
         files, body = decode_with_files(reads.bare)
         files += reads.listed.files
@@ -103,7 +103,7 @@ class Offer:
         )
 
     def _select_sendable(self, call: Call, names: Iterable[str]) -> dict[str, Entry]:
-        if not (files := _select(call.reads.listing, names)):
+        if not (files := _select_files(call.reads.listing, names)):
             return {}
         secrets = Secrets(call.context.variables, self._variables)
         return dict(
@@ -160,11 +160,11 @@ class Offer:
         return dict(version for version in files.items() if self._is_current([version]))
 
 
-def _select(listing: Listing, names: Iterable[str]) -> dict[str, Entry]:
+def _select_files(listing: Listing, names: Iterable[str]) -> dict[str, Entry]:
     return {name: listing[name] for name in names if listing.get(name, FOLDER) != FOLDER}
 
 
-def _count_missed(call: Call, names: Collection[str]) -> None:
+def _record_missed(call: Call, names: Collection[str]) -> None:
     program = call.program
     call.reads.missed = call.reads.missed.union(names)
     repeated = sorted(program.missed.intersection(names).difference(program.common))
@@ -181,7 +181,7 @@ def note_read(call: Call, names: Collection[str]) -> None:
     program.read_last = frozenset(names)
 
 
-def note_missing(call: Call, names: Collection[str]) -> str:
+def handle_missing_files(call: Call, names: Collection[str]) -> str:
     """Record the files that a call opened on a seller without having their content.
 
     Returns an empty string if the call should be sent again with those files, and otherwise the
@@ -189,14 +189,14 @@ def note_missing(call: Call, names: Collection[str]) -> str:
     """
     reads = call.reads
     program = call.program
-    known = set(_select(reads.listing, names))
+    known = set(_select_files(reads.listing, names))
     new = known - reads.missed - reads.sent
     reads.misses += 1
-    _count_missed(call, new)
+    _record_missed(call, new)
     files = decode_with_files(call.data)[0]
     # Sellers of release 0.3.0 ignore bundles.
     input_names = {file.name for file in files}
-    ignored = {name for name in known & reads.sent if name_content(name) not in input_names}
+    ignored = {name for name in known & reads.sent if make_content_name(name) not in input_names}
     program.needs_single_files |= bool(ignored)
     reads.missed |= ignored
     content_slots = FILES_MAX - 3  # the lock, the function and the listing take one each

@@ -8,13 +8,18 @@ from pathlib import Path
 
 from econode.errors import Error
 from econode.formats.file_list import NamedFile
-from econode.formats.folder_listing import BUNDLE_NAME, Entry, encode_member_header, name_content
-from econode.pool.capture.environment_secrets import Secrets, holds_key
+from econode.formats.folder_listing import (
+    BUNDLE_NAME,
+    Entry,
+    encode_member_header,
+    make_content_name,
+)
+from econode.pool.capture.environment_secrets import Secrets, contains_credentials
 from econode.pool.capture.offer_rules import OfferRules
 from econode.pool.capture.store import Store
 
 SMALL_BYTES = 256 << 10
-_BUNDLED_MIN = 9
+_BUNDLE_FILES_MIN = 9
 _READ_BYTES = 1 << 20
 
 Version = tuple[str, Entry]
@@ -23,7 +28,7 @@ Group = frozenset[Version]
 """The files of one upload: a single file, or a bundle."""
 
 
-class Contents:
+class ContentUploader:
     """Groups and uploads the offered files of one Executor, and remembers the uploads."""
 
     def __init__(self, rules: OfferRules, store: Store) -> None:
@@ -37,11 +42,13 @@ class Contents:
         """Whether a file is offered and readable, and holds no key unless the user has named it."""
         if version not in self._sendable:
             path = os.path.join(self._rules.folder, version[0])
-            if not self._rules.covers(path):
+            if not self._rules.is_offered(path):
                 return False
             with suppress(OSError), open(path, "rb") as file:
                 is_named = path in self._rules.roots
-                self._sendable[version] = is_named or not holds_key(file.read(_READ_BYTES), secrets)
+                self._sendable[version] = is_named or not contains_credentials(
+                    file.read(_READ_BYTES), secrets
+                )
         return self._sendable.get(version, False)
 
     def group(self, files: Mapping[str, Entry], count_max: int) -> list[Group]:
@@ -59,7 +66,7 @@ class Contents:
         # Files that an earlier call had, too, are likely to come together again.
         repeated = {version for version in small if version in self._latest_group}
         for bundle in (repeated, small - repeated):
-            if len(bundle) >= _BUNDLED_MIN:
+            if len(bundle) >= _BUNDLE_FILES_MIN:
                 groups.append(frozenset(bundle))
                 ungrouped -= bundle
         groups += (frozenset([version]) for version in ungrouped)
@@ -83,7 +90,7 @@ class Contents:
         folder = Path(self._rules.folder)
         if len(files) == 1:
             name, _ = files[0]
-            return self._store.put(folder / name)._replace(name=name_content(name))
+            return self._store.put(folder / name)._replace(name=make_content_name(name))
         with tempfile.NamedTemporaryFile(dir=self._store.scratch) as bundle:
             for name, entry in files:
                 bundle.write(encode_member_header(name, entry.size))

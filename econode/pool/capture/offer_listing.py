@@ -103,14 +103,14 @@ class Lister:
         if self._watch is None:
             return True
         try:
-            paths = self._watch.take()
+            paths = self._watch.pop_touched()
         except Overflow:
             return True
         rules = self._rules
         tops = [*map(Path, (*rules.roots, *rules.outputs))]
         return any(
             os.path.relpath(path, rules.folder) in self._listed.entries
-            or rules.covers(path)
+            or rules.is_offered(path)
             or (os.path.isdir(path) and rules.is_output(path))
             or any(top.is_relative_to(path) for top in tops)
             for path in paths
@@ -165,7 +165,7 @@ def walk_offered(rules: OfferRules) -> Iterator[str]:
             yield path
             with suppress(OSError):  # a file, or a folder that has gone
                 children = (os.path.join(path, name) for name in os.listdir(path))
-                waiting += filter(rules.admits, children)
+                waiting += filter(rules.passes_filter, children)
 
 
 def _walk_outputs(rules: OfferRules) -> Iterator[str]:
@@ -175,5 +175,7 @@ def _walk_outputs(rules: OfferRules) -> Iterator[str]:
         parents = Path(root).relative_to(rules.folder).parents
         yield from (os.path.join(rules.folder, parent) for parent in reversed(parents))
         for path, children, _ in os.walk(root):
-            children[:] = [name for name in children if rules.admits(os.path.join(path, name))]
+            children[:] = [
+                name for name in children if rules.passes_filter(os.path.join(path, name))
+            ]
             yield path

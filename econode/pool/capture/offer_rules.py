@@ -60,15 +60,15 @@ class OfferRules(NamedTuple):
             for output in self.outputs
         )
 
-    def covers(self, path: str) -> bool:
+    def is_offered(self, path: str) -> bool:
         """Whether sellers may read the file or list the folder at this absolute path."""
-        return any(self._is_below(root, path) for root in self.roots)
+        return any(self._is_offered_by_root(root, path) for root in self.roots)
 
-    def _is_below(self, root: str, path: str) -> bool:
+    def _is_offered_by_root(self, root: str, path: str) -> bool:
         if not os.path.join(path, "").startswith(os.path.join(root, "")):
             return False
         while path != root:
-            if not self.admits(path):
+            if not self.passes_filter(path):
                 return False
             path = os.path.dirname(path)
         return True
@@ -78,11 +78,11 @@ class OfferRules(NamedTuple):
         private. Dotfiles do not count, since patterns skip them anyway."""
         with suppress(OSError):
             for name in _list_private(folder, os.stat(folder).st_mtime_ns):
-                if not self.covers(os.path.join(folder, name)):
+                if not self.is_offered(os.path.join(folder, name)):
                     return name
         return ""
 
-    def admits(self, path: str) -> bool:
+    def passes_filter(self, path: str) -> bool:
         """Whether an entry of an offered folder is offered too.
 
         Private files and environments are not. A symbolic link must lead to an offered file.
@@ -93,7 +93,7 @@ class OfferRules(NamedTuple):
         if os.path.islink(path):
             real = self._replace(roots=tuple(map(os.path.realpath, self.roots)))
             target = os.path.realpath(path)
-            return os.path.isfile(target) and real.covers(target)
+            return os.path.isfile(target) and real.is_offered(target)
         return not (
             os.path.isdir(path)
             and any(os.path.exists(f"{path}/{marker}") for marker in ENVIRONMENT_MARKS)
@@ -115,7 +115,7 @@ def is_private(name: str) -> bool:
     return True
 
 
-def read_rules(files: PathsOption, outputs: PathsOption = ()) -> OfferRules:
+def make_offer_rules(files: PathsOption, outputs: PathsOption = ()) -> OfferRules:
     """Validate the options `files` and `outputs`. Raises FileNotFoundError or ValueError."""
     folder = os.getcwd()
     rules = OfferRules(folder, _read_paths("files", files), _read_paths("outputs", outputs))

@@ -19,7 +19,7 @@ from typing import NamedTuple
 from econode.errors import Error
 from econode.formats.folder_listing import FOLDER, Entry
 from econode.pool.capture import distributions
-from econode.pool.capture.environment_secrets import Secrets, holds_key
+from econode.pool.capture.environment_secrets import Secrets, contains_credentials
 from econode.pool.capture.offer_listing import read_entry, walk_offered
 from econode.pool.capture.offer_rules import OfferRules
 from econode.runtime.carried_files import OWN, SITE, Carried
@@ -96,7 +96,9 @@ def pack_files(
     """
     members = {f"{OWN}{path}": Path(path).read_bytes() for path, _ in data.files}
     members = {
-        name: content for name, content in members.items() if not holds_key(content, secrets)
+        name: content
+        for name, content in members.items()
+        if not contains_credentials(content, secrets)
     }
     metadata_readers = (
         source.path

@@ -23,8 +23,8 @@ from econode.pool.capture import modules
 
 ADDITIONS_MAX = 16
 """The most attempts to extend one function's lock. Each wastes the calls that are under way."""
-_PROBE_SECONDS = 60
-_PROBE = """
+_PROBE_TIMEOUT_S = 60
+_PROBE_SCRIPT = """
 import json, os, sys
 sys.path[:], names, target = json.load(sys.stdin)
 before = set(sys.modules)
@@ -72,7 +72,7 @@ class Packages:
         with self._lock:
             if self._unprobed:
                 versions = tuple(modules.list_versions().items())
-                self.add(modules.name_packages(_list_loaded(self._unprobed, versions)))
+                self.add(modules.find_providing_packages(_list_loaded(self._unprobed, versions)))
                 self._unprobed = ()
             return self._current
 
@@ -116,11 +116,11 @@ def _probe(imports: tuple[str, ...]) -> list[str]:
     with tempfile.TemporaryDirectory() as folder:
         target = Path(folder, "loaded.json")
         subprocess.run(
-            [sys.executable, "-P", "-c", _PROBE],
+            [sys.executable, "-P", "-c", _PROBE_SCRIPT],
             input=json.dumps([sys.path, imports, target], default=str).encode(),
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
             cwd=folder,
-            timeout=_PROBE_SECONDS,
+            timeout=_PROBE_TIMEOUT_S,
         )
         return list(json.loads(target.read_text()))

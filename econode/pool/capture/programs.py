@@ -32,12 +32,12 @@ from econode.pool.capture import modules
 from econode.pool.capture.arguments import ArgumentPacker
 from econode.pool.capture.environment_secrets import Secrets, explain_secret
 from econode.pool.capture.locking import Locked, Locker
-from econode.pool.capture.named_files import find_mentioned, list_named
+from econode.pool.capture.named_files import find_mentioned, list_exact_paths
 from econode.pool.capture.package_files import PackageData, PackageFiles, pack_files
 from econode.pool.capture.packages import Packages, StoredLock
 from econode.pool.capture.reach import Reach
 from econode.pool.capture.store import Store
-from econode.pool.local.own_pool import OwnBound, OwnPool, PoolOptions
+from econode.pool.local.own_pool import OwnPool, PoolOptions, PreparedFunction
 from econode.pool.local.shared_copies import SharedCopy
 from econode.pool.pickling import Packer, Pickled, Seen, Shared
 from econode.pool.progress import Warner
@@ -69,7 +69,7 @@ class Options(NamedTuple):
     pool: PoolOptions = PoolOptions()
     machine: str = MACHINE
     has_cache: bool = False
-    names_folder: bool = False
+    sends_folder_path: bool = False
     """Whether sellers learn the working folder's path (`runtime/sandbox.py`)."""
 
 
@@ -116,7 +116,7 @@ class _BoundFunction(NamedTuple):
     settings: Settings
     context: Context
     digest: bytes
-    own: OwnBound | None
+    own: PreparedFunction | None
     named: list[str]
     mentioned: dict[str, tuple[int, int]]
     data: dict[frozenset[str], PackageData]
@@ -134,7 +134,7 @@ class Programs:
         self._options = options
         self._store = store
         self._warn = warn
-        self._own = own
+        self._local_pool = own
         self._packer = Packer(store.write_temporary)
         self._nonce = os.urandom(16)
         self._locker = Locker(options.packages, own is not None, warn, options.machine)
@@ -155,8 +155,8 @@ class Programs:
             shared = self._packer.share(value)
             assert shared._pickled is not None
             has_code = shared._pickled.has_main or shared._pickled.codes
-            if self._own and has_code:
-                return replace(shared, _own=self._own.share(value))
+            if self._local_pool and has_code:
+                return replace(shared, _own=self._local_pool.share(value))
             return shared
         path = Path(value).expanduser().absolute()
         if path.is_dir():
@@ -192,7 +192,9 @@ class Programs:
         initializer = self._pack_initializer()
         reach = Reach(partial(self._packer.pack_variable, seen), self._warn)
         reach.add(code).add(initializer)
-        parcel = Parcel(code.data, tuple(reach.variables.values()), tuple(_name_classes(reach)))
+        parcel = Parcel(
+            code.data, tuple(reach.variables.values()), tuple(_index_classes_by_name(reach))
+        )
         settings = self._read_settings(reach)
         if reach.needs.generators and not isinstance(inner, MethodType):
             self._warn(
@@ -200,9 +202,9 @@ class Programs:
                 " gets equal copies, so pass each call a generator or a seed of its own"
             )
         digest = _digest(parcel, settings._replace(log_levels={}), initializer.data)
-        own = self._own.bind(sent, seen, context, settings) if self._own else None
+        own = self._local_pool.bind(sent, seen, context, settings) if self._local_pool else None
         constants = _list_constants(function, reach) if self._options.seeks_files else []
-        named = list_named(constants) if constants else []
+        named = list_exact_paths(constants) if constants else []
         mentioned = find_mentioned(constants) if constants else {}
         bound = _BoundFunction(
             identity,
@@ -237,7 +239,7 @@ class Programs:
         )
         for library, _ in set(settings.libraries).difference(sent):
             problem = f"the settings of {library} hold a secret, or what cannot be pickled"
-            if self._own is None:
+            if self._local_pool is None:
                 self._warn(f"{problem}; other machines use the defaults")
             else:
                 reach.needs.obstacle = problem
@@ -251,7 +253,7 @@ class Programs:
         except Error:
             raise
         except Exception as error:  # the user's classes may raise anything
-            if self._own is None:
+            if self._local_pool is None:
                 error.add_note("With local=0, the Executor must pickle all that a function uses.")
                 raise
             return Pickled(has_main=True, obstacle=f"it uses what cannot travel ({error})")
@@ -298,7 +300,7 @@ class Programs:
             if can_share_template:
                 bound.templates[frozenset(pickled_args.modules)] = template
         seed = self._seeds.randbytes(SEED_BYTES)
-        number = self._count(bound) if template.has_generators else 0
+        number = self._next_call_number(bound) if template.has_generators else 0
         parcel = pickled_args.data, template.variables, template.new_classes
         data = template.head + pickle.dumps(
             (seed, number, template.function, template.settings, parcel)
@@ -317,7 +319,7 @@ class Programs:
             own_arguments = pickled_args.data if can_share_template else template.own.arguments
             call.own = template.own._replace(arguments=own_arguments, seed=seed, number=number)
         if self._options.seeks_files:
-            call.reads.named = (*list_named([args, kwargs]), *bound.named)
+            call.reads.named = (*list_exact_paths([args, kwargs]), *bound.named)
         if self._options.has_cache:
             mentioned = find_mentioned([args, kwargs]) | bound.mentioned
             call.reads.mentioned = tuple(mentioned)
@@ -332,7 +334,7 @@ class Programs:
             if bound.reach.covers(pickled_args)
             else bound.reach.fork().add(pickled_args)
         )
-        classes = _name_classes(reach)
+        classes = _index_classes_by_name(reach)
         paths = reach.needs.paths | pickled_args.paths
         variables = (
             variable
@@ -345,13 +347,13 @@ class Programs:
             raise Error("too-many-files", detail, remedy="share an archive of them")
         own = None
         needs = Pickled()
-        if self._own and bound.own:
-            own, needs = self._own.make_call(bound.own, arguments, pickled_args, seen)
+        if self._local_pool and bound.own:
+            own, needs = self._local_pool.make_call(bound.own, arguments, pickled_args, seen)
             if reach.needs.obstacle:
                 classes |= {name_class(kind): kind for kind in needs.classes}
             paths |= needs.paths.items() & self._copies.keys()
         with self._lock:
-            sent_job = self._find_job(bound, reach)
+            sent_job = self._get_or_make_job(bound, reach)
         if own is not None:
             own = own._replace(
                 classes=(*classes,),
@@ -375,7 +377,7 @@ class Programs:
             own_paths=tuple(needs.paths.values()),
         )
 
-    def _count(self, bound: _BoundFunction) -> int:
+    def _next_call_number(self, bound: _BoundFunction) -> int:
         with self._lock:
             number = self._call_counts[bound.digest]
             self._call_counts[bound.digest] += 1
@@ -386,8 +388,8 @@ class Programs:
             )
         return number
 
-    def _find_job(self, bound: _BoundFunction, reach: Reach) -> _SentJob:
-        packages = modules.name_packages(reach.needs.modules)
+    def _get_or_make_job(self, bound: _BoundFunction, reach: Reach) -> _SentJob:
+        packages = modules.find_providing_packages(reach.needs.modules)
         own = {*reach.sources, *filter(self._packer.is_own, reach.needs.codes.values())}
         reach.needs.obstacle = reach.needs.obstacle or self._find_secret(reach, bound.context)
         names = frozenset(reach.sources)
@@ -444,7 +446,9 @@ class Programs:
             if locked_packages
             else Carried()
         )
-        installed = [name for name in sorted(reach.needs.modules) if modules.name_packages([name])]
+        installed = [
+            name for name in sorted(reach.needs.modules) if modules.find_providing_packages([name])
+        ]
         imports = [name for name in installed if name in sys.modules]
         if "numpy" in locked_packages:
             imports.append("numpy.random")
@@ -452,12 +456,12 @@ class Programs:
         process = self._pack_initializer().data, options.pool.calls_max, carried
         job = Job(self._nonce, *parts, options.may_pickle, options.is_checked, *process)
         function = pickle.dumps(job)
-        if options.names_folder:
+        if options.sends_folder_path:
             function = append_folder(function, bound.context.folder)
         lock_file, lock_path = self._store.keep(lock, "lock.json")
         code_file, code_path = self._store.keep(function, "function")
         source_locations = frozenset(reach.needs.sources)
-        runs_here = is_installed and self._own is not None
+        runs_here = is_installed and self._local_pool is not None
         program = Program(
             lock_file,
             code_file,
@@ -504,7 +508,7 @@ def _list_constants(function: Any, reach: Reach) -> list[Any]:
     return constants
 
 
-def _name_classes(reach: Reach) -> dict[str, type]:
+def _index_classes_by_name(reach: Reach) -> dict[str, type]:
     """The user's classes by name, except classes whose name is ambiguous."""
     named = {name_class(kind): kind for kind in reach.needs.classes}
     counts = Counter(map(name_class, reach.needs.classes))

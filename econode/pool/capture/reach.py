@@ -86,11 +86,11 @@ class Reach:
     def _follow_pickle(self, pickled: Pickled) -> None:
         self.needs.add(pickled)
         for code, module in pickled.codes.items():
-            self._read_code(code, module)
+            self._follow_code(code, module)
         for module, name in sorted(pickled.named):
-            self._send(module)
+            self._include_module(module)
             if name:
-                self._name(module, name)
+                self._queue_global(module, name)
             else:
                 self._objects.add(module)
 
@@ -126,22 +126,22 @@ class Reach:
         defined = list(getattr(sys.modules.get(module), "__dict__", ()))
         for name in sorted(defined if names is None else filter(names.__contains__, defined)):
             if not name.startswith(("__", "@")):
-                self._name(module, name)
+                self._queue_global(module, name)
 
-    def _name(self, module: str, name: str) -> None:
+    def _queue_global(self, module: str, name: str) -> None:
         module_globals = getattr(sys.modules.get(module), "__dict__", {})
         if module in self.sources and name in module_globals and self._mark_seen((module, name)):
             self._to_visit.append(((module, name), module_globals[name]))
 
-    def _read_code(self, code: CodeType, module: str) -> None:
+    def _follow_code(self, code: CodeType, module: str) -> None:
         self.needs.codes[code] = module
         self.names |= sources.list_names(code)
         package = getattr(sys.modules.get(module), "__package__", None) or ""
         for name in sources.list_imports(code, package):
-            self._send(name)
+            self._include_module(name)
             self._objects.update({name, name.partition(".")[0]} & self.sources.keys())
 
-    def _send(self, first: str) -> None:
+    def _include_module(self, first: str) -> None:
         """Record that a module's source must be sent, with everything that importing it needs."""
         waiting = [first]
         while waiting:
@@ -161,7 +161,7 @@ class Reach:
             package = parent if source.folders is None else name
             waiting += [parent, *sources.list_imports(code, package, into_functions=False)]
             if name not in sys.modules:  # an imported module's functions are followed one by one
-                self._read_code(code, name)
+                self._follow_code(code, name)
 
     def _visit(self, place: Place, value: Any) -> None:
         # Visit each default separately, since a variable may hold the same object.
@@ -172,7 +172,7 @@ class Reach:
         elif not self._is_definition(place, value):
             self._note_variable(place, value)
         elif self._mark_seen(id(value)):
-            for name in self._list_steps(value):
+            for name in self._list_child_keys(value):
                 with suppress(ValueError):  # an empty cell
                     self._to_visit.append(((*place, name), step(value, name)))
 
@@ -190,7 +190,7 @@ class Reach:
         name = (getattr(value, "__module__", None), *getattr(value, "__qualname__", "").split("."))
         return name == place
 
-    def _list_steps(self, value: Any) -> list[str | int]:
+    def _list_child_keys(self, value: Any) -> list[str | int]:
         """List the attribute names and closure indices under which a class or function holds
         further code or data."""
         if isinstance(value, type):
@@ -214,7 +214,7 @@ class Reach:
                 f"{self.sources[module].path} has changed since its import; other machines run the"
                 " new code with the old variables until you reload it"
             )
-        self._read_code(value.__code__, module)
+        self._follow_code(value.__code__, module)
         return [
             *_DEFAULTS,
             *vars(value),

@@ -56,7 +56,7 @@ _FORMATS = (
 """Whole tokens whose beginning alone would also match ordinary data."""
 _PREFIXED = re.compile(b"|".join(map(re.escape, _PREFIXES.split())))
 _FORMATTED = re.compile(rb"(?<![+/])(?:%b)" % b"|".join(_FORMATS))
-_ID_REPEATS = 100
+_EQUAL_LENGTH_IDS_MIN = 100
 _WORD_MASK = b"".join(b"w" if re.match(rb"[\w.~-]", bytes([x])) else b" " for x in range(256))
 """A translation table that turns a token's characters into `w`, and all others into spaces."""
 _LONG_WORD = re.compile(b"w" * 20 + b"w*")
@@ -88,7 +88,7 @@ _TOKEN_CONTEXTS = (
     re.compile(rb"_gitlab_session=(\w{32})"),
     re.compile(rb"&sig=([\w%+/]{40,200})"),
 )
-_ASSIGNS = (
+_ASSIGNMENT = (
     rb"(?P<operator>(?:[\"']\]?)?+(?:: str(?= =))?+[ \t]{0,40}+"
     rb"(?::=|=>|[:=]|value=|</name>\s{0,40}+<value>|>(?=[^<>\s]{4,200}+</)))"
     rb"[ \t]{0,40}+(?P<quote>[bru]?[\"'])?+"
@@ -97,7 +97,7 @@ _ASSIGNS = (
 _PASSWORD = rb"(?P<value>(?(quote)[^\n\"']{4,200}+|[^\s\"'<;]{4,200}+))"
 _TOKEN = rb"(?P<value>[\w.~+/=:!@#$%^*-]{16,200}+)(?![(\[])"
 _PASSWORD_SETTINGS = tuple(
-    re.compile(name + _ASSIGNS + _PASSWORD)
+    re.compile(name + _ASSIGNMENT + _PASSWORD)
     for name in (
         rb"pass(?:word|wd|phrase|(?<=db_pass)|(?<=smtp_pass)|(?<=mail_pass))",
         rb"pwd",
@@ -105,7 +105,7 @@ _PASSWORD_SETTINGS = tuple(
     )
 )
 _TOKEN_SETTINGS = tuple(
-    re.compile(name + rb"(?:s|_?\d|[_-](?:base|data|dev|prod|value))?+" + _ASSIGNS + _TOKEN)
+    re.compile(name + rb"(?:s|_?\d|[_-](?:base|data|dev|prod|value))?+" + _ASSIGNMENT + _TOKEN)
     for name in (b"key", b"token", b"secret", b"pass", b"auth", b"credential")
 )
 _SECRET_NAME = re.compile(
@@ -131,13 +131,13 @@ _EXPRESSION = re.compile(rb"[(\[]|[,):]$|^[A-Za-z_]+(?:[._][A-Za-z_]\w*)$|^(?:[A
 _CASE_OR_DIGIT_CHANGE = re.compile(rb"[a-z](?=[A-Z\d])|[A-Z](?=\d|[A-Z][a-z])|\d(?=[A-Za-z])")
 _UNBROKEN_RUN = re.compile(rb"[^_.:-]{11}")
 _DOTTED_NAME = re.compile(rb"[a-z_]\w{0,15}(?:\.[A-Za-z_]\w{0,23})+:?")
-_READABLE = re.compile(rb"[A-Z]?(?=[a-z]*[g-z])[a-z]{4,}|_[A-Z]{3,}(?![a-z])")
+_READABLE_WORD = re.compile(rb"[A-Z]?(?=[a-z]*[g-z])[a-z]{4,}|_[A-Z]{3,}(?![a-z])")
 _NAME_BYTES = b"abcdefghijklmnopqrstuvwxyz0123456789_.-"
 _COLUMN_REPEATS = 5
 """An ambiguous name, such as `token`, with this many long values is a field of a data set."""
 
 
-def recode(content: bytes) -> bytes:
+def to_utf8(content: bytes) -> bytes:
     """Convert UTF-16 and UTF-32 to UTF-8 and drop a byte order mark. Other content is unchanged."""
     if content.startswith((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE)):
         encoding = "utf-32"
@@ -151,7 +151,7 @@ def recode(content: bytes) -> bytes:
 
 
 def holds_secret(text: bytes) -> bool:
-    """Whether a file's content, as `recode` returns it, appears to hold a secret."""
+    """Whether a file's content, as `to_utf8` returns it, appears to hold a secret."""
     if b"\\" in text:  # Notebooks keep their code in JSON strings.
         text = text.replace(b"\\n", b"\n").replace(b'\\"', b'"')
     lower = text.lower()
@@ -184,7 +184,7 @@ def _looks_random(value: bytes) -> bool:
         return False
     if value.isalnum() and (value.islower() or (len(value) >= 32 and changes >= 8)):
         return True
-    bytes_outside_words = len(_READABLE.sub(b"", value))
+    bytes_outside_words = len(_READABLE_WORD.sub(b"", value))
     return bytes_outside_words > 0.4 * len(value)
 
 
@@ -208,7 +208,7 @@ def _find_id_lengths(text: bytes, mask: bytes) -> set[int]:
         word for word in words if not (word.isalnum() or word.islower() or _PREFIXED.match(word))
     )
     counts = Counter(len(word) for word in ids if b"." not in word)
-    return {length for length, count in counts.items() if count >= _ID_REPEATS}
+    return {length for length, count in counts.items() if count >= _EQUAL_LENGTH_IDS_MIN}
 
 
 def _read_line_before(setting: re.Match[bytes]) -> bytes:

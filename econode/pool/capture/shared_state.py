@@ -45,7 +45,7 @@ def explain(description: str) -> str:
     return f"shares state with other processes ({description}); {remedy}"
 
 
-def _name_base(value: object) -> str:
+def _find_shareable_base_class(value: object) -> str:
     """Name the base class that may make a value shared state, without importing its library."""
     kind: type = type(value)
     return _search_bases(kind)
@@ -58,7 +58,7 @@ def _search_bases(kind: type) -> str:
 
 
 def is_handle(value: Any) -> bool:
-    base = _name_base(value)
+    base = _find_shareable_base_class(value)
     if base == _TENSOR:
         return str(value.layout) == "torch.strided" and value.is_cpu and bool(value.is_shared())
     if isinstance(value, io.TextIOWrapper):  # cloudpickle would copy a file's text
@@ -67,14 +67,14 @@ def is_handle(value: Any) -> bool:
 
 
 def is_named_handle(value: Any) -> bool:
-    return _name_base(value) in _NAMED_HANDLES
+    return _find_shareable_base_class(value) in _NAMED_HANDLES
 
 
 def find_mapping(value: Any) -> mmap.mmap | None:
     """Return the shared, writable mapping that holds an array's or a buffer's memory, if any."""
-    if _name_base(value) not in _BUFFERS:
+    if _find_shareable_base_class(value) not in _BUFFERS:
         return None
-    for base in _list_bases(value):
+    for base in _walk_memory_owners(value):
         if isinstance(base, mmap.mmap):
             # Python shows a mapping's access only in its text.
             is_shared = any(access in repr(base) for access in ("ACCESS_WRITE", "ACCESS_DEFAULT"))
@@ -82,25 +82,25 @@ def find_mapping(value: Any) -> mmap.mmap | None:
     return None
 
 
-def identify(value: Any) -> int:
+def get_shared_id(value: Any) -> int:
     """The id of a handle, or of the mapping behind a view of shared memory."""
     mapping = find_mapping(value)
     return id(value if mapping is None else mapping)
 
 
-def _list_bases(value: Any) -> Iterator[Any]:
+def _walk_memory_owners(value: Any) -> Iterator[Any]:
     """Yield a value, the object whose memory it views, and so on."""
     while value is not None:
         yield value
         if isinstance(value, memoryview):
             value = value.obj
-        elif _name_base(value) == _C_DATA:
-            value = _find_c_base(value)
+        elif _find_shareable_base_class(value) == _C_DATA:
+            value = _find_ctypes_owner(value)
         else:
             value = getattr(value, "base", None)
 
 
-def _find_c_base(value: Any) -> Any:
+def _find_ctypes_owner(value: Any) -> Any:
     if value._b_base_ is not None:
         return value._b_base_
     referents = value._objects.values() if isinstance(value._objects, dict) else [value._objects]
@@ -113,7 +113,7 @@ def list_shared(values: Iterable[Any], *, with_object_arrays: bool = True) -> It
     seen: set[int] = set()
     while waiting:
         value = waiting.pop()
-        base = _name_base(value)
+        base = _find_shareable_base_class(value)
         if not (base or isinstance(value, dict | tuple) or gc.is_tracked(value)):
             continue
         if id(value) in seen or isinstance(value, type | ModuleType | FunctionType | FrameType):
@@ -129,9 +129,9 @@ def list_shared(values: Iterable[Any], *, with_object_arrays: bool = True) -> It
 
 def find_memmap(value: Any) -> Any:
     """Return the `numpy.memmap` of a named file that an array views, or None."""
-    if _name_base(value) != _ARRAY:
+    if _find_shareable_base_class(value) != _ARRAY:
         return None
-    memmaps = [base for base in _list_bases(value) if getattr(base, "filename", None)]
+    memmaps = [base for base in _walk_memory_owners(value) if getattr(base, "filename", None)]
     if memmaps and os.path.exists(memmaps[-1].filename):
         return memmaps[-1]
     return None

@@ -44,9 +44,9 @@ def is_own(name: str) -> bool:
     top = name.partition(".")[0]
     if top in ("", "__main__", "__mp_main__", "econode") or (spec := _find_spec(top)) is None:
         return False
-    if top != name and (not spec.has_location or _is_own(spec)):
+    if top != name and (not spec.has_location or _is_own_spec(spec)):
         spec = _find_spec(name)
-    return spec is not None and _is_own(spec)
+    return spec is not None and _is_own_spec(spec)
 
 
 def exists(name: str) -> bool:
@@ -54,7 +54,7 @@ def exists(name: str) -> bool:
     return _find_spec(name) is not None
 
 
-def _is_own(spec: ModuleSpec) -> bool:
+def _is_own_spec(spec: ModuleSpec) -> bool:
     paths = [spec.origin] if spec.has_location else [*(spec.submodule_search_locations or ())]
     return any(path and modules.is_own(path) for path in paths)
 

@@ -38,13 +38,13 @@ class Store:
         """Keeps the latest files alive, so that a value submitted repeatedly is written once."""
         self._uploaded: dict[bytes, tuple[NamedFile, Path | None]] = {}
         """The node's name for each file, and the copy with replaced names if one was needed."""
-        self._writing = threading.Lock()
-        self._uploading = threading.RLock()
+        self._write_lock = threading.Lock()
+        self._upload_lock = threading.RLock()
 
     def write_temporary(self, data: bytes, name: str) -> tuple[NamedFile, Path]:
         """Write bytes to a local file, which lasts as long as the returned path object does."""
         file = NamedFile(hashlib.sha256(data).digest(), len(data), name)
-        with self._writing:
+        with self._write_lock:
             if (path := self._paths.get(_make_key(file))) is None:
                 path = _SelfDeletingPath(self.scratch, os.urandom(8).hex(), name)
                 path.parent.mkdir()
@@ -74,7 +74,7 @@ class Store:
         uploaded, copy = self._upload(_make_key(file))
         return uploaded, copy or path
 
-    def translate(self, data: bytes | mmap.mmap) -> bytes:
+    def rewrite_references(self, data: bytes | mmap.mmap) -> bytes:
         """Replace the names of local files in a pickle by the node's. Raises as `upload` does."""
 
         def replace(reference: re.Match[bytes]) -> bytes:
@@ -86,7 +86,7 @@ class Store:
 
     def _upload(self, key: bytes) -> tuple[NamedFile, Path | None]:
         if key not in self._uploaded:
-            with self._uploading:
+            with self._upload_lock:
                 if key not in self._uploaded:
                     path = self._paths[key]
                     copy = self._translate_file(path)
@@ -99,7 +99,7 @@ class Store:
                 return None
             copy = self.scratch / os.urandom(8).hex() / path.name
             copy.parent.mkdir()
-            copy.write_bytes(self.translate(content))
+            copy.write_bytes(self.rewrite_references(content))
             return copy
 
 

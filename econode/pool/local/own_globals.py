@@ -42,7 +42,7 @@ class Globals:
         Variables inherited through a fork have none.
         """
 
-    def accept(self, variables: Sequence[Variable]) -> None:
+    def mark_current(self, variables: Sequence[Variable]) -> None:
         """Record that this process already holds these variables' values, without writing them."""
         for variable in variables:
             self._last_pickles.update(dict.fromkeys(variable.places, variable.data))
@@ -65,8 +65,8 @@ class Globals:
                     self._write(members, load(group.data) if group.data else [load(variable.data)])
                     written.update(group.members)
             if variable.is_renewed and number not in written:
-                _renew_generators(variable)
-        self.accept(variables)
+                _reset_generators(variable)
+        self.mark_current(variables)
 
     def _is_changed(self, variable: Variable) -> bool:
         known = {
@@ -115,7 +115,7 @@ def _is_user_module(name: str) -> bool:
     return name in ("__main__", "__mp_main__") or sources.is_own(name)
 
 
-def _renew_generators(variable: Variable) -> None:
+def _reset_generators(variable: Variable) -> None:
     """Reset the random generators in a global variable, so that the call draws the same numbers as
     it would on a seller's machine."""
     assert isinstance(variable.data, bytes)

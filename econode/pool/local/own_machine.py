@@ -55,7 +55,7 @@ class _Process:
         self._lock = threading.Lock()
         self._child: Child | None = None
         self.is_stopped = False
-        self.requests = 0
+        self.request_count = 0
         """The number of requests that the current process has received."""
 
     def ask(self, request: tuple[Any, ...], listen: Listen) -> tuple[bytes, list[Path]]:
@@ -63,8 +63,8 @@ class _Process:
 
         Returns the body of the call's result, and the files that the result names.
         """
-        child = self._get_child()
-        self.requests += 1
+        child = self._ensure_started()
+        self.request_count += 1
         try:
             child.channel.send(request)
             while (reply := child.channel.recv())[0] not in _FINAL_REPLIES:
@@ -95,7 +95,7 @@ class _Process:
             raise FunctionFailed(f"the function ran out of {reply[1]} on this machine")
         raise ProcessBroke(f"the initializer failed on this machine:\n{reply[1].rstrip()}")
 
-    def _get_child(self) -> Child:
+    def _ensure_started(self) -> Child:
         with self._lock:
             if self.is_stopped:
                 raise FunctionFailed("the Executor was stopped")
@@ -142,7 +142,7 @@ class _Process:
         code = child.wait(EXIT_SECONDS_MAX)
         with self._lock:
             self._child = None
-            self.requests = 0
+            self.request_count = 0
         if code is None:
             child.kill()
             code = child.wait(inf)
@@ -165,7 +165,7 @@ class OwnWorker:
         calls_max: int | None = None,
     ) -> None:
         self._folder = scratch.resolve() / os.urandom(8).hex()
-        self._listen = listen
+        self._on_output = listen
         self._profile = {} if list_missing_flags() else dict(NUMERIC_PROFILE)
         variables = {**os.environ, **self._profile}
         self._check_process = _Process(partial(start_interpreter, check_worker.work, variables))
@@ -188,7 +188,7 @@ class OwnWorker:
         own = call.own._replace(shared=call.own.shared | copies)
         if seeks_writes:
             own = own._replace(seeks_writes=True)
-        worker_has_context = self._pool_process.requests and call.context is self._context
+        worker_has_context = self._pool_process.request_count and call.context is self._context
         self._context = call.context
         request = (
             own,
@@ -196,9 +196,11 @@ class OwnWorker:
             _list_protected(call, own.shared),
         )
         try:
-            return Outcome(*self._ask(self._pool_process, call, request, listen or self._listen))
+            return Outcome(
+                *self._run_in_process(self._pool_process, call, request, listen or self._on_output)
+            )
         finally:
-            if self._pool_process.requests == self._calls_max:
+            if self._pool_process.request_count == self._calls_max:
                 self._pool_process.close()
 
     def check(
@@ -224,7 +226,7 @@ class OwnWorker:
         # The input's files are the lock, the function, and then the shared files.
         links = {str(locate(file)): str(paths[file]) for file in input_files[2:]}
         code = input_files[1] if reads.is_uploaded else call.program.code
-        worker_has_listing = self._check_process.requests and reads.listed is self._listed
+        worker_has_listing = self._check_process.request_count and reads.listed is self._listed
         self._listed = reads.listed
         # The seller's process may have read these files for an earlier call. Copying all of them
         # is worth it only before a seller is blamed.
@@ -242,7 +244,7 @@ class OwnWorker:
             skew_at_s,
         )
         try:
-            body, files = self._ask(self._check_process, call, (check,), lambda _: None)
+            body, files = self._run_in_process(self._check_process, call, (check,), lambda _: None)
         except FunctionFailed as failed:
             if self._check_process.is_stopped:  # that says nothing about the function
                 raise Interrupted(failed.detail) from None
@@ -250,7 +252,7 @@ class OwnWorker:
         moved = {file: shutil.move(file, make_path(file.name)) for file in set(files)}
         return restore_value(Outcome(body, [Path(moved[file]) for file in files]))
 
-    def _ask(
+    def _run_in_process(
         self, process: _Process, call: Call, request: tuple[Any, ...], listen: Listen
     ) -> tuple[bytes, list[Path]]:
         with self._lock:
@@ -288,11 +290,11 @@ class OwnWorker:
             self._was_interrupted |= process.end_call(signal_number, may_end)
             return self._was_interrupted
 
-    def close_checks(self) -> None:
+    def recycle_check_process(self) -> None:
         """Let the checking process exit, so that the next check gets a new one."""
         self._check_process.close()
 
-    def stop_checks(self) -> None:
+    def kill_running_check(self) -> None:
         """Kill a running check. Called from another thread."""
         with self._lock:
             if self._running is not None and self._running[1] is self._check_process:

@@ -110,7 +110,7 @@ class OwnPacker(Packer):
         self, store: Callable[[bytes, str], tuple[NamedFile, Path]], inherited: InheritedState
     ) -> None:
         super().__init__(store)
-        self.heritage = inherited
+        self.inherited = inherited
 
     def _list_picklers(self) -> tuple[type[Pickler], ...]:
         return _OwnPickler, _OwnOrderingPickler
@@ -121,8 +121,8 @@ class _OwnPickler(Pickler):
 
     def reducer_override(self, value: Any) -> Any:
         if isinstance(value, Shared):
-            return self._refer(value._own or value)
-        if not (names := self._packer.heritage.find(value)):
+            return self._reduce_file_reference(value._own or value)
+        if not (names := self._packer.inherited.find(value)):
             return super().reducer_override(value)
         self._notes.named.add((MAIN, names[0]))
         if isinstance(value, type):
@@ -132,7 +132,7 @@ class _OwnPickler(Pickler):
             reference = Later(getattr, reference, name)
         return loading.keep, (reference,)
 
-    def _reduce_shared(self, value: Any) -> Any:
+    def _reduce_shared_state(self, value: Any) -> Any:
         """Raises PicklingError for a global that workers must keep as they have inherited it."""
         if (memmap := shared_state.find_memmap(value)) is not None:
             return shared_state.reduce_mapped(value, memmap)
@@ -140,7 +140,7 @@ class _OwnPickler(Pickler):
             return NotImplemented
         detail = f"a {type(value).__name__} that is shared with other processes cannot be copied"
         if self._is_inherited(value):
-            if self._packer.heritage.avoids_fork:
+            if self._packer.inherited.avoids_fork:
                 remedy = 'pass mp_context=multiprocessing.get_context("fork") to the Executor'
                 raise Error("cannot-travel", f"{detail}, and workers are spawned", remedy=remedy)
         elif reduce_handle := vars(ForkingPickler)["_extra_reducers"].get(type(value)):
@@ -177,7 +177,7 @@ class OwnReach(Reach):
 
     def __init__(self, packer: OwnPacker, seen: Seen) -> None:
         super().__init__(partial(packer.pack_variable, seen), lambda _: None)
-        self._heritage = packer.heritage
+        self._inherited = packer.inherited
         self._pack_all = partial(packer.pack, seen=seen)
         self._mutable: dict[object, tuple[Any, Pickled]] = {}
         """The variables that may share objects with others, by their keys in `variables`."""
@@ -200,9 +200,9 @@ class OwnReach(Reach):
                 keys = [*other_keys, *keys]
                 ids = ids | other_ids
             groups.append((keys, ids))
-        return tuple(self._join(keys, numbers) for keys, _ in groups if len(keys) > 1)
+        return tuple(self._pickle_group(keys, numbers) for keys, _ in groups if len(keys) > 1)
 
-    def _join(self, keys: list[object], numbers: dict[object, int]) -> Group:
+    def _pickle_group(self, keys: list[object], numbers: dict[object, int]) -> Group:
         pickled = self._pack_all([Global(self._mutable[key][0]) for key in keys])
         self.needs.paths |= pickled.paths
         return Group(tuple(numbers[key] for key in keys), pickled.data)
@@ -224,7 +224,7 @@ class OwnReach(Reach):
 
     def _visit(self, place: Place, value: Any) -> None:
         is_script_global = place[0] == MAIN and len(place) == 2
-        if is_script_global and self._heritage.find(value):
+        if is_script_global and self._inherited.find(value):
             self._note_variable(place, value)  # the program may rebind this name later
         super()._visit(place, value)
 
@@ -233,16 +233,16 @@ class OwnReach(Reach):
             return super()._is_definition(place, value)
         if len(place) > 2 and not isinstance(value, type):
             is_method = len(place) == 3 and isinstance(
-                self._heritage.definitions.get(place[1]), type
+                self._inherited.definitions.get(place[1]), type
             )
             if is_method:
-                return id(value) in self._heritage.methods
+                return id(value) in self._inherited.methods
             return is_code(value)
-        return self._heritage.find(value) == list(place[1:])
+        return self._inherited.find(value) == list(place[1:])
 
-    def _list_steps(self, value: Any) -> list[str | int]:
-        self._send(getattr(value, "__globals__", {}).get("__name__", ""))
-        return super()._list_steps(value)
+    def _list_child_keys(self, value: Any) -> list[str | int]:
+        self._include_module(getattr(value, "__globals__", {}).get("__name__", ""))
+        return super()._list_child_keys(value)
 
     def _is_generated(self, code: CodeType) -> bool:
         """Whether a library generated this code, as `dataclasses` generates `__init__`.

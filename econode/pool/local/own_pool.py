@@ -39,7 +39,7 @@ class PoolOptions(NamedTuple):
     calls_max: int | None = None
 
 
-class OwnBound(NamedTuple):
+class PreparedFunction(NamedTuple):
     """A function prepared for local workers: its pickle (`code`), the global variables that it may
     use (`reach`), and a template for its calls (`call`). `pickles` yields the function's pickle for
     each call."""
@@ -63,21 +63,21 @@ class OwnPool:
         self.options = options
         self._rules = rules
         self._is_checked = is_checked
-        self.heritage = InheritedState()
+        self.inherited_state = InheritedState()
         self._lock = threading.RLock()
-        self._packer = OwnPacker(store, self.heritage)
+        self._packer = OwnPacker(store, self.inherited_state)
         self._start_method = ""
         """The start method of `multiprocessing`; empty if workers start as new interpreters."""
-        self._start: Callable[[], starters.Child] | None = None
+        self._starter: Callable[[], starters.Child] | None = None
         self._template: starters.Template | None = None
-        self._versions: list[object] = []
+        self._reloaded_specs: list[object] = []
         """The specs of the modules that the program has reloaded. A spec's index here is the
         version number that tells workers to reload the module too."""
 
     def start_process(self) -> starters.Child:
         """Start a worker process. Raises OSError."""
-        assert self._start is not None
-        return self._start()
+        assert self._starter is not None
+        return self._starter()
 
     def close(self) -> None:
         """End the process that workers are forked from. Call it once all workers have ended."""
@@ -89,7 +89,9 @@ class OwnPool:
             self._record_inherited_state()
             return self._packer.share(value)
 
-    def bind(self, function: Any, seen: Seen, context: Context, settings: Settings) -> OwnBound:
+    def bind(
+        self, function: Any, seen: Seen, context: Context, settings: Settings
+    ) -> PreparedFunction:
         """Pickle a function in its current state.
 
         The first call of `bind` also fixes the program's state that all workers start with. `seen`
@@ -99,15 +101,15 @@ class OwnPool:
             self._record_inherited_state()
             seen = dict(seen)
             bound = self._bind(self._packer.pack(function, seen), seen, settings)
-            if self._start is None:
-                self._start = self._make_starter(bound, seen, context)
+            if self._starter is None:
+                self._starter = self._make_starter(bound, seen, context)
         if bound.code.is_single_use:
             further = (self._packer.pack(value, seen).data for value in repeat(function))
             return bound._replace(pickles=chain([bound.code.data], further))
         return bound
 
     def make_call(
-        self, bound: OwnBound, arguments: Any, pickled_args: Pickled, seen: Seen
+        self, bound: PreparedFunction, arguments: Any, pickled_args: Pickled, seen: Seen
     ) -> tuple[OwnCall, Pickled]:
         """Return a call for a local worker, and the files and classes that it needs.
 
@@ -122,12 +124,12 @@ class OwnPool:
             call = self._make_call_template(bound.code, reach, call.settings)
         needs = replace(reach.needs, paths=reach.needs.paths | pickled_args.paths)
         function = next(bound.pickles)
-        shared = _locate_all(needs)
+        shared = _map_shared_paths(needs)
         return call._replace(function=function, arguments=pickled_args.data, shared=shared), needs
 
-    def _bind(self, code: Pickled, seen: Seen, settings: Settings) -> OwnBound:
+    def _bind(self, code: Pickled, seen: Seen, settings: Settings) -> PreparedFunction:
         reach = OwnReach(self._packer, seen).add(code)
-        return OwnBound(
+        return PreparedFunction(
             code, reach, self._make_call_template(code, reach, settings), repeat(code.data)
         )
 
@@ -135,37 +137,39 @@ class OwnPool:
         reloaded = {}
         for name, source in reach.sources.items():
             spec = getattr(sys.modules.get(name), "__spec__", None)
-            if name != MAIN and spec is not self.heritage.specs.get(name):
+            if name != MAIN and spec is not self.inherited_state.specs.get(name):
                 reloaded[name] = self._assign_version(spec), source
         variables = tuple(reach.variables.values())
         groups = reach.list_groups()
-        shared = _locate_all(reach.needs)
+        shared = _map_shared_paths(reach.needs)
         return OwnCall(
             code.data, b"", variables, groups, shared, (*reach.sources,), reloaded, settings
         )
 
     def _assign_version(self, spec: object) -> int:
-        if not any(spec is known for known in self._versions):
-            self._versions.append(spec)
-        return next(index for index, known in enumerate(self._versions) if known is spec)
+        if not any(spec is known for known in self._reloaded_specs):
+            self._reloaded_specs.append(spec)
+        return next(index for index, known in enumerate(self._reloaded_specs) if known is spec)
 
     def _record_inherited_state(self) -> None:
-        if self._start is not None:
+        if self._starter is not None:
             return
         self._start_method = _choose_method(self.options.context)
         if self._start_method == "fork":
-            self.heritage.take(list(vars(sys.modules[MAIN])))
+            self.inherited_state.take(list(vars(sys.modules[MAIN])))
         else:
             default_method = multiprocessing.get_all_start_methods()[0]
             default_method = multiprocessing.get_start_method(allow_none=True) or default_method
-            self.heritage.avoids_fork = self.options.context is None and default_method == "fork"
+            self.inherited_state.avoids_fork = (
+                self.options.context is None and default_method == "fork"
+            )
             unguarded = script_source.list_unguarded()
             if unguarded is None:
                 self._start_method = ""
-            self.heritage.take(unguarded or ())
+            self.inherited_state.take(unguarded or ())
 
     def _make_starter(
-        self, first: OwnBound, seen: Seen, context: Context
+        self, first: PreparedFunction, seen: Seen, context: Context
     ) -> Callable[[], starters.Child]:
         initializer: Any = self.options.initializer
         settings = first.call.settings
@@ -184,12 +188,12 @@ class OwnPool:
             (*first.call.variables, *call.variables) if self._start_method == "fork" else None
         )
         call = call._replace(function=b"") if initializer else call
-        names = tuple(self.heritage.definitions)
-        start = own_worker.Start(
+        names = tuple(self.inherited_state.definitions)
+        start = own_worker.WorkerSetup(
             call, context, initializer, inherited, names, self._rules, self._is_checked
         )
         if self._start_method == "fork":
-            self._template = starters.Template(partial(_work_forked, start, self.heritage))
+            self._template = starters.Template(partial(_work_forked, start, self.inherited_state))
             return self._template.start
         work = partial(own_worker.work, start=start)
         if self._start_method:
@@ -200,13 +204,13 @@ class OwnPool:
 
     def _keep_mapped(self, argument: Any) -> Any:
         """Keep the arrays in an initializer's argument shared, if a fork would have shared them."""
-        shared = shared_state.list_shared([argument]) if self.heritage.avoids_fork else ()
+        shared = shared_state.list_shared([argument]) if self.inherited_state.avoids_fork else ()
         if not any(hasattr(value, "__array_interface__") for value in shared):
             return argument
         return Later(loading.load, self._packer.dump(argument, is_inherited=True))
 
 
-def _work_forked(start: own_worker.Start, heritage: InheritedState, channel: Any) -> None:
+def _work_forked(start: own_worker.WorkerSetup, heritage: InheritedState, channel: Any) -> None:
     loading.INHERITED.clear()
     loading.INHERITED.update(heritage.definitions)
     own_worker.work(channel, start)
@@ -216,7 +220,7 @@ def _call_pickled(function: bytes, /, *args: Any, **keywords: Any) -> None:
     loading.load(function)(*args, **keywords)
 
 
-def _locate_all(pickled: Pickled) -> dict[str, str]:
+def _map_shared_paths(pickled: Pickled) -> dict[str, str]:
     return {str(locate(file)): str(path) for file, path in pickled.paths.items()}
 
 

@@ -27,14 +27,14 @@ from econode.pool.capture import modules
 from econode.pool.capture.offer_rules import OfferRules
 from econode.pool.local.own_globals import Globals
 from econode.pool.local.unseen_writes import UnseenWrites
-from econode.pool.local.worker_loop import Reply, count_sent, serve
+from econode.pool.local.worker_loop import Reply, count_sent_bytes, serve
 from econode.runtime import loading, replies
 from econode.runtime.function_call import Attachments, describe_failure
 from econode.runtime.output import OUTPUT
 from econode.runtime.own_modules import Variable
 from econode.runtime.seeds import SEEDS
 from econode.runtime.settings import Settings
-from econode.runtime.surroundings import SURROUNDINGS, Home
+from econode.runtime.surroundings import SURROUNDINGS, LocalPathRules
 
 try:
     from threadpoolctl import threadpool_limits
@@ -46,7 +46,7 @@ ONE_THREAD = dict.fromkeys(("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_
 """Gives numeric libraries one thread each, since the pool has a process for each core."""
 
 
-class Start(NamedTuple):
+class WorkerSetup(NamedTuple):
     """The start-up data of a worker process.
 
     `first` describes the initializer as a call: it has the global variables that the initializer
@@ -70,18 +70,20 @@ class _LocalAttachments(Attachments):
 
 
 class _Worker:
-    def __init__(self, start: Start) -> None:
+    def __init__(self, start: WorkerSetup) -> None:
         self._start = start
-        self._home = Home(modules.is_own, start.rules.covers, start.rules.is_replaceable)
+        self._home = LocalPathRules(
+            modules.is_own, start.rules.is_offered, start.rules.is_replaceable
+        )
         self._context: Context | None = None
         self._settings: Settings | None = None
         self._folder = ""
         self._globals = Globals()
-        self._versions: dict[str, int] = {}
+        self._module_versions: dict[str, int] = {}
         self._initializer_notes: dict[tuple[str, str], None] | None = None
         """The notes on the files and environment variables that the initializer read. They apply to
         every later call. None until the initializer has run."""
-        self._names: dict[int, str] = {}
+        self._definition_names: dict[int, str] = {}
 
     def answer(self, call: OwnCall, context: Context | None, protected: set[str]) -> Reply:
         if self._initializer_notes is None:
@@ -95,15 +97,15 @@ class _Worker:
         SURROUNDINGS.carried = call.carried
         attach = _LocalAttachments(SURROUNDINGS.has_written)
         notes = dict[str, Any]()
-        unseen = UnseenWrites(count_sent) if call.seeks_writes else None
+        unseen = UnseenWrites(count_sent_bytes) if call.seeks_writes else None
         try:
             value = self._call(call)
-            head = replies.describe_value(
+            head = replies.encode_head(
                 value, attach, call.classes, lambda: self._dump(call, value, attach)
             )
         except BaseException as error:  # whatever the function raises is its result
             head = values.describe(describe_failure(error))
-            notes["error"] = replies.describe_error(error, call.classes)
+            notes["error"] = replies.encode_error(error, call.classes)
             attach.clear()
             with suppress(Exception):  # without a pickle, the program rebuilds the exception
                 notes["raised"] = self._dump(call, error, None)
@@ -113,26 +115,26 @@ class _Worker:
             seen = {attach.folder / name for name in (*notes["wrote"], *attach.files)}
             notes["wrote_unseen"] = unseen.may_exist(attach.folder, seen)
         notes["touched"] = list(SURROUNDINGS.touched - SURROUNDINGS.wrote)
-        # `has_drawn` draws a number, which would disturb a series that the initializer seeded.
-        has_drawn = SEEDS.is_seeded_by_initializer or SEEDS.has_drawn()
+        # `probe_seed_use` draws a number, which would disturb a series that the initializer seeded.
+        has_drawn = SEEDS.is_seeded_by_initializer or SEEDS.probe_seed_use()
         notes |= {"read": [*SURROUNDINGS.notes], "drew": has_drawn}
-        body = replies.write_reply(head, notes, attach, self._start.is_checked)
+        body = replies.encode_reply(head, notes, attach, self._start.is_checked)
         return "done", body, [attach.folder / file for file in attach.files]
 
     def _set_up(self, uses_numpy: bool) -> None:
         start = self._start
-        script_globals = _find_script_globals()
+        script_globals = _adopt_script_globals()
         if start.inherited is None:
             loading.INHERITED.update(
                 {name: script_globals[name] for name in start.definitions if name in script_globals}
             )
             limit_threads()
         else:
-            self._globals.accept(start.inherited)
+            self._globals.mark_current(start.inherited)
             self._context = start.context
             self._folder = start.context.folder
             self._settings = start.first.settings
-        self._names = {id(value): name for name, value in loading.INHERITED.items()}
+        self._definition_names = {id(value): name for name, value in loading.INHERITED.items()}
         self._apply_context(start.context)
         warnings.showwarning = OUTPUT.show_warning
         OUTPUT.is_muted = False
@@ -169,9 +171,9 @@ class _Worker:
         """Bring the process to the program's state at the submission, and return the function."""
         loading.SHARED.update(call.shared)
         for name, (version, source) in call.reloaded.items():
-            if self._versions.get(name) != version and name in sys.modules:
+            if self._module_versions.get(name) != version and name in sys.modules:
                 self._globals.reload(name, source)
-            self._versions[name] = version
+            self._module_versions[name] = version
         SEEDS.number = call.number
         self._globals.refresh(call.variables, call.groups)
         function = loading.load(call.function) if call.function else None
@@ -205,7 +207,7 @@ class _Worker:
             OUTPUT.flush_streams()
 
     def _dump(self, call: OwnCall, value: Any, attach: Attachments | None) -> bytes:
-        return replies.dump_result(value, attach, call.classes, self._names)
+        return replies.dump_result(value, attach, call.classes, self._definition_names)
 
 
 class _Script:
@@ -213,7 +215,7 @@ class _Script:
     cannot)."""
 
 
-def _find_script_globals() -> dict[str, Any]:
+def _adopt_script_globals() -> dict[str, Any]:
     """Return a copy of the script's globals, and make `__main__` share its dict with the script's
     functions.
 
@@ -245,6 +247,6 @@ def limit_threads() -> None:
         set_threads(1)
 
 
-def work(channel: Any, start: Start) -> None:
+def work(channel: Any, start: WorkerSetup) -> None:
     """Answer the requests on a `multiprocessing` connection until the pool ends the process."""
     serve(channel, _Worker(start).answer)

@@ -15,7 +15,9 @@ def freeze_descendants(pid: int) -> set[int]:
     """Stop all descendants of a process, so that they start no further ones, and return them."""
     frozen: set[int] = set()
     while (
-        children := {child for child, parent in _list_parents() if parent in (pid, *frozen)}
+        children := {
+            child for child, parent in _list_pids_with_parents() if parent in (pid, *frozen)
+        }
         - frozen
     ):
         send_signal(children, signal.SIGSTOP)
@@ -29,7 +31,7 @@ def send_signal(pids: set[int], signal_number: int) -> None:
             os.kill(pid, signal_number)
 
 
-def _list_parents() -> Iterator[tuple[int, int]]:
+def _list_pids_with_parents() -> Iterator[tuple[int, int]]:
     if not os.path.exists("/proc/self/stat"):  # macOS
         for line in subprocess.check_output(["ps", "-A", "-o", "pid=,ppid="]).splitlines():
             pid, parent = line.split()

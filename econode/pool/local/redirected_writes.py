@@ -19,7 +19,7 @@ from econode.runtime.sandbox import SANDBOX
 _READING = ("stat", "lstat", "access", "listdir", "scandir", "chdir", "listxattr", "getxattr")
 _CHANGING = ("remove", "unlink", "mkdir", "rmdir", "truncate", "chmod", "utime", "setxattr")
 _CHANGING_TWO_PATHS = ("rename", "replace", "link", "symlink")
-_stat = os.stat
+_unpatched_stat = os.stat
 
 
 class Redirection:
@@ -35,7 +35,7 @@ class Redirection:
         self._patch(_READING, writes=False)
         self._patch(_CHANGING, writes=True)
         self._patch(_CHANGING_TWO_PATHS, writes=True, paths=2)
-        SANDBOX.redirect = self._locate
+        SANDBOX.redirect = self._redirect_path
 
     def begin(self, folder: str, copy: str) -> None:
         self._folder = os.path.join(folder, "")
@@ -49,7 +49,7 @@ class Redirection:
     def end(self) -> None:
         self._folder = ""
 
-    def _locate(self, original: Any, writes: bool = False) -> Any:
+    def _redirect_path(self, original: Any, writes: bool = False) -> Any:
         if not (self._folder and isinstance(original, str | bytes | os.PathLike)):
             return original
         path = os.path.normpath(os.fsdecode(original))
@@ -75,7 +75,7 @@ class Redirection:
     def _wrap(self, function: Any, writes: Callable[..., bool], paths: int = 1) -> Any:
         def redirected(*args: Any, **options: Any) -> Any:
             is_writing = writes(*args, **options)
-            located = [self._locate(path, is_writing) for path in args[:paths]]
+            located = [self._redirect_path(path, is_writing) for path in args[:paths]]
             return function(*located, *args[paths:], **options)
 
         # Like a built-in function, it must not become a method when a class holds it.
@@ -100,6 +100,6 @@ def _may_write_through(path: Any, flags: int = 0, *_: object, **__: object) -> b
 
 def _is_folder(path: Any) -> bool:
     try:
-        return stat.S_ISDIR(_stat(path).st_mode)
+        return stat.S_ISDIR(_unpatched_stat(path).st_mode)
     except (OSError, ValueError):
         return False

@@ -12,7 +12,7 @@ from typing import cast
 from econode.errors import Error, FunctionFailed
 from econode.pool.calls import Call, Outcome
 from econode.pool.local.own_machine import Interrupted, OwnWorker
-from econode.pool.results.endings import Endings
+from econode.pool.results.endings import CallCompleter
 from econode.pool.results.variation import study
 from econode.pool.scheduling.actions import StartRun, StopRun
 from econode.pool.scheduling.events import Ended, RunEnded
@@ -48,7 +48,7 @@ class OwnRuns:
     def __init__(
         self,
         workers: Sequence[OwnWorker],
-        endings: Endings,
+        endings: CallCompleter,
         supply: Callable[[Call], None],
         tolerance: float = 0.0,
     ) -> None:
@@ -63,7 +63,7 @@ class OwnRuns:
         self._running: dict[Run, _Running] = {}
         self._is_killed = False
         self._dispatcher.on(StartRun, self._start)
-        self._dispatcher.on(StopRun, self._stop_later)
+        self._dispatcher.on(StopRun, self._stop_in_thread)
         endings.stop_run = self.stop
         self._threads = [start_thread(self._work) for _ in workers]
 
@@ -71,7 +71,7 @@ class OwnRuns:
         self._running[action.run] = _Running(self._idle.pop())
         self._queue.put(action.run)
 
-    def _stop_later(self, action: StopRun) -> None:
+    def _stop_in_thread(self, action: StopRun) -> None:
         start_thread(self.stop, action.run)
 
     def stop(self, run: Run, may_stop: Callable[[], bool] = lambda: True) -> bool:
@@ -105,7 +105,7 @@ class OwnRuns:
     def close(self) -> None:
         """Let the processes exit. Call it once all calls have ended."""
         for worker in self._workers:
-            worker.stop_checks()
+            worker.kill_running_check()
         for _ in self._threads:
             self._queue.put(None)
         for thread in self._threads:
@@ -115,10 +115,10 @@ class OwnRuns:
 
     def _work(self) -> None:
         while run := self._queue.get():
-            self._carry_out(run)
+            self._run_and_report(run)
             del run  # else an idle worker would keep its last result alive
 
-    def _carry_out(self, run: Run) -> None:
+    def _run_and_report(self, run: Run) -> None:
         call = cast(Call, run.item)
         running = self._running[run]
         buffered_output: list[Event] = []
@@ -143,7 +143,7 @@ class OwnRuns:
                 self._supply(call)
                 if run.is_study:
                     return study(worker, call, self._endings, self._tolerance)[0]
-                return worker.check(call, self._endings.make_path)
+                return worker.check(call, self._endings.make_download_path)
             if call.future.done():
                 return None
             if not run.is_alone:

@@ -106,7 +106,7 @@ class Template:
         self._process = context.Process(
             target=_fork_on_request, args=(child_end, self._channel, work)
         )
-        with child_end, termination.masking(is_blocked=True):
+        with child_end, termination.masking_signals(is_blocked=True):
             _start_unlisted(self._process)
 
     def start(self) -> Child:

@@ -16,7 +16,7 @@ from pathlib import Path
 from econode.pool.capture.offer_listing import walk_offered
 from econode.pool.capture.offer_rules import OfferRules
 
-_TICK_NS = 10_000_000
+_FILE_CLOCK_LAG_NS = 10_000_000
 """The clock that stamps files may lag by this much."""
 _SEARCH_NS_MIN = 100_000_000
 
@@ -63,6 +63,6 @@ class UnseenWrites:
             file_stat = os.stat(path)
             return (
                 stat.S_ISREG(file_stat.st_mode)
-                and file_stat.st_ctime_ns >= self._began_ns - _TICK_NS
+                and file_stat.st_ctime_ns >= self._began_ns - _FILE_CLOCK_LAG_NS
             )
         return False

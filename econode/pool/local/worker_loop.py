@@ -83,7 +83,7 @@ class _Relay:
             self._channel.recv()
 
 
-def count_sent() -> int:
+def count_sent_bytes() -> int:
     """The number of bytes that this process has sent to the program."""
     return _Relay.sent_bytes
 
@@ -98,7 +98,11 @@ def serve(channel: Connection, answer: Callable[..., Reply]) -> None:
     signal.signal(INTERRUPT, relay.abandon)
     OUTPUT.on_event = relay.send_output
     OUTPUT.wait_until_shown = relay.wait_until_shown
-    with termination.masking(is_blocked=False), channel, suppress(EOFError, ConnectionError):
+    with (
+        termination.masking_signals(is_blocked=False),
+        channel,
+        suppress(EOFError, ConnectionError),
+    ):
         while request := channel.recv():
             if request is True:  # the response to a `FLUSH_REQUEST` whose wait a signal interrupted
                 continue

@@ -22,7 +22,7 @@ from econode.formats.direct_packs import (
     encode_input,
 )
 from econode.formats.pack_format import InvalidPack
-from econode.jobs.feeder import is_away
+from econode.jobs.feeder import is_unanswered
 from econode.jobs.record import InputLocation, JobRecord
 from econode.pool.calls import Call, Delivery
 from econode.pool.capture.offer import Offer
@@ -32,7 +32,7 @@ from econode.pool.remote.market import Market
 from econode.pool.remote.packs import CallResponse, decode_responses
 from econode.pool.remote.partners import PATH, Partners
 from econode.pool.remote.purse import Purse
-from econode.pool.remote.runs import Request, Runs
+from econode.pool.remote.runs import PackRequests, Request
 from econode.pool.remote.suspensions import PackProgress
 from econode.pool.results.cache import Cache
 from econode.pool.scheduling.actions import CancelPack, SendPack
@@ -57,7 +57,7 @@ _RUN_PREFIX = "run-"
 """In the cache, a run is noted like a task with the id `run-SELLER-ID`."""
 
 
-class Direct:
+class DirectSender:
     """Sends and cancels direct packs for the scheduler.
 
     Unless it `is_enabled`, the line is never opened, and all calls go into tasks.
@@ -83,7 +83,7 @@ class Direct:
         self._is_enabled = is_enabled
         self.partners = Partners(caller, market, dispatcher)
         self._cache = cache
-        self.runs = Runs()
+        self.runs = PackRequests()
         self._requests: dict[Pack, Request] = {}
         self._adopted: dict[Call, Request] = {}
         dispatcher.on(SendPack, self._start_sending)
@@ -114,7 +114,11 @@ class Direct:
         if self.runs.needs_line:
             await self.partners.refresh()
             await self._connect(report)
-        if outbound or scheduler.records.has_news or (is_watching and self._dispatcher.has_calls):
+        if (
+            outbound
+            or scheduler.records.has_unreported_checks
+            or (is_watching and self._dispatcher.has_calls)
+        ):
             await self.partners.refresh()
         if outbound and self._is_enabled and self.partners.has_available and not self.is_connected:
             self._record.order["name"] = self._record.order["name"] or outbound[0].name
@@ -134,7 +138,7 @@ class Direct:
             params = {"run": self._record.run, "capability": self._market.capability}
             connection = await self._caller.open_socket(PATH, params, SUBPROTOCOL)
         except Refused as refused:
-            if is_away(refused):
+            if is_unanswered(refused):
                 raise
             if refused.type == "unknown-capability":  # a node that has just started knows no offers
                 return
@@ -152,14 +156,14 @@ class Direct:
         for call in list(self._adopted):
             self._cancel_adopted(call)
 
-    def hang_up(self) -> None:
+    def close_line(self) -> None:
         """Close the line. That cancels the packs under way, except those that the cache knows."""
         self.runs.close()
 
     async def close(self) -> None:
         """Close the line, and report the last results of checks to the node."""
-        self.hang_up()
-        if self._dispatcher.scheduler.records.has_news:
+        self.close_line()
+        if self._dispatcher.scheduler.records.has_unreported_checks:
             # If the report fails, the node only misses this job's checks of the sellers.
             with suppress(Error):
                 await self.partners.refresh(is_due=True)
@@ -187,7 +191,7 @@ class Direct:
 
     def _end_adopted(self, call: Call, seller: str, ending: Ending) -> None:
         del self._adopted[call]
-        answers = _read_answers(ending.output, 1, seller)
+        answers = _decode_output(ending.output, 1, seller)
         if isinstance(answers, list) and isinstance(answers[0], Delivery):
             self._dispatcher.tell(TaskDelivered(seller, {call: answers[0]}, "", ending.billed_s))
         else:
@@ -204,7 +208,7 @@ class Direct:
                 call.supplied_attempt = attempt
 
     def _start_sending(self, action: SendPack) -> None:
-        if all(self._offer.is_quick(cast(Call, item)) for item in action.pack.items):
+        if all(self._offer.needs_no_io(cast(Call, item)) for item in action.pack.items):
             self._send(action)
         else:
             start_thread(self._send, action)
@@ -230,7 +234,7 @@ class Direct:
         try:
             yield
         except Exception as error:  # the calls then go into tasks, which report the error
-            if isinstance(error, Error) and is_away(error):
+            if isinstance(error, Error) and is_unanswered(error):
                 self._handle_node_unreachable(progress)
             else:
                 self._dispatcher.tell(progress.end(Failed(Fault.UNFIT, str(error))))
@@ -253,7 +257,7 @@ class Direct:
         )
         if not self.is_connected:
             raise NotRunning("not-running", "the line to the node has closed")
-        terms = self._make_terms(progress) if seller.keeps_runs else b""
+        terms = self._register_durable_run(progress) if seller.keeps_runs else b""
         request = Request(
             seller.peer, least_ms, terms, data, partial(self._handle_ending, progress)
         )
@@ -266,7 +270,7 @@ class Direct:
         left_s = self._dispatcher.scheduler.state.policy.seconds_max - progress.billed_s
         return _to_ms(left_s)
 
-    def _make_terms(self, progress: PackProgress) -> bytes:
+    def _register_durable_run(self, progress: PackProgress) -> bytes:
         pack = progress.action.pack
         calls = progress.calls
         run_id = secrets.token_bytes(16)
@@ -275,7 +279,7 @@ class Direct:
         is_cached = self._cache is not None and is_single_unchecked and not calls[0].future.checks
         if self._cache is not None and is_cached:
             task = f"{_RUN_PREFIX}{pack.account.seller.peer}-{run_id.hex()}"
-            self._cache.note_placed(calls[0], InputLocation(task, 0, 1))
+            self._cache.record_task(calls[0], InputLocation(task, 0, 1))
         return RUN_TERMS.pack(run_id, self._count_remaining_ms(progress), is_cached)
 
     def _cancel(self, pack: Pack) -> None:
@@ -296,7 +300,7 @@ class Direct:
             self._handle_node_unreachable(progress)
             return
         peer = pack.account.seller.peer
-        answers = _read_answers(ending.output, len(progress.calls), peer)
+        answers = _decode_output(ending.output, len(progress.calls), peer)
         is_wanted = not pack.is_cancelled and getattr(ending.output, "type", "") != "job-cancelled"
         if (
             is_wanted
@@ -306,7 +310,11 @@ class Direct:
             warning = f"worker {peer} was paid for a part of a call, whose work is lost: {reason}"
             self._dispatcher.warn(warning, f"{peer} lost")
         may_resume = is_wanted and self._count_remaining_ms(progress) > 0
-        if may_resume and isinstance(answers, list) and (awaited := progress.advance(answers)):
+        if (
+            may_resume
+            and isinstance(answers, list)
+            and (awaited := progress.advance_to_suspended(answers))
+        ):
             start_thread(self._resume, progress, *awaited)
         else:
             self._dispatcher.tell(progress.end(answers))
@@ -324,7 +332,7 @@ def _explain_loss(answers: list[CallResponse] | Failed) -> str:
     return "" if any(answers) else "its owner needed the machine"
 
 
-def _read_answers(
+def _decode_output(
     output: memoryview | Error, count: int, seller: str
 ) -> list[CallResponse] | Failed:
     if isinstance(output, Error):

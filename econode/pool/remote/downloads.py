@@ -11,14 +11,14 @@ from collections.abc import Callable
 from pathlib import Path
 
 from econode.client.caller import Caller
-from econode.client.files import has_fetched
+from econode.client.files import try_fetch
 from econode.client.transport import finish
 from econode.errors import Error
 from econode.formats.file_list import NamedFile
-from econode.jobs.feeder import is_away
+from econode.jobs.feeder import is_unanswered
 from econode.node import Node
 from econode.pool.calls import Delivery, Outcome
-from econode.pool.results.endings import Endings
+from econode.pool.results.endings import CallCompleter
 from econode.pool.results.large_values import restore_value
 from econode.pool.scheduling.events import SellerBanned
 from econode.pool.termination import start_thread
@@ -58,7 +58,7 @@ def is_withheld(error: Exception) -> bool:
 class Downloads:
     """Downloads results' files, and has the sellers banned whose files do not arrive."""
 
-    def __init__(self, caller: Caller, endings: Endings) -> None:
+    def __init__(self, caller: Caller, endings: CallCompleter) -> None:
         self._caller = caller
         self._endings = endings
         self._lock = threading.Lock()
@@ -98,14 +98,14 @@ class Downloads:
             if is_complete:
                 outcome = restore_value(outcome)
         except Exception as error:  # a future that never ends would hang its program
-            self._endings.discard(paths)
+            self._endings.delete_downloads(paths)
             self._report_failure(result.executor, error)
             on_done(error)
             return
         if is_complete:
             on_done(outcome)
         else:
-            self._endings.discard(paths)
+            self._endings.delete_downloads(paths)
 
     def _download(
         self, is_needed: IsNeeded, result: Delivery, file: NamedFile, paths: list[Path]
@@ -122,12 +122,12 @@ class Downloads:
                 if is_complete:
                     self._outage_s.pop(result.executor, None)
                     if len(paths) == path_count_before:
-                        paths.append(self._endings.make_path(file.name))
+                        paths.append(self._endings.make_download_path(file.name))
                     Node(self._caller).files.get(file, paths[-1], task=result.task or None)
                     return True
             except Error as error:
                 node_outage_s += min(time.monotonic() - began_s, _FAILED_POLL_SECONDS)
-                if not is_away(error) or node_outage_s > AWAY_SECONDS_MAX:
+                if not is_unanswered(error) or node_outage_s > AWAY_SECONDS_MAX:
                     raise
                 continue
             elapsed_s = time.monotonic() - began_s
@@ -138,7 +138,7 @@ class Downloads:
             else:
                 seller_outage_s = 0.0
                 waited_s += elapsed_s
-            self._note_outage(result.executor, seller_outage_s)
+            self._record_and_check_outage(result.executor, seller_outage_s)
             if waited_s > WAIT_SECONDS + file.size / BYTES_PER_SECOND_MIN:
                 raise Error(_UNAVAILABLE, f"{file.name!r} did not come in {waited_s:.0f} s")
         return False
@@ -147,14 +147,14 @@ class Downloads:
         """Have the node fetch a file. Returns whether the file is whole, and whether the seller of
         a direct call is unreachable."""
         if result.task:
-            return finish(has_fetched(self._caller, file, result.task)), False
+            return finish(try_fetch(self._caller, file, result.task)), False
         body = {"root": file.root.hex(), "size_bytes": file.size, "seller": result.executor}
         params = {"brief": True, "patient": True}
         response = finish(self._caller.ask_json("POST", "/v1/files/fetches", params, body=body))
         is_unreachable = response.get("unreachable", False)  # release 0.3.0 lacks the field
         return response["whole"], is_unreachable
 
-    def _note_outage(self, seller: str, outage_s: float) -> None:
+    def _record_and_check_outage(self, seller: str, outage_s: float) -> None:
         """Record for how long a seller has been unreachable. Raises Error if that is too long."""
         self._outage_s[seller] = outage_s
         if outage_s <= OUTAGE_SECONDS:

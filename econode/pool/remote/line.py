@@ -28,7 +28,7 @@ from econode.formats.direct_packs import (
     NOTICE,
     RUN,
     TARGET,
-    Frames,
+    FrameParser,
 )
 from econode.pool.termination import start_thread
 
@@ -72,7 +72,7 @@ class Line:
         """Guards this object and each use of the socket, since TLS is not thread-safe."""
         self._callbacks: dict[int, OnEnding] = {}
         self._unsent: deque[bytes] = deque()
-        self._numbers = count()
+        self._pack_numbers = count()
         self.is_open = True
         start_thread(self._run)
 
@@ -84,7 +84,7 @@ class Line:
         with self._lock:
             if not self.is_open:
                 return None
-            number = next(self._numbers)
+            number = next(self._pack_numbers)
             self._callbacks[number] = on_ending
             head = FRAME.pack(
                 DURABLE_RUN if terms else RUN, number, TARGET.size + len(terms) + len(data)
@@ -150,7 +150,7 @@ class Line:
             on_ending(Ending(NotRunning("not-running", "the connection to the node was lost")))
 
     def _read(self) -> None:
-        frames = Frames()
+        frames = FrameParser()
         unread = bytearray()
         for data in self._receive():
             unread += data
@@ -171,7 +171,7 @@ class Line:
         if kind == NOTICE:
             self._on_notice(str(body, "utf-8"))
         else:
-            self._callbacks.pop(number)(_read_ending(kind, body))
+            self._callbacks.pop(number)(_decode_ending(kind, body))
 
     def _receive(self) -> Iterator[bytes]:
         readable = select.poll()
@@ -193,7 +193,7 @@ class Line:
                     break
 
 
-def _read_ending(kind: bytes, body: memoryview) -> Ending:
+def _decode_ending(kind: bytes, body: memoryview) -> Ending:
     price, billed_ms, allowance_ms = BILL.unpack_from(body)
     output: memoryview | Error = body[BILL.size :]
     if kind != DONE:

@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 
 from econode.client.caller import Caller
 from econode.errors import MORE_CREDITS, Error, NoAnswer, NotRunning, Refused
-from econode.jobs.feeder import is_away
+from econode.jobs.feeder import is_unanswered
 from econode.machine import environments, package_index
 from econode.pool.progress import warn
 from econode.runtime.function_call import ACCEPTED_CAPABILITY, CAPABILITY
@@ -47,7 +47,7 @@ _NO_SELLER_TYPES = ("unknown-capability", "not-offered")
 _NO_OFFER_TYPES = (*_NO_SELLER_TYPES, "not-served")
 _VERSION = re.compile(r"(3\.[0-9]+)-(\w+)-([0-9]+)")
 """Matches a version such as "3.12-x86_64-2": Python, architecture and capability number."""
-_MACHINES = ("x86_64", "aarch64")
+_ARCHITECTURES = ("x86_64", "aarch64")
 """The architectures for which a sandbox exists. Offers that name another one are ignored."""
 _START_NODE_REMEDY = (
     "a partner starts its node by `econode up`; `econode peers` shows the connections"
@@ -76,7 +76,7 @@ class _Offer(NamedTuple):
     python: str
     machine: str
     number: int
-    agents: list[str]
+    sellers: list[str]
 
 
 class Market:
@@ -132,7 +132,7 @@ class Market:
             machines = (await self._caller.ask_json("GET", "/v1/machines"))["machines"]
             self._has_own_machines = len(machines) > 1
         compatible = [offer for offer in offers if offer.number == environments.CAPABILITY_NUMBER]
-        choice = await self._choose_machine(compatible)
+        choice = await self._choose_architecture(compatible)
         release_warning = _explain_releases(offers, self.capability)
         if isinstance(choice, Error) and choice.type.startswith(
             (*_NO_SELLER_TYPES, "too-few-", "cannot-run")
@@ -144,7 +144,7 @@ class Market:
             raise choice
         return choice
 
-    async def _choose_machine(self, offers: list[_Offer]) -> PurchaseMethod | Error:
+    async def _choose_architecture(self, offers: list[_Offer]) -> PurchaseMethod | Error:
         """Set `machine` to the first architecture that has sellers, and return the way to buy from
         them. This machine's architecture is tried first, then the others by their number of
         sellers.
@@ -153,8 +153,8 @@ class Market:
         """
         own = package_index.MACHINE
         errors = dict[str, Error]()
-        by_size = sorted(offers, key=lambda offer: -len(offer.agents))
-        others = (offer.machine for offer in by_size if offer.machine in _MACHINES)
+        by_size = sorted(offers, key=lambda offer: -len(offer.sellers))
+        others = (offer.machine for offer in by_size if offer.machine in _ARCHITECTURES)
         for machine in dict.fromkeys([own, *others]):
             self.machine = machine
             await self._ask_for_python([offer for offer in offers if offer.machine == machine])
@@ -165,7 +165,7 @@ class Market:
             except Error as error:
                 errors[machine] = error
         if errors[own].type == COMMITTEE_AWAY or self._has_own_machines:
-            for machine in dict.fromkeys([own, *_MACHINES]):
+            for machine in dict.fromkeys([own, *_ARCHITECTURES]):
                 self.machine = machine
                 if await self._list_direct_sellers():
                     return errors[own]
@@ -197,8 +197,8 @@ class Market:
         )
         without_python: set[str] = set()
         for offer in offers:
-            if set(offer.agents) - {*with_python, *without_python}:
-                without_python |= await self._list_present(offer) - set(with_python)
+            if set(offer.sellers) - {*with_python, *without_python}:
+                without_python |= await self._list_connected_sellers(offer) - set(with_python)
         if without_python and len(with_python) <= _AVOIDED_MAX:
             # The node publishes a wish only for work that no seller can take. So exclude the
             # sellers that already have this version of Python.
@@ -207,11 +207,11 @@ class Market:
                 await self._caller.ask_json("PUT", "/v1/market/wishes", body=body)
                 self._asked_for_python[self.machine] = sorted(without_python)
 
-    async def _list_present(self, offer: _Offer) -> set[str]:
+    async def _list_connected_sellers(self, offer: _Offer) -> set[str]:
         """The connected sellers of an offer that would take this account's tasks."""
-        version = environments.name_version(offer.python, offer.machine)
+        version = environments.format_capability_version(offer.python, offer.machine)
         with suppress(Refused):
-            plan = await self._ask_plan(
+            plan = await self._fetch_plan(
                 f"{ACCEPTED_CAPABILITY}@{version}", _make_lone_seller_terms(self._terms)
             )
             return set(plan["bidders"]) - set(plan.get("absent", ()))
@@ -219,7 +219,8 @@ class Market:
 
     def _name(self, capability: str) -> str:
         """The capability with the version that runs this Python's pickles on `machine`."""
-        return f"{capability}@{environments.name_version(package_index.PYTHON, self.machine)}"
+        version = environments.format_capability_version(package_index.PYTHON, self.machine)
+        return f"{capability}@{version}"
 
     async def list_trusted(self) -> list[str]:
         with suppress(Refused):  # the node runs release 0.3.0
@@ -287,21 +288,21 @@ class Market:
         absence = None
         try:
             if not banned or len(terms["avoid"]) <= _AVOIDED_MAX:
-                return await self._choose(terms)
+                return await self._plan_checked_or_lone(terms)
         except Error as error:
-            if not banned or is_away(error):
+            if not banned or is_unanswered(error):
                 raise
             absence = error if error.type == NO_SELLER else None
         try:
             return await self._plan(CAPABILITY, {**self._terms, "checks": "all"})
         except Error as error:
-            if is_away(error):
+            if is_unanswered(error):
                 raise
             detail = f"no seller is left beside {_format_sellers([*banned])}, which failed this job"
             remedy = "a new Executor tries again"
             raise absence or Error("cannot-run", detail, remedy=remedy) from None
 
-    async def _choose(self, terms: Terms) -> PurchaseMethod:
+    async def _plan_checked_or_lone(self, terms: Terms) -> PurchaseMethod:
         try:
             return await self._plan(CAPABILITY, terms)
         except Error as error:
@@ -315,7 +316,7 @@ class Market:
             except Refused as refused:
                 raise error if refused.type in _NO_SELLER_TYPES else refused from None
 
-    async def _ask_plan(self, capability: str, terms: Terms) -> Any:
+    async def _fetch_plan(self, capability: str, terms: Terms) -> Any:
         options = {key: value for key, value in terms.items() if key not in ("sealed", "seconds")}
         body = {"capability": capability, "count": 1, "options": options}
         return await self._caller.ask_json("POST", "/v1/tasks/plan", {"presence": True}, body=body)
@@ -323,7 +324,7 @@ class Market:
     async def _plan(self, name: str, terms: Terms) -> PurchaseMethod:
         capability = self._name(name)
         try:
-            plan = await self._ask_plan(capability, terms)
+            plan = await self._fetch_plan(capability, terms)
         except Refused as refused:
             awaits_python = self.machine in self._asked_for_python
             expected_types = _NO_OFFER_TYPES if awaits_python else _NO_SELLER_TYPES
@@ -387,7 +388,7 @@ def _make_lone_seller_terms(terms: Terms) -> Terms:
     return lone_terms
 
 
-def is_lone(capability: str) -> bool:
+def is_for_lone_seller(capability: str) -> bool:
     """Whether the capability is the one for a buyer without a second seller."""
     return capability.startswith(f"{ACCEPTED_CAPABILITY}@")
 
@@ -425,7 +426,7 @@ def _explain_releases(offers: list[_Offer], capability: str) -> str:
 
 
 def _list_sellers(offers: Iterable[_Offer]) -> list[str]:
-    return list(dict.fromkeys(agent for offer in offers for agent in offer.agents))
+    return list(dict.fromkeys(agent for offer in offers for agent in offer.sellers))
 
 
 def _format_sellers(agents: list[str]) -> str:

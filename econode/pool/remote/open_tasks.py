@@ -20,7 +20,7 @@ from econode.client.transport import finish
 from econode.errors import Error, Refused, TaskFailed
 from econode.formats import failure_codes
 from econode.formats.file_list import InvalidFileList, decode_with_files
-from econode.jobs.feeder import Item, Parcel, is_away
+from econode.jobs.feeder import Item, Parcel, is_unanswered
 from econode.jobs.record import InputLocation
 from econode.outcomes import OpenTask, Result
 from econode.pool.calls import Call, Delivery
@@ -125,7 +125,7 @@ class OpenTasks:
         if task not in self._open:
             opened = OpenTask(task, [Item(index, b"", b"") for index in range(count)])
             self._open[task] = _TrackedTask(opened, None, needs_checker=False)
-            self.watcher.poll(task)
+            self.watcher.start_polling(task)
         inputs: Any = self._open[task].task.inputs
         if inputs[number].given:  # an identical call has already adopted that input
             self._dispatcher.tell(Returned(call))
@@ -177,16 +177,16 @@ class OpenTasks:
             finish(self._caller.send("POST", f"/v1/tasks/{task}/cancel", key=key))
             self._purse.note_fees()
         except Refused as refused:
-            self._note_refused(refused)
+            self._charge_or_raise_refusal(refused)
         tracked.is_cancelled = True
         tracked.cancel_attempts += 1
-        self.watcher.poll(task)
+        self.watcher.start_polling(task)
         self._to_poll.add(task)
 
-    def _note_refused(self, refused: Refused) -> None:
-        if is_away(refused):
+    def _charge_or_raise_refusal(self, refused: Refused) -> None:
+        if is_unanswered(refused):
             raise refused
-        if refused.status == 409 and not failure_codes.had_ended(refused):
+        if refused.status == 409 and not failure_codes.is_task_ended_refusal(refused):
             self._purse.note_fees()  # a refusal by the committee costs a fee
 
     async def collect(self) -> None:
@@ -216,7 +216,7 @@ class OpenTasks:
             )
             outcomes = [(done.input, done.outcome) for done in finished if done.input]
         except Error as error:
-            if is_away(error):
+            if is_unanswered(error):
                 raise
             outcomes = [(item.given, error) for item in opened.inputs if item.given]
             unfinished = []
@@ -246,7 +246,7 @@ class OpenTasks:
         """Report a call that failed because its seller left. Returns whether this one did."""
         if type(outcome) is not TaskFailed or tracked.task.state == "cancelled":
             return False
-        is_unfetched = isinstance(cause := outcome.__cause__, Error) and is_away(cause)
+        is_unfetched = isinstance(cause := outcome.__cause__, Error) and is_unanswered(cause)
         is_lost = (
             is_unfetched or tracked.has_lost_sellers or outcome.code in failure_codes.SELLER_LOST
         )
@@ -269,7 +269,7 @@ class OpenTasks:
             try:
                 await opened.answer(self._caller, None)
             except Refused as refused:  # the seller is paid even if the buyer never answers
-                self._note_refused(refused)
+                self._charge_or_raise_refusal(refused)
             opened.update(status := await read())
         return status
 

@@ -8,7 +8,7 @@ from econode.formats.direct_packs import Failure
 from econode.formats.file_list import decode_with_files
 from econode.formats.pack_format import LEFT_OUT, OUTPUT, InvalidPack, decode_results
 from econode.pool.calls import Delivery
-from econode.pool.results.notes import clean
+from econode.pool.results.notes import replace_unprintable
 from econode.pool.scheduling.events import Failed, Fault
 from econode.runtime.function_call import SUSPENDED
 
@@ -44,7 +44,7 @@ def _decode_response(status: int, payload: bytes, seller: str) -> CallResponse:
             return Delivery(*decode_with_files(payload), executor=seller)
         if status == LEFT_OUT:
             return None
-        reason = clean(str(payload[1:1_000], "utf-8", "replace"))
+        reason = replace_unprintable(str(payload[1:1_000], "utf-8", "replace"))
         return Failed(_FAULTS[Failure(bytes(payload[:1]))], reason)
     except ValueError as error:  # a malformed list of files, or an unknown kind of failure
-        raise InvalidPack(clean(str(error))) from None
+        raise InvalidPack(replace_unprintable(str(error))) from None

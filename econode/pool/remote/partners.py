@@ -8,7 +8,7 @@ from typing import Any
 
 from econode.client.caller import Caller
 from econode.errors import Refused
-from econode.jobs.feeder import is_away
+from econode.jobs.feeder import is_unanswered
 from econode.pool.dispatcher import Dispatcher
 from econode.pool.remote.market import Market
 from econode.pool.remote.sellers import REFRESH_SECONDS
@@ -63,7 +63,7 @@ class Partners:
         try:
             response = await self._caller.ask_json("POST", PATH, body=body)
         except Refused as refused:
-            if is_away(refused):
+            if is_unanswered(refused):
                 raise
             # The node or the network's rules are too old for direct calls, or nobody offers the
             # capability. If that is a real problem, opening a task will report it.

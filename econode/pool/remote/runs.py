@@ -30,7 +30,7 @@ class Request:
     is_cancelled: bool = False
 
 
-class Runs:
+class PackRequests:
     """Calls each request's `on_ending` exactly once. Thread-safe."""
 
     def __init__(self) -> None:
@@ -57,7 +57,7 @@ class Runs:
 
     def send(self, request: Request) -> None:
         with self._lock:
-            if self._write(request):
+            if self._try_send(request):
                 return
             if request.terms and not self._is_closed:
                 self._unsent.append(request)
@@ -65,7 +65,7 @@ class Runs:
                     return
         self._end(request, _CANCELLED)
 
-    def _write(self, request: Request) -> bool:
+    def _try_send(self, request: Request) -> bool:
         request.line = None
         if (line := self._line) is None or self._is_closed:
             return False

@@ -9,7 +9,7 @@ import time
 from collections.abc import Sequence
 
 from econode.errors import Error
-from econode.jobs.feeder import is_away
+from econode.jobs.feeder import is_unanswered
 from econode.jobs.scheduler import NO_SELLER_REFUSALS
 from econode.pool.remote.downloads import AWAY_SECONDS_MAX
 from econode.pool.remote.market import (
@@ -18,7 +18,7 @@ from econode.pool.remote.market import (
     Market,
     NeedsSecondSeller,
     PurchaseMethod,
-    is_lone,
+    is_for_lone_seller,
 )
 
 REFRESH_SECONDS = 1.0
@@ -34,13 +34,13 @@ def is_absence(error: Error) -> bool:
     return error.type in kinds or isinstance(error, NeedsSecondSeller)
 
 
-class Sellers:
+class PurchaseMethodCache:
     """Caches the current way to buy tasks (capability and terms), or the error that prevents it."""
 
     def __init__(self, market: Market) -> None:
         self._market = market
         self._next_refresh_s = 0.0
-        self._shunned_count = 0
+        self._banned_count = 0
         self._cached: PurchaseMethod | Error | None = None
         self._lone_since_s: float | None = None
         self._absent_since_s: float | None = None
@@ -51,7 +51,7 @@ class Sellers:
         return 0.0 if self._lone_since_s is None else time.monotonic() - self._lone_since_s
 
     @property
-    def may_return(self) -> bool:
+    def should_wait_for_sellers(self) -> bool:
         """Whether the sellers are absent, and calls should still wait for them."""
         timeout_s = min(AWAY_SECONDS_MAX, self._market.task_seconds)
         return (
@@ -66,15 +66,15 @@ class Sellers:
 
         Raises Error while the node is unreachable.
         """
-        if len(banned) > self._shunned_count:
+        if len(banned) > self._banned_count:
             self._cached = None
-            self._shunned_count = len(banned)
+            self._banned_count = len(banned)
         began_s = time.monotonic()
         if self._cached is None or began_s >= self._next_refresh_s:
             try:
                 self._cached = await self._market.choose(banned)
             except Error as error:
-                if is_away(error):
+                if is_unanswered(error):
                     raise
                 # On other errors, such as a lack of credits, keep the last way. The credits may
                 # only be reserved for open tasks, and the code that opens tasks waits for them.
@@ -84,7 +84,7 @@ class Sellers:
             self._next_refresh_s = (
                 now_s + REFRESH_SECONDS + _BACKOFF_FACTOR * min(1.0, now_s - began_s)
             )
-            has_lone_seller = isinstance(self._cached, PurchaseMethod) and is_lone(
+            has_lone_seller = isinstance(self._cached, PurchaseMethod) and is_for_lone_seller(
                 self._cached.capability
             )
             self._lone_since_s = (self._lone_since_s or now_s) if has_lone_seller else None

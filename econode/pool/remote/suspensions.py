@@ -40,7 +40,7 @@ class PackProgress:
         self.billed_s += ending.billed_s
         self._price += ending.price
 
-    def advance(self, answers: list[CallResponse]) -> tuple[str, CallResponse] | None:
+    def advance_to_suspended(self, answers: list[CallResponse]) -> tuple[str, CallResponse] | None:
         """If the last call that ran is suspended, make it the first of `calls`, and return the file
         that it waits for and its answer."""
         run_count = len(answers) - answers.count(None)

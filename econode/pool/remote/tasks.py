@@ -20,8 +20,8 @@ from typing import Any, cast
 from econode import work
 from econode.client.caller import Caller
 from econode.errors import Error
-from econode.jobs.driver import WAIT_S
-from econode.jobs.feeder import Feeder, Parcel, is_away
+from econode.jobs.driver import CREDITS_RETRY_S
+from econode.jobs.feeder import Feeder, Parcel, is_unanswered
 from econode.jobs.record import InputLocation, JobRecord
 from econode.jobs.scheduler import Capacity, Pace, Scheduler
 from econode.outcomes import OpenTask
@@ -29,12 +29,12 @@ from econode.pool import explaining
 from econode.pool.calls import Call, Program
 from econode.pool.dispatcher import Dispatcher
 from econode.pool.progress import Warner, show_line
-from econode.pool.remote.direct import Direct
+from econode.pool.remote.direct import DirectSender
 from econode.pool.remote.downloads import AWAY_SECONDS_MAX
-from econode.pool.remote.market import COMMITTEE_AWAY, Market, PurchaseMethod, is_lone
+from econode.pool.remote.market import COMMITTEE_AWAY, Market, PurchaseMethod, is_for_lone_seller
 from econode.pool.remote.open_tasks import OpenTasks
 from econode.pool.remote.purse import Purse
-from econode.pool.remote.sellers import REFRESH_SECONDS, Sellers, is_absence
+from econode.pool.remote.sellers import REFRESH_SECONDS, PurchaseMethodCache, is_absence
 from econode.pool.remote.traffic import Traffic
 from econode.pool.results.intake import Intake
 from econode.pool.scheduling.events import Cause, Returned, TasksRefused, WaitingFailed
@@ -66,7 +66,7 @@ class _Lane:
         self._dispatcher = dispatcher
         self.program = program
         self._supply = supply
-        self.held: dict[Call, None] = {}
+        self.pending_calls: dict[Call, None] = {}
         """The calls that were taken from the scheduler, and are in no open task."""
         self.scheduler = Scheduler(Pace())
         self.allowed = 0
@@ -84,11 +84,11 @@ class _Lane:
         if self.allowed < 1 or (call := self._dispatcher.take_for_task(self.program)) is None:
             raise StopIteration
         self.allowed -= 1
-        self.held[call] = None
+        self.pending_calls[call] = None
         try:
             self._supply(call)
         except Error:
-            del self.held[call]
+            del self.pending_calls[call]
             self._dispatcher.tell(Returned(call))
             raise
         return call
@@ -98,14 +98,14 @@ class _Lane:
         return self.order[0]
 
     @property
-    def is_undecided(self) -> bool:
+    def has_unanswered_request(self) -> bool:
         """Whether the last request got no response. It may have opened tasks, so it is repeated."""
         return self.feeder is not None and self.feeder.unanswered_request is not None
 
     def reset(self) -> None:
         """Drop the feeder, and return the calls that are in no open task to the scheduler."""
-        pending = self.held
-        self.held = {}
+        pending = self.pending_calls
+        self.pending_calls = {}
         self.feeder = None
         for call in reversed(pending):
             self._dispatcher.tell(Returned(call))
@@ -113,18 +113,22 @@ class _Lane:
     def note_ended(self, capability: str, opened: OpenTask, unfinished: list[Any]) -> None:
         sample_task = opened.task if capability == self.capability else None
         self.scheduler.note_ended(sample_task, len(opened.inputs), opened.size_bytes)
-        if opened.state == "failed" and self.program.runs_here and not self.program.has_worked:
+        if (
+            opened.state == "failed"
+            and self.program.runs_here
+            and not self.program.has_succeeded_remotely
+        ):
             self.paused_until_s = time.monotonic() + REFUSED_SECONDS
         unfinished = [item for item in unfinished if item.given.needs_run]
         if self.feeder is None:
             for item in unfinished:
                 self._dispatcher.tell(Returned(item.given))
         else:
-            self.held.update(dict.fromkeys(item.given for item in unfinished))
+            self.pending_calls.update(dict.fromkeys(item.given for item in unfinished))
             self.feeder.requeue(unfinished)
 
 
-class Network:
+class TaskRunner:
     """Opens tasks for the scheduler's calls, and passes their outcomes to `intake`."""
 
     def __init__(
@@ -133,7 +137,7 @@ class Network:
         market: Market,
         intake: Intake,
         purse: Purse,
-        direct: Direct,
+        direct: DirectSender,
         record: JobRecord,
         count: Callable[[], dict[str, Any]],
         traffic: Traffic | None = None,
@@ -147,13 +151,13 @@ class Network:
         self._supply = direct.complete_input
         self._warn = Warner()
         self._market = market
-        self._sellers = Sellers(market)
-        self._other_sellers: tuple[list[str], Sellers | None] = [], None
+        self._sellers = PurchaseMethodCache(market)
+        self._other_sellers: tuple[list[str], PurchaseMethodCache | None] = [], None
         """A cache: the sellers that get direct calls or are banned, and the market without
         them."""
         self._traffic = traffic
         self._record = record
-        self._count = count
+        self._count_calls = count
         self._lanes: dict[Program, _Lane] = {}
         self._adopted: list[tuple[Call, InputLocation]] = []
         self._slots = FIRST_TASKS
@@ -181,7 +185,7 @@ class Network:
             remedy = f"to stop paying: econode job cancel {self._record.status['id'][:8]}"
             show_line(f"econode: partners' calls go on for the cache; {remedy}")
         self._is_detached = True
-        self._direct.hang_up()
+        self._direct.close_line()
 
     def end(self) -> None:
         """Tell `run` that all calls have ended. Called from another thread."""
@@ -192,11 +196,14 @@ class Network:
     async def run(self) -> None:
         """Work until all calls and their tasks have ended."""
         try:
-            while not (self._is_detached or (self._has_ended.is_set() and not self._is_busy())):
+            while not (
+                self._is_detached
+                or (self._has_ended.is_set() and not self._drop_adopted_and_check_busy())
+            ):
                 try:
                     await self._step()
                 except Error as error:
-                    if self._has_ended.is_set() or not is_away(error):
+                    if self._has_ended.is_set() or not is_unanswered(error):
                         raise
                     self._handle_node_unreachable(error)
             if self._unreachable_since_s == inf:
@@ -209,14 +216,14 @@ class Network:
         except Exception as error:  # a future that never ends would hang its program
             self._endings.fail_all(error)
         finally:
-            self._direct.hang_up()
+            self._direct.close_line()
 
     def _count_all(self) -> dict[str, Any]:
         """The counts of calls that are reported to the node as the job's progress.
 
         Older nodes, which list no sellers of direct calls, do not get the counts of local calls.
         """
-        counts = self._count()
+        counts = self._count_calls()
         scheduler = self._dispatcher.scheduler
         if self._direct.partners.is_listed:
             counts["own_calls"] = scheduler.own_runs
@@ -238,18 +245,18 @@ class Network:
         with self._dispatcher.changed:
             return self._dispatcher.scheduler.list_banned()
 
-    def _advise(self, program: Program) -> TaskAdvice:
+    def _get_task_advice(self, program: Program) -> TaskAdvice:
         with self._dispatcher.changed:
             return self._dispatcher.scheduler.advise_tasks(program)
 
     def _fall_back_to_direct(self, program: Program) -> bool:
         """Report that no task can be opened. Returns whether a seller takes the calls directly."""
         self._dispatcher.tell(TasksRefused(program))
-        return bool(self._advise(program).serving)
+        return bool(self._get_task_advice(program).serving)
 
-    def _is_busy(self) -> bool:
+    def _drop_adopted_and_check_busy(self) -> bool:
         self._tasks.drop_adopted()
-        is_undecided = any(lane.is_undecided for lane in self._lanes.values())
+        is_undecided = any(lane.has_unanswered_request for lane in self._lanes.values())
         return bool(self._tasks) or is_undecided or self._direct.is_busy
 
     def _handle_node_unreachable(self, error: Error) -> None:
@@ -348,49 +355,52 @@ class Network:
         would be idle while the next task is opened.
         """
         scheduler = lane.scheduler
-        depth = 1.5 if is_lone(lane.capability) else 1
+        depth = 1.5 if is_for_lone_seller(lane.capability) else 1
         first = FIRST_TASKS if scheduler.timing_samples else self._slots
-        scheduler.share(Pace(first=first, patience_s=0, depth=depth), self._tasks.count_awaited())
+        scheduler.share(
+            Pace(initial_tasks=first, measure_timeout_s=0, tasks_per_slot=depth),
+            self._tasks.count_awaited(),
+        )
         return scheduler.find_capacity() is not None
 
     async def _feed(self, lane: _Lane) -> bool:
         """Open further tasks for the lane's calls. Returns whether there was progress."""
         try:
-            is_repeated = lane.is_undecided
+            is_repeated = lane.has_unanswered_request
             capacity = Capacity(1) if is_repeated else await self._prepare(lane)
             if capacity is None or (feeder := lane.feeder) is None:
                 return False
             feeder.resume_reading()
             try:
-                with self._tasks.watcher.adding():
+                with self._tasks.watcher.holding_events():
                     parcels = await feeder.advance(capacity)
                     self._note_opened(lane, parcels or [], feeder.last_response)
             finally:
                 self._purse.note_fees(feeder.pop_charged_refusals())
         except Error as error:
-            if is_away(error):
+            if is_unanswered(error):
                 raise
             await self._handle_refusal(lane, error)
             return False
         if is_repeated:
             self._tasks.poll_all()
         if parcels is None:
-            lane.paused_until_s = time.monotonic() + WAIT_S
+            lane.paused_until_s = time.monotonic() + CREDITS_RETRY_S
         return parcels is not None
 
     async def _prepare(self, lane: _Lane) -> Capacity | None:
         """Give the lane a feeder, and return how many tasks it may open now, or None if none."""
         program = lane.program
-        if not all(call.needs_run for call in lane.held):
+        if not all(call.needs_run for call in lane.pending_calls):
             lane.reset()
-        advice = self._advise(program)
+        advice = self._get_task_advice(program)
         if not advice.is_wanted:
             lane.reset()
             self._waits = ""
             lane.refused_since_s = inf
             return None
         is_due = self._has_capacity(lane) and time.monotonic() >= lane.paused_until_s
-        if not (is_due and (lane.held or advice.items)):
+        if not (is_due and (lane.pending_calls or advice.items)):
             return None
         self._record.order["name"] = self._record.order["name"] or program.name
         await self._record.open()
@@ -416,13 +426,13 @@ class Network:
                 self._caller.allows_any_committee,
             )
             lane.feeder.join(self._record, lane.scheduler)
-        available = self._advise(program).items
+        available = self._get_task_advice(program).items
         # Leave half of the calls to this machine or to direct sellers, if they take any.
         lane.allowed = (available + 1) // 2 if program.runs_here or advice.serving else available
         if advice.tasks_max is not None:
             free = advice.tasks_max - lane.scheduler.tasks
             return Capacity(free) if free > 0 else None
-        capacity = await lane.feeder.find_capacity(available + len(lane.held))
+        capacity = await lane.feeder.find_capacity(available + len(lane.pending_calls))
         self._slots = max(FIRST_TASKS, lane.scheduler.advice.slots or self._slots)
         return capacity
 
@@ -438,7 +448,7 @@ class Network:
             last_avoided, others = self._other_sellers
             if last_avoided != avoided:
                 market = self._market.without(avoided)
-                others = Sellers(market) if market else None
+                others = PurchaseMethodCache(market) if market else None
                 self._other_sellers = avoided, others
             if others:
                 method = await others.refresh(())
@@ -454,7 +464,7 @@ class Network:
         return None
 
     def _handle_unbuyable(self, lane: _Lane, error: Error) -> None:
-        if lane.program.runs_here or self._sellers.may_return:
+        if lane.program.runs_here or self._sellers.should_wait_for_sellers:
             self._warn_of_absence(lane.program, error)
         else:
             self._fail_waiting(lane.program, error)
@@ -479,14 +489,14 @@ class Network:
             self._purse.note_opened(response["tasks"], response["reserved"], response["fees"])
         for parcel in parcels:
             for number, (_, call, *_) in enumerate(parcel.inputs):
-                lane.held.pop(call, None)
+                lane.pending_calls.pop(call, None)
                 if parcel.fault is not None:
                     self._dispatcher.tell(Returned(call, Cause.FAILED, parcel.fault))
                 elif cache is not None and not (call.run or call.future.checks):
                     # A call that Ctrl-C has just failed counts, too: the next run collects it.
-                    cache.note_placed(call, InputLocation(parcel.task, number, len(parcel.inputs)))
+                    cache.record_task(call, InputLocation(parcel.task, number, len(parcel.inputs)))
         on_end = partial(lane.note_ended, lane.capability)
-        needs_checker = not is_lone(lane.capability)
+        needs_checker = not is_for_lone_seller(lane.capability)
         for parcel in opened:
             self._tasks.add(parcel, on_end, needs_checker)
 

@@ -18,23 +18,24 @@ class Traffic:
         self._caller = caller
         self._polled_s = -_POLL_SECONDS
         self._last_counts: dict[str, int] = {}
-        self._sums = {"sent": 0, "received": 0}
-        self.parts: list[str] = []
+        self._total_bytes = {"sent": 0, "received": 0}
+        self.progress_texts: list[str] = []
 
     async def poll(self) -> None:
-        """Poll the node, and update `parts`, the texts for the progress bar. Raises Error."""
+        """Poll the node, and update `progress_texts`, the texts for the progress bar. Raises
+        Error."""
         if (seconds := time.monotonic() - self._polled_s) < _POLL_SECONDS:
             return
         self._polled_s = time.monotonic()
         parts = []
         response = await self._caller.ask_json("GET", "/v1/files", {"limit": 1})
-        for direction in self._sums:
+        for direction in self._total_bytes:
             # Older nodes lack a counter; a restart resets both.
             count = response.get(f"{direction}_bytes", 0)
             new_bytes = max(0, count - self._last_counts.get(direction, count))
             self._last_counts[direction] = count
-            self._sums[direction] += new_bytes
-            if self._sums[direction] >= _MEGABYTE:
+            self._total_bytes[direction] += new_bytes
+            if self._total_bytes[direction] >= _MEGABYTE:
                 rate = f" at {new_bytes / seconds / _MEGABYTE:.1f} MB/s" if new_bytes else ""
-                parts.append(f"{self._sums[direction] // _MEGABYTE} MB {direction}{rate}")
-        self.parts = parts
+                parts.append(f"{self._total_bytes[direction] // _MEGABYTE} MB {direction}{rate}")
+        self.progress_texts = parts

@@ -39,7 +39,7 @@ class Watcher:
         return bool(self._updated)
 
     @contextmanager
-    def adding(self) -> Iterator[None]:
+    def holding_events(self) -> Iterator[None]:
         """Hold events back during the block, so that a task which is opened and added within it
         cannot end unnoticed."""
         with self._lock:
@@ -57,7 +57,7 @@ class Watcher:
             if is_new:
                 threading.Thread(target=finish, args=[self._run(committee)], daemon=True).start()
 
-    def poll(self, task: str) -> None:
+    def start_polling(self, task: str) -> None:
         """Have `pop_updated` return the task every few seconds, with or without an event."""
         with self._lock:
             self._polled.add(task)

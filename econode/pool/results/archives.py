@@ -33,7 +33,7 @@ _Entries = Iterator[tuple[str, IO[bytes]]]
 class Member(NamedTuple):
     """An unpacked member: a text with its archive's format, its name and type, and its path."""
 
-    title: str
+    metadata: str
     path: Path
 
 

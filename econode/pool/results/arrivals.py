@@ -33,8 +33,8 @@ Content = bytes | Path | None
 _DEPTH_MAX = 32
 _PATH_CHARS_MAX = 512
 _TOO_MANY_FILES = "writes more files than can travel with one call"
-_CHANGED = "has also changed on this machine"
-_MIGHT_RUN = "a program might run as code, so only a trusted partner may change it"
+_CHANGED_LOCALLY_REASON = "has also changed on this machine"
+_MIGHT_BE_CODE_REASON = "a program might run as code, so only a trusted partner may change it"
 _NO_HARD_LINK_ERRNOS = (errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS)
 
 
@@ -60,7 +60,7 @@ def has_content(path: Path, content: Content) -> bool:
     return path.stat().st_size == len(content) and path.read_bytes() == content
 
 
-class Arrivals:
+class FileSaver:
     """Saves the files that calls wrote, in the program's folder or else below `results`.
 
     If `keeps_returned` is True, the files that a result names always go below `results`, wherever
@@ -116,7 +116,7 @@ class Arrivals:
             description = f"{call.program.name} wrote {name[:200]!r}"
             try:
                 if self._keeps_returned and isinstance(content, Path):
-                    arrived[name] = _write(results_folder / _check_path(name), content)
+                    arrived[name] = _write(results_folder / _to_safe_path(name), content)
                 elif not (reason := self._place(call, notes, name, content, is_trusted)):
                     arrived[name] = Path(name)
                 else:
@@ -203,19 +203,19 @@ class Arrivals:
         if is_present:
             # Two calls that each add one to a counter in a file deliver equal files.
             is_stale = name in call.reads.sent and _has_changed(call, name)
-            return _CHANGED if is_stale else ""
+            return _CHANGED_LOCALLY_REASON if is_stale else ""
         if os.path.lexists(path):
             if reason := self._find_change_refusal(call, name, "replace", is_trusted):
                 return reason
             if is_partial or not (notes.watched or name in call.reads.sent):
                 return "a partner may not replace without having seen it (see `files`)"
         elif name in call.reads.sent:
-            return _CHANGED
+            return _CHANGED_LOCALLY_REASON
         if is_trusted:
             return ""
         kind = classify(call.context.folder, Path(name), None if is_folder else content)
         if kind is FileKind.CODE:
-            return _MIGHT_RUN
+            return _MIGHT_BE_CODE_REASON
         if kind is FileKind.UNKNOWN and not self._rules.is_output(str(path)):
             return "is not a known kind of data there (`outputs` names folders for such files)"
         return ""
@@ -234,21 +234,21 @@ class Arrivals:
         if not (is_trusted or self._rules.is_output(str(path))):
             return f"a partner may not {verb} outside `outputs`"
         if not is_folder and _has_changed(call, name):
-            return _CHANGED
+            return _CHANGED_LOCALLY_REASON
         is_plain = not path.is_symlink() and (path.is_dir() if is_folder else path.is_file())
         if not (is_plain and os.access(path, os.R_OK | os.W_OK)):
             return "is read-only here, or no plain file"
         if is_trusted:
             return ""
-        if not self._rules.admits(str(path)):
+        if not self._rules.passes_filter(str(path)):
             return f"looks private, so a partner may not {verb} it"
         kind = classify(call.context.folder, Path(name), None if is_folder else path)
-        return _MIGHT_RUN if kind is FileKind.CODE else ""
+        return _MIGHT_BE_CODE_REASON if kind is FileKind.CODE else ""
 
     def _find_path_refusal(self, call: Call, name: str) -> str:
         """Return why no partner may change anything at this path; empty if one may."""
         try:
-            path = Path(call.context.folder, _check_path(name))
+            path = Path(call.context.folder, _to_safe_path(name))
         except InvalidFileList:
             return "is no path within the folder"
         if not self._allows_writes:
@@ -270,7 +270,7 @@ def _has_changed(call: Call, name: str) -> bool:
     return not call.reads.predates_submission(path)
 
 
-def _check_path(name: str) -> Path:
+def _to_safe_path(name: str) -> Path:
     """Turn an untrusted name into a safe relative path. Raises InvalidFileList."""
     if len(name) > _PATH_CHARS_MAX:
         raise InvalidFileList(f"expected a path of at most {_PATH_CHARS_MAX} characters")
@@ -278,7 +278,7 @@ def _check_path(name: str) -> Path:
 
 
 def _set_aside(folder: Path, name: str, content: bytes | Path) -> Path:
-    path = folder / _check_path(name)
+    path = folder / _to_safe_path(name)
     if not name.endswith("/"):
         return _write(path, content)
     path.mkdir(parents=True, exist_ok=True)

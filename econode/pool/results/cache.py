@@ -85,7 +85,10 @@ class Cache:
                 return None
             if body is None:
                 return InputLocation(task, number, count)
-            files = [self._locate(key, index, name) for index, name in enumerate(json.loads(names))]
+            files = [
+                self._make_file_path(key, index, name)
+                for index, name in enumerate(json.loads(names))
+            ]
             if all(path.is_file() for path in files):
                 with self._warning_on_failure():
                     self._execute(
@@ -94,7 +97,7 @@ class Cache:
                 return Outcome(body, files, checks, task, executor or "")
         return None
 
-    def note_placed(self, call: Call, location: InputLocation) -> None:
+    def record_task(self, call: Call, location: InputLocation) -> None:
         """Record the task that was opened for the call, in case this program ends first."""
         with self._warning_on_failure():
             self._write_row(call, self._checks, location, (None, None, None))
@@ -108,7 +111,7 @@ class Cache:
             if outcome.files:  # first drop the old row, which must not point to half-written copies
                 self._execute("DELETE FROM calls WHERE key = ? AND body NOT NULL", call.key)
             for number, path in enumerate(outcome.files):
-                copy = self._locate(call.key, number, path.name)
+                copy = self._make_file_path(call.key, number, path.name)
                 copy.parent.mkdir(parents=True, exist_ok=True)
                 shutil.copyfile(path, copy)
             self._write_row(call, checks, InputLocation(outcome.task, 0, 0), result)
@@ -119,7 +122,7 @@ class Cache:
             self._execute("DELETE FROM calls WHERE key = ?", call.key)
             shutil.rmtree(self._folder / call.key.hex(), ignore_errors=True)
 
-    def forget_worker(self, executor: str) -> None:
+    def invalidate_seller(self, executor: str) -> None:
         """Stop using a seller's cached results that had only spot checks, or none."""
         query = "UPDATE calls SET checks = '' WHERE executor = ? AND checks IN (?, ?, ?)"
         with self._warning_on_failure():
@@ -145,7 +148,7 @@ class Cache:
         row = (call.key, checks, self._tolerance, int(time.time()), *location, *result)
         self._execute("INSERT OR REPLACE INTO calls VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", *row)
 
-    def _locate(self, key: bytes, number: int, name: str) -> Path:
+    def _make_file_path(self, key: bytes, number: int, name: str) -> Path:
         return self._folder / key.hex() / str(number) / name
 
     def _execute(self, query: str, *parameters: object) -> list[sqlite3.Row]:

@@ -15,8 +15,8 @@ from econode.formats.file_list import InvalidFileList, check_name
 from econode.pool.calls import Call, Delivery, Outcome
 from econode.pool.results.archives import Blob
 from econode.pool.results.arrivals import list_written
-from econode.pool.results.decoding import read_result
-from econode.pool.results.endings import Endings
+from econode.pool.results.decoding import decode_result
+from econode.pool.results.endings import CallCompleter
 from econode.pool.results.variation import compare_files, compare_values, list_files
 from econode.pool.scheduling.events import Verdict
 from econode.pool.scheduling.model import Run, Workload
@@ -38,7 +38,7 @@ class Comparer:
     """Gives the verdict on a seller's outcome (`theirs`), from the outcomes of the process pool
     (`own`) and of an imitated sandbox (`imitated`)."""
 
-    def __init__(self, endings: Endings, tolerance: float) -> None:
+    def __init__(self, endings: CallCompleter, tolerance: float) -> None:
         self._endings = endings
         self._review = endings.review
         self._tolerance = tolerance
@@ -50,13 +50,13 @@ class Comparer:
 
         Raises NotReproducible if the results differ, or the error of a run that has failed.
         """
-        if self._review.may_differ(call, read_result(call, theirs)):
+        if self._review.may_differ(call, decode_result(call, theirs)):
             return Verdict.INCONCLUSIVE
         own = _find_outcome([run for run in runs if not run.is_imitation])
         imitations = [run for run in runs if run.is_imitation]
         if (imitated := _find_outcome(imitations)) is None:
             return self._judge_own(call, own, theirs)
-        if own is None and HOLDS_OWN_PATHS in read_result(call, imitated).notes.read:
+        if own is None and HOLDS_OWN_PATHS in decode_result(call, imitated).notes.read:
             raise FunctionFailed("its result holds the working folder's path, which a check lacks")
         is_studied = any(run.is_study for run in runs)
         if not is_studied and self._differs(call, own, imitated, theirs):
@@ -66,34 +66,36 @@ class Comparer:
                 self._handle_unexplained(call, own, imitated, theirs)
         finally:
             for run in imitations:
-                self._endings.discard(run.outcome.files if isinstance(run.outcome, Outcome) else ())
+                self._endings.delete_downloads(
+                    run.outcome.files if isinstance(run.outcome, Outcome) else ()
+                )
         is_uncompared = is_studied and call.program.keeps_history and not call.program.runs_here
         return Verdict.INCONCLUSIVE if is_uncompared else Verdict.PASSED
 
     def _judge_own(self, call: Call, own: Outcome | None, theirs: Outcome) -> Verdict:
         if own is None:
             return Verdict.NEEDS_RUN
-        if not _compare(call, own, theirs, self._tolerance):
+        if not _describe_difference(call, own, theirs, self._tolerance):
             return Verdict.PASSED
-        exceeds_tolerance = _compare(call, own, theirs, _SANDBOX_TOLERANCE)
+        exceeds_tolerance = _describe_difference(call, own, theirs, _SANDBOX_TOLERANCE)
         return Verdict.DOUBTFUL if exceeds_tolerance else Verdict.NEEDS_RUN
 
     def _differs(self, call: Call, own: Outcome | None, imitated: Outcome, theirs: Outcome) -> bool:
-        if self._compare_returned(call, imitated, theirs):
+        if self._describe_returned_difference(call, imitated, theirs):
             return True
         if own is not None:
-            return bool(_compare(call, own, theirs, _SANDBOX_TOLERANCE))
+            return bool(_describe_difference(call, own, theirs, _SANDBOX_TOLERANCE))
         if call.program in self._warned_of_files:
             return False
         files = _list_written_in_place(call, imitated, theirs) | list_files(call, imitated)
         return bool(compare_files(call.program, files, list_files(call, theirs)))
 
-    def _compare_returned(self, call: Call, imitated: Outcome, theirs: Outcome) -> str:
+    def _describe_returned_difference(self, call: Call, imitated: Outcome, theirs: Outcome) -> str:
         """Compare the values, the files that they name, and the number of other written files."""
         if difference := compare_values(call.program, imitated.body, theirs.body, self._tolerance):
             return difference
-        notes = read_result(call, imitated).notes
-        their_notes = read_result(call, theirs).notes
+        notes = decode_result(call, imitated).notes
+        their_notes = decode_result(call, theirs).notes
         if len(imitated.files) != len(theirs.files):
             return _RETURNED_FILES_DIFFER
         files = list_files(call, imitated)
@@ -115,18 +117,20 @@ class Comparer:
                 program, "gives results that depend on its process's earlier calls"
             )
             return
-        if own is not None and HOLDS_OWN_PATHS in read_result(call, imitated).notes.read:
-            if mismatch := _compare(call, own, theirs, _SANDBOX_TOLERANCE):
+        if own is not None and HOLDS_OWN_PATHS in decode_result(call, imitated).notes.read:
+            if mismatch := _describe_difference(call, own, theirs, _SANDBOX_TOLERANCE):
                 self._review.mark_machine_dependent(
                     program, f"gives another result on a partner ({mismatch})"
                 )
             return
-        if difference := self._compare_returned(call, imitated, theirs):
+        if difference := self._describe_returned_difference(call, imitated, theirs):
             raise self._make_mismatch_error(call, theirs, difference)
         if own is None and self._differs(call, None, imitated, theirs):
             self._warned_of_files.add(program)
             self._endings.dispatcher.warn(f"{program.name} {_WRITES_OTHER_FILES}")
-        if own is not None and (mismatch := _compare(call, own, theirs, _SANDBOX_TOLERANCE)):
+        if own is not None and (
+            mismatch := _describe_difference(call, own, theirs, _SANDBOX_TOLERANCE)
+        ):
             reason = (
                 f"gives another result in this program's processes than in new ones ({mismatch});"
                 " set up its state in an `initializer`"
@@ -145,7 +149,7 @@ class Comparer:
         error = NotReproducible(theirs.task, detail, theirs.executor, True, difference, None, ())
         error.remedy = _REMEDY
         if program.runs_here:
-            self._review.pin(program, f"{reason}; {_REMEDY}")
+            self._review.pin_locally(program, f"{reason}; {_REMEDY}")
         return error
 
 
@@ -180,12 +184,12 @@ def compare_deliveries(
     return compare_values(function, first.body, second.body, tolerance)
 
 
-def _compare(call: Call, own: Outcome, theirs: Outcome, tolerance: float) -> str:
+def _describe_difference(call: Call, own: Outcome, theirs: Outcome, tolerance: float) -> str:
     """Describe how a seller's outcome (`theirs`) differs from this machine's (`own`), in the value
     or in the written files. Returns an empty string if they agree."""
     if difference := compare_values(call.program, own.body, theirs.body, tolerance):
         return difference
-    own_notes, their_notes = (read_result(call, outcome).notes for outcome in (own, theirs))
+    own_notes, their_notes = (decode_result(call, outcome).notes for outcome in (own, theirs))
     written = list_written(theirs, their_notes)
     seen = {*own_notes.wrote, *dict(own_notes.attached)}
     has_unseen = any(name not in seen and not name.endswith("/") for name in written)

@@ -20,7 +20,7 @@ from typing import Any, NamedTuple
 from econode import values
 from econode.errors import FunctionFailed
 from econode.pool.calls import OWN, Call, Outcome, Source
-from econode.pool.results.notes import Notes, clean, find_class, read_notes
+from econode.pool.results.notes import Notes, find_class, parse_notes, replace_unprintable
 from econode.runtime.function_call import (
     MISSING,
     PICKLED,
@@ -72,19 +72,19 @@ class Reply(NamedTuple):
     def describe_error(self) -> str:
         """The exception's class and message."""
         name = self.raised or type(self.error).__name__
-        return clean(f"{name}: {str(self.error).removeprefix(f'{name}: ')}"[:200])
+        return replace_unprintable(f"{name}: {str(self.error).removeprefix(f'{name}: ')}"[:200])
 
 
-def read_result(call: Call, outcome: Outcome, *, is_trusted: bool = False) -> Reply:
+def decode_result(call: Call, outcome: Outcome, *, is_trusted: bool = False) -> Reply:
     """Decode an outcome. Only an outcome that `is_trusted` is ever unpickled."""
-    reply = _read_result(call, outcome, is_trusted)
+    reply = _decode_body(call, outcome, is_trusted)
     if len(reply.notes.attached) == len(outcome.files):
         return reply
     attached = tuple((path.name, False) for path in outcome.files)  # the reply lacks their paths
     return reply._replace(notes=reply.notes._replace(attached=attached))
 
 
-def _read_result(call: Call, outcome: Outcome, is_trusted: bool) -> Reply:
+def _decode_body(call: Call, outcome: Outcome, is_trusted: bool) -> Reply:
     try:
         result = values.decode(outcome.body, outcome.files, call.classes)
     except ImportError as error:
@@ -93,22 +93,22 @@ def _read_result(call: Call, outcome: Outcome, is_trusted: bool) -> Reply:
         return _make_unreadable_reply(outcome, str(error))
     match result if type(result) is tuple else ():
         case (str(kind), value, *raw_notes) if kind == RETURNED:
-            return Reply(value, None, read_notes(*raw_notes[:1]))
+            return Reply(value, None, parse_notes(*raw_notes[:1]))
         case (str(kind), list(names)) if kind in (MISSING, SUSPENDED):
             failed = FunctionFailed(f"{call.program.name} did not get all the files that it reads")
             return Reply(None, failed, missing=tuple(file for file in names if type(file) is str))
         case (str(kind), str(reason), pickled, raw_notes) if kind == PICKLED:
-            reason = clean(reason[:1_000])
-            notes = read_notes(raw_notes)
+            reason = replace_unprintable(reason[:1_000])
+            notes = parse_notes(raw_notes)
             if is_trusted and type(pickled) is bytes:
                 return Reply(_unpickle(call, outcome, pickled), None, notes, reason)
             remedy = "or let this machine run such calls, or name partners in `trust`"
             return Reply(None, TypeError(f"{reason}; {remedy}"), notes, reason)
         case (str(kind), str(), str(), str(), str(), *raw_notes) if kind == RAISED:
             name, base, message, traceback_text = (
-                clean(text[:TEXT_CHARS_MAX]) for text in result[1:5]
+                replace_unprintable(text[:TEXT_CHARS_MAX]) for text in result[1:5]
             )
-            notes = read_notes(*raw_notes[:1])
+            notes = parse_notes(*raw_notes[:1])
             raised: BaseException | None = _restore_exception(call, name, message, *notes.error)
             if is_trusted and outcome.checks == OWN and notes.raised:
                 with suppress(Exception):  # many exceptions' constructors do not fit their pickles
@@ -145,7 +145,7 @@ def _describe_origin(outcome: Outcome) -> str:
 
 def _make_unreadable_reply(outcome: Outcome, reason: str) -> Reply:
     error = FunctionFailed(
-        f"the result {_describe_origin(outcome)} cannot be read: {clean(reason)}"
+        f"the result {_describe_origin(outcome)} cannot be read: {replace_unprintable(reason)}"
     )
     return Reply(None, error, is_unreadable=True)
 
@@ -172,9 +172,9 @@ def _restore_exception(
             {key: value for key, value in attributes.items() if not hasattr(base, key)}
         )
         if isinstance(error, ImportError) and type(attributes.get("name")) is str:
-            error.name = clean(attributes["name"])
+            error.name = replace_unprintable(attributes["name"])
         for note in vars(error).pop("__notes__", ()):
-            error.add_note(clean(note))
+            error.add_note(replace_unprintable(note))
         # Never rebuild a SyntaxError: Python would print its untrusted text, and read the local
         # file that it names.
         if str(error) == message and not isinstance(error, SyntaxError):

@@ -15,7 +15,7 @@ from typing import Literal, NamedTuple
 
 from econode.pool.results.archives import Blob, open_blob, unpack
 from econode.values.closeness import compare_trees
-from econode.values.tree import InvalidValue, Tree, read_tree
+from econode.values.tree import InvalidValue, Tree, decode_tree
 
 ROW_ITEMS_MAX = 64
 """A longer list of plain values, or a wider array, is one part."""
@@ -73,7 +73,7 @@ class Differ:
         """Compare two encoded replies. The address is empty if they are of different kinds, such as
         a value and an exception. Raises InvalidValue."""
         try:
-            match read_tree(first), read_tree(second):
+            match decode_tree(first), decode_tree(second):
                 case ["tuple", "returned", ours, *_], ["tuple", "returned", theirs, *_]:
                     yield from self._compare_trees(("value",), ours, theirs, is_data=True)
                 case ours, theirs if text := compare_trees(ours, theirs, self._tolerance):
@@ -140,7 +140,7 @@ class Differ:
             yield address
             return
         with TemporaryDirectory() as our_folder, TemporaryDirectory() as their_folder:
-            ours = unpack(first, Path(our_folder), self._limit_unpacking(our_folder))
+            ours = unpack(first, Path(our_folder), self._compute_unpack_limit(our_folder))
             if ours is None:
                 yield address
                 return
@@ -148,7 +148,7 @@ class Differ:
                 yield packaging
             size = sum(member.path.stat().st_size for member in ours)
             theirs = unpack(second, Path(their_folder), 2 * size + _BLOCK_BYTES) or []
-            if [member.title for member in ours] != [member.title for member in theirs]:
+            if [member.metadata for member in ours] != [member.metadata for member in theirs]:
                 yield address
                 return
             for index, (our, their) in enumerate(zip(ours, theirs, strict=True)):
@@ -157,7 +157,7 @@ class Differ:
                     self.has_opaque_file |= differing == inner and len(ours) == 1
                     yield differing
 
-    def _limit_unpacking(self, folder: str) -> int:
+    def _compute_unpack_limit(self, folder: str) -> int:
         if self._is_first_own:
             return shutil.disk_usage(folder).free // 4
         return UNPACKED_BYTES_MAX

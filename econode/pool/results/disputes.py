@@ -16,9 +16,9 @@ from econode.errors import FunctionFailed, NotReproducible
 from econode.formats.file_list import decode_with_files
 from econode.pool.calls import Call, Delivery, Outcome
 from econode.pool.local.own_machine import OwnWorker
-from econode.pool.results.decoding import read_result
-from econode.pool.results.endings import Endings
-from econode.pool.results.large_values import is_stored
+from econode.pool.results.decoding import decode_result
+from econode.pool.results.endings import CallCompleter
+from econode.pool.results.large_values import has_value_in_file
 from econode.pool.results.variation import compare_values, study
 from econode.pool.scheduling.events import Cause, Returned, SellerBanned, TaskDelivered
 from econode.pool.scheduling.model import BY_BUYER
@@ -40,7 +40,7 @@ class Disputes:
 
     def __init__(
         self,
-        endings: Endings,
+        endings: CallCompleter,
         scratch: Path,
         tolerance: float,
         sealed: bool,
@@ -65,7 +65,7 @@ class Disputes:
         worker = OwnWorker(self._scratch)
         with self._dispatcher.changed:
             self.workers.add(worker)
-        start_thread(self._run, worker, mismatches, rivals, seconds)
+        start_thread(self._resolve, worker, mismatches, rivals, seconds)
 
     def stop(self) -> None:
         """Kill the local runs of all disputes, and wait for their threads. On return each disputed
@@ -76,7 +76,7 @@ class Disputes:
                 worker.stop()
             self._dispatcher.changed.wait_for(lambda: not self.workers)
 
-    def _run(
+    def _resolve(
         self,
         worker: OwnWorker,
         mismatches: Sequence[tuple[Call, NotReproducible]],
@@ -100,7 +100,7 @@ class Disputes:
         finally:
             worker.close()
             for outcome, _ in studies.values():
-                self._endings.discard(outcome.files)
+                self._endings.delete_downloads(outcome.files)
             for call, error in mismatches:
                 may_run_remotely = is_reproducible and not error.disputed
                 if not call.program.runs_here or self._is_stopped:
@@ -129,11 +129,11 @@ class Disputes:
         if not (disputed and self._dispatcher.scheduler.state.policy.workers):
             return False
         try:
-            return all(self._only_varies(worker, *pair, studies) for pair in disputed)
+            return all(self._matches_in_stable_parts(worker, *pair, studies) for pair in disputed)
         except (FunctionFailed, OSError, ValueError):
             return False
 
-    def _only_varies(
+    def _matches_in_stable_parts(
         self, worker: OwnWorker, call: Call, error: NotReproducible, studies: _Studies
     ) -> bool:
         program = call.program
@@ -141,8 +141,8 @@ class Disputes:
         if files or not program.is_installed:
             return False
         if program.variation.parts:
-            own = worker.check(call, self._endings.make_path)
-            self._endings.discard(own.files)
+            own = worker.check(call, self._endings.make_download_path)
+            self._endings.delete_downloads(own.files)
             if not self._differ(call, own, body):
                 return True
         own, _ = self._study(worker, call, studies)
@@ -180,9 +180,9 @@ class Disputes:
             return False
         review = self._endings.review
         if not is_stable or (own.files and call.program.variation.parts):
-            review.pin(call.program, f"gives another result in each run; {error.remedy}")
+            review.pin_locally(call.program, f"gives another result in each run; {error.remedy}")
             return False
-        may_differ = review.may_differ(call, read_result(call, own))
+        may_differ = review.may_differ(call, decode_result(call, own))
         for seller, output in {error.executor: error.output, **checker_outputs}.items():
             if not may_differ and self._is_contradicted(call, own, output):
                 self._dispatcher.tell(SellerBanned(seller))
@@ -194,10 +194,14 @@ class Disputes:
     def _is_contradicted(self, call: Call, own: Outcome, output: bytes | None) -> bool:
         try:
             files, body = decode_with_files(output or b"")
-            if is_stored(body):  # its file is not here, so only a far smaller value refutes it
+            if has_value_in_file(
+                body
+            ):  # its file is not here, so only a far smaller value refutes it
                 return len(own.body) < INLINE_BYTES_MAX // 2
-            reply = read_result(call, Outcome(body, [Path(file.name) for file in files]))
-            if reply.missing is not None or self._endings.review.list_lacks(call, reply):
+            reply = decode_result(call, Outcome(body, [Path(file.name) for file in files]))
+            if reply.missing is not None or self._endings.review.list_missing_resources(
+                call, reply
+            ):
                 return False  # the seller lacked files, packages or programs
             sizes = [file.stat().st_size for file in own.files]
             has_other_files = not self._sealed and sizes != [file.size for file in files]

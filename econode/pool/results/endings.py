@@ -4,7 +4,7 @@ A result from a partner (a seller) may instead be discarded, so that the call ru
 buyer's own machine (`review.py`).
 
 The own machine and sellers may run one call at the same time; the first outcome counts. An outcome
-is the call's encoded result with its files. `Arrivals` saves a seller's files into the user's
+is the call's encoded result with its files. `FileSaver` saves a seller's files into the user's
 folder.
 """
 
@@ -20,9 +20,9 @@ from typing import cast
 from econode.pool.calls import OWN, Call, Outcome
 from econode.pool.capture.offer import note_read
 from econode.pool.dispatcher import Dispatcher
-from econode.pool.results.arrivals import Arrivals, find_outdated, list_written
+from econode.pool.results.arrivals import FileSaver, find_outdated, list_written
 from econode.pool.results.cache import Cache
-from econode.pool.results.decoding import Reply, read_result
+from econode.pool.results.decoding import Reply, decode_result
 from econode.pool.results.notes import OutputReplayer
 from econode.pool.results.review import Review
 from econode.pool.scheduling.actions import Distrust, Fail
@@ -32,7 +32,7 @@ from econode.runtime.output import Event
 from econode.runtime.surroundings import LISTED
 
 
-class Endings:
+class CallCompleter:
     """Gives each call its value or its exception.
 
     Files from partners (sellers) wait below `scratch` until `arrivals` saves them.
@@ -44,11 +44,11 @@ class Endings:
         cache: Cache | None,
         dispatcher: Dispatcher,
         review: Review | None = None,
-        arrivals: Arrivals | None = None,
+        arrivals: FileSaver | None = None,
     ) -> None:
         self._incoming = scratch / "incoming"
         self.cache = cache
-        self._arrivals = arrivals or Arrivals(scratch / "results")
+        self._arrivals = arrivals or FileSaver(scratch / "results")
         self.replayer = OutputReplayer()
         self.dispatcher = dispatcher
         self.review = review or Review(dispatcher)
@@ -60,7 +60,7 @@ class Endings:
         self._delivery_lock = threading.Lock()
         """Serializes saving files, lest two calls that change one file both find it unchanged."""
 
-    def make_path(self, name: str) -> Path:
+    def make_download_path(self, name: str) -> Path:
         """Return a path for a downloaded file, in a new folder of its own."""
         folder = self._incoming / os.urandom(6).hex()
         folder.mkdir(parents=True)
@@ -89,7 +89,7 @@ class Endings:
             except Exception as raised:  # any error in reading a result ends its call
                 reply = Reply(None, raised)
             finally:
-                self.discard(outcome.files if isinstance(outcome, Outcome) else ())
+                self.delete_downloads(outcome.files if isinstance(outcome, Outcome) else ())
             if reply is None:
                 return
             if not call.future.done():
@@ -105,7 +105,7 @@ class Endings:
 
     def _distrust(self, action: Distrust) -> None:
         if self.cache is not None:
-            self.cache.forget_worker(action.peer)
+            self.cache.invalidate_seller(action.peer)
 
     def _process_outcome(self, call: Call, outcome: Outcome, is_new: bool) -> Reply | None:
         """Decode an outcome, cache it and save its files.
@@ -114,12 +114,12 @@ class Endings:
         """
         is_trusted = self.review.trusts(outcome)
         is_in_place = is_new and outcome.checks == OWN
-        reply = read_result(call, outcome, is_trusted=is_trusted)
+        reply = decode_result(call, outcome, is_trusted=is_trusted)
         touched = reply.notes.touched
         note_read(call, touched if is_in_place else call.reads.sent.intersection(touched))
         paths = None
         try:
-            is_final = self.review.is_final(call, outcome, reply, is_new=is_new)
+            is_final = self.review.accept_or_requeue(call, outcome, reply, is_new=is_new)
             if is_final and is_in_place:
                 paths = self._arrivals.collect_local(call, outcome, reply.notes)
             elif is_final:
@@ -132,7 +132,7 @@ class Endings:
         if paths is None:
             return None
         if paths:
-            reply = read_result(call, replace(outcome, files=paths), is_trusted=is_trusted)
+            reply = decode_result(call, replace(outcome, files=paths), is_trusted=is_trusted)
         with self.dispatcher.changed:
             call.future.checks = outcome.checks
             self.checks[outcome.checks] += 1
@@ -150,7 +150,9 @@ class Endings:
         if runs_here:
             self.dispatcher.tell(Reserved(call))
             if name := find_outdated(call, reply.notes):
-                self.review.pin(call.program, f"reads {name!r}, which changes during the job")
+                self.review.pin_locally(
+                    call.program, f"reads {name!r}, which changes during the job"
+                )
                 self.review.requeue_locally(call)
                 return None
 
@@ -169,12 +171,12 @@ class Endings:
             refusal = self._arrivals.find_refusal(*delivery) if runs_here else ""
             if not refusal:
                 return self._arrivals.deliver(*delivery)
-        self.review.pin(call.program, refusal)
+        self.review.pin_locally(call.program, refusal)
         self.review.requeue_locally(call)
         return None
 
-    def discard(self, files: Sequence[Path]) -> None:
-        """Delete the files whose paths came from `make_path`, and leave the others."""
+    def delete_downloads(self, files: Sequence[Path]) -> None:
+        """Delete the files whose paths came from `make_download_path`, and leave the others."""
         for path in files:
             if path.parent.parent == self._incoming:
                 shutil.rmtree(path.parent, ignore_errors=True)
@@ -186,7 +188,7 @@ class Endings:
             return
         self.dispatcher.tell(Reserved(call))
         with call.lock:
-            if call.future.begin():
+            if call.future.mark_running():
                 call.future.set_exception(error)
         self.dispatcher.tell(Ended(call))
 

@@ -18,12 +18,12 @@ class FileKind(Enum):
     CODE = auto()
 
 
-def _match_suffixes(suffixes: str) -> re.Pattern[str]:
+def _compile_suffix_pattern(suffixes: str) -> re.Pattern[str]:
     compressed = r"(\.(gz|z|bz2|xz|lzma|lz4|zst|br|zip))?"
     return re.compile(rf"\.({'|'.join(suffixes.split())}){compressed}$", re.IGNORECASE)
 
 
-_DATA = _match_suffixes("""
+_DATA_SUFFIX = _compile_suffix_pattern("""
     txt text log out err dat data csv tsv psv tab jsonl ndjson srt vtt pdf xlsx ods docx odt pptx
     parquet pq feather arrow ipc orc avro msgpack cbor sqlite3? db duckdb dta sav arff
     np[yz] h5 h5ad hdf5? nc4? fits mat mtx grib2? safetensors gguf onnx tfrecords? graphml gml
@@ -32,9 +32,9 @@ _DATA = _match_suffixes("""
     geojson gpkg shp shx dbf prj kml gpx la[sz] ply stl obj glb gltf pcd vt[kuip]
     fa fasta fastq fq [sb]am bai vcf bed gff3? gtf pdb cif sdf mol2? smi xyz dcd xtc
 """)
-_DATA_BELOW_TOP = _match_suffixes("json ya?ml toml md xml")
+_SUBFOLDER_DATA_SUFFIX = _compile_suffix_pattern("json ya?ml toml md xml")
 """Suffixes that count as data only in subfolders: at a project's top they may configure tools."""
-_CODE_SUFFIX = _match_suffixes(r"""
+_CODE_SUFFIX = _compile_suffix_pattern(r"""
     py[cdiowxz]? pxd pth ipy ipynb r [rq]md jl m rb gemspec rake p[lm] php lua tcl el vim
     [cm]?[jt]sx? vue svelte wasm rs go [ch](c|h|pp|xx)? cu f(90|95)? java kts? scala sbt groovy
     gradle cs swift zig hs exs? clj (ba|z|k|c|fi)?sh bat cmd ps1 vbs awk command
@@ -87,7 +87,9 @@ def classify(folder: str, relative: Path, content: bytes | Path | None) -> FileK
         return FileKind.CODE
     is_project = any(os.path.exists(real.parent / marker) for marker in _PROJECT_MARKERS)
     is_at_top = real.parent == real_folder or is_project
-    if _DATA.search(relative.name) or (_DATA_BELOW_TOP.search(relative.name) and not is_at_top):
+    if _DATA_SUFFIX.search(relative.name) or (
+        _SUBFOLDER_DATA_SUFFIX.search(relative.name) and not is_at_top
+    ):
         return FileKind.DATA
     return FileKind.UNKNOWN
 

@@ -14,7 +14,7 @@ from econode.pool.calls import Call, Delivery, Outcome
 from econode.pool.remote.downloads import Downloads, is_withheld
 from econode.pool.results.comparing import Comparer, compare_deliveries
 from econode.pool.results.disputes import Disputes
-from econode.pool.results.endings import Endings
+from econode.pool.results.endings import CallCompleter
 from econode.pool.scheduling.actions import Compare, Dispute, Release
 from econode.pool.scheduling.events import Cause, Compared, Returned, TaskDelivered, Verdict
 from econode.pool.scheduling.model import Item
@@ -29,7 +29,7 @@ class Intake:
     """Handles the scheduler's `Compare`, `Release` and `Dispute` actions. Thread-safe."""
 
     def __init__(
-        self, endings: Endings, disputes: Disputes, downloads: Downloads, tolerance: float
+        self, endings: CallCompleter, disputes: Disputes, downloads: Downloads, tolerance: float
     ) -> None:
         self.endings = endings
         self._dispatcher = endings.dispatcher
@@ -56,7 +56,9 @@ class Intake:
                 outcome.remedy = _REMEDY if is_checked else outcome.remedy
                 mismatches.append((call, outcome))
             else:
-                self.endings.review.pin(call.program, "returns files that differ between runs")
+                self.endings.review.pin_locally(
+                    call.program, "returns files that differ between runs"
+                )
                 self._dispatcher.tell(Returned(call))
         for (seller, label), results in delivered.items():
             self._dispatcher.tell(TaskDelivered(seller, results, label, seconds))
@@ -80,7 +82,7 @@ class Intake:
             event = make_event(Verdict.DIFFERS, error)
         except Exception as error:  # a future that never ends would hang its program
             event = make_event(Verdict.UNCHECKABLE, error)
-        self.endings.discard(theirs.files)  # the node keeps them for the release
+        self.endings.delete_downloads(theirs.files)  # the node keeps them for the release
         self._dispatcher.tell(event)
 
     def _release(self, action: Release) -> None:

@@ -8,16 +8,16 @@ from econode.errors import FunctionFailed
 from econode.pool.calls import Outcome
 from econode.runtime.replies import STORED
 from econode.values import InvalidValue
-from econode.values.tree import LABEL, read_tree, write_tree
+from econode.values.tree import LABEL, decode_tree, encode_tree
 
 _TEXT_START = len(LABEL) + 4
 """The offset of an encoded value's JSON text, which follows the label and a 4-byte length."""
 _STORED_PREFIX = f'["tuple","{STORED}",'.encode()
-_BYTE_COST, _TEXT_BYTE_COST = 4, 32
+_MEMORY_PER_BYTE, _MEMORY_PER_TEXT_BYTE = 4, 32
 """The memory that decoding may take for each byte of a value, and for each byte of its text."""
 
 
-def is_stored(body: bytes) -> bool:
+def has_value_in_file(body: bytes) -> bool:
     return body.startswith(_STORED_PREFIX, _TEXT_START)
 
 
@@ -26,7 +26,7 @@ def restore_value(outcome: Outcome) -> Outcome:
 
     Raises FunctionFailed or OSError.
     """
-    if not (outcome.files and is_stored(outcome.body)):
+    if not (outcome.files and has_value_in_file(outcome.body)):
         return outcome
     *files, path = outcome.files
     try:
@@ -41,7 +41,7 @@ def restore_value(outcome: Outcome) -> Outcome:
 
 def join_reply(body: bytes, stored: bytes) -> bytes:
     """Undo `replies.store_if_large`. Raises InvalidValue."""
-    match read_tree(body), read_tree(stored):
+    match decode_tree(body), decode_tree(stored):
         case [_, _, notes], ["unchecked", list(head)]:
             tree = ["unchecked", [*head, notes]]
         case [_, _, notes], list(head):
@@ -49,7 +49,7 @@ def join_reply(body: bytes, stored: bytes) -> bytes:
         case _:
             raise InvalidValue("expected the notes and the head of a reply")
     try:
-        return write_tree(tree)
+        return encode_tree(tree)
     except RecursionError:
         raise InvalidValue("the value is nested too deeply") from None
 
@@ -58,7 +58,7 @@ def _read_if_memory_allows(path: Path) -> bytes:
     size = path.stat().st_size
     with path.open("rb") as file:
         text_bytes = min(size, int.from_bytes(file.read(_TEXT_START)[len(LABEL) :]))
-    needed = _BYTE_COST * size + _TEXT_BYTE_COST * text_bytes
+    needed = _MEMORY_PER_BYTE * size + _MEMORY_PER_TEXT_BYTE * text_bytes
     memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
     if needed > memory:
         raise FunctionFailed(

@@ -23,7 +23,7 @@ from econode.runtime.output import FIELD_CHARS, OUTPUT_BYTES_MAX, UNSENT_LOG_FIE
 from econode.runtime.surroundings import NOTES_MAX
 from econode.runtime.working_folder import LEFT_FILES_MAX
 
-_COLOURS = re.compile("\x1b\\[[0-9;]*m")
+_ANSI_COLOUR_CODES = re.compile("\x1b\\[[0-9;]*m")
 _EVENT_OVERHEAD_BYTES = 16
 _EVENT_SHAPES = {
     "stdout": [str, bytes],
@@ -67,7 +67,7 @@ class Notes(NamedTuple):
     """Whether the seller could see all failures. Earlier releases report none."""
 
 
-def read_notes(raw: Any = None) -> Notes:
+def parse_notes(raw: Any = None) -> Notes:
     """Parse untrusted notes, dropping the parts that are malformed or exceed their limits."""
 
     def get(key: str, kind: type) -> Any:
@@ -78,7 +78,7 @@ def read_notes(raw: Any = None) -> Notes:
     output = []
     bytes_left = 2 * OUTPUT_BYTES_MAX
     for event in get("output", list):
-        shape = _shape(event)
+        shape = _list_item_types(event)
         if shape[:1] == [str] and shape == _EVENT_SHAPES.get(event[0]):
             bytes_left -= len(event[1]) + _EVENT_OVERHEAD_BYTES
             if bytes_left < 0:
@@ -89,7 +89,9 @@ def read_notes(raw: Any = None) -> Notes:
         output=tuple(output),
         read=_filter_by_shape(get("read", list)[: 2 * NOTES_MAX], [str, str]),
         left=_filter_by_shape(list(files), [str, bytes], [str, type(None)]),
-        error=get("error", tuple) if _shape(get("error", tuple)) == [str, bytes] else ("", b""),
+        error=get("error", tuple)
+        if _list_item_types(get("error", tuple)) == [str, bytes]
+        else ("", b""),
         drew=get("drew", bool),
         unloaded=get("unloaded", bool),
         raised=get("raised", bytes),
@@ -104,7 +106,7 @@ def read_notes(raw: Any = None) -> Notes:
 
 
 def _filter_by_shape(items: list[Any], *shapes: list[type]) -> tuple[Any, ...]:
-    return tuple(item for item in items if _shape(item) in shapes)
+    return tuple(item for item in items if _list_item_types(item) in shapes)
 
 
 def _filter_strings(items: list[Any]) -> tuple[str, ...]:
@@ -112,14 +114,18 @@ def _filter_strings(items: list[Any]) -> tuple[str, ...]:
 
 
 def _is_failure(parts: Any) -> bool:
-    return _shape(parts) == [str, str] and len(parts[1]) <= PATH_BYTES_MAX and "\0" not in parts[1]
+    return (
+        _list_item_types(parts) == [str, str]
+        and len(parts[1]) <= PATH_BYTES_MAX
+        and "\0" not in parts[1]
+    )
 
 
-def _shape(parts: Any) -> list[type]:
+def _list_item_types(parts: Any) -> list[type]:
     return [*map(type, parts)] if type(parts) is tuple else []
 
 
-def clean(text: str) -> str:
+def replace_unprintable(text: str) -> str:
     return "".join(char if char.isprintable() or char in "\n\t\xa0" else "?" for char in text)
 
 
@@ -133,14 +139,18 @@ def find_class(module: str, name: str, base: type) -> Any:
 def _log(text: str, name: str, level: int, fields: dict[Any, Any]) -> None:
     logger = logging.getLogger(name if name in logging.root.manager.loggerDict else None)
     if logger.isEnabledFor(level := min(max(level, 0), 100)):
-        record = logging.LogRecord(clean(name[:FIELD_CHARS]), level, "", 0, text, None, None)
+        record = logging.LogRecord(
+            replace_unprintable(name[:FIELD_CHARS]), level, "", 0, text, None, None
+        )
         for key, value in islice(fields.items(), NOTES_MAX):
             if (
                 key.isidentifier()
                 and key not in UNSENT_LOG_FIELDS
                 and type(value) in (str, int, float)
             ):
-                vars(record)[key] = clean(value[:FIELD_CHARS]) if type(value) is str else value
+                vars(record)[key] = (
+                    replace_unprintable(value[:FIELD_CHARS]) if type(value) is str else value
+                )
         logger.handle(record)
 
 
@@ -160,7 +170,9 @@ class OutputReplayer:
     def replay(self, event: Event) -> None:
         kind, text, *details = event
         text = text.decode(errors="replace") if isinstance(text, bytes) else text
-        text = clean(_COLOURS.sub("", text).replace("\r\n", "\n").replace("\r", "\n"))
+        text = replace_unprintable(
+            _ANSI_COLOUR_CODES.sub("", text).replace("\r\n", "\n").replace("\r", "\n")
+        )
         erase_bars()
         try:
             if kind == "log":
@@ -181,8 +193,8 @@ class OutputReplayer:
         category = find_class(module, name, Warning)
         if category is None or category.__str__ is not Warning.__str__:
             category = UserWarning
-            text = f"{clean(name[:80])}: {text}"
-        location = f"<{clean(file[-200:])}>"
+            text = f"{replace_unprintable(name[:80])}: {text}"
+        location = f"<{replace_unprintable(file[-200:])}>"
         warnings.warn_explicit(
             category.__new__(category, text),
             category,

@@ -25,7 +25,7 @@ _GENERIC_REASONS = {
 }
 
 
-class Lack(NamedTuple):
+class MissingResource(NamedTuple):
     """A module, file or program that the buyer's machine has, and a seller's sandbox lacks.
 
     `reason` follows the function's name in a warning. If it `is_certain` that the call behaved
@@ -37,7 +37,9 @@ class Lack(NamedTuple):
     packages: frozenset[str] = frozenset()
 
 
-def list_lacks(call: Call, notes: Notes, rules: OfferRules) -> Iterator[Lack]:
+def find_missing_resources(
+    call: Call, notes: Notes, rules: OfferRules
+) -> Iterator[MissingResource]:
     for kind, name in notes.failures:
         lack = None
         if kind in (failures.IMPORT, failures.OPTIONAL):
@@ -49,12 +51,12 @@ def list_lacks(call: Call, notes: Notes, rules: OfferRules) -> Iterator[Lack]:
         elif kind == failures.START:
             lack = _judge_start(call, name)
         elif kind in _GENERIC_REASONS:
-            lack = Lack(_GENERIC_REASONS[kind], is_certain=False)
+            lack = MissingResource(_GENERIC_REASONS[kind], is_certain=False)
         if lack is not None:
             yield lack
 
 
-def _judge_import(call: Call, name: str, *, is_optional: bool) -> Lack | None:
+def _judge_import(call: Call, name: str, *, is_optional: bool) -> MissingResource | None:
     program = call.program
     # With other packages than this machine has, the function could not have run here.
     if program.packages is None or (is_optional and name in program.absent_modules):
@@ -66,16 +68,18 @@ def _judge_import(call: Call, name: str, *, is_optional: bool) -> Lack | None:
     quoted = repr(name[:200])
     if sources.is_own(name):
         reason = f"needs {quoted}; a module travels only if an import statement names it"
-        return None if is_optional else Lack(reason)
+        return None if is_optional else MissingResource(reason)
     sent_packages = (call.reads.lock or program.packages.first).packages
-    packages = frozenset(modules.name_packages([name]) - sent_packages)
+    packages = frozenset(modules.find_providing_packages([name]) - sent_packages)
     if is_optional and not packages:
         return None
     reason = f"imports {quoted}, which a partner lacks (see `packages`)"
-    return Lack(reason, not is_optional, packages)
+    return MissingResource(reason, not is_optional, packages)
 
 
-def _judge_read(call: Call, name: str, rules: OfferRules, *, has_failed: bool) -> Lack | None:
+def _judge_read(
+    call: Call, name: str, rules: OfferRules, *, has_failed: bool
+) -> MissingResource | None:
     path = os.path.normpath(os.path.join(call.context.folder, name))
     # A listed file was in the sandbox, until the call itself removed it.
     if name in call.reads.listing or not os.access(path, os.R_OK) or os.path.isdir(path):
@@ -83,7 +87,7 @@ def _judge_read(call: Call, name: str, rules: OfferRules, *, has_failed: bool) -
     if call.has_run_beside and not call.reads.predates_submission(path):
         return None
     reason = explain_missing(call, name, rules)
-    return Lack(reason, has_failed and call.reads.predates_submission(path))
+    return MissingResource(reason, has_failed and call.reads.predates_submission(path))
 
 
 def explain_missing(call: Call, name: str, rules: OfferRules) -> str:
@@ -111,10 +115,10 @@ def _needs_container(call: Call, name: str) -> bool:
 def is_offered(call: Call, name: str, rules: OfferRules) -> bool:
     folder = call.context.folder
     path = os.path.normpath(os.path.join(folder, name))
-    return not os.path.isabs(name) and folder == rules.folder and rules.covers(path)
+    return not os.path.isabs(name) and folder == rules.folder and rules.is_offered(path)
 
 
-def judge_write(call: Call, name: str) -> Lack | None:
+def judge_write(call: Call, name: str) -> MissingResource | None:
     path = os.path.normpath(os.path.join(call.context.folder, name))
     if not os.path.isdir(os.path.dirname(path)):
         return None
@@ -123,11 +127,13 @@ def judge_write(call: Call, name: str) -> Lack | None:
         remedy = _NO_CONTAINER
     elif name.startswith(("/", "../")):
         remedy = "use a path within the working folder"
-    return Lack(f"writes {name[:200]!r}, which a partner cannot ({remedy})")
+    return MissingResource(f"writes {name[:200]!r}, which a partner cannot ({remedy})")
 
 
-def _judge_start(call: Call, name: str) -> Lack | None:
+def _judge_start(call: Call, name: str) -> MissingResource | None:
     program = os.path.join(call.context.folder, name) if "/" in name else name
     if not shutil.which(program, path=call.context.variables.get("PATH")):
         return None
-    return Lack(f"uses the program {name[:200]!r}, which a partner lacks or may not start")
+    return MissingResource(
+        f"uses the program {name[:200]!r}, which a partner lacks or may not start"
+    )

@@ -21,13 +21,13 @@ from econode.pool.capture import offer
 from econode.pool.capture.offer_rules import OfferRules
 from econode.pool.dispatcher import Dispatcher
 from econode.pool.results.decoding import Reply
-from econode.pool.results.notes import clean
+from econode.pool.results.notes import replace_unprintable
 from econode.pool.results.partner_failures import (
-    Lack,
+    MissingResource,
     explain_missing,
+    find_missing_resources,
     is_offered,
     judge_write,
-    list_lacks,
 )
 from econode.pool.scheduling.events import Cause, KeptHome, Returned, SellerExcluded, WaitingFailed
 from econode.runtime.surroundings import (
@@ -70,22 +70,26 @@ class Review:
     def trusts(self, outcome: Outcome) -> bool:
         return outcome.checks == OWN or outcome.executor in self._trusted
 
-    def is_final(self, call: Call, outcome: Outcome, reply: Reply, *, is_new: bool = True) -> bool:
+    def accept_or_requeue(
+        self, call: Call, outcome: Outcome, reply: Reply, *, is_new: bool = True
+    ) -> bool:
         """Whether the reply is final. If it is not, the call has been queued for another run.
 
         Raises FunctionFailed if the reply must not be used, and this machine runs no calls.
         """
         program = call.program
         if reply.missing is not None:
-            return self._review_missing(call, reply)
-        if (lacks := self.list_lacks(call, reply)) and not self._review_lacks(call, reply, lacks):
+            return self._review_unsent_files(call, reply)
+        if (
+            lacks := self.list_missing_resources(call, reply)
+        ) and not self._review_missing_resources(call, reply, lacks):
             return False
         if not program.reads_here and (dependency := self._explain_reads(call, reply)):
             self.mark_machine_dependent(program, dependency)
         if reply.unsendable is not None and not self._trusted and program.runs_here:
             kind = reply.unsendable.partition(" cannot be returned")[0]
             reason = f"returns what no stranger may send ({kind}); see `trust`"
-            self.pin(program, reason, topic="unsendable")
+            self.pin_locally(program, reason, topic="unsendable")
         # A cached result may stem from a run that lacked a variable or a file which exists now.
         if outcome.checks == OWN and (is_new or not program.reads_here):
             self._review_own(call, program, reply)
@@ -97,11 +101,13 @@ class Review:
             )
         return self._review_remote(call, program, outcome, reply)
 
-    def list_lacks(self, call: Call, reply: Reply) -> list[Lack]:
+    def list_missing_resources(self, call: Call, reply: Reply) -> list[MissingResource]:
         """List the things that a seller's run has failed to get, although this machine has them."""
-        return list(list_lacks(call, reply.notes, self._rules))
+        return list(find_missing_resources(call, reply.notes, self._rules))
 
-    def _review_lacks(self, call: Call, reply: Reply, lacks: list[Lack]) -> bool:
+    def _review_missing_resources(
+        self, call: Call, reply: Reply, lacks: list[MissingResource]
+    ) -> bool:
         """Send the call again with the missing packages, or else keep its program on this machine.
         Returns False if the call has been queued."""
         program = call.program
@@ -117,14 +123,14 @@ class Review:
             self.mark_machine_dependent(program, lack.reason)
         return True
 
-    def _review_missing(self, call: Call, reply: Reply) -> bool:
-        if not (reason := offer.note_missing(call, reply.missing or ())):
+    def _review_unsent_files(self, call: Call, reply: Reply) -> bool:
+        if not (reason := offer.handle_missing_files(call, reply.missing or ())):
             self._dispatch(Returned(call))
             return False
-        self.pin(call.program, reason, "such calls fail")
+        self.pin_locally(call.program, reason, "such calls fail")
         if call.program.runs_here:
             self.requeue_locally(call)
-        elif not call.program.has_worked and reply.error:
+        elif not call.program.has_succeeded_remotely and reply.error:
             self._fail_waiting(call.program, reply.error)
         return not call.program.runs_here
 
@@ -135,11 +141,11 @@ class Review:
             program.raises.add(reply.raised)
         else:
             hint = "; see `packages`" if call.failure.startswith(("Module", "Import")) else ""
-            if name := self._find_unoffered(call, call.failure):
+            if name := self._find_unoffered_file(call, call.failure):
                 hint = f"; partners lack {name!r} ({_OFFER_FILES_HINT})"
-            self.pin(program, f"fails in a sandbox ({call.failure}){hint}")
+            self.pin_locally(program, f"fails in a sandbox ({call.failure}){hint}")
 
-    def _find_unoffered(self, call: Call, message: str) -> str:
+    def _find_unoffered_file(self, call: Call, message: str) -> str:
         """Return a local file that an error message mentions, provided that the user has offered no
         files to sellers. Otherwise return an empty string."""
         words = () if self._rules.roots else _FILE_NAME.findall(message[:_MESSAGE_CHARS])
@@ -157,17 +163,17 @@ class Review:
         if program.runs_here and (
             program.reads_here or is_pickle_refused or is_doubtful or reply.is_imitated
         ):
-            is_suspect = is_doubtful and not program.has_worked
+            is_suspect = is_doubtful and not program.has_succeeded_remotely
             self._dispatch(Returned(call, Cause.SUSPECT if is_suspect else Cause.NEEDS_HOME))
             return False
         is_lacking = reply.notes.unloaded or isinstance(reply.error, ImportError)
         will_always_fail = is_lacking or (is_pickle_refused and not self._trusted)
-        if will_always_fail and not program.has_worked and reply.error:
+        if will_always_fail and not program.has_succeeded_remotely and reply.error:
             self._fail_waiting(program, reply.error)
         has_failed_for_good = reply.error is not None and not (
             program.runs_here or program.reads_here
         )
-        if has_failed_for_good and (name := self._find_unoffered(call, str(reply.error))):
+        if has_failed_for_good and (name := self._find_unoffered_file(call, str(reply.error))):
             self.mark_machine_dependent(
                 program, f"reads {name!r}, which other machines lack ({_OFFER_FILES_HINT})"
             )
@@ -187,16 +193,22 @@ class Review:
     def may_differ(self, call: Call, reply: Reply) -> bool:
         """Whether the reply shows a reason for which a sandbox and this machine may disagree."""
         program = call.program
-        if program.reads_here or self._explain_reads(call, reply) or self.list_lacks(call, reply):
+        if (
+            program.reads_here
+            or self._explain_reads(call, reply)
+            or self.list_missing_resources(call, reply)
+        ):
             return True
         return reply.missing is not None or self._is_doubtful(program, reply)
 
     def mark_machine_dependent(self, program: Program, reason: str) -> None:
         """Record that a program's results depend on this machine, and keep its calls here."""
         program.reads_here = True
-        self.pin(program, reason, "other machines' results may differ from this one's")
+        self.pin_locally(program, reason, "other machines' results may differ from this one's")
 
-    def pin(self, program: Program, reason: str, otherwise: str = "", topic: str = "") -> None:
+    def pin_locally(
+        self, program: Program, reason: str, otherwise: str = "", topic: str = ""
+    ) -> None:
         """Keep a program's calls on this machine if it can run them, and warn the user with the
         reason `reason`. If it cannot run them, the warning ends with `otherwise`."""
         if program.is_pinned:
@@ -234,7 +246,7 @@ class Review:
             if kind == FAILED:
                 return f"runs {quoted}, which has failed in a sandbox"
             if kind == OTHER:
-                return f"uses {clean(name[:60])}, which a partner cannot give it"
+                return f"uses {replace_unprintable(name[:60])}, which a partner cannot give it"
         return ""
 
     def _explain_path(self, call: Call, kind: str, name: str) -> str:
@@ -256,7 +268,7 @@ class Review:
         return explain_missing(call, name, self._rules)
 
 
-def _add_packages(program: Program, lacks: list[Lack]) -> bool:
+def _add_packages(program: Program, lacks: list[MissingResource]) -> bool:
     """Add the missing packages to a program's lock, or at least those that it cannot do without.
     Returns whether any will be there when the call is sent again."""
     wanted = {name for lack in lacks for name in lack.packages}

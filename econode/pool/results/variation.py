@@ -16,23 +16,23 @@ from econode.pool.calls import Call, Outcome
 from econode.pool.local.own_machine import Interrupted, OwnWorker
 from econode.pool.results.archives import Blob
 from econode.pool.results.arrivals import list_written
-from econode.pool.results.decoding import read_result
+from econode.pool.results.decoding import decode_result
 from econode.pool.results.differences import Differ, Difference
-from econode.pool.results.endings import Endings
-from econode.pool.results.notes import clean
+from econode.pool.results.endings import CallCompleter
+from econode.pool.results.notes import replace_unprintable
 from econode.pool.scheduling.model import Variation, Workload
 from econode.runtime.replies import INLINE_BYTES_MAX
 
 PARTS_MAX = 200_000
 """The most varying parts that are remembered from a function's earlier studies."""
 _SHORT_SECONDS = 10.0
-_DATE_STEP_SECONDS = 2
+_ZIP_TIME_RESOLUTION_SECONDS = 2
 """The resolution of the dates in a zip file."""
 _FILE_CLOCK_LAG_SECONDS = 0.02
 
 
 def study(
-    worker: OwnWorker, call: Call, endings: Endings, tolerance: float
+    worker: OwnWorker, call: Call, endings: CallCompleter, tolerance: float
 ) -> tuple[Outcome, bool]:
     """Run a call twice, and add the parts that differ to its function's `variation`.
 
@@ -40,21 +40,21 @@ def study(
     FunctionFailed. One worker makes both runs: else a result that holds the working folder's path
     would seem to vary, and a partner's path would be accepted.
     """
-    check = partial(worker.check, call, endings.make_path, is_study=True)
-    worker.close_checks()
+    check = partial(worker.check, call, endings.make_download_path, is_study=True)
+    worker.recycle_check_process()
     began_s = time.monotonic()
     first = check()
     is_short = time.monotonic() - began_s < _SHORT_SECONDS
-    next_date_s = (time.time() // _DATE_STEP_SECONDS + 1) * _DATE_STEP_SECONDS
-    worker.close_checks()
+    next_date_s = (time.time() // _ZIP_TIME_RESOLUTION_SECONDS + 1) * _ZIP_TIME_RESOLUTION_SECONDS
+    worker.recycle_check_process()
     try:
         second = check(next_date_s + _FILE_CLOCK_LAG_SECONDS)
         variation = find_variation(call, first, second, tolerance)
         if variation is not None and (is_short or not variation.parts):
             third = check()
-            endings.discard(third.files)
+            endings.delete_downloads(third.files)
             changes = Differ(tolerance, variation.parts).compare_bodies(second.body, third.body)
-            call.program.keeps_history |= bool(_describe(changes))
+            call.program.keeps_history |= bool(_describe_first_difference(changes))
             if _has_hit_time_limit(first, second, third, tolerance):
                 variation = variation._replace(is_total=True)
     except Interrupted:
@@ -62,8 +62,8 @@ def study(
     except FunctionFailed:  # the first run can still show that a seller is wrong
         return first, False
     finally:
-        worker.close_checks()
-    endings.discard(second.files)
+        worker.recycle_check_process()
+    endings.delete_downloads(second.files)
     dispatcher = endings.dispatcher
     if variation is None or (
         variation.is_total and dispatcher.scheduler.state.policy.checks == "all"
@@ -108,20 +108,22 @@ def _merge(known: Variation, new: Variation) -> Variation:
 
 def list_files(call: Call, outcome: Outcome) -> dict[str, Blob]:
     """The files that a run in a sandbox, or an imitation of one, has written."""
-    written = list_written(outcome, read_result(call, outcome).notes)
+    written = list_written(outcome, decode_result(call, outcome).notes)
     return {name: content or b"" for name, content in written.items() if not name.endswith("/")}
 
 
 def compare_values(function: Workload, first: bytes, second: bytes, tolerance: float) -> str:
     """Describe how two encoded replies differ in their stable parts; empty if they agree."""
-    return _describe(Differ(tolerance, function.variation.parts).compare_bodies(first, second))
+    return _describe_first_difference(
+        Differ(tolerance, function.variation.parts).compare_bodies(first, second)
+    )
 
 
 def compare_files(function: Workload, first: dict[str, Blob], second: dict[str, Blob]) -> str:
     """Describe how two runs' files differ in their stable parts; empty if they agree."""
     differ = Differ(0.0, function.variation.parts, is_first_own=True)
-    return _describe(differ.compare_files(first, second))
+    return _describe_first_difference(differ.compare_files(first, second))
 
 
-def _describe(differences: Iterator[Difference]) -> str:
-    return next((clean(difference.text) for difference in differences), "")
+def _describe_first_difference(differences: Iterator[Difference]) -> str:
+    return next((replace_unprintable(difference.text) for difference in differences), "")

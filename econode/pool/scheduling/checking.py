@@ -36,7 +36,7 @@ from econode.pool.scheduling.model import (
     Stage,
     Workload,
 )
-from econode.pool.scheduling.records import Records, weigh
+from econode.pool.scheduling.records import Records, compute_check_weight
 from econode.pool.scheduling.roster import Roster
 from econode.pool.scheduling.sampling import SHORT_SECONDS, Sampling, estimate_seconds
 from econode.pool.scheduling.state import State
@@ -77,7 +77,7 @@ class Checking:
         checker = self._sampling.choose_first_checker(
             account, item_s, is_direct=True, is_late=is_late
         )
-        is_for_home = checker is Checker.HOME or self._sampling.wants_repeat(account)
+        is_for_home = checker is Checker.HOME or self._sampling.needs_local_comparison(account)
         if is_for_home and item_s >= SHORT_SECONDS and self._send_copy_of_local_run(account):
             return
         drawn = [check for check in account.checks if check.checker is checker]
@@ -85,7 +85,7 @@ class Checking:
         if drawn:
             self._make_first(self._records.choose(drawn))
         elif checker is not None and undrawn:
-            check = self._open(self._records.choose(undrawn), account, checker, item_s)
+            check = self._create_check(self._records.choose(undrawn), account, checker, item_s)
             self._launch([check])
             self._make_first(check)
 
@@ -103,14 +103,14 @@ class Checking:
             if run.item.workload is account.workload and not run.item.attempt
         ]
         runs = [run for run in runs if run.item.stage is Stage.AT_HOME]
-        if not (runs and seller.packs < seller.slots and self._sampling.is_reliable(account)):
+        if not (runs and seller.pack_count < seller.slots and self._sampling.is_reliable(account)):
             return False
         run = self._records.choose(runs)
         state.move(run.item, Stage.IN_PACK)
         run.item.attempt += 1
         run.item.pack = Pack(account, [run.item], state.now)
         state.send(run.item.pack)
-        run.check = self._open(run.item, account, Checker.HOME, inf)
+        run.check = self._create_check(run.item, account, Checker.HOME, inf)
         run.check.run = run
         run.check.is_first = True
         return True
@@ -125,7 +125,7 @@ class Checking:
     ) -> list[Check]:
         mode = self._state.policy.checks
         if mode == "all":
-            return [self._open(item, account, Checker.SELLER, item_s) for item in items]
+            return [self._create_check(item, account, Checker.SELLER, item_s) for item in items]
         checker = self._sampling.choose_checker(account, item_s, is_direct)
         if mode == "none" or checker is None:
             return []
@@ -133,11 +133,11 @@ class Checking:
             return []
         seller = account.seller
         interval_min = self._sampling.find_one_in_min(account, checker, item_s)
-        drawn = self._records.draw(seller.peer, items, seller.pending_weight, interval_min)
-        return [self._open(item, account, checker, item_s) for item in drawn]
+        drawn = self._records.draw_sample(seller.peer, items, seller.pending_weight, interval_min)
+        return [self._create_check(item, account, checker, item_s) for item in drawn]
 
-    def _open(self, item: Item, account: Account, checker: Checker, item_s: float) -> Check:
-        weight = 1 if item_s == inf else weigh(item_s)
+    def _create_check(self, item: Item, account: Account, checker: Checker, item_s: float) -> Check:
+        weight = 1 if item_s == inf else compute_check_weight(item_s)
         check = item.check = Check(item, account, checker, weight)
         account.checks[check] = None
         account.seller.pending_weight += check.weight
@@ -148,7 +148,7 @@ class Checking:
     def _launch(self, checks: list[Check]) -> None:
         """Begin checks of one account by one kind of checker."""
         if checks and checks[0].checker is Checker.SELLER:
-            self._ask_seller(checks)
+            self._send_to_other_seller(checks)
             return
         for check in checks:
             if check.batch is not None:
@@ -158,7 +158,7 @@ class Checking:
 
     # --- results ----------------------------------------------------------------------------------
 
-    def hold(self, batch: Batch, results: dict[Item, Any]) -> None:
+    def hold_results(self, batch: Batch, results: dict[Item, Any]) -> None:
         """Take in the results of a pack or a task. Ended items' results may still be checked."""
         state = self._state
         account = batch.account
@@ -203,7 +203,7 @@ class Checking:
             for batch in list(account.held):
                 if batch.checks and is_proven:
                     continue
-                if batch.checks or (batch.results and self._awaits_first_check(batch)):
+                if batch.checks or (batch.results and self._hold_for_first_check(batch)):
                     break
                 del account.held[batch]
                 for item in list(batch.results):
@@ -211,13 +211,13 @@ class Checking:
             if not account.held:
                 del self._accounts_on_hold[account]
 
-    def _awaits_first_check(self, batch: Batch) -> bool:
+    def _hold_for_first_check(self, batch: Batch) -> bool:
         """Whether a batch must wait for its account's first check. Draws one if need be."""
         account = batch.account
         pending = [check for check in account.checks if check.is_first]
         if any(check.batch for check in pending):
             return True
-        item_s = min(batch.item_s, account.workload.timing.own_s or inf)
+        item_s = min(batch.item_s, account.workload.timing.local_call_s or inf)
         checker = self._sampling.choose_first_checker(
             account, item_s, is_direct=batch.is_direct, is_late=not pending
         )
@@ -228,7 +228,9 @@ class Checking:
         if not pending or has_idle or (checker is Checker.SELLER and item_s < SHORT_SECONDS):
             if pending and has_idle and self._sampling.can_check_here(account.workload):
                 checker = Checker.HOME
-            check = self._open(self._records.choose(list(batch.results)), account, checker, item_s)
+            check = self._create_check(
+                self._records.choose(list(batch.results)), account, checker, item_s
+            )
             check.is_first = True
             check.is_spare = bool(pending)
             self._launch([check])
@@ -364,7 +366,7 @@ class Checking:
         if verdict is Verdict.DIFFERS and check.is_open and self._can_vote(check):
             check.checker = Checker.SELLER
             check.is_doubtful = True
-            self._ask_seller([check])
+            self._send_to_other_seller([check])
         elif verdict is Verdict.DIFFERS:  # it counts even if nothing waits for the check any more
             self._stop_buying(account, error)
         elif verdict is Verdict.PASSED:
@@ -383,7 +385,7 @@ class Checking:
                 state.home_checks.setdefault(check, state.now)
         elif verdict is Verdict.UNFETCHED:  # else withholding a file would evade the check
             state.retry(check.item, Cause.LOST, error)
-            state.discard_held(account)
+            state.requeue_held_items(account)
         else:
             self._release_unchecked(check, verdict, error)
 
@@ -453,14 +455,14 @@ class Checking:
         state.place(workload, placement, "gave another result on a partner")
         self._distrust_seller(account)
         for other in workload.accounts.values():
-            state.discard_held(other)
+            state.requeue_held_items(other)
         if not workload.runs_here:
             for item in list(workload.waiting):
                 state.queue(item)
 
     # --- checks by other sellers ------------------------------------------------------------------
 
-    def _ask_seller(self, checks: list[Check]) -> None:
+    def _send_to_other_seller(self, checks: list[Check]) -> None:
         """Send checks to the least busy other seller, and to a reliable one if there is any."""
         asked = {seller for check in checks for seller in check.asked_sellers}
         candidates = [
@@ -501,7 +503,7 @@ class Checking:
                 undecided.setdefault(frozenset(check.asked_sellers), []).append(check)
         for group in undecided.values():
             if still_open := [check for check in group if check.is_open]:
-                self._ask_seller(still_open)
+                self._send_to_other_seller(still_open)
 
     def _decide(self, check: Check) -> bool:
         """End a check by the other sellers' results. Returns False if it needs another vote."""

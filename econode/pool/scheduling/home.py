@@ -33,10 +33,10 @@ def start_next(state: State) -> bool:
 def _find_repeat(state: State, workload: Workload) -> Item | None:
     burst = workload.burst
     burst.idle_since_s = min(burst.idle_since_s, state.now)
-    local_run_s = workload.timing.own_s or workload.timing.call_s
+    local_run_s = workload.timing.local_call_s or workload.timing.call_s
     if local_run_s is None or workload.placement is Placement.HOME:
         return next(reversed(workload.out))
-    if state.now >= burst.repeat_s:
+    if state.now >= burst.next_repeat_at_s:
         # This machine may idle for the time that sellers have saved it, and a little more.
         workers = state.policy.workers
         idle_rounds_allowed = burst.done_remotely // workers + _DELAY_SHARE_MAX * ceil(
@@ -50,8 +50,8 @@ def _find_repeat(state: State, workload: Workload) -> Item | None:
             if state.now + local_run_s < expected_end_s or state.now >= overdue_at_s:
                 return item
             next_overdue_at_s = min(next_overdue_at_s, overdue_at_s)
-        burst.repeat_s = next_overdue_at_s
-    state.wake_at(burst.repeat_s)
+        burst.next_repeat_at_s = next_overdue_at_s
+    state.wake_at(burst.next_repeat_at_s)
     return None
 
 

@@ -59,7 +59,7 @@ class Idleness:
         last_sent = next(reversed(workload.out), None)
         if last_sent is not None and last_sent.stage is Stage.IN_TASK:
             return Idle(0.0, seller.peer, "")  # the scheduler does not know a task's seller
-        share = max(0.0, 1 - seller.packs / max(1, seller.slots))
+        share = max(0.0, 1 - seller.pack_count / max(1, seller.slots))
         return Idle(share, seller.peer, self._find_reason(workload, seller))
 
     def _find_reason(self, workload: Workload, seller: Seller) -> str:

@@ -104,7 +104,7 @@ class Burst:
     done_remotely: int = 0
     idle_since_s: float = inf
     """Since when this machine has had nothing to do but wait for sellers."""
-    repeat_s: float = 0.0
+    next_repeat_at_s: float = 0.0
     """No item is worth repeating on this machine before this time."""
 
 
@@ -123,9 +123,9 @@ class Workload:
     reason: str = field(default="", init=False)
     error: BaseException | None = field(default=None, init=False)
     """Set once sellers' results can no longer be used."""
-    has_worked: bool = field(default=False, init=False)
+    has_succeeded_remotely: bool = field(default=False, init=False)
     """Whether an item has succeeded at a seller."""
-    is_tried: bool = field(default=False, init=False)
+    has_ended_item: bool = field(default=False, init=False)
     """Whether an item has ended anywhere."""
     first_submitted_s: float = field(default=inf, init=False)
     first_task_s: float = field(default=inf, init=False)
@@ -173,12 +173,12 @@ class Item:
 
 @dataclass(slots=True, eq=False)
 class Seller:
-    """A seller. `rate` is its price of a second, and `packs` counts this job's packs there."""
+    """A seller. `rate` is its price of a second, and `pack_count` counts this job's packs there."""
 
     peer: str
     presence: Presence = Presence.ABSENT
     reason: str = "it takes only tasks"
-    until_s: float = inf
+    resumes_at_s: float = inf
     """When a busy or paused seller becomes active again."""
     slots: int = 0
     rate: float = 0.0
@@ -190,7 +190,7 @@ class Seller:
     """The measured speed of the link to it; 0 if unknown."""
     link_free_s: float = 0.0
     """When its latest pack is expected to have arrived."""
-    packs: int = 0
+    pack_count: int = 0
     busy_turns: int = 0
     """The number of packs in a row for which it had no free worker."""
     released: int = 0
@@ -201,7 +201,7 @@ class Seller:
     @property
     def load(self) -> tuple[int, float]:
         """A sort key that puts the least busy seller first."""
-        return self.busy_turns, self.packs / self.slots
+        return self.busy_turns, self.pack_count / self.slots
 
 
 @dataclass(slots=True, eq=False)

@@ -15,13 +15,13 @@ from typing import Any, TypeVar
 from econode.pool.scheduling.check_rate import CHECK_INTERVAL_MAX, compute_check_interval
 
 T = TypeVar("T")
-_WEIGHT_SECONDS = 0.25
+_SECONDS_PER_WEIGHT = 0.25
 _WEIGHT_MAX = 10
 
 
-def weigh(seconds: float) -> int:
+def compute_check_weight(seconds: float) -> int:
     """The number of passes that a check counts as. A long one has cost both sides more."""
-    return min(1 + int(seconds / _WEIGHT_SECONDS), _WEIGHT_MAX)
+    return min(1 + int(seconds / _SECONDS_PER_WEIGHT), _WEIGHT_MAX)
 
 
 class Records:
@@ -49,7 +49,9 @@ class Records:
         _, is_suspect = self._records[seller]
         return is_suspect
 
-    def draw(self, seller: str, items: Sequence[T], pending: int, interval_min: float) -> list[T]:
+    def draw_sample(
+        self, seller: str, items: Sequence[T], pending: int, interval_min: float
+    ) -> list[T]:
         """Choose a random sample of a seller's items to check, at most one in `interval_min`.
 
         The more checks a seller has passed, the smaller the share. The `pending` checks and those
@@ -74,7 +76,7 @@ class Records:
 
     def note_passed(self, seller: str, seconds: float) -> None:
         """Count a passed check that took `seconds`."""
-        weight = weigh(seconds)
+        weight = compute_check_weight(seconds)
         if seller in self._records and seller not in self._unreported_failures:
             passed, is_suspect = self._records[seller]
             self._records[seller] = passed + weight, is_suspect
@@ -90,7 +92,7 @@ class Records:
                 self._unreported_failures[seller] = "outvoted" if is_outvoted else "doubted"
 
     @property
-    def has_news(self) -> bool:
+    def has_unreported_checks(self) -> bool:
         return bool(self._unreported_passes or self._unreported_failures)
 
     def make_report(self) -> dict[str, Any]:

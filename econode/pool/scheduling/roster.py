@@ -11,7 +11,7 @@ from econode.pool.scheduling.state import State
 
 REFUSED_SECONDS = 30.0
 """How long a seller or the opening of tasks is paused after the node has refused a purchase."""
-_BUSY_SECONDS = 0.5
+_BUSY_PAUSE_SECONDS = 0.5
 _CHECKS_MIN = 3
 _OVERRUN_SHARE_MIN = 0.9
 """A seller that reports an overrun must have billed at least this share of the allowance."""
@@ -29,13 +29,13 @@ class Roster:
         if seller.presence is not Presence.BANNED:
             seller.presence = presence
             seller.reason = reason
-            seller.until_s = self._state.now + seconds
+            seller.resumes_at_s = self._state.now + seconds
 
     def end_pauses(self) -> None:
         for seller in self._state.sellers.values():
-            if seller.until_s <= self._state.now:
+            if seller.resumes_at_s <= self._state.now:
                 self._set_presence(seller, Presence.ACTIVE, "")
-            self._state.wake_at(seller.until_s)
+            self._state.wake_at(seller.resumes_at_s)
 
     def update(self, listed: SellersListed) -> None:
         state = self._state
@@ -69,7 +69,7 @@ class Roster:
             seller, Presence.BANNED, _OUTVOTED if is_outvoted else "it withheld a file"
         )
         for workload in state.workloads:
-            state.discard_held(state.get_account(workload, peer))
+            state.requeue_held_items(state.get_account(workload, peer))
         if is_outvoted:
             self._records.note_failed(peer, is_outvoted=True)
             warning = f"worker {peer} gave a wrong result"
@@ -110,7 +110,9 @@ class Roster:
         faults = {answer.fault: answer for answer in answers if isinstance(answer, Failed)}
         seller.busy_turns = 0 if run_count else seller.busy_turns + 1
         if not run_count and seller.presence is Presence.ACTIVE:
-            self._set_presence(seller, Presence.BUSY, "it was busy with other work", _BUSY_SECONDS)
+            self._set_presence(
+                seller, Presence.BUSY, "it was busy with other work", _BUSY_PAUSE_SECONDS
+            )
         if Fault.UNFIT in faults:
             self.note_fault(account, faults[Fault.UNFIT])
         elif Fault.OVERRUN in faults and ended.billed_s < _OVERRUN_SHARE_MIN * ended.allowance_s:
@@ -118,7 +120,7 @@ class Roster:
         elif Fault.OVERRUN in faults:
             timing.note_overrun(ended.billed_s)
         elif run_count and not faults:
-            timing.note_time(run_count, ended.billed_s)
+            timing.note_pack_time(run_count, ended.billed_s)
             item_s = ended.billed_s / run_count
             account.item_s = (item_s + (account.item_s or item_s)) / 2
             delay_s = self._state.now - ended.pack.sent_s - ended.billed_s
@@ -141,5 +143,5 @@ class Roster:
         working = [account.seller.peer for account in self._state.list_eligible(workload)]
         if billed.seller.peer not in working:
             return
-        if excess := timing.find_excess(billed.seller.peer, working, own_credits):
+        if excess := timing.find_excess_cost_factor(billed.seller.peer, working, own_credits):
             self._exclude_and_warn(billed, f"costs {excess:.0f} times the usual for a call")

@@ -44,7 +44,7 @@ class Sampling:
     def is_reliable(self, account: Account) -> bool:
         return self.is_trusted(account) or self._records.is_proven(account.seller.peer)
 
-    def wants_repeat(self, account: Account) -> bool:
+    def needs_local_comparison(self, account: Account) -> bool:
         """Whether a trusted seller's result has yet to be compared with the program's own."""
         return self.is_trusted(account) and account.workload.runs_here and not account.passed_by
 
@@ -98,7 +98,7 @@ class Sampling:
         if self.is_trusted(account):
             waves_min = 2 if is_late else 1
             is_cheap = is_short or self._count_waves(workload) >= waves_min
-            return Checker.HOME if is_cheap and self.wants_repeat(account) else None
+            return Checker.HOME if is_cheap and self.needs_local_comparison(account) else None
         if workload.runs_here:
             rounds = workload.burst.submitted / self._state.policy.workers
             is_cheap = is_short or rounds >= _ROUNDS_MIN
@@ -118,18 +118,18 @@ class Sampling:
             return 1
         if checker is Checker.SELLER:
             return _CHECK_INTERVAL_MIN
-        if not (slots := self._count_slots(account.workload)) or not account.seller.packs:
+        if not (slots := self._count_slots(account.workload)) or not account.seller.pack_count:
             # The seller has no packs, so the sample is drawn from a finished task.
             return CHECK_INTERVAL_MAX if item_s > LONG_SECONDS else _CHECK_INTERVAL_MIN
         slowness = 1.0
         if item_s >= SHORT_SECONDS:  # the first times of shorter ones are mostly a process's start
-            slowness = max(1.0, (account.workload.timing.own_s or 0.0) / item_s)
+            slowness = max(1.0, (account.workload.timing.local_call_s or 0.0) / item_s)
         return max(_CHECK_INTERVAL_MIN, slowness * slots / self._state.policy.workers)
 
     def has_room(self, account: Account, item_s: float) -> bool:
         """Whether this machine can take another check without falling behind."""
         rounds = len(self._state.home_checks) // self._state.policy.workers
-        is_quick = rounds * (account.workload.timing.own_s or item_s) < _BACKLOG_SECONDS
+        is_quick = rounds * (account.workload.timing.local_call_s or item_s) < _BACKLOG_SECONDS
         return not rounds or is_quick or self._records.is_suspect(account.seller.peer)
 
     def is_too_late(self, check: Check, waited_s: float) -> bool:
@@ -160,5 +160,5 @@ class Sampling:
 def estimate_seconds(workload: Workload) -> float:
     """The time of an item; infinite until one has ended. A seller cannot make items seem longer
     than they are here, and so have fewer checked."""
-    estimates = (workload.timing.call_s, workload.timing.own_s)
+    estimates = (workload.timing.call_s, workload.timing.local_call_s)
     return min((seconds for seconds in estimates if seconds is not None), default=inf)

@@ -30,7 +30,7 @@ from econode.pool.scheduling.state import State
 
 _SWEEP_SECONDS = 0.1
 """The interval between scans for unneeded packs and idle slots. A scan visits all of them."""
-_WITH_DRIVER = (Stage.IN_TASK, Stage.RELEASED, Stage.RESERVED)
+_DRIVER_OWNED_STAGES = (Stage.IN_TASK, Stage.RELEASED, Stage.RESERVED)
 
 
 class TaskAdvice(NamedTuple):
@@ -158,7 +158,7 @@ class Scheduler:
             for peer, account in workload.accounts.items()
             if account.fitness is Fitness.EXCLUDED
         ]
-        tasks_max = sending.count_trial_tasks(state, workload)
+        tasks_max = sending.get_trial_task_limit(state, workload)
         return TaskAdvice(sending.wants_tasks(state, workload), items, tasks_max, serving, excluded)
 
     # --- items ------------------------------------------------------------------------------------
@@ -188,8 +188,8 @@ class Scheduler:
         if item not in state.items:
             return
         del state.items[item]
-        workload.is_tried |= item.stage not in (Stage.WAITING, Stage.IN_TASK, Stage.IN_PACK)
-        workload.has_worked |= event.has_succeeded_away
+        workload.has_ended_item |= item.stage not in (Stage.WAITING, Stage.IN_TASK, Stage.IN_PACK)
+        workload.has_succeeded_remotely |= event.has_succeeded_away
         workload.burst.done_remotely += event.has_succeeded_away
         workload.burst.open -= 1
         state.move(item, Stage.ENDED)
@@ -207,7 +207,7 @@ class Scheduler:
             self.state.move(event.item, Stage.RESERVED)
 
     def _on_returned(self, event: events.Returned) -> None:
-        if event.item.stage in _WITH_DRIVER:
+        if event.item.stage in _DRIVER_OWNED_STAGES:
             self.state.retry(*event)
 
     def _on_run_ended(self, event: events.RunEnded) -> None:
@@ -218,7 +218,7 @@ class Scheduler:
         run.seconds = self.state.now - run.began_s
         if event.outcome is not None and not run.is_study:
             item.workload.timing.note_local_run(run.seconds)
-            item.workload.burst.repeat_s = 0.0
+            item.workload.burst.next_repeat_at_s = 0.0
         if run.check is not None:
             self.checking.note_run(run.check, run)
         if not run.is_imitation:
@@ -253,7 +253,7 @@ class Scheduler:
         if pack not in self.state.packs:
             return
         del self.state.packs[pack]
-        pack.account.seller.packs -= 1
+        pack.account.seller.pack_count -= 1
         if isinstance(event.answers, Failed):
             self._roster.note_fault(pack.account, event.answers)
             answers = [event.answers] * len(pack.items)
@@ -274,7 +274,7 @@ class Scheduler:
                 self._retry(pack, item, answer)
         if results:
             batch = Batch(pack.account, event.billed_s / len(results), is_direct=True)
-            self.checking.hold(batch, results)
+            self.checking.hold_results(batch, results)
 
     def _apply_time_limit(self, event: events.PackEnded, answers: list[Any]) -> list[Any]:
         """Fail an item that has used up the user's time limit, instead of allowing it more time."""
@@ -325,4 +325,4 @@ class Scheduler:
         for workload, results in by_workload.items():
             account = self.state.get_account(workload, event.peer)
             batch = Batch(account, event.item_s, is_direct=False, label=event.label)
-            self.checking.hold(batch, results)
+            self.checking.hold_results(batch, results)

@@ -17,7 +17,7 @@ BACKLOG_SECONDS = 5.0
 TRIAL_SECONDS = 20.0
 """For this long, a workload gets few tasks unless one of its items has ended."""
 PACK_BYTES = 1 << 20
-_NEEDLESS_SECONDS = 2.0
+_CANCEL_GRACE_SECONDS = 2.0
 """How long a needless pack may go on. Cancelling it ends a sandbox that later packs could use."""
 _BUSY_TURNS = 2
 
@@ -28,13 +28,13 @@ def count_spare(state: State, workload: Workload, worth_s: float) -> int:
     if not (count and workload.runs_here):
         return count
     sending_s = 0.0
-    if not workload.has_worked:
+    if not workload.has_succeeded_remotely:
         _, file_bytes = next(reversed(workload.waiting)).measure_bytes()
         sending_s = file_bytes / uplink.NODE_BYTES_PER_SECOND
     if state.now < (due_s := workload.first_submitted_s + ALONE_SECONDS + sending_s):
         state.wake_at(due_s)
         return 0
-    own_s = inf if workload.timing.own_s is None else workload.timing.own_s
+    own_s = inf if workload.timing.local_call_s is None else workload.timing.local_call_s
     # The items that run now may be far longer than those that have ended.
     if (youngest := next(reversed(state.runs), None)) is not None:
         own_s = max(own_s, state.now - youngest.began_s)
@@ -49,7 +49,7 @@ def list_direct(state: State, workload: Workload) -> list[Account]:
     """List the accounts that get the workload in packs. Without any, it needs tasks."""
     timing = workload.timing
     is_long = timing.is_long
-    if workload.runs_here and timing.own_s is None:
+    if workload.runs_here and timing.local_call_s is None:
         has_run_long = (
             state.now - workload.first_submitted_s > timings.LONG_SECONDS and not timing.call_s
         )
@@ -81,9 +81,9 @@ def wants_tasks(state: State, workload: Workload) -> bool:
     return has_others and work_s > BACKLOG_SECONDS * _count_slots(state, serving)
 
 
-def count_trial_tasks(state: State, workload: Workload) -> int | None:
+def get_trial_task_limit(state: State, workload: Workload) -> int | None:
     """The most open tasks of a workload on trial; None after the trial. Each task costs fees."""
-    if workload.is_tried or state.now >= workload.first_task_s + TRIAL_SECONDS:
+    if workload.has_ended_item or state.now >= workload.first_task_s + TRIAL_SECONDS:
         return None
     return state.policy.workers if workload.runs_here else 1
 
@@ -97,7 +97,7 @@ def send_pack(state: State, workload: Workload) -> Pack | None:
     """Send the workload's next pack, if items wait and a seller has room."""
     sendable = count_spare(state, workload, WORTH_SENDING_SECONDS)
     # The first results may show that the workload must stay on this machine.
-    if not sendable or (workload.being_read and not workload.has_worked):
+    if not sendable or (workload.being_read and not workload.has_succeeded_remotely):
         return None
     if (plan := _plan_pack(state, workload, sendable)) is None:
         return None
@@ -125,14 +125,16 @@ def _plan_pack(state: State, workload: Workload, sendable: int) -> tuple[Account
     if not eligible:
         return None
     slots = _count_slots(state, eligible)
-    free_slots = sum(max(0, account.seller.slots - account.seller.packs) for account in eligible)
+    free_slots = sum(
+        max(0, account.seller.slots - account.seller.pack_count) for account in eligible
+    )
     # A second pack waits behind each running one while there is plenty of short work.
-    has_plenty = timing.calls_max > 1 and sendable > timing.calls_max * slots
+    has_plenty = timing.pack_calls_max > 1 and sendable > timing.pack_calls_max * slots
     packs_per_slot = 2 if has_plenty and not free_slots else 1
     with_capacity = [
         account
         for account in eligible
-        if account.seller.packs < packs_per_slot * account.seller.slots
+        if account.seller.pack_count < packs_per_slot * account.seller.slots
     ]
     if not with_capacity:
         return None
@@ -142,20 +144,20 @@ def _plan_pack(state: State, workload: Workload, sendable: int) -> tuple[Account
         is_cold = not timing.has_run_at(seller.peer)
         whole_seconds = int(uplink.estimate_next_wait(account, state.now))
         waits = seller.busy_turns, whole_seconds
-        return *waits, seller.rate > 0, is_cold, seller.rank, seller.rate, seller.packs
+        return *waits, seller.rate > 0, is_cold, seller.rank, seller.rate, seller.pack_count
 
     is_little_work = (
         sendable * (timing.call_s or 0) < timings.PACK_SECONDS and not workload.runs_here
     )
     items_per_slot = ceil(sendable / (max(1, free_slots) if is_little_work else slots))
-    return min(with_capacity, key=rank), min(timing.calls_max, items_per_slot)
+    return min(with_capacity, key=rank), min(timing.pack_calls_max, items_per_slot)
 
 
 def is_too_slow(state: State, account: Account) -> bool:
     """Whether this machine would end all waiting items before the seller has received and ended
     one. The run time of short items does not count, since their first bills are mostly imports."""
     workload = account.workload
-    own_s = workload.timing.own_s or 0.0
+    own_s = workload.timing.local_call_s or 0.0
     if not workload.runs_here or not own_s:
         return False
     remote_s = uplink.estimate_next_wait(account, state.now)
@@ -191,8 +193,8 @@ def cancel_needless(state: State) -> None:
         if pack.is_cancelled or _is_needed(pack):
             continue
         timing = pack.account.workload.timing
-        due_s = pack.sent_s + _NEEDLESS_SECONDS
-        if (timing.call_s or timing.own_s or inf) > _NEEDLESS_SECONDS:
+        due_s = pack.sent_s + _CANCEL_GRACE_SECONDS
+        if (timing.call_s or timing.local_call_s or inf) > _CANCEL_GRACE_SECONDS:
             due_s = state.now
         elif not timing.has_run_at(pack.account.seller.peer):
             continue

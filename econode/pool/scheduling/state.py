@@ -121,7 +121,7 @@ class State:
         item = next(reversed(workload.waiting) if workload.runs_here else iter(workload.waiting))
         self.move(item, stage)
         item.attempt += 1
-        workload.burst.repeat_s = 0.0
+        workload.burst.next_repeat_at_s = 0.0
         return item
 
     def retry(self, item: Item, cause: Cause, error: BaseException | None = None) -> None:
@@ -171,7 +171,7 @@ class State:
         seller = pack.account.seller
         timing = pack.account.workload.timing
         self.packs[pack] = None
-        seller.packs += 1
+        seller.pack_count += 1
         # The wait doubles, so that a pack gets its turn at a seller with a queue of long tasks.
         queue_timeout_s = min(
             _QUEUE_TIMEOUT_SECONDS * 2 ** min(seller.busy_turns, 16), _QUEUE_TIMEOUT_SECONDS_MAX
@@ -197,7 +197,7 @@ class State:
         if check.run is not None and check.run.is_imitation:
             self.actions.append(StopRun(check.run))
 
-    def discard_held(self, account: Account) -> None:
+    def requeue_held_items(self, account: Account) -> None:
         """Have the items run again whose results from this account are held."""
         for batch in account.held:
             for item in reversed(list(batch.results)):

@@ -61,7 +61,7 @@ class Timing:
 
     def __init__(self) -> None:
         self.call_s: float | None = None
-        self.own_s: float | None = None
+        self.local_call_s: float | None = None
         """The time of a call on the buyer's machine, lately."""
         self.checks = 0
         self.check_seconds = 0.0
@@ -73,10 +73,10 @@ class Timing:
 
     @property
     def is_long(self) -> bool:
-        return max(self._longest_s, self.own_s or 0.0) > LONG_SECONDS
+        return max(self._longest_s, self.local_call_s or 0.0) > LONG_SECONDS
 
     @property
-    def calls_max(self) -> int:
+    def pack_calls_max(self) -> int:
         """The most calls to put into one pack."""
         if self.call_s is None:
             return 1
@@ -103,7 +103,7 @@ class Timing:
         self._own_runs += 1
         # The plain mean of the first four runs, and a moving average from then on.
         weight = max(1 / self._own_runs, 0.25)
-        self.own_s = weight * seconds + (1 - weight) * (self.own_s or 0.0)
+        self.local_call_s = weight * seconds + (1 - weight) * (self.local_call_s or 0.0)
 
     def note_check(self, seconds: float) -> None:
         self.checks += 1
@@ -114,7 +114,7 @@ class Timing:
         self._overrun_s = max(self._overrun_s, seconds)
         self._longest_s = max(self._longest_s, seconds)
 
-    def note_time(self, calls: int, seconds: float) -> None:
+    def note_pack_time(self, calls: int, seconds: float) -> None:
         """Update the estimate from a pack that completed `calls` calls in `seconds`."""
         mean_s = seconds / calls
         # A seller starts no further call after a pack's first second. So the time beyond the first
@@ -138,7 +138,7 @@ class Timing:
         else:
             heappush(bills.costliest, (credits, results))
 
-    def find_excess(
+    def find_excess_cost_factor(
         self, seller: str, working: Collection[str], own_credits: float | None
     ) -> float | None:
         """The seller's cost per call as a multiple of the usual cost; None unless it is far too

@@ -13,7 +13,7 @@ def _compute_seconds(seller: Seller, size: int) -> float:
     return size / min(seller.bytes_per_s or NODE_BYTES_PER_SECOND, NODE_BYTES_PER_SECOND)
 
 
-def count_own_bytes(workload: Workload, item: Item) -> int:
+def count_exclusive_bytes(workload: Workload, item: Item) -> int:
     """The bytes that travel for this item alone, judged by comparison with one other item."""
     others = (
         other for items in (workload.waiting, workload.out) for other in items if other is not item
@@ -27,13 +27,13 @@ def estimate_wait(seller: Seller, size: int, now_s: float) -> float:
     """The seconds until `size` more bytes have reached a seller, behind its earlier packs."""
     sending_s = _compute_seconds(seller, size)
     # Packs that have ended are off the link, even if they were expected to take longer.
-    return sending_s + min(max(0.0, seller.link_free_s - now_s), seller.packs * sending_s)
+    return sending_s + min(max(0.0, seller.link_free_s - now_s), seller.pack_count * sending_s)
 
 
 def estimate_next_wait(account: Account, now_s: float) -> float:
     """The seconds until a waiting item would have reached the account's seller."""
     item = next(reversed(account.workload.waiting), None)
-    size = 0 if item is None else count_own_bytes(account.workload, item)
+    size = 0 if item is None else count_exclusive_bytes(account.workload, item)
     return estimate_wait(account.seller, size, now_s)
 
 
@@ -41,7 +41,7 @@ def reserve_link(pack: Pack) -> None:
     """Note the time that a pack which is about to be sent will spend on its seller's link."""
     account = pack.account
     item = pack.items[0]
-    exclusive_bytes = count_own_bytes(account.workload, item)
+    exclusive_bytes = count_exclusive_bytes(account.workload, item)
     pack.sending_s = estimate_wait(account.seller, exclusive_bytes * len(pack.items), pack.sent_s)
     account.seller.link_free_s = pack.sent_s + pack.sending_s
     if account.item_s is None:

@@ -30,7 +30,7 @@ from econode.values.libraries import (
     xarray,
 )
 from econode.values.libraries.kind import Kind
-from econode.values.tree import Unsendable, refuse
+from econode.values.tree import Unsendable, make_unsendable
 
 KINDS: dict[str, Kind] = {
     **networkx.KINDS,
@@ -86,7 +86,9 @@ def split_object(value: Any, own_classes: Collection[str]) -> tuple[Any, ...] | 
     except (Unsendable, MemoryError, RecursionError):
         raise
     except Exception as error:  # the libraries refuse wrong parts by many types of errors
-        raise refuse(f"this {cls.__name__} ({type(error).__name__}: {error!s:.200})") from None
+        raise make_unsendable(
+            f"this {cls.__name__} ({type(error).__name__}: {error!s:.200})"
+        ) from None
     return label, name, *parts
 
 

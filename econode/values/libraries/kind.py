@@ -34,7 +34,7 @@ class Kind:
     is_mutable: bool = True
 
 
-def list_names(by_module: dict[str, str]) -> frozenset[str]:
+def qualify_names(by_module: dict[str, str]) -> frozenset[str]:
     """Turn `{"module": "A B"}` into `{"module:A", "module:B"}`."""
     return frozenset(
         f"{module}:{name}" for module, names in by_module.items() for name in names.split()

@@ -9,16 +9,17 @@ the same dictionary of the edge's attributes.
 from functools import cached_property
 from typing import Any
 
-from econode.values.libraries.kind import Kind, list_names, require, set_attributes
+from econode.values.libraries.kind import Kind, qualify_names, require, set_attributes
 
-_STATE = ("graph", "_node", "_adj", "_succ", "_pred", "__networkx_cache__")
+_INTERNAL_ATTRIBUTES = ("graph", "_node", "_adj", "_succ", "_pred", "__networkx_cache__")
 
 
 def _split_graph(graph: Any) -> tuple[Any, ...]:
     attributes = {
         name: part
         for name, part in vars(graph).items()
-        if name not in _STATE and not isinstance(getattr(type(graph), name, None), cached_property)
+        if name not in _INTERNAL_ATTRIBUTES
+        and not isinstance(getattr(type(graph), name, None), cached_property)
     }
     predecessors = graph._pred if graph.is_directed() else None
     return graph.graph, graph._node, graph._adj, predecessors, attributes
@@ -58,13 +59,16 @@ def _build_graph(
     graph.graph = _expect_dict(graph_attributes)
     graph._node = nodes
     graph._adj = successors
-    require(not set(_STATE).intersection(_expect_dict(attributes)), "the graph's state only once")
+    require(
+        not set(_INTERNAL_ATTRIBUTES).intersection(_expect_dict(attributes)),
+        "the graph's state only once",
+    )
     return set_attributes(graph, attributes)
 
 
 KINDS = {
     "graph": Kind(
-        list_names({"networkx": "DiGraph Graph MultiDiGraph MultiGraph"}),
+        qualify_names({"networkx": "DiGraph Graph MultiDiGraph MultiGraph"}),
         _split_graph,
         _build_graph,
     )

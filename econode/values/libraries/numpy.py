@@ -12,7 +12,7 @@ from econode.values.libraries.kind import (
     build_named_tuple,
     expect_array,
     expect_integer,
-    list_names,
+    qualify_names,
     require,
     split_named_tuple,
 )
@@ -84,33 +84,35 @@ _RESULTS = {
 }
 
 KINDS = {
-    "numpy_result": Kind(list_names(_RESULTS), split_named_tuple, build_named_tuple),
+    "numpy_result": Kind(qualify_names(_RESULTS), split_named_tuple, build_named_tuple),
     "polynomial": Kind(
-        list_names({"numpy.polynomial": "Chebyshev Hermite HermiteE Laguerre Legendre Polynomial"}),
+        qualify_names(
+            {"numpy.polynomial": "Chebyshev Hermite HermiteE Laguerre Legendre Polynomial"}
+        ),
         lambda value: (value.coef, value.domain, value.window, value.symbol),
         _build_polynomial,
     ),
     "poly1d": Kind(
-        list_names({"numpy": "poly1d"}),
+        qualify_names({"numpy": "poly1d"}),
         lambda value: (value.coeffs, value.variable),
         lambda cls, row, name: cls(expect_array(row, "iufc", (None,)), variable=expect(name, str)),
     ),
-    "seed": Kind(list_names({"numpy.random": "SeedSequence"}), _split_seed, _build_seed),
+    "seed": Kind(qualify_names({"numpy.random": "SeedSequence"}), _split_seed, _build_seed),
     "bit_generator": Kind(
-        list_names({"numpy.random": "MT19937 PCG64 PCG64DXSM Philox SFC64"}),
+        qualify_names({"numpy.random": "MT19937 PCG64 PCG64DXSM Philox SFC64"}),
         lambda value: (value.seed_seq, value.state),
         _build_bit_generator,
     ),
     "generator": Kind(
-        list_names({"numpy.random": "Generator"}),
+        qualify_names({"numpy.random": "Generator"}),
         lambda value: (value.bit_generator,),
         _build_generator,
     ),
     "random_state": Kind(
-        list_names({"numpy.random": "RandomState"}), _split_random_state, _build_random_state
+        qualify_names({"numpy.random": "RandomState"}), _split_random_state, _build_random_state
     ),
 }
-CONSTANTS = list_names(
+CONSTANTS = qualify_names(
     {
         "numpy": """bool int8 int16 int32 int64 uint8 uint16 uint32 uint64 float16 float32 float64
             complex64 complex128 number absolute exp expm1 log log1p log2 log10 sqrt square tanh

@@ -13,7 +13,7 @@ from econode.values.libraries.kind import (
     Kind,
     build_from_attributes,
     check_keys,
-    list_names,
+    qualify_names,
     require,
     split_attributes,
 )
@@ -62,19 +62,19 @@ def _build_model(cls: Any, fields: Any, fields_set: Any, extra: Any, private: An
 KINDS = {
     "model": Kind(frozenset(), _split_model, _build_model, _is_model),
     "pydantic_zone": Kind(
-        list_names({"pydantic_core": "TzInfo"}),
+        qualify_names({"pydantic_core": "TzInfo"}),
         lambda value: (value.utcoffset(None).total_seconds(),),
         lambda cls, seconds: cls(expect(seconds, float)),
         is_mutable=False,
     ),
     "pydantic_url": Kind(
-        list_names({"pydantic.networks": _URLS}),
+        qualify_names({"pydantic.networks": _URLS}),
         lambda value: (str(value),),
         lambda cls, text: cls(expect(text, str)),
         is_mutable=False,
     ),
     "pydantic_secret": Kind(
-        list_names({"pydantic.types": "SecretBytes SecretStr"}),
+        qualify_names({"pydantic.types": "SecretBytes SecretStr"}),
         split_attributes,
         build_from_attributes,
     ),

@@ -14,7 +14,7 @@ from econode.values.libraries.kind import (
     build_named_tuple,
     expect_array,
     expect_integer,
-    list_names,
+    qualify_names,
     require,
     split_attributes,
     split_named_tuple,
@@ -141,16 +141,16 @@ def _build_distribution(cls: type, name: str, arguments: Any, keywords: Any) -> 
 
 
 KINDS = {
-    "scipy_dict": Kind(list_names(_DICTS), _split_dict, build_attribute_dict),
-    "scipy_tuple": Kind(list_names(_TUPLES), _split_tuple, _build_tuple),
-    "scipy_object": Kind(list_names(_PLAIN), split_attributes, build_from_attributes),
+    "scipy_dict": Kind(qualify_names(_DICTS), _split_dict, build_attribute_dict),
+    "scipy_tuple": Kind(qualify_names(_TUPLES), _split_tuple, _build_tuple),
+    "scipy_object": Kind(qualify_names(_PLAIN), split_attributes, build_from_attributes),
     "inverse_hessian": Kind(
-        list_names({"scipy.optimize": "LbfgsInvHessProduct"}),
+        qualify_names({"scipy.optimize": "LbfgsInvHessProduct"}),
         lambda value: (value.sk, value.yk),
         _build_inverse_hessian,
     ),
     "piecewise": Kind(
-        list_names(
+        qualify_names(
             {
                 "scipy.interpolate": """Akima1DInterpolator CubicHermiteSpline CubicSpline
                     PchipInterpolator PPoly"""
@@ -160,12 +160,12 @@ KINDS = {
         _build_piecewise,
     ),
     "spline": Kind(
-        list_names({"scipy.interpolate": "BSpline"}),
+        qualify_names({"scipy.interpolate": "BSpline"}),
         lambda value: (value.t, value.c, value.k, value.extrapolate, value.axis),
         _build_spline,
     ),
     "distribution": Kind(
-        list_names(
+        qualify_names(
             {"scipy.stats._distn_infrastructure": "rv_continuous_frozen rv_discrete_frozen"}
         ),
         _split_distribution,

@@ -14,12 +14,12 @@ from econode.values.libraries.kind import (
     expect_array,
     expect_indices,
     expect_integer,
-    list_names,
+    qualify_names,
     require,
 )
 from econode.values.tree import expect
 
-_NUMBERS = "biufc"
+_NUMERIC_DTYPE_KINDS = "biufc"
 
 
 def _expect_shape(shape: Any) -> tuple[int, ...]:
@@ -39,12 +39,14 @@ def _build_compressed(cls: Any, shape: Any, data: Any, indices: Any, pointers: A
     if cls.__name__.startswith("csc"):
         lines, width = width, lines
     if cls.__name__.startswith("bsr"):
-        _, block_lines, block_width = expect_array(data, _NUMBERS, (None, None, None)).shape
+        _, block_lines, block_width = expect_array(
+            data, _NUMERIC_DTYPE_KINDS, (None, None, None)
+        ).shape
         require(lines % block_lines == width % block_width == 0, "blocks that tile the matrix")
         lines = lines // block_lines
         width = width // block_width
     else:
-        expect_array(data, _NUMBERS, (None,))
+        expect_array(data, _NUMERIC_DTYPE_KINDS, (None,))
     indices = expect_indices(indices, width, len(data))
     pointers = expect_indices(pointers, len(data) + 1, lines + 1)
     require(pointers[0] == 0 and pointers[-1] == len(data), "pointers that span the data")
@@ -62,7 +64,7 @@ def _split_coordinates(matrix: Any) -> tuple[Any, ...]:
 
 def _build_coordinates(cls: Any, shape: Any, data: Any, *coordinates: Any) -> Any:
     shape = _expect_shape(shape)
-    count = len(expect_array(data, _NUMBERS, (None,)))
+    count = len(expect_array(data, _NUMERIC_DTYPE_KINDS, (None,)))
     axes = zip(coordinates, shape, strict=True)
     checked = tuple(expect_indices(indices, size, count) for indices, size in axes)
     return cls((data.copy(), checked), shape=shape)
@@ -70,37 +72,39 @@ def _build_coordinates(cls: Any, shape: Any, data: Any, *coordinates: Any) -> An
 
 def _build_diagonals(cls: Any, shape: Any, data: Any, offsets: Any) -> Any:
     rows, columns = _expect_shape(shape)
-    expect_array(offsets, "i", (len(expect_array(data, _NUMBERS, (None, None))),))
+    expect_array(offsets, "i", (len(expect_array(data, _NUMERIC_DTYPE_KINDS, (None, None))),))
     require(((-rows <= offsets) & (offsets <= columns)).all(), "diagonals within the matrix")
     return cls((data.copy(), offsets.copy()), shape=(rows, columns))
 
 
-def _build_lists(cls: Any, *parts: Any) -> Any:
+def _build_lil(cls: Any, *parts: Any) -> Any:
     return cls(_build_compressed(import_module("scipy.sparse").csr_array, *parts))
 
 
-def _build_keys(cls: Any, *parts: Any) -> Any:
+def _build_dok(cls: Any, *parts: Any) -> Any:
     return cls(_build_coordinates(import_module("scipy.sparse").coo_array, *parts))
 
 
-def _list_formats(*formats: str) -> frozenset[str]:
-    return list_names({"scipy.sparse": " ".join(f"{name}_array {name}_matrix" for name in formats)})
+def _list_class_names(*formats: str) -> frozenset[str]:
+    return qualify_names(
+        {"scipy.sparse": " ".join(f"{name}_array {name}_matrix" for name in formats)}
+    )
 
 
 KINDS = {
     "sparse_compressed": Kind(
-        _list_formats("bsr", "csc", "csr"), _split_compressed, _build_compressed
+        _list_class_names("bsr", "csc", "csr"), _split_compressed, _build_compressed
     ),
-    "sparse_coordinates": Kind(_list_formats("coo"), _split_coordinates, _build_coordinates),
+    "sparse_coordinates": Kind(_list_class_names("coo"), _split_coordinates, _build_coordinates),
     "sparse_diagonals": Kind(
-        _list_formats("dia"),
+        _list_class_names("dia"),
         lambda matrix: (matrix.shape, matrix.data, matrix.offsets),
         _build_diagonals,
     ),
     "sparse_lists": Kind(
-        _list_formats("lil"), lambda matrix: _split_compressed(matrix.tocsr()), _build_lists
+        _list_class_names("lil"), lambda matrix: _split_compressed(matrix.tocsr()), _build_lil
     ),
     "sparse_keys": Kind(
-        _list_formats("dok"), lambda matrix: _split_coordinates(matrix.tocoo()), _build_keys
+        _list_class_names("dok"), lambda matrix: _split_coordinates(matrix.tocoo()), _build_dok
     ),
 }

@@ -22,7 +22,7 @@ from econode.values.libraries.kind import (
     build_attribute_dict,
     build_from_attributes,
     expect_array,
-    list_names,
+    qualify_names,
     split_attributes,
 )
 from econode.values.libraries.sklearn_attributes import check_contents, check_name, check_option
@@ -96,7 +96,7 @@ def _count_threads(_: Any) -> Any:
     return import_module("sklearn.utils._openmp_helpers")._openmp_effective_n_threads()
 
 
-def _interpolate(model: Any) -> Any:
+def _rebuild_interpolator(model: Any) -> Any:
     thresholds = (
         expect_array(part, "f", (None,)) for part in (model.X_thresholds_, model.y_thresholds_)
     )
@@ -109,7 +109,7 @@ _DERIVED: dict[str, Callable[[Any], Any]] = {
     "n_threads": _count_threads,
     "_loss_function_": lambda model: type(model)._get_loss_function(model, model.loss),
     "_cached_dict": lambda _: None,
-    "f_": _interpolate,
+    "f_": _rebuild_interpolator,
 }
 """Functions that recompute certain attributes, by name. These attributes are sent as None, because
 they depend on the machine or follow from other attributes.
@@ -227,7 +227,7 @@ def _is_own_estimator(cls: type) -> bool:
 
 
 def _qualify_names(by_module: dict[str, str]) -> frozenset[str]:
-    return list_names({f"sklearn.{module}": names for module, names in by_module.items()})
+    return qualify_names({f"sklearn.{module}": names for module, names in by_module.items()})
 
 
 def _make_kind(check: Callable[[Any], None], marker: str, **by_module: str) -> Kind:

@@ -32,16 +32,16 @@ _ALLOWED_MODULES = (
 )
 
 
-def _is_among(*choices: str | None) -> Callable[[Any], bool]:
+def _one_of(*choices: str | None) -> Callable[[Any], bool]:
     return lambda option: isinstance(option, str | None) and option in choices
 
 
 def _are_response_methods(option: Any) -> bool:
     names = option if type(option) in (list, tuple) else [option]
-    return all(map(_is_among(*_RESPONSE_METHODS, None), names))
+    return all(map(_one_of(*_RESPONSE_METHODS, None), names))
 
 
-def _is_dispatch(option: Any) -> bool:
+def _is_safe_pre_dispatch(option: Any) -> bool:
     """Whether `pre_dispatch` is an integer, "all", "n_jobs", or a multiple such as "2*n_jobs"."""
     return type(option) is int or bool(re.fullmatch(r"all|(\d{1,3} ?\* ?)?n_jobs", option))
 
@@ -55,26 +55,26 @@ def _is_vocabulary(columns: Any) -> bool:
 
 _OPTION_VALIDATORS: dict[str, Callable[[Any], bool]] = {
     # These options could make an estimator read or write files, or import a module.
-    "memory": _is_among(None),
-    "input": _is_among("content"),
-    "encoding": _is_among("ascii", "cp1252", "latin-1", "latin1", "utf-16", "utf-8", "utf8"),
+    "memory": _one_of(None),
+    "input": _one_of("content"),
+    "encoding": _one_of("ascii", "cp1252", "latin-1", "latin1", "utf-16", "utf-8", "utf8"),
     # The values of these options are used as names of attributes, or are evaluated.
-    "importance_getter": _is_among("auto", "coef_", "feature_importances_"),
+    "importance_getter": _one_of("auto", "coef_", "feature_importances_"),
     "stack_method": _are_response_methods,
     "stack_method_": _are_response_methods,
     "chain_method_": _are_response_methods,
     "response_method": _are_response_methods,
     "_response_method": _are_response_methods,
-    "pre_dispatch": _is_dispatch,
+    "pre_dispatch": _is_safe_pre_dispatch,
     "verbose_feature_names_out": lambda value: type(value) is bool,
     # These options could pass an `out` array to a function, or start any number of processes.
-    "kw_args": _is_among(None),
-    "inv_kw_args": _is_among(None),
+    "kw_args": _one_of(None),
+    "inv_kw_args": _one_of(None),
     "n_jobs": lambda value: value is None or expect_integer(value, -_JOBS_MAX) <= _JOBS_MAX,
     # These options reach compiled code. A warm start would fit new data with arrays of the old
     # sizes.
     "warm_start": lambda value: value is False,
-    "metric": _is_among(*METRICS),
+    "metric": _one_of(*METRICS),
     "metric_params": lambda value: value is None or (type(value) is dict and not value),
     "interaction_only": lambda value: type(value) is bool,
     "n_features": lambda value: expect_integer(value, 1) < 1 << 31,

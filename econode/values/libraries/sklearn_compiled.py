@@ -17,7 +17,7 @@ from econode.values.libraries.kind import (
     expect_array,
     expect_indices,
     expect_integer,
-    list_names,
+    qualify_names,
     require,
 )
 from econode.values.tree import expect
@@ -55,7 +55,7 @@ def _build_nodes(fields: dict[str, Any], dtype: Any) -> Any:
     return nodes
 
 
-def _measure_depth(is_leaf: Any, left: Any, right: Any) -> int:
+def _validate_and_measure_depth(is_leaf: Any, left: Any, right: Any) -> int:
     """Return a tree's depth. Raises ValueError unless each node but the first has one parent,
     which comes before it; so no path runs in a circle or leaves the nodes."""
     numpy = _numpy()
@@ -89,7 +89,7 @@ def build_tree(features: int, classes: Any, depth: int, fields: Any, values: Any
     is_leaf = left == -1
     require((right[is_leaf] == -1).all(), "leaves without children")
     # `decision_path` sizes its buffer by the depth.
-    depth = expect_integer(depth, _measure_depth(is_leaf, left, right), len(nodes))
+    depth = expect_integer(depth, _validate_and_measure_depth(is_leaf, left, right), len(nodes))
     expect_indices(nodes["feature"][~is_leaf], expect_integer(features, 1))
     require(expect_array(classes, "i", (None,)).min() >= 1, "a class for each output")
     expect_array(values, "f", (len(nodes), len(classes), int(classes.max())))
@@ -104,7 +104,7 @@ def build_predictor(features: int, fields: Any) -> Any:
     common = import_module(f"{HISTOGRAM_PACKAGE}.common")
     nodes = _build_nodes(fields, common.PREDICTOR_RECORD_DTYPE)
     require(not nodes["is_categorical"].any(), "no categorical features")
-    _measure_depth(nodes["is_leaf"] != 0, nodes["left"], nodes["right"])
+    _validate_and_measure_depth(nodes["is_leaf"] != 0, nodes["left"], nodes["right"])
     expect_indices(nodes["feature_idx"][nodes["is_leaf"] == 0], features)
     predictor = import_module(f"{HISTOGRAM_PACKAGE}.predictor").TreePredictor
     return predictor(nodes, *_numpy().zeros((2, 0, 8), "uint32"))
@@ -151,7 +151,9 @@ def _build_loss(cls: type, options: Any, classes: int | None, is_hessian_constan
 
 KINDS = {
     "search_tree": Kind(
-        list_names({"sklearn.neighbors": "BallTree KDTree"}), _split_search_tree, _build_search_tree
+        qualify_names({"sklearn.neighbors": "BallTree KDTree"}),
+        _split_search_tree,
+        _build_search_tree,
     ),
-    "loss": Kind(list_names({"sklearn._loss.loss": _LOSSES}), _split_loss, _build_loss),
+    "loss": Kind(qualify_names({"sklearn._loss.loss": _LOSSES}), _split_loss, _build_loss),
 }

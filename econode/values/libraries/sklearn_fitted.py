@@ -168,7 +168,7 @@ def check_one_hot(model: Any) -> None:
     for categories, group, indices, drop, width in zip(
         model.categories_, groups, infrequent_indices, drops, widths, strict=True
     ):
-        expected_width = _count_categories(categories)
+        expected_width = _check_and_count_categories(categories)
         if group is not None or indices is not None:
             expected_width = int(expect_indices(group, expected_width, expected_width).max()) + 1
         if drop is not None:
@@ -177,7 +177,7 @@ def check_one_hot(model: Any) -> None:
         expect_integer(width, expected_width, expected_width)
 
 
-def _count_categories(categories: Any) -> int:
+def _check_and_count_categories(categories: Any) -> int:
     """Count categories, and check their order: a binary search must not end past the last one."""
     count = expect_integer(len(expect_array(categories, "biufOUSMm", (None,))), 1)
     if categories.dtype.kind != "O":
@@ -194,7 +194,7 @@ def check_labels(model: Any) -> None:
     """Check a binarizer whose positions of classes become the indices of a sparse matrix."""
     classes = model.classes_ = expect_array(model.classes_, "biufOUS", (None,)).copy()
     require(len(set(classes)) == len(classes), "distinct classes")
-    _count_categories(import_module("numpy").sort(classes))
+    _check_and_count_categories(import_module("numpy").sort(classes))
 
 
 def check_one_vs_rest(model: Any) -> None:

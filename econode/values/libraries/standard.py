@@ -7,7 +7,7 @@ rebuilt from validated parts.
 import builtins
 from typing import Any
 
-from econode.values.libraries.kind import Kind, list_names, require, set_attributes
+from econode.values.libraries.kind import Kind, qualify_names, require, set_attributes
 from econode.values.tree import expect
 
 _UNICODE_ERRORS = (UnicodeDecodeError, UnicodeEncodeError, UnicodeTranslateError)
@@ -92,14 +92,14 @@ _WRITTEN_AS_TEXT = {
 
 KINDS = {
     "exception": Kind(
-        list_names(_EXCEPTIONS), _split_exception, _build_exception, _is_plain_exception
+        qualify_names(_EXCEPTIONS), _split_exception, _build_exception, _is_plain_exception
     ),
-    "stream": Kind(list_names({"io": "BytesIO StringIO"}), _split_stream, _build_stream),
+    "stream": Kind(qualify_names({"io": "BytesIO StringIO"}), _split_stream, _build_stream),
     "address": Kind(
-        list_names(_WRITTEN_AS_TEXT),
+        qualify_names(_WRITTEN_AS_TEXT),
         lambda value: (str(value),),
         lambda cls, text: cls(expect(text, str)),
         is_mutable=False,
     ),
 }
-CONSTANTS = list_names({"builtins": "bool complex float int object str"})
+CONSTANTS = qualify_names({"builtins": "bool complex float int object str"})

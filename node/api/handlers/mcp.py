@@ -43,7 +43,7 @@ class McpDoor:
 
     def __init__(self) -> None:
         self._first_request = trio.Event()
-        self._is_ready = trio.Event()
+        self._loading_finished = trio.Event()
         self._failure = ""
         self._manager: StreamableHTTPSessionManager
 
@@ -58,10 +58,10 @@ class McpDoor:
             nursery.cancel_scope.cancel()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if not self._is_ready.is_set():
+        if not self._loading_finished.is_set():
             check_extra("mcp", "mcp")
         self._first_request.set()
-        await self._is_ready.wait()
+        await self._loading_finished.wait()
         if self._failure:
             remedy = f"{describe_extra('mcp')}; then start the node again"
             raise Problem("not-installed", self._failure, remedy=remedy, status=503)
@@ -75,12 +75,12 @@ class McpDoor:
             # Loading takes a second; a thread keeps it from blocking the node.
             self._manager = await trio.to_thread.run_sync(_load, partial(_connect, url))
             async with self._manager.run():
-                self._is_ready.set()
+                self._loading_finished.set()
                 await trio.sleep_forever()
         except Exception as error:  # no failure of the SDK may stop the node
             self._failure = f"the extra `mcp` does not work: {name_cause(error)}"
             logger.error("%s", self._failure, extra=about("mcp_failed"))
-            self._is_ready.set()
+            self._loading_finished.set()
 
 
 def _load(connect: "Callable[[], Connection]") -> "StreamableHTTPSessionManager":

@@ -35,7 +35,7 @@ class TokenHandlers(Handlers):
         again until the node stops, and `done-already` after that.
         """
         order = parse(await request.body(), TokenOrder)
-        _check(order)
+        _check_spending_limit(order)
         spaces = tuple(self._node.services[SpaceLookup].identify(space) for space in order.spaces)
         secret, grant = await self._node.grants.make(replace(order, spaces=spaces))
         return answer(TokenMade(secret=secret, token=_describe(grant)))
@@ -57,7 +57,7 @@ class TokenHandlers(Handlers):
         return answer(_describe(grant))
 
 
-def _check(order: TokenOrder) -> None:
+def _check_spending_limit(order: TokenOrder) -> None:
     """Raise Problem if the token's spending limit or period is meaningless, such as a limit on a
     read-only token.
     """

@@ -23,7 +23,7 @@ def _add_actors(node: NodeContext) -> None:
     services = node.services
     actors = services.share(Actors(node, node.home.path / SCRATCH_NAME, node.update_peers))
     services.vital_runs.append(actors.run)
-    services.leaves.append(actors.leave)
+    services.leave_hooks.append(actors.leave)
     services.alarms.append(actors.list_alarms)
     services.samplers.append(partial(_list_samples, actors))
 

@@ -19,7 +19,7 @@ from typing import Any, ClassVar, get_origin, get_type_hints
 import msgspec
 
 from econode.actor import Actor
-from econode.formats.actor_values import encode, find_change, find_dropped
+from econode.formats.actor_values import describe_roundtrip_change, encode, find_dropped_field
 from identity.keys import compute_peer_id, parse_peer_id
 from protocols.actors.deployment import ActorAddress, split_address
 from protocols.actors.effects import TOPIC_BYTES_MAX, WILDCARD_MARK
@@ -139,7 +139,7 @@ def _check(method: str) -> str:
 def _read_value(given: Any, kind: Any, is_exact: bool) -> Any:
     """Convert an argument to its parameter's type. Raises ValidationError or TypeError."""
     typed = msgspec.convert(given, kind, str_keys=True)
-    if is_exact and typed is not given and (dropped := find_dropped(given, typed)):
+    if is_exact and typed is not given and (dropped := find_dropped_field(given, typed)):
         raise TypeError(f"the parameter's type has no field for `{dropped.lstrip('.')}`")
     return typed
 
@@ -203,7 +203,7 @@ class ClassProgram:
         if not self._is_exact:
             return self._dump(actor)
         for name, given in msgspec.json.decode(encode(fields)).items():
-            if dropped := find_dropped(given, getattr(actor, name), counting=True):
+            if dropped := find_dropped_field(given, getattr(actor, name), counting=True):
                 raise Mistake(
                     f"the new types have no field for `{name}{dropped}`, so the actor's stored"
                     " data would be lost: write `migrate`, a method that converts the old state"
@@ -280,7 +280,7 @@ class ClassProgram:
         if not self._is_exact:
             return state
         for name, value in kept.items():  # refuse a state that would not load back unchanged
-            if change := find_change(value, getattr(loaded, name)):
+            if change := describe_roundtrip_change(value, getattr(loaded, name)):
                 raise Mistake(
                     f"the field {name}{change}: give the field its exact type, such as "
                     "`dict[int, tuple[str, int]]`, or store a value of the type that it has"

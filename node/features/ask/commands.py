@@ -29,7 +29,7 @@ from node.features.tasks.commands.verdicts import (
     DeadlineOption,
     QuestionsOption,
     SealedOption,
-    read_deadline,
+    parse_deadline,
 )
 from node.features.tasks.commands.wait import tell_goes_on, wait, warn_may_be_submitted
 from node.problem import Problem
@@ -116,7 +116,7 @@ def ask(
         return
     if plan and output is not None:
         raise typer.BadParameter("--plan produces no result, so it cannot be used with --output")
-    terms = (budget, read_deadline(deadline), stakes, questions)
+    terms = (budget, parse_deadline(deadline), stakes, questions)
     data = b"" if plan and text is None and file is None else _read_input(text, file, questions)
     with open_client(home) as client:
         if plan:

@@ -52,7 +52,7 @@ class AskService:
 
     async def submit(self, wanted: AskOrder, committee: str | None) -> Asked:
         """Choose the settings, and submit an ordinary task; an API token's limit applies to it."""
-        if (begun := once.get_begun_committee()) is not None:
+        if (begun := once.get_earlier_attempt_committee()) is not None:
             committee = begun.hex()  # a retry: another committee would open the task again
         if wanted.after is not None:
             wanted = await self._deduct(wanted, wanted.after)

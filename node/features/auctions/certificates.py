@@ -6,7 +6,7 @@ The ledger file is only read.
 
 from pathlib import Path
 
-from node.audit.prove import ProofReader, open_snapshot
+from node.audit.prove import ProofReader, open_read_transaction
 from protocols.auction.result_file import ResultFile, encode_result
 from protocols.genesis import Genesis
 
@@ -21,7 +21,7 @@ def make_result_file(path: Path, genesis: Genesis, prefix: str) -> bytes:
     Problem if the ledger at `path` has no such result, or it is not certified yet.
     """
     committee = genesis.make_committee()
-    with open_snapshot(path) as connection:
+    with open_read_transaction(path) as connection:
         reader = ProofReader(connection, path, committee.id)
         proof = reader.prove_item(committee.network, *reader.find_last(prefix, KINDS))
     return encode_result(ResultFile(genesis, proof))

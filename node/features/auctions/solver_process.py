@@ -7,7 +7,7 @@ from secrets import token_hex
 import trio
 
 import node
-from econode.selling.worker_failures import read_reply
+from econode.selling.worker_failures import decode_reply
 from identity import schema
 from identity.errors import EconodeError, InvalidBytes
 from node.features.auctions.solver_job import FOUND_BYTES_MAX, Found, Job
@@ -51,7 +51,7 @@ async def solve_apart(job: Job, scratch: Path) -> Found:
         raise SolverFailed(str(error) or f"longer than {WALL_S_MAX} s") from None
     finally:
         await process.close()
-    if not isinstance(outcome := read_reply(status, payload, None), bytes):
+    if not isinstance(outcome := decode_reply(status, payload, None), bytes):
         raise SolverFailed(outcome.detail)
     try:
         return schema.decode(payload, Found, size_max=FOUND_BYTES_MAX)

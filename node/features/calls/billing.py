@@ -17,7 +17,7 @@ from protocols.calls import messages
 from protocols.calls.accounts import ACCOUNT_TAB
 from protocols.calls.metering import BYTES_PER_TOKEN
 from protocols.calls.rates import MICRO
-from protocols.calls.selling import Billed, Debtors, Till
+from protocols.calls.selling import Debtors, IssuedBill, SellerTab
 from protocols.calls.tabs import Terms
 
 CHARGE_MS = 10_000
@@ -27,7 +27,8 @@ UNSIGNED_MS_MAX = 2 * CHARGE_MS
 
 
 class Billing:
-    """Charges buyers for runs. A `Till` tracks the bills and signed total of one tab or account.
+    """Charges buyers for runs. A `SellerTab` tracks the bills and signed total of one tab or
+    account.
 
     A run's `Follower` is the call through which its buyer receives charges and output. The counters
     `calls`, `earned` and `lost` run since the node started.
@@ -42,21 +43,21 @@ class Billing:
         self.debtors = Debtors()
         self.calls = self.earned = self.lost = 0
 
-    def open_till(self, terms: Terms, statement: bytes) -> tuple[Till, int]:
+    def open_till(self, terms: Terms, statement: bytes) -> tuple[SellerTab, int]:
         """Begin a session's till from the buyer's total. Also returns how much of that total is new
         to this node. Raises InvalidBytes."""
-        till = Till(terms)
+        till = SellerTab(terms)
         if terms.tab == ACCOUNT_TAB:
             stored = self._debts.get(terms.buyer, self._me).statement
         else:
             stored = self._totals.get(terms) or b""
         if stored:
-            till.take(stored)
+            till.accept_total(stored)
         before = till.amount
         self._apply_signed_total(till, statement)
         return till, max(0, self._count_backed(till) - before)
 
-    def apply_payment(self, customer: Customer, pay: messages.Pay) -> list[Billed]:
+    def apply_payment(self, customer: Customer, pay: messages.Pay) -> list[IssuedBill]:
         """Return the bills that a signed total pays. Raises InvalidBytes."""
         assert customer.session is not None
         till = customer.session.account if pay.on_account else customer.till
@@ -64,10 +65,10 @@ class Billing:
             raise InvalidSchema("a payment that was not asked for")
         return self._apply_signed_total(till, pay.total)
 
-    def _apply_signed_total(self, till: Till, statement: bytes) -> list[Billed]:
+    def _apply_signed_total(self, till: SellerTab, statement: bytes) -> list[IssuedBill]:
         signed_before = till.signed
         amount_before = till.amount
-        paid = till.take(statement)
+        paid = till.accept_total(statement)
         if till.signed == signed_before:
             return paid
         if till.terms.tab == ACCOUNT_TAB:
@@ -79,7 +80,7 @@ class Billing:
             self.debtors.note_payment(till.terms.buyer, earned)
         return paid
 
-    def _count_backed(self, till: Till) -> int:
+    def _count_backed(self, till: SellerTab) -> int:
         """The part of the signed total that the tab covers, or that was billed on account."""
         if till.terms.tab == ACCOUNT_TAB:
             return min(till.amount, self._debts.get(till.terms.buyer, self._me).billed)
@@ -92,7 +93,7 @@ class Billing:
 
     # --- what a buyer can pay ---------------------------------------------------------------------
 
-    def _read_cover(self, till: Till) -> int:
+    def _read_cover(self, till: SellerTab) -> int:
         cover = self._totals.read_cover(till.terms.buyer, self._me)
         return cover.credits * MICRO if cover.tab == till.terms.tab else 0
 
@@ -109,7 +110,7 @@ class Billing:
         )
         return self._debts.count_credit(buyer, others)
 
-    def admit(self, run: SoldRun, amount: int) -> bool:
+    def try_reserve(self, run: SoldRun, amount: int) -> bool:
         """Reserve `amount` more for a run, if the buyer can pay that beside its other runs."""
         customer = run.customer
         shortfall = customer.reserved + amount - self._count_unbilled_cover(customer)
@@ -124,11 +125,13 @@ class Billing:
         customer.reserved += amount
         return True
 
-    def extend(self, run: SoldRun, amount: int) -> bool:
+    def try_extend_reservation(self, run: SoldRun, amount: int) -> bool:
         """Reserve `amount` for an answer under way, if its buyer has signed all its charges."""
-        return not run.scope.cancel_called and run.paid >= run.billed and self.admit(run, amount)
+        return (
+            not run.scope.cancel_called and run.paid >= run.billed and self.try_reserve(run, amount)
+        )
 
-    def list_unfunded(self, customer: Customer, running: list[SoldRun]) -> list[SoldRun]:
+    def refresh_unfunded_runs(self, customer: Customer, running: list[SoldRun]) -> list[SoldRun]:
         """Those of a customer's running runs for which neither cover nor credit is left."""
         till = customer.till
         cover = 0 if till is None else max(0, self._read_cover(till) - till.amount)
@@ -167,14 +170,14 @@ class Billing:
         is_report_due = run.frozen != follower.frozen or run_ms >= follower.charged_ms + CHARGE_MS
         price = self._cap_to_cover(run, follower, due)
         has_ended = run.ended_ms is not None and follower.offset is None and price == due
-        is_end_unreported = has_ended and not follower.knows_end
+        is_end_unreported = has_ended and not follower.is_end_reported
         if not (is_report_due or (is_idle and price) or is_end_unreported):
             return
         charged = follower.charged
         on_account = bool(price) and self._record_charge(run, follower, price, is_last=False)
         follower.charged_ms = run_ms
         follower.frozen = run.frozen
-        follower.knows_end = has_ended
+        follower.is_end_reported = has_ended
         ids = follower.session.number, follower.call
         charge = messages.Charge(*ids, run_ms, charged, price, on_account, run.frozen, has_ended)
         self._wire.send(run.customer.buyer, charge)
@@ -226,12 +229,12 @@ class Billing:
         self.count(run, follower.charged)
         self._wire.send(run.customer.buyer, bill)
         if run.is_timed:  # the call's input and its payment
-            self._wire.note_paid(run.customer.buyer, run.input_bytes, messages=2)
+            self._wire.grant_read_allowance(run.customer.buyer, run.input_bytes, messages=2)
 
     def count(self, run: SoldRun, price: int) -> None:
         """Add a run to the statistics, once."""
-        if not run.is_counted:
-            run.is_counted = True
+        if not run.is_in_statistics:
+            run.is_in_statistics = True
             self.calls += 1
             run_ms = run.count_units()[1] if run.is_timed else 0
             self._wire.on_billed(run.customer.buyer, self._me, run_ms, price)

@@ -67,18 +67,18 @@ class BoughtCeilings:
     def _find_refusal(self, ceiling: BoughtCeiling, funding_error: str, *, is_overdue: bool) -> str:
         """Why an answer that stands still must end; empty while waiting may help."""
         payer = ceiling.payer
-        if objection := payer.find_objection():
+        if objection := payer.find_stop_reason():
             return objection.detail
         for fund in payer.list_funds():
             if payer.asker and fund.left <= fund.held:
-                if fund.held > self._count_frozen(ceiling) and not is_overdue:
+                if fund.held > self._sum_held_by_frozen_answers(ceiling) and not is_overdue:
                     return ""
                 return f"the API token {payer.asker.grant.name!r} has reached its spending limit"
         if is_overdue and not funding_error:
             return f"the tab got no further cover in {FROZEN_SECONDS_MAX:.0f} s"
         return funding_error
 
-    def _count_frozen(self, ceiling: BoughtCeiling) -> int:
+    def _sum_held_by_frozen_answers(self, ceiling: BoughtCeiling) -> int:
         """The credits of this answer's token that waiting answers hold, and so will not release."""
         deals = self._deals.all.values()
         ceilings = (exchange.ceiling for deal in deals for exchange in deal.exchanges.values())
@@ -88,5 +88,7 @@ class BoughtCeilings:
             if other and other.frozen_at is not None and not other.refusal
         )
         return sum(
-            other.payer.held for other in waiting if other.payer.asker == ceiling.payer.asker
+            other.payer.reserved_micro
+            for other in waiting
+            if other.payer.asker == ceiling.payer.asker
         )

@@ -30,13 +30,13 @@ from node.machine.beat import await_beat
 from node.machine.clock import read_clock_ms, read_elapsed_ms
 from node.place import NodeContext
 from node.problem import Problem
-from protocols.calls.allowance import plan_raise
+from protocols.calls.allowance import plan_ceiling_raise_ms
 from protocols.calls.rates import MICRO
 from protocols.calls.timed import TimeMeter
 
-AHEAD_MS = 3 * 86_400_000
+UNPAID_RUN_MS_MAX = 3 * 86_400_000
 """Without a budget, a run may go on for this long after its last payment: a long weekend."""
-RETURN_SECONDS = 60.0
+REATTACH_TIMEOUT_SECONDS = 60.0
 """How long a run waits for its program after this node's restart."""
 STREAM_WAIT_SECONDS = 150.0
 """How long a call that is not paid by time waits for its unreachable seller."""
@@ -93,7 +93,7 @@ class BoughtRuns:
     ) -> BoughtCeiling:
         """The first ceiling of an answer, which is `reserved` from its token already."""
         payer = self.make_payer(asker, None, seller)
-        payer.held = reserved
+        payer.reserved_micro = reserved
         return BoughtCeiling(payer, reserved, budget)
 
     def list_exchanges(self) -> list[Exchange]:
@@ -114,7 +114,7 @@ class BoughtRuns:
         exchange = self._find_exchange(run)
         return exchange is not None and exchange.wants_output
 
-    def attend(self, run: BoughtRun, on_notice: Callable[[str], None]) -> Exchange:
+    def reattach(self, run: BoughtRun, on_notice: Callable[[str], None]) -> Exchange:
         """Ask for the output of a run that is not attended."""
         exchange = self._find_exchange(run) or self._make_unattended(run)
         exchange.wants_output = True
@@ -276,7 +276,7 @@ class BoughtRuns:
             self._prepayments.cover(deal.tab, cover_needed, nursery)
 
     def _raise_ceiling(self, exchange: Exchange, run: BoughtRun, payer: Payer, runs: int) -> None:
-        wanted_ms = min(run.limit_ms, run.paid_ms + AHEAD_MS) - run.ceiling_ms
+        wanted_ms = min(run.limit_ms, run.paid_ms + UNPAID_RUN_MS_MAX) - run.ceiling_ms
         is_young = trio.current_time() < exchange.began_at + _YOUNG_SECONDS
         if wanted_ms <= 0 or run.has_ended or (is_young and not exchange.frozen):
             return
@@ -285,9 +285,9 @@ class BoughtRuns:
             if payer.job is not None and payer.job.turn.locked():  # tasks are being opened
                 return
             ahead_ms = run.ceiling_ms - run.paid_ms
-            wanted_ms = min(wanted_ms, plan_raise(rate, ahead_ms, funds))
+            wanted_ms = min(wanted_ms, plan_ceiling_raise_ms(rate, ahead_ms, funds))
             wanted_ms = payer.hold(wanted_ms * rate) // rate
-        elif wanted_ms < AHEAD_MS // 100 and run.ceiling_ms + wanted_ms < run.limit_ms:
+        elif wanted_ms < UNPAID_RUN_MS_MAX // 100 and run.ceiling_ms + wanted_ms < run.limit_ms:
             return  # a raise of less than 1 % is not worth a message
         if wanted_ms:
             run.ceiling_ms = exchange.meter.outputs_max = run.ceiling_ms + wanted_ms
@@ -297,14 +297,16 @@ class BoughtRuns:
     def _cancel_if_due(
         self, exchange: Exchange, run: BoughtRun, payer: Payer, spenders: list[Payer]
     ) -> None:
-        problem = payer.find_objection()
+        problem = payer.find_stop_reason()
         is_spent = exchange.frozen == "ceiling" and run.paid_ms >= run.ceiling_ms
         is_overdrawn = any(fund.left < 0 for fund in payer.list_funds())  # a budget was lowered
         if problem is None and (is_overdrawn or (is_spent and not payer.may_get_more(spenders))):
             detail = f"the budget or the token's limit was used up after {run.paid_ms // 1_000} s"
             problem = Problem("limit-reached", detail, remedy="raise the budget", status=403)
         is_awaited = exchange.wants_output or run.is_kept
-        is_orphaned = not is_awaited and trio.current_time() >= exchange.began_at + RETURN_SECONDS
+        is_orphaned = (
+            not is_awaited and trio.current_time() >= exchange.began_at + REATTACH_TIMEOUT_SECONDS
+        )
         if problem or is_orphaned:
             exchange.problem = problem
             exchange.news.set()

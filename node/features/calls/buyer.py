@@ -26,7 +26,7 @@ from node.features.calls.bought_runs import BoughtRuns
 from node.features.calls.deals import IDLE_SECONDS, PING_SECONDS, Deals
 from node.features.calls.debts import Debts
 from node.features.calls.exchanges import BoughtCeiling, BoughtRun, Deal, Exchange, Paid, Unpaid
-from node.features.calls.market import FRESH_SECONDS, UNREACHED, Market, Scout
+from node.features.calls.market import FRESH_SECONDS, UNREACHED, Market, QuoteCollector
 from node.features.calls.payer import Payer
 from node.features.calls.prepayments import ORDER_SECONDS_MAX, Prepayments, require_tabs
 from node.features.calls.spending import Spending
@@ -40,7 +40,7 @@ from node.service_set import Sample
 from node.text.quantities import format_count
 from protocols.bounded import put_newest
 from protocols.calls import messages, routing
-from protocols.calls.limits import OUTPUT_TOKENS_MIN, fit_limits, plan_growth
+from protocols.calls.limits import OUTPUT_TOKENS_MIN, fit_limits, plan_initial_ceiling
 from protocols.calls.metering import ByteMeter, Limits, TokenMeter
 from protocols.calls.rates import MICRO, Rates, compute_max_price, round_up
 from protocols.calls.routing import SellerRecord
@@ -180,7 +180,7 @@ class _Search:
         grows = record.quote and record.quote.grows and meter.outputs_max
         if grows and price_max <= (self.second_price_max or price_max):
             self.budgets[record.seller] = budget
-            self.limits[record.seller], price_max = plan_growth(
+            self.limits[record.seller], price_max = plan_initial_ceiling(
                 meter, rates, record.context, budget
             )
         return price_max
@@ -221,7 +221,7 @@ class Buyer:
         self.markets: dict[bytes, Market] = {}
         self.deals = Deals(node, self.markets)
         self._prepayments = Prepayments(node, self.deals)
-        self.scout = Scout(node, self._wire, self._dial)
+        self.scout = QuoteCollector(node, self._wire, self._dial)
         self._spending = node.services.share(Spending())
         self.runs = BoughtRuns(node, self.deals, self._prepayments)
         self._conversations: dict[bytes, bytes] = {}
@@ -296,10 +296,10 @@ class Buyer:
 
         async def fetch_offers() -> None:
             with suppress(Problem):  # an alarm reports unreachable members
-                await main.look_at_market()
+                await main.refresh_market()
 
         if not is_known:
-            await main.look_at_market()
+            await main.refresh_market()
         elif main.light and trio.current_time() > self._offers_fetched_at + FRESH_SECONDS:
             self._offers_fetched_at = trio.current_time()
             self._get_nursery().start_soon(fetch_offers)
@@ -338,7 +338,7 @@ class Buyer:
             if end.rejection is not None:
                 rejection = order.explain(end)
                 search.tries[record.seller] = _TRIES_PER_SELLER
-                search.second_price_max = routing.limit_second_price(
+                search.second_price_max = routing.compute_retry_price_max(
                     compute_max_price(exchange.rates, search.meter)
                 )
                 if has_delivered or search.rejected or not self._has_other_seller(search):
@@ -416,7 +416,7 @@ class Buyer:
                 record.note_first_byte(waited_us, read_trio_ms())
             if exchange.end is None and exchange.first_at is None and not exchange.meter.is_timed:
                 record.note_hang_up(waited_us // 1000, read_trio_ms())
-            await self._leave(exchange)
+            await self._abandon_exchange(exchange)
         exchange.pieces = collected
         return exchange
 
@@ -463,7 +463,7 @@ class Buyer:
             for record in market.records.values()
         )
 
-    async def _leave(self, exchange: Exchange) -> None:
+    async def _abandon_exchange(self, exchange: Exchange) -> None:
         self.runs.abandon(exchange)
         exchange.data = None
         is_billed = exchange.end is None and exchange.meter.is_timed
@@ -475,13 +475,13 @@ class Buyer:
     ) -> Receipt | None:
         """Wait for a run that was begun earlier; None if its seller never got it. A stalled run is
         given up in favour of the `market`'s other sellers."""
-        exchange = self.runs.attend(run, on_notice)
+        exchange = self.runs.reattach(run, on_notice)
         exchange.may_move = lambda: market is not None and self._has_rival(market, exchange)
         try:
             await self._deliver_output(exchange, None, math.inf)
         finally:
             pieces = self.deals.take_pieces(exchange)
-            await self._leave(exchange)
+            await self._abandon_exchange(exchange)
         if exchange.problem is not None:
             raise exchange.problem
         end = exchange.end
@@ -574,8 +574,8 @@ class Buyer:
         """Ask the market's sellers for quotes in the background, unless that is under way."""
         if not market.is_asking:
             nursery = self._get_nursery()
-            self.scout.invite(market)
-            nursery.start_soon(self.scout.collect, market)
+            self.scout.select_sellers(market)
+            nursery.start_soon(self.scout.collect_quotes, market)
 
     async def _find_seller(self, search: _Search) -> tuple[Deal, SellerRecord, int]:
         """Wait for a seller with a session and enough cover, and reserve the API token's credits.
@@ -641,7 +641,7 @@ class Buyer:
             elif search.tries[seller] < _TRIES_PER_SELLER and not has_failed:
                 eligible.append((record, record.rates.scale_to_cores(order.cores)))
         cap = self._node.config.calls.credits_max * MICRO
-        credits_left = self._spending.find_left(search.asker)
+        credits_left = self._spending.find_remaining_micro(search.asker)
         budget = cap if credits_left is None else min(cap, credits_left)
         if (
             eligible
@@ -661,7 +661,9 @@ class Buyer:
             if credits_left is None or price_max <= credits_left
         ]
         if priced and not affordable:
-            self._spending.refuse(search.asker, min(price_max for _, price_max in priced))
+            self._spending.raise_limit_reached(
+                search.asker, min(price_max for _, price_max in priced)
+            )
         return affordable
 
     def _is_free(self, record: SellerRecord) -> bool:

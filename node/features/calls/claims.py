@@ -23,7 +23,7 @@ from node.machine.local_time import tell_clock
 from node.place import NodeContext
 from node.services.orders import order
 from protocols.economy.operations.tabs import ClaimTab, CloseTab
-from protocols.economy.tabs.rules import GRACE_MS, compute_due
+from protocols.economy.tabs.rules import GRACE_MS, compute_payout
 from protocols.economy.tabs.store import HeldTab
 
 logger = logging.getLogger("econode.calls")
@@ -32,9 +32,9 @@ CLAIM_SECONDS = 60
 """The interval between two rounds of claims."""
 CLAIM_FEES = 100
 """The smallest claim, as a multiple of the operation fee. Closing a tab is free."""
-LEAVE_SECONDS = 2.0
+SHUTDOWN_TIMEOUT_SECONDS = 2.0
 """The time limit for claiming at shutdown."""
-LEAVE_FEES = 10
+SHUTDOWN_CLAIM_FEES = 10
 """The smallest claim at shutdown, as a multiple of the operation fee. It is lower than usual,
 because the node may stay offline beyond the tab's grace period.
 """
@@ -64,15 +64,15 @@ class Claims:
                     await self._node.main.flush()
                 await self._submit_all([self._make_close(tab) for tab in idle])
             is_sweep = round_number % _ROUNDS_PER_SWEEP == 0
-            await self._claim(LEAVE_FEES if is_sweep else CLAIM_FEES)
+            await self._claim(SHUTDOWN_CLAIM_FEES if is_sweep else CLAIM_FEES)
 
     def _make_close(self, tab: HeldTab) -> CloseTab:
         _, statement = self._read(tab)
         return CloseTab(tab.buyer, tab.number, statement)
 
     async def leave(self) -> None:
-        with trio.move_on_after(LEAVE_SECONDS):
-            await self._claim(LEAVE_FEES)
+        with trio.move_on_after(SHUTDOWN_TIMEOUT_SECONDS):
+            await self._claim(SHUTDOWN_CLAIM_FEES)
         for warning in self.list_warnings():
             logger.warning("%s", warning, extra=about("earnings_unclaimed"))
 
@@ -100,7 +100,7 @@ class Claims:
         """The credits that a tab owes this seller, and the buyer's signed total."""
         terms = self._totals.make_terms(tab.buyer, tab.seller, tab.number)
         statement = self._totals.get(terms)
-        due = compute_due(tab, terms.read(statement).amount) if statement else 0
+        due = compute_payout(tab, terms.read(statement).amount) if statement else 0
         return due, statement
 
     async def _claim(self, fee_multiple: int) -> None:

@@ -16,7 +16,7 @@ from identity.errors import InvalidBytes, InvalidSchema
 from identity.keys import compute_peer_id
 from node.features.calls.debts import Debts
 from node.features.calls.exchanges import BoughtCeiling, BoughtRun, Deal, Exchange, Paid, Unpaid
-from node.features.calls.market import Market, make_plain
+from node.features.calls.market import Market, replace_unprintable
 from node.features.calls.record_file import RecordFile
 from node.features.calls.totals import Totals
 from node.features.calls.wire import Wire, is_interactive, split
@@ -43,11 +43,11 @@ slow connection. A dead one is noticed sooner.
 """
 OUTPUT_BYTES_HELD_MAX = 1 << 30
 """The most output that may wait for slow readers, over all calls."""
-_PIECE_BYTES = 64
+_PIECE_OVERHEAD_BYTES = 64
 """The memory that a piece of output takes beside its bytes."""
 _RETRY_SECONDS = 0.05
 
-_Answer = messages.Started | messages.Output | messages.Charge | messages.Bill | messages.Fail
+_CallMessage = messages.Started | messages.Output | messages.Charge | messages.Bill | messages.Fail
 
 
 class Deals:
@@ -167,9 +167,9 @@ class Deals:
             if isinstance(message, messages.Ready):
                 self._on_ready(deal, message)
             elif (exchange := deal.exchanges.get(message.call)) is not None:
-                self._handle_answer(deal, exchange, message)
+                self._handle_call_message(deal, exchange, message)
         except InvalidBytes as error:
-            reason = f"it broke the protocol: {make_plain(str(error))}"
+            reason = f"it broke the protocol: {replace_unprintable(str(error))}"
             self.interrupt(deal, reason, "cheated")
             logger.warning(
                 "a seller gets no calls for a day: %s",
@@ -217,9 +217,9 @@ class Deals:
         if gone.reason == "unknown" and not deal.is_ready and self.nursery is not None:
             self.nursery.start_soon(self._begin_later, deal, gone.session)
             return
-        is_over = self._totals.is_over(deal.tab.terms.buyer, deal.seller)
+        is_over = self._totals.has_term_ended(deal.tab.terms.buyer, deal.seller)
         is_blameless = deal.is_ready and (deal.exchanges or deal.keeps_runs or is_over)
-        detail = make_plain(gone.detail) or "it has lost the session"
+        detail = replace_unprintable(gone.detail) or "it has lost the session"
         self.interrupt(deal, detail, "well" if is_blameless else "failed")
 
     def on_away(self, peer: bytes) -> None:
@@ -253,11 +253,11 @@ class Deals:
         now = trio.current_time()
         for seller, deal in list(self.all.items()):
             if deal.session is not None and (deal.exchanges or not deal.is_ready):
-                self._watch(deal, deal.session, now)
+                self._ping_or_time_out(deal, deal.session, now)
             elif now - deal.used > IDLE_SECONDS and not (deal.exchanges or deal.delivered):
                 del self.all[seller]
 
-    def _watch(self, deal: Deal, session: int, now: float) -> None:
+    def _ping_or_time_out(self, deal: Deal, session: int, now: float) -> None:
         is_resumed = deal.keeps_runs and deal.exchanges
         limit_s = RESUMED_SILENCE_SECONDS if is_resumed else SILENCE_SECONDS
         cancel_times = (
@@ -287,7 +287,7 @@ class Deals:
         run = exchange.run
         is_urgent = is_interactive(len(exchange.data or b""), exchange.meter.is_timed)
         for piece, more in split((exchange.data or b"")[start:]):
-            await self._wire.wait_room(deal.seller, len(piece), is_urgent=is_urgent)
+            await self._wire.wait_until_sendable(deal.seller, len(piece), is_urgent=is_urgent)
             has_ended = exchange.end is not None or exchange.cancelled_at is not None
             if session is None or deal.session != session or has_ended:
                 return
@@ -323,7 +323,7 @@ class Deals:
             )
             self._wire.send(deal.seller, follow)
 
-    def _handle_answer(self, deal: Deal, exchange: Exchange, message: _Answer) -> None:
+    def _handle_call_message(self, deal: Deal, exchange: Exchange, message: _CallMessage) -> None:
         if exchange.run is not None and isinstance(exchange.meter, TimeMeter):
             # Some virtual machines stop every clock but the wall clock while they are suspended.
             exchange.meter.backdate(read_clock_ms() - exchange.run.began_ms)
@@ -340,8 +340,8 @@ class Deals:
             case messages.Bill():
                 self._handle_bill(deal, exchange, message)
             case messages.Fail():
-                code = make_plain(message.code) if message.failure == "rejected" else None
-                detail = make_plain(message.detail) or "it gave no reason"
+                code = replace_unprintable(message.code) if message.failure == "rejected" else None
+                detail = replace_unprintable(message.detail) or "it gave no reason"
                 is_blameless = exchange.cancelled_at is not None or message.failure == "repriced"
                 self.end(deal, exchange, Unpaid(detail, code, is_blameless, message.report or b""))
 
@@ -352,10 +352,10 @@ class Deals:
         exchange.first_at = exchange.first_at or trio.current_time()
         deal.tab.has_answered = True
         if exchange.meter.is_timed:
-            self._wire.note_paid(deal.seller, len(data))
+            self._wire.grant_read_allowance(deal.seller, len(data))
         if exchange.cancelled_at is None:
             exchange.pieces += pieces
-            size = len(data) + _PIECE_BYTES * max(1, len(pieces))
+            size = len(data) + _PIECE_OVERHEAD_BYTES * max(1, len(pieces))
             exchange.held_bytes += size
             self._buffered_bytes += size
             exchange.news.set()
@@ -368,8 +368,8 @@ class Deals:
         check_charge(charge, exchange.rates, exchange.meter, exchange.paid)
         exchange.frozen = charge.frozen
         if charge.price:
-            self._count_payment(exchange, charge.price, charge.run_ms)
-            deal.tab.drop(exchange.call)
+            self._record_payment(exchange, charge.price, charge.run_ms)
+            deal.tab.release_call(exchange.call)
             self._wire.send(deal.seller, self._sign(deal, charge, charge.price, calls=0))
         if charge.ended and exchange.payer is not None:
             exchange.run.has_ended = True
@@ -385,7 +385,7 @@ class Deals:
         is_frozen = charge.frozen is not None and ceiling.wanted > ceiling.amount
         ceiling.frozen_at = trio.current_time() if is_frozen else None
         if charge.price:
-            self._count_payment(exchange, charge.price, 0)
+            self._record_payment(exchange, charge.price, 0)
             deal.tab.resize(exchange.call, ceiling.amount - ceiling.paid)
             self._wire.send(deal.seller, self._sign(deal, charge, charge.price, calls=0))
         self.on_ceiling_wanted(deal, exchange)
@@ -399,7 +399,7 @@ class Deals:
         due = check_bill(bill, exchange.rates, exchange.meter, exchange.paid)
         price = exchange.paid + due
         run_ms = bill.outputs if exchange.meter.is_timed else 0
-        self._count_payment(exchange, due, run_ms)
+        self._record_payment(exchange, due, run_ms)
         pay = self._sign(deal, bill, due, calls=1)
         refusal = exchange.ceiling.refusal if exchange.ceiling else ""
         paid = Paid(price, bill.inputs, bill.outputs, bill.report or b"", refusal)
@@ -409,9 +409,9 @@ class Deals:
             self.release(deal, [exchange.id])
         self._wire.on_billed(deal.tab.terms.buyer, deal.seller, run_ms, price)
         if exchange.meter.is_timed:
-            self._wire.note_paid(deal.seller, 0, messages=2)
+            self._wire.grant_read_allowance(deal.seller, 0, messages=2)
 
-    def _count_payment(self, exchange: Exchange, price: int, run_ms: int) -> None:
+    def _record_payment(self, exchange: Exchange, price: int, run_ms: int) -> None:
         """Record a payment before it is signed, so that no crash can cause a second one."""
         if (ceiling := exchange.ceiling) is not None:
             if ceiling.paid + price > ceiling.amount:
@@ -450,7 +450,7 @@ class Deals:
     def remove(self, deal: Deal, exchange: Exchange, end: Paid | Unpaid) -> None:
         """End an exchange for its caller, without notifying the seller."""
         del deal.exchanges[exchange.call]
-        deal.tab.drop(exchange.call)
+        deal.tab.release_call(exchange.call)
         deal.used = trio.current_time()
         exchange.end = end
         exchange.on_end(end)

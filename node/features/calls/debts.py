@@ -94,7 +94,7 @@ class Debts:
     def is_usable(self) -> bool:
         """Whether this node can keep accounts. A light node does not see their payments."""
         has_room = len(self._file.records) < TABS_MAX
-        return has_room and not (self._node.main.light or self._file.trouble)
+        return has_room and not (self._node.main.light or self._file.storage_error)
 
     @property
     def is_committee_unreachable(self) -> bool:
@@ -110,7 +110,7 @@ class Debts:
     def get(self, buyer: bytes, seller: bytes) -> Account:
         stored = self._file.records.get(buyer + seller)
         books = self._node.main.chain.state.books
-        account = accounts.count_payments(stored or Account(buyer, seller), books)
+        account = accounts.apply_payments(stored or Account(buyer, seller), books)
         if stored is not None and account is not stored:
             self._file.put(account)
         return account
@@ -139,7 +139,7 @@ class Debts:
 
     def _age_or_settle(self, account: Account, nursery: trio.Nursery) -> None:
         if account.seller == self._me:
-            if (aged := accounts.count_wait(account, 1)) is not account:
+            if (aged := accounts.add_waiting_time(account, 1)) is not account:
                 self._file.put(aged)
         elif trio.current_time() >= self._paid_at.get(account.seller, -inf) + SETTLE_SECONDS:
             self._paid_at[account.seller] = inf

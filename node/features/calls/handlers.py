@@ -10,9 +10,9 @@ from node.api.bodies import answer
 from node.api.checks import CommitteeName
 from node.api.event_stream import OpenStream
 from node.api.handlers.base import Handlers, handles
-from node.api.idempotency import OwnKeys, check_same
+from node.api.idempotency import InFlightKeys, check_same
 from node.api.node_service import NodeService
-from node.api.relay import Outlet, Relay
+from node.api.relay import CancellableResponse, ResponseWriter
 from node.features.calls import routes
 from node.features.calls.service import CallService
 from node.problem import Problem
@@ -36,7 +36,7 @@ class CallHandlers(Handlers):
 
     def __init__(self, node: NodeService, open_stream: OpenStream | None = None) -> None:
         super().__init__(node, open_stream)
-        self._keys = OwnKeys()
+        self._keys = InFlightKeys()
 
     @handles(routes.RUN)
     async def _run(
@@ -60,26 +60,26 @@ class CallHandlers(Handlers):
             detail = f"expected the committee {MAIN_COMMITTEE} for a call, got {committee}"
             raise Problem("invalid-request", detail, where="committee", remedy="leave it out")
         if by == "stream":
-            return Relay(partial(self._stream, name, data), BYTES, _UNCHECKED)
-        return Relay(partial(self._call, request, name, data), BYTES, _UNCHECKED)
+            return CancellableResponse(partial(self._stream, name, data), BYTES, _UNCHECKED)
+        return CancellableResponse(partial(self._call, request, name, data), BYTES, _UNCHECKED)
 
-    async def _call(self, request: Request, name: str, data: bytes, outlet: Outlet) -> None:
+    async def _call(self, request: Request, name: str, data: bytes, outlet: ResponseWriter) -> None:
         calls = self._node.services[CallService]
         with self._keys.hold(request.scope, data) as keyed:
-            if keyed is not None and (earlier := calls.recall(keyed.key)):
+            if keyed is not None and (earlier := calls.get_cached_result(keyed.key)):
                 earlier_request, receipt = earlier
                 check_same(earlier_request, keyed.request)
             else:
                 receipt = await calls.call(name, data)
                 if keyed is not None:
-                    calls.remember(keyed.key, keyed.request, receipt)
+                    calls.cache_result(keyed.key, keyed.request, receipt)
         headers = {
             "econode-price": f"{receipt.paid.price / MICRO:.6f}",
             "econode-seller": compute_peer_id(receipt.seller),
         }
         await outlet.end(b"".join(receipt.pieces), headers)
 
-    async def _stream(self, name: str, data: bytes, outlet: Outlet) -> None:
+    async def _stream(self, name: str, data: bytes, outlet: ResponseWriter) -> None:
         calls = self._node.services[CallService]
         await calls.call(name, data, lambda pieces: outlet.write(b"".join(pieces)))
         await outlet.end(b"")

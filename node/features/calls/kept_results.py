@@ -43,8 +43,9 @@ class Header(msgspec.Struct, frozen=True, array_like=True):
     checksum: U63
 
 
-class KeptResults:
-    """The results on disk. One that cannot be stored stays in memory, and `trouble` says why."""
+class ResultStore:
+    """The results on disk. One that cannot be stored stays in memory, and `storage_error` says
+    why."""
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
@@ -52,7 +53,7 @@ class KeptResults:
         self._pins: dict[SoldRun, ExitStack] = {}
         self._bytes_by_buyer = Counter[bytes]()
         self._write_lock = trio.Lock()
-        self.trouble = ""
+        self.storage_error = ""
 
     def __contains__(self, run: SoldRun) -> bool:
         return run in self._pins
@@ -89,7 +90,9 @@ class KeptResults:
                 with path.open("rb") as file:
                     yield _read_header(file)
             except (OSError, InvalidBytes) as error:
-                self.trouble = f"a buyer's result in {path} cannot be read ({error}); delete it"
+                self.storage_error = (
+                    f"a buyer's result in {path} cannot be read ({error}); delete it"
+                )
 
     async def store(self, run: SoldRun) -> None:
         async with self._write_lock:
@@ -100,14 +103,18 @@ class KeptResults:
             quota = self._node.config.calls.result_bytes_max
             buyer_quota = quota // 2
             if buyer_bytes > buyer_quota or total_bytes > quota:
-                self.trouble = "buyers' results wait in memory; raise [calls] result_bytes_max"
+                self.storage_error = (
+                    "buyers' results wait in memory; raise [calls] result_bytes_max"
+                )
                 return
             try:
                 await trio.to_thread.run_sync(self._write, run)
             except OSError as error:
-                self.trouble = f"buyers' results wait in memory: {self._folder}: {error.strerror}"
+                self.storage_error = (
+                    f"buyers' results wait in memory: {self._folder}: {error.strerror}"
+                )
                 return
-            self.trouble = ""
+            self.storage_error = ""
             self._register(run)
             if not _is_still_wanted(run):
                 self.remove(run)

@@ -2,7 +2,7 @@
 
 A call is a request that goes straight to a seller, without an auction. A capability is a type of
 work. A seller's answer is its quote. `Market` holds the quotes for one capability or model, and
-`Scout` chooses whom to ask ("invites" them) and collects the answers.
+`QuoteCollector` chooses whom to ask ("invites" them) and collects the answers.
 """
 
 import random
@@ -69,7 +69,7 @@ class Market:
             record = self.records[seller]
             record.note_quote(quote, read_trio_ms())
             if quote.rates is None:
-                record.note = make_plain(quote.detail)
+                record.note = replace_unprintable(quote.detail)
             elif record.rates != quote.rates and not record.failures:
                 record.note = ""
             record.rates = quote.rates
@@ -87,12 +87,12 @@ class Market:
         return "; ".join(f"{compute_peer_id(seller)}: {note}" for seller, note in notes if note)
 
 
-def make_plain(text: str) -> str:
+def replace_unprintable(text: str) -> str:
     """Replace unprintable characters in a seller's text, so that a terminal or log can show it."""
     return "".join(c if can_be_seen(c) else " " for c in text).strip()
 
 
-class Scout:
+class QuoteCollector:
     """Asks sellers for their quotes. It asks only those that the owner's settings allow."""
 
     def __init__(self, node: NodeContext, wire: Wire, dial: Callable[[], None]) -> None:
@@ -100,8 +100,8 @@ class Scout:
         self._wire = wire
         self._dial = dial
         settings = node.config.calls
-        self._allowlist = _parse(settings.sellers, "sellers")
-        self._avoided = _parse(settings.avoid)
+        self._allowlist = _parse_peer_ids(settings.sellers, "sellers")
+        self._avoided = _parse_peer_ids(settings.avoid)
         self.on_outcome: Callable[[bytes, bool, int], None] = lambda *_: None
         self.read_score: Callable[[bytes], int] = lambda _: 0
         """Returns a seller's score for direct work. The feature `ratings` sets both callbacks."""
@@ -110,7 +110,7 @@ class Scout:
         """Count a direct call towards its seller's reputation. `price` is in millionths."""
         self.on_outcome(seller, is_delivered, price)
 
-    def invite(self, market: Market) -> None:
+    def select_sellers(self, market: Market) -> None:
         """Choose the sellers to ask: the owner's machines, those in use, the cheapest, and some at
         random, so that a few cheap offers that never answer cannot hide all others."""
         now_ms = read_trio_ms()
@@ -159,7 +159,7 @@ class Scout:
             return False
         return seller != self._node.key.public and may_sell_directly(self._node.main, seller)
 
-    async def collect(self, market: Market) -> None:
+    async def collect_quotes(self, market: Market) -> None:
         """Ask the invited sellers as they become reachable, until all answer or time is up."""
         unasked = set(market.waiting)
         first_quote_at = None
@@ -189,7 +189,7 @@ class Scout:
             market.lot.unpark_all()
 
 
-def _parse(names: Sequence[str], key: str = "avoid") -> frozenset[bytes]:
+def _parse_peer_ids(names: Sequence[str], key: str = "avoid") -> frozenset[bytes]:
     try:
         return frozenset(map(parse_peer_id, names))
     except InvalidKey as error:

@@ -83,7 +83,7 @@ class Outlook:
     def _describe_seller(self, record: SellerRecord) -> SellerOutlook:
         tab = self._buyer.deals.get(record.seller).tab
         is_expired = self._node.services[Totals].is_expired(tab.terms.buyer, record.seller)
-        prepaid = 0 if is_expired else max(0, tab.left)
+        prepaid = 0 if is_expired else max(0, tab.unspent_micro)
         slots = (record.quote and record.quote.slots) or 0
         seconds = None
         if slots and record.rates and record.rates.per_output:

@@ -23,27 +23,27 @@ class Payer:
         self._seller = seller
         self.asker = asker
         self.job = job
-        self.held = 0
+        self.reserved_micro = 0
 
     def list_funds(self, slots: int = 1) -> list[Fund]:
         """The job's budget and the token's limit, where set. `slots` runs share them."""
         funds = []
-        if self.job is not None and (free := self.job.find_free()) is not None:
+        if self.job is not None and (free := self.job.compute_free_micro()) is not None:
             funds.append(Fund(free + self.job.reserved, self.job.reserved, slots))
-        if (left := self._spending.find_left(self.asker)) is not None:
-            funds.append(Fund(left, self._spending.find_held(self.asker), slots))
+        if (left := self._spending.find_remaining_micro(self.asker)) is not None:
+            funds.append(Fund(left, self._spending.find_reserved_micro(self.asker), slots))
         return funds
 
     def may_get_more(self, spenders: "list[Payer]") -> bool:
         """Whether tasks, or the runs of `spenders`, may yet release credits of the same funds."""
         if self.job is not None and (self.job.open or self.job.turn.locked()):
             return True
-        has_limit = self._spending.find_left(self.asker) is not None
+        has_limit = self._spending.find_remaining_micro(self.asker) is not None
         return any(
             other.job is self.job or (has_limit and other.asker == self.asker) for other in spenders
         )
 
-    def find_objection(self) -> Problem | None:
+    def find_stop_reason(self) -> Problem | None:
         """Return an error if the run's job was cancelled or its token has become invalid."""
         if self.job is not None and self.job.record.is_cancelled:
             return Problem("job-cancelled", "the job was cancelled", status=409)
@@ -59,23 +59,23 @@ class Payer:
         amount = max(0, min([wanted, *(fund.left - fund.held for fund in self.list_funds())]))
         try:
             self._spending.reserve(self.asker, amount)
-        except Problem:  # the token has ended, and `find_objection` reports that
+        except Problem:  # the token has ended, and `find_stop_reason` reports that
             return 0
-        self.held += amount
+        self.reserved_micro += amount
         if self.job is not None:
             self.job.reserved += amount
         return amount
 
     def pay(self, price: int, run_ms: int) -> None:
-        self._settle(min(price, self.held), price)
+        self._settle(min(price, self.reserved_micro), price)
         if self.job is not None:
             self._jobs.note_direct(self.job, self._seller, 0, run_ms, price)
 
     def release(self) -> None:
-        self._settle(self.held, 0)
+        self._settle(self.reserved_micro, 0)
 
     def _settle(self, released: int, price: int) -> None:
         self._spending.settle(self.asker, released, price)
-        self.held -= released
+        self.reserved_micro -= released
         if self.job is not None:
             self.job.reserved -= released

@@ -27,11 +27,12 @@ from protocols.named_rules import SINCE
 
 ORDER_SECONDS_MAX = 20.0
 """The longest time that a call waits for the committee to record its prepayment."""
-FREE_SHARE = 4
-"""Cover beyond the present need takes at most 1/FREE_SHARE of the account's free credits."""
-KEPT_PARTS = 5
-"""Cover for packs leaves 1/KEPT_PARTS of the account's credits, and of `[calls] prepaid_max`, to
-other uses."""
+SPARE_COVER_DIVISOR = 4
+"""Cover beyond the present need takes at most 1/SPARE_COVER_DIVISOR of the account's free
+credits."""
+SET_ASIDE_DIVISOR = 5
+"""Cover for packs leaves 1/SET_ASIDE_DIVISOR of the account's credits, and of `[calls]
+prepaid_max`, to other uses."""
 _RETRY_SECONDS = 2.0
 
 
@@ -84,7 +85,7 @@ class Prepayments:
         seller = tab.terms.seller
         shortfall, wanted = tab.plan_prepayment(price_max)
         demand = self._find_demand(tab, price_max)
-        is_short = demand is not None and demand.held > tab.left
+        is_short = demand is not None and demand.held > tab.unspent_micro
         if not wanted and not is_short:
             return None
         if (payment := self._payments.get(seller)) is not None and (
@@ -102,7 +103,7 @@ class Prepayments:
         is_worth_fee = 2 * credits >= SPARE_MIN
         if shortfall or for_packs or is_worth_fee:
             self._payments[seller] = _Payment(credits)
-            nursery.start_soon(self._pay, seller)
+            nursery.start_soon(self._pay_and_begin_session, seller)
         return None
 
     def _find_demand(self, tab: Tab, price_max: int) -> Demand | None:
@@ -111,7 +112,7 @@ class Prepayments:
         seller = tab.terms.seller
         packs = self.demands.get(seller)
         needed = tab.reserved + price_max
-        if not tab.has_answered or needed <= max(tab.left, packs.held if packs else 0):
+        if not tab.has_answered or needed <= max(tab.unspent_micro, packs.held if packs else 0):
             return packs
         deals = self._deals.all.values()
         sellers = [
@@ -141,7 +142,7 @@ class Prepayments:
         free = main.chain.state.stake.get(self._node.key.public, "free")
         free -= main.chain.state.parameters.operation_fee + self._find_deposit(tab)
         total = min(free + unspent, limit)
-        set_aside = total // KEPT_PARTS
+        set_aside = total // SET_ASIDE_DIVISOR
         seller_share = (total - set_aside) * demand.slots // demand.all_slots
         possible = tab.unspent + total - set_aside - unspent - pending
         ceiling = UNSPENT_MAX
@@ -239,9 +240,9 @@ class Prepayments:
                 remedy="see `econode tabs`, or raise [calls] prepaid_max in config.toml",
                 status=403,
             )
-        return max(shortfall, min(wanted, below_limit, (free - overhead) // FREE_SHARE))
+        return max(shortfall, min(wanted, below_limit, (free - overhead) // SPARE_COVER_DIVISOR))
 
-    async def _pay(self, seller: bytes) -> None:
+    async def _pay_and_begin_session(self, seller: bytes) -> None:
         await self._submit_payment(seller)
         self._deals.begin(self._deals.get(seller))
         self._deals.wake()

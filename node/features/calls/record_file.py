@@ -30,7 +30,7 @@ def decode_record(data: bytes, kind: type[_R]) -> _R:
 
 class RecordFile(Generic[_R]):
     """Records by their keys, each in one slot of a file. A failed write is repeated by `sync`, and
-    is described by `trouble` until then."""
+    is described by `storage_error` until then."""
 
     def __init__(self, path: Path, kind: type[_R], read_key: Callable[[_R], bytes]) -> None:
         self._file = TotalFile(path)
@@ -41,21 +41,23 @@ class RecordFile(Generic[_R]):
         self._free_slots: list[int] = []
         self._unwritten: dict[int, bytes] = {}
         self._is_read = False
-        self._damaged = 0
-        self.trouble = ""
+        self._damaged_count = 0
+        self.storage_error = ""
 
     def load(self) -> None:
         try:
             stored = self._file.read()
         except OSError as error:
-            self.trouble = f"{self._file.path} cannot be read: {error.strerror}; fix it and restart"
+            self.storage_error = (
+                f"{self._file.path} cannot be read: {error.strerror}; fix it and restart"
+            )
             return
         self._is_read = True
         for slot, data in stored.items():
             try:
                 record = decode_record(data, self._kind)
             except InvalidBytes:
-                self._damaged += 1
+                self._damaged_count += 1
                 self._write(slot, b"")
             else:
                 self.records[self._read_key(record)] = record
@@ -78,7 +80,7 @@ class RecordFile(Generic[_R]):
     async def sync(self) -> None:
         if not self._is_read:
             return
-        self.trouble = ""
+        self.storage_error = ""
         for slot, data in list(self._unwritten.items()):
             self._write(slot, data)
         try:
@@ -87,9 +89,11 @@ class RecordFile(Generic[_R]):
             self._note_failure(error)
 
     def list_warnings(self) -> list[str]:
-        warnings = [self.trouble] if self.trouble else []
-        if self._damaged:
-            warnings.append(f"{self._damaged} damaged records in {self._file.path} were dropped")
+        warnings = [self.storage_error] if self.storage_error else []
+        if self._damaged_count:
+            warnings.append(
+                f"{self._damaged_count} damaged records in {self._file.path} were dropped"
+            )
         return warnings
 
     def _write(self, slot: int, data: bytes) -> None:
@@ -104,4 +108,4 @@ class RecordFile(Generic[_R]):
             self._note_failure(error)
 
     def _note_failure(self, error: OSError) -> None:
-        self.trouble = f"{self._file.path} cannot be written: {error.strerror}"
+        self.storage_error = f"{self._file.path} cannot be written: {error.strerror}"

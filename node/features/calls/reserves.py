@@ -54,13 +54,13 @@ class Reserves:
         self._buyer = node.services[Buyer]
         self._totals = node.services[Totals]
         self._prepayments = node.services[Prepayments]
-        self._used_ms: dict[bytes, int] = {}
+        self._last_used_ms: dict[bytes, int] = {}
         """By seller: the committee's time of the last call to it. The least recently used seller
         comes first.
         """
         self._call_counts: dict[bytes, tuple[int, int]] = {}
         """By seller: the tab's number, and its count of calls at the last poll."""
-        self._pauses: dict[bytes, tuple[float, float]] = {}
+        self._backoffs: dict[bytes, tuple[float, float]] = {}
         """By seller whose funding failed: the end of its pause, and the pause's length."""
         self._is_saved = True
         self._file_error = ""
@@ -76,7 +76,7 @@ class Reserves:
             self._file_error = f"{problem.detail}; {problem.remedy}"
         else:
             used_ms = stored.used_ms if stored else {}
-            self._used_ms = {bytes.fromhex(seller): ms for seller, ms in used_ms.items()}
+            self._last_used_ms = {bytes.fromhex(seller): ms for seller, ms in used_ms.items()}
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
@@ -84,7 +84,7 @@ class Reserves:
             while True:
                 await await_beat(_POLL_SECONDS)
                 self._note_calls()
-                if self._used_ms:
+                if self._last_used_ms:
                     self._check_due.set()
 
     async def leave(self) -> None:
@@ -111,7 +111,7 @@ class Reserves:
     def _note_calls(self) -> None:
         """Record the sellers that have billed a call since the last poll, and forget old ones."""
         deals = self._buyer.deals.all
-        used_ms = self._used_ms
+        used_ms = self._last_used_ms
         if not deals and not used_ms:
             return
         now_ms = self._node.main.estimate_agreed_ms()
@@ -130,7 +130,7 @@ class Reserves:
 
     def _save(self) -> None:
         try:
-            write_json(self._path, _File({key.hex(): ms for key, ms in self._used_ms.items()}))
+            write_json(self._path, _File({key.hex(): ms for key, ms in self._last_used_ms.items()}))
         except Problem as problem:
             self._file_error = f"{problem.detail}; {problem.remedy}"
         else:
@@ -147,12 +147,12 @@ class Reserves:
             while (due := self._find_due()) is not None:
                 seller, credits = due
                 if await self._prepayments.fund(seller, credits):
-                    self._pauses.pop(seller, None)
+                    self._backoffs.pop(seller, None)
                     continue
-                _, last_pause_s = self._pauses.get(seller, (0.0, 0.0))
+                _, last_pause_s = self._backoffs.get(seller, (0.0, 0.0))
                 pause_s = min(max(PAUSE_SECONDS_MIN, 2 * last_pause_s), PAUSE_SECONDS_MAX)
                 pause = trio.current_time() + pause_s, pause_s
-                put_newest(self._pauses, seller, pause, SELLERS_MAX)
+                put_newest(self._backoffs, seller, pause, SELLERS_MAX)
 
     def _find_due(self) -> tuple[bytes, int] | None:
         """Choose the next seller whose tab needs funding, and the credits to add; None if there is
@@ -170,12 +170,14 @@ class Reserves:
             seller: TabBalance(unspent, (self._totals.read_cover(me, seller).ends_ms or 0) - now_ms)
             for seller, unspent in self._prepayments.list_unspent().items()
         }
-        recent = [seller for seller in reversed(self._used_ms) if self._buyer.scout.allows(seller)]
+        recent = [
+            seller for seller in reversed(self._last_used_ms) if self._buyer.scout.allows(seller)
+        ]
         free = state.stake.get(me, "free")
         fee = state.parameters.operation_fee
         plan = plan_reserves(recent, tabs, Funds(free, node.config.calls.prepaid_max, fee))
         for seller, credits in plan.items():
-            paused_until, _ = self._pauses.get(seller, (0.0, 0.0))
+            paused_until, _ = self._backoffs.get(seller, (0.0, 0.0))
             is_paused = trio.current_time() < paused_until
             if not is_paused and self._prepayments.may_fund(seller):
                 return (seller, credits) if describe_trading(main).works else None

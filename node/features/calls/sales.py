@@ -14,7 +14,7 @@ from node.features.calls.wares import CallFailed, Work
 from protocols.calls.messages import Frozen
 from protocols.calls.metering import Limits
 from protocols.calls.rates import Rates
-from protocols.calls.selling import Till
+from protocols.calls.selling import SellerTab
 
 
 @dataclass(slots=True, eq=False)
@@ -22,7 +22,7 @@ class Session:
     """One session with a buyer. `account` is its total on account, if it can pay that way."""
 
     number: int
-    account: Till | None
+    account: SellerTab | None
     keeps_runs: bool
     runs: "dict[int, SoldRun]" = field(default_factory=dict)
     windows: dict[bytes, int] = field(default_factory=dict)
@@ -45,7 +45,7 @@ class Follower:
     charged_ms: int = 0
     frozen: Frozen | None = None
     wanted: int = 0
-    knows_end: bool = False
+    is_end_reported: bool = False
     is_outcome_sent: bool = False
 
 
@@ -101,7 +101,7 @@ class SoldRun:
     paid: int = 0
     forgiven: int = 0
     """The part of `paid` for which there is only the buyer's word."""
-    is_counted: bool = False
+    is_in_statistics: bool = False
 
     @property
     def has_input(self) -> bool:
@@ -135,7 +135,7 @@ class Customer:
     """A buyer with a session or with runs. `till` is its tab as of the last session, if usable."""
 
     buyer: bytes
-    till: Till | None = None
+    till: SellerTab | None = None
     session: Session | None = None
     has_account: bool = False
     runs: dict[bytes, SoldRun] = field(default_factory=dict)

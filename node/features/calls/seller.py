@@ -32,7 +32,7 @@ from protocols.calls.messages import PIECE_BYTES_MAX, RUN_ID_BYTES, RUNS_MAX
 from protocols.calls.metering import BODY_BYTES_MAX
 from protocols.calls.rates import MICRO
 from protocols.calls.selling import choose_window
-from protocols.calls.tabs import Terms, read_total
+from protocols.calls.tabs import Terms, verify_total
 from protocols.economy.tabs.rules import GRACE_MS
 
 POLL_SECONDS = 1.0
@@ -43,8 +43,8 @@ has calls, the second otherwise."""
 INPUT_BYTES_HELD_MAX = 512 << 20
 """The most input held for all calls together; one buyer may use a quarter. Results that could not
 be stored have the same limit."""
-_ANSWER_SECONDS = 2.0
-_GOODBYE_SECONDS = 0.1
+_KEEPALIVE_SECONDS = 2.0
+_SHUTDOWN_FLUSH_SECONDS = 0.1
 _AMOUNT_MAX = (1 << 63) - 1
 _TAB_EXPIRED = "the tab's term is over"
 
@@ -98,7 +98,7 @@ class Seller:
     async def leave(self) -> None:
         self._is_stopping = True
         if self._fail_unfinished():
-            await trio.sleep(_GOODBYE_SECONDS)
+            await trio.sleep(_SHUTDOWN_FLUSH_SECONDS)
         for customer in list(self.customers.values()):
             await self._runs.store_results(customer, is_stopping=True)
 
@@ -129,7 +129,7 @@ class Seller:
         if trio.current_time() - session.last_message_at > timeout_s:
             self._end_session(buyer, "the buyer was silent")
         elif customer.till is not None:
-            if self._totals.is_over(buyer, self._me, GRACE_MS // 2):
+            if self._totals.has_term_ended(buyer, self._me, GRACE_MS // 2):
                 self._end_session(buyer, _TAB_EXPIRED)
         elif self._must_use_tab(buyer):
             self._end_session(buyer, "the buyer has a tab now")
@@ -172,7 +172,11 @@ class Seller:
         yield "econode_call_credits_total", ("unpaid",), self.billing.lost / MICRO
 
     def list_warnings(self) -> list[str]:
-        return [self._runs.stored_results.trouble] if self._runs.stored_results.trouble else []
+        return (
+            [self._runs.stored_results.storage_error]
+            if self._runs.stored_results.storage_error
+            else []
+        )
 
     # --- messages -----------------------------------------------------------------------------
 
@@ -219,7 +223,7 @@ class Seller:
                 continue
             run.paid += bill.price
             if not bill.is_last:
-                self._runs.resume(run)
+                self._runs.send_pending(run)
             elif run.limit_ms:
                 run.is_in_window = False
             else:
@@ -228,7 +232,7 @@ class Seller:
     # --- quotes -------------------------------------------------------------------------------
 
     def _find_ware_or_refusal(self, buyer: bytes, capability: bytes) -> Ware | str:
-        if self._totals.trouble or self._is_stopping or not self._is_running:
+        if self._totals.storage_error or self._is_stopping or not self._is_running:
             return "its node cannot take calls now"
         if pause_ms := self.billing.debtors.get_pause_ms(buyer, read_trio_ms()):
             return (
@@ -287,7 +291,7 @@ class Seller:
         """The tab of a signed total, if calls may be billed to it. Raises InvalidBytes."""
         totals = self._totals
         cover = totals.read_cover(buyer, self._me)
-        _, total = read_total(statement, self._node.network, self._node.main_id)
+        _, total = verify_total(statement, self._node.network, self._node.main_id)
         terms = totals.make_terms(buyer, self._me, total.tab)
         is_current = cover.credits and cover.tab == total.tab and not totals.is_superseded(terms)
         if not is_current or totals.is_expired(buyer, self._me) or total.amount < cover.total_min:
@@ -394,7 +398,7 @@ class Seller:
             run.ceiling.record_offer(follow.ceiling or 0, is_final=bool(follow.final))
         if follow.cancelled:
             self._runs.cancel(run)
-        self._runs.resume(run)
+        self._runs.send_pending(run)
 
     def _receive_input(self, customer: Customer, session: Session, call: messages.Call) -> None:
         if call.more and len(call.data) < PIECE_BYTES_MAX:
@@ -413,7 +417,7 @@ class Seller:
             self._refuse(run, "the seller has no room for so much input")
         elif not call.more:
             self._start_run(session, run)
-        elif trio.current_time() > session.answered_at + _ANSWER_SECONDS:
+        elif trio.current_time() > session.answered_at + _KEEPALIVE_SECONDS:
             self._answer_ping(customer, session)  # on a slow line, pings queue behind the input
 
     def _open_run(self, customer: Customer, session: Session, call: messages.Call) -> SoldRun:

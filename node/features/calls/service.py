@@ -28,7 +28,7 @@ from protocols.agents.price_list import PRICES, decode_prices
 from protocols.bounded import put_newest
 from protocols.calls.rates import MICRO, Rates
 from protocols.calls.tabs import PURPOSE, Terms
-from protocols.economy.cells.rules import name_prepaid
+from protocols.economy.cells.rules import make_prepaid_cell_name
 
 NAMES_MAX, NAME_SECONDS = 256, 2.0
 """The size and lifetime of the cache of resolved capability names. Resolving reads every offer."""
@@ -53,14 +53,14 @@ class CallService:
 
     async def call(self, name: str, data: bytes, deliver: Deliver | None = None) -> Receipt:
         await self._buyer.look_at_market(is_known=name in self._names)
-        capability = self._choose(name)
+        capability = self._resolve_capability(name)
         sellers = partial(self._list_sellers, capability)
-        judge = partial(self._object_to_rates, capability.id)
+        judge = partial(self._find_rate_refusal, capability.id)
         return await self._buyer.call(
             Order(capability.id, name, sellers, data, judge=judge), deliver
         )
 
-    def remember(self, key: str, request: bytes, receipt: Receipt) -> None:
+    def cache_result(self, key: str, request: bytes, receipt: Receipt) -> None:
         """Cache a call's result under its idempotency `key`, for repeats. `request` is the
         request's digest, with which a repeat must agree.
         """
@@ -70,13 +70,13 @@ class CallService:
             _, oldest = self._results.pop(next(iter(self._results)))
             self._result_bytes -= len(oldest.pieces[0])
 
-    def recall(self, key: str) -> tuple[bytes, Receipt] | None:
+    def get_cached_result(self, key: str) -> tuple[bytes, Receipt] | None:
         return self._results.get(key)
 
-    def _choose(self, name: str) -> Chosen:
+    def _resolve_capability(self, name: str) -> Chosen:
         expires_at, capability = self._names.get(name, (0.0, None))
         if capability is None or trio.current_time() > expires_at:
-            capability = self._listings.choose(name)
+            capability = self._listings.resolve_capability(name)
             put_newest(
                 self._names, name, (trio.current_time() + NAME_SECONDS, capability), NAMES_MAX
             )
@@ -110,7 +110,7 @@ class CallService:
         except (InvalidBytes, KeyError):
             return None
 
-    def _object_to_rates(self, capability: bytes, seller: bytes, rates: Rates) -> str:
+    def _find_rate_refusal(self, capability: bytes, seller: bytes, rates: Rates) -> str:
         posted = self.read_rates(seller, capability)
         return "" if posted is None or rates.is_within(posted) else ABOVE_POSTED
 
@@ -136,7 +136,7 @@ class CallService:
             calls=total.calls,
             total=total.amount / MICRO,
             under_way=len(deal.exchanges) if deal else self._seller.count_under_way(terms.buyer),
-            cell="" if escrow else name_prepaid(terms.seller, PURPOSE),
+            cell="" if escrow else make_prepaid_cell_name(terms.seller, PURPOSE),
             paid=escrow.paid if escrow else cover.credits,
             ends_ms=cover.ends_ms,
         )

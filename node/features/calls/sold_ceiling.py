@@ -37,7 +37,7 @@ class SoldCeiling:
         self._offered = max(self._offered, amount)
         self._is_final |= is_final
 
-    def allows(self, price: int, ahead: int = 0) -> bool:
+    def try_cover(self, price: int, ahead: int = 0) -> bool:
         """Reserve any newly offered amount, and return whether the answer may cost `price`.
 
         Asks the buyer for `price + ahead` once less than half of the headroom `ahead` is left.
@@ -58,7 +58,7 @@ class SoldCeiling:
     async def wait_until_allowed(self, price: int) -> bool:
         """Wait until the answer may cost `price`; False if it never may. Cancellation also returns
         False, because raising would leave the generators of an HTTP response unclosed."""
-        while not self.allows(price):
+        while not self.try_cover(price):
             is_spent = self._is_final and self.amount == self._offered
             is_cancelled = trio.current_effective_deadline() == -math.inf
             if is_spent or is_cancelled or self._waited_s > WAIT_SECONDS_MAX:

@@ -12,7 +12,7 @@ from msgspec import UNSET
 
 from identity.errors import InvalidBytes
 from node.features.calls.billing import CHARGE_MS, UNSIGNED_MS_MAX, Billing
-from node.features.calls.kept_results import RETENTION_MS, KeptResults
+from node.features.calls.kept_results import RETENTION_MS, ResultStore
 from node.features.calls.sales import Customer, Follower, SoldRun
 from node.features.calls.wares import CallFailed, Ware, Work
 from node.features.calls.wire import Wire, is_interactive, split
@@ -23,7 +23,7 @@ from protocols.calls.messages import DETAIL_CHARS_MAX, PIECE_BYTES_MAX, Frozen
 from protocols.calls.metering import ByteMeter
 from protocols.calls.rates import compute_max_price
 
-COVER_SECONDS = 8.0
+COVER_TIMEOUT_SECONDS = 8.0
 """The longest time that a call waits for this node's log to show a prepayment that the buyer has
 already seen."""
 UNFOLLOWED_SECONDS_MAX = 600.0
@@ -32,7 +32,7 @@ FROZEN_SECONDS_MIN = 60.0
 """A run that its buyer leaves frozen keeps its worker from other calls for as long as it has run,
 and at least for this time."""
 _COVER_PAUSE_SECONDS = 0.02
-_UNSTORED_MS = 3_000
+_STORE_DELAY_MS = 3_000
 """The delay before a short run's result is stored. Most are released sooner."""
 
 
@@ -50,7 +50,7 @@ class SoldRuns:
         self._wire = node.services[Wire]
         self._billing = billing
         self._has_queue = has_queue
-        self.stored_results = KeptResults(node)
+        self.stored_results = ResultStore(node)
 
     def start(self, run: SoldRun, ware: Ware, data: bytes, meter: ByteMeter) -> None:
         price_max = compute_max_price(run.rates, meter)
@@ -69,8 +69,8 @@ class SoldRuns:
         if run.ceiling is not None:
             price_max = run.ceiling.amount
             work.ceiling = run.ceiling
-            run.ceiling.on_request = partial(self.resume, run)
-            run.ceiling.reserve = partial(self._billing.extend, run)
+            run.ceiling.on_request = partial(self.send_pending, run)
+            run.ceiling.reserve = partial(self._billing.try_extend_reservation, run)
         self.nursery.start_soon(self._execute, run, work, ware, price_max)
 
     async def _execute(self, run: SoldRun, work: Work, ware: Ware, price_max: int) -> None:
@@ -93,12 +93,12 @@ class SoldRuns:
             run.discount += excess
             run.ceiling.on_excess(excess)
         self._end(run)
-        await self._send(run)
+        await self._send_output(run)
 
     async def _wait_for_cover(self, run: SoldRun, price_max: int) -> None:
-        deadline = trio.current_time() + COVER_SECONDS
+        deadline = trio.current_time() + COVER_TIMEOUT_SECONDS
         await trio.lowlevel.checkpoint_if_cancelled()
-        while not self._billing.admit(run, price_max):
+        while not self._billing.try_reserve(run, price_max):
             if trio.current_time() > deadline:
                 raise CallFailed("failed", "its log shows too little prepayment for this call")
             await trio.sleep(_COVER_PAUSE_SECONDS)
@@ -152,12 +152,12 @@ class SoldRuns:
             run.follower = None
             run.detached_at = trio.current_time()
 
-    def resume(self, run: SoldRun) -> None:
+    def send_pending(self, run: SoldRun) -> None:
         """Send whatever the run's follower is due."""
         if run.limit_ms:
             self._billing.charge_if_due(run)
         if not run.is_sending:
-            self.nursery.start_soon(self._send, run)
+            self.nursery.start_soon(self._send_output, run)
 
     async def _announce(self, run: SoldRun) -> None:
         run.is_announced = True
@@ -184,7 +184,7 @@ class SoldRuns:
             run.output_bytes += len(piece)
             if not run.is_timed:
                 with trio.CancelScope(shield=True):
-                    await self._send(run)
+                    await self._send_output(run)
 
     def _count_unsent(self, run: SoldRun) -> int:
         follower = run.follower
@@ -192,7 +192,7 @@ class SoldRuns:
             return 0
         return max(0, run.output_bytes - follower.offset)
 
-    async def _send(self, run: SoldRun) -> None:
+    async def _send_output(self, run: SoldRun) -> None:
         if run.is_sending:
             return
         run.is_sending = True
@@ -201,7 +201,9 @@ class SoldRuns:
                 run.output = run.output or await self.stored_results.read(run)
                 size = min(unsent, PIECE_BYTES_MAX)
                 is_urgent = is_interactive(run.output_bytes, run.is_timed)
-                await self._wire.wait_room(run.customer.buyer, size, run.scope, is_urgent=is_urgent)
+                await self._wire.wait_until_sendable(
+                    run.customer.buyer, size, run.scope, is_urgent=is_urgent
+                )
                 self._send_piece(run)
         except (OSError, InvalidBytes):
             run.failed = CallFailed("failed", "its disk has lost the result")
@@ -243,7 +245,7 @@ class SoldRuns:
     def supervise(self, customer: Customer) -> None:
         """Freeze, thaw, charge and expire a customer's runs."""
         running = [run for run in customer.runs.values() if run.limit_ms and run.work]
-        unfunded = set(self._billing.list_unfunded(customer, running))
+        unfunded = set(self._billing.refresh_unfunded_runs(customer, running))
         for run in running:
             self._freeze_or_thaw(run, is_funded=run not in unfunded)
         lost = 0
@@ -285,7 +287,7 @@ class SoldRuns:
         for run in list(customer.runs.values()):
             if run.ended_ms is None or not run.output:
                 continue
-            is_old = read_clock_ms() > run.ended_ms + _UNSTORED_MS and not run.is_sending
+            is_old = read_clock_ms() > run.ended_ms + _STORE_DELAY_MS and not run.is_sending
             _, run_ms = run.units
             is_due = is_old or is_stopping or run_ms >= CHARGE_MS
             if run.limit_ms and is_due and not _needs_no_output(run):

@@ -22,10 +22,10 @@ _FLUSH_SECONDS = 0.1
 
 
 @dataclass(slots=True)
-class _Purse:
+class _TokenBalance:
     reserved: int = 0
-    """The whole credits that are reserved from the token's limit for `held`."""
-    held: int = 0
+    """The whole credits that are reserved from the token's limit for `reserved_micro`."""
+    reserved_micro: int = 0
     """The millionths that the token's calls under way may cost."""
     change: int = 0
     """The unused millionths of the last whole credit that was charged to the token."""
@@ -44,7 +44,7 @@ class Spending:
     """
 
     def __init__(self) -> None:
-        self._purses: dict[int, _Purse] = {}
+        self._balances: dict[int, _TokenBalance] = {}
         self._last_spender: Asker | None = None
         self._needs_flush = trio.Event()
 
@@ -58,7 +58,7 @@ class Spending:
                     await self._last_spender.book.flush()
             await trio.sleep(_FLUSH_SECONDS)
 
-    def find_left(self, asker: Asker | None) -> int | None:
+    def find_remaining_micro(self, asker: Asker | None) -> int | None:
         """The millionths of a credit that the token may still spend, ignoring the reservations of
         its calls under way. None if it has no limit.
         """
@@ -66,38 +66,43 @@ class Spending:
             return None
         grant = asker.grant
         grant.begin_period(read_clock_ms())
-        balance = self._get_purse(asker)
+        balance = self._get_balance(asker)
         reserved_elsewhere = grant.reserved - balance.reserved
         return max(0, asker.grant.limit - grant.spent - reserved_elsewhere) * MICRO + balance.change
 
-    def find_held(self, asker: Asker | None) -> int:
-        return 0 if asker is None else self._get_purse(asker).held
+    def find_reserved_micro(self, asker: Asker | None) -> int:
+        return 0 if asker is None else self._get_balance(asker).reserved_micro
 
-    def refuse(self, asker: Asker | None, price_max: int) -> None:
-        """Raise the spending-limit Problem for a call that may cost more than `find_left`."""
+    def raise_limit_reached(self, asker: Asker | None, price_max: int) -> None:
+        """Raise the spending-limit Problem for a call that may cost more than
+        `find_remaining_micro`."""
         assert asker is not None
         asker.book.reserve(asker.grant, round_up(price_max))
 
     def reserve(self, asker: Asker | None, price_max: int, *, grows: bool = False) -> bool:
         """Reserve `price_max`, the highest possible price of a call, from the token's limit. The
-        caller has checked it against `find_left`. A call whose price `grows` leaves a quarter of
-        the limit to the growth of those under way.
+        caller has checked it against `find_remaining_micro`. A call whose price `grows` leaves a
+        quarter of the limit to the growth of those under way.
 
         Returns False if the token's other calls must end first. Raises Problem if the token has
         expired or was revoked.
         """
         if asker is None:
             return True
-        balance = self._get_purse(asker)
-        remaining = self.find_left(asker)
+        balance = self._get_balance(asker)
+        remaining = self.find_remaining_micro(asker)
         if remaining is not None and grows and price_max:
             remaining -= remaining // 4
-        if remaining is not None and balance.held and balance.held + price_max > remaining:
+        if (
+            remaining is not None
+            and balance.reserved_micro
+            and balance.reserved_micro + price_max > remaining
+        ):
             return False
-        credits = balance.count_credits(balance.held + price_max) - balance.reserved
+        credits = balance.count_credits(balance.reserved_micro + price_max) - balance.reserved
         asker.book.reserve(asker.grant, credits)
         balance.reserved += credits
-        balance.held += price_max
+        balance.reserved_micro += price_max
         return True
 
     def settle(self, asker: Asker | None, price_max: int, price: int) -> None:
@@ -106,11 +111,11 @@ class Spending:
         """
         if asker is None:
             return
-        balance = self._get_purse(asker)
+        balance = self._get_balance(asker)
         credits = balance.count_credits(price)
         balance.change += credits * MICRO - price
-        balance.held -= price_max
-        released = balance.reserved - balance.count_credits(balance.held)
+        balance.reserved_micro -= price_max
+        released = balance.reserved - balance.count_credits(balance.reserved_micro)
         asker.book.release(asker.grant, released)
         balance.reserved -= released
         if credits:
@@ -118,7 +123,7 @@ class Spending:
             self._last_spender = asker
             self._needs_flush.set()
 
-    def _get_purse(self, asker: Asker) -> _Purse:
-        balance = self._purses.get(asker.grant.id) or _Purse()
-        put_newest(self._purses, asker.grant.id, balance, 4 * GRANTS_MAX)
+    def _get_balance(self, asker: Asker) -> _TokenBalance:
+        balance = self._balances.get(asker.grant.id) or _TokenBalance()
+        put_newest(self._balances, asker.grant.id, balance, 4 * GRANTS_MAX)
         return balance

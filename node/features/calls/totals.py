@@ -18,7 +18,7 @@ from identity.errors import InvalidBytes
 from node.feature import Cut
 from node.machine.beat import await_beat
 from node.place import NodeContext
-from protocols.calls.tabs import Cover, Terms, read_cover, read_total
+from protocols.calls.tabs import Cover, Terms, read_cover, verify_total
 from protocols.economy.operations.tabs import STATEMENT_BYTES_MAX
 from protocols.economy.tabs.rules import GRACE_MS
 
@@ -86,8 +86,8 @@ class _StoredTotal(NamedTuple):
 
 class Totals:
     """The latest signed total of each of this node's tabs, all of which are in the network's first
-    committee. `trouble` describes a failure to read or write the file; no calls are sold while it
-    is set.
+    committee. `storage_error` describes a failure to read or write the file; no calls are sold
+    while it is set.
     """
 
     def __init__(self, node: NodeContext) -> None:
@@ -96,23 +96,23 @@ class Totals:
         self._by_pair: dict[tuple[bytes, bytes], _StoredTotal] = {}
         self._unwritten: dict[int, bytes] = {}
         self.is_loaded = False
-        self._damaged = 0
-        self.trouble = ""
+        self._damaged_count = 0
+        self.storage_error = ""
 
     async def load(self) -> None:
         try:
             stored = self._file.read()
         except OSError as error:
-            self.trouble = (
+            self.storage_error = (
                 f"{self._file.path} cannot be read: {error.strerror}; mend it and restart"
             )
             return
         self.is_loaded = True
         for slot, statement in stored.items():
             try:
-                buyer, total = read_total(statement, self._node.network, self._node.main_id)
+                buyer, total = verify_total(statement, self._node.network, self._node.main_id)
             except InvalidBytes:
-                self._damaged += 1
+                self._damaged_count += 1
             else:
                 self._by_pair[buyer, total.seller] = _StoredTotal(slot, total.tab, statement)
 
@@ -120,7 +120,7 @@ class Totals:
         while True:
             await await_beat(_SYNC_SECONDS)
             if self._unwritten:
-                self.trouble = ""
+                self.storage_error = ""
                 for slot, statement in list(self._unwritten.items()):
                     self._write(slot, statement)
             with suppress(OSError):  # the next write fails, too, and raises the alarm
@@ -136,16 +136,18 @@ class Totals:
             await self._file.sync()
 
     def list_alarms(self) -> list[str]:
-        return [f"no calls are sold: {self.trouble}"] if self.trouble else []
+        return [f"no calls are sold: {self.storage_error}"] if self.storage_error else []
 
     def list_warnings(self) -> list[str]:
-        warning = f"{self._damaged} totals in {self._file.path} are damaged; peers send them again"
-        return [warning] if self._damaged else []
+        warning = (
+            f"{self._damaged_count} totals in {self._file.path} are damaged; peers send them again"
+        )
+        return [warning] if self._damaged_count else []
 
     def read_cover(self, buyer: bytes, seller: bytes) -> Cover:
         return read_cover(self._node.main.chain.state.books, buyer, seller)
 
-    def is_over(self, buyer: bytes, seller: bytes, by_ms: int = 0) -> bool:
+    def has_term_ended(self, buyer: bytes, seller: bytes, by_ms: int = 0) -> bool:
         """Whether the tab's term ended at least `by_ms` ago. The present time is estimated from
         this node's clock, because its copy of the committee's log may be behind.
         """
@@ -174,7 +176,7 @@ class Totals:
         if (tab := main.chain.state.books.tabs.get(buyer, seller)) and tab.closes_ms:
             return True
         is_stale = main.seat.catch_up.is_behind() or main.seat.core.memory.is_restored
-        return self.is_over(buyer, seller, 0 if is_stale else GRACE_MS // 2)
+        return self.has_term_ended(buyer, seller, 0 if is_stale else GRACE_MS // 2)
 
     def make_terms(self, buyer: bytes, seller: bytes, tab: int) -> Terms:
         return Terms(self._node.network, self._node.main_id, buyer, seller, tab)
@@ -202,11 +204,11 @@ class Totals:
     def put(self, terms: Terms, statement: bytes) -> None:
         pair = (terms.buyer, terms.seller)
         if self.is_loaded and not self.is_superseded(terms):
-            slot = self._by_pair[pair].slot if pair in self._by_pair else self._find_slot()
+            slot = self._by_pair[pair].slot if pair in self._by_pair else self._allocate_slot()
             self._by_pair[pair] = _StoredTotal(slot, terms.tab, statement)
             self._write(slot, statement)
 
-    def _find_slot(self) -> int:
+    def _allocate_slot(self) -> int:
         if len(self._by_pair) >= TABS_MAX:
             closed_pair = next(pair for pair in self._by_pair if not self.read_cover(*pair).tab)
             return self._by_pair.pop(closed_pair).slot
@@ -219,4 +221,4 @@ class Totals:
             self._file.write(slot, statement)
         except OSError as error:
             self._unwritten[slot] = statement
-            self.trouble = f"{self._file.path} cannot be written: {error.strerror}"
+            self.storage_error = f"{self._file.path} cannot be written: {error.strerror}"

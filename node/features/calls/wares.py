@@ -73,7 +73,7 @@ class Work:
     """The millionths of a credit that are taken off the price."""
     report: bytes = b""
     """The usage that a model's server has reported, as JSON."""
-    tally: Callable[[], None] = lambda: None
+    update_units: Callable[[], None] = lambda: None
     """Updates `units`, `discount` and `report`, for a ware that computes them only on demand."""
 
     @property
@@ -85,7 +85,7 @@ class Work:
 
     def count_units(self) -> tuple[int, int]:
         """The units so far, within the meter's bounds."""
-        self.tally()
+        self.update_units()
         inputs, outputs = self.units
         return self.meter.limit(inputs, self.turn.read_ms() if self.turn else outputs)
 
@@ -219,7 +219,7 @@ class Wares:
             return "it is a light node, which takes calls only from version 6 of the rules on"
         if refusal := self.find_refusal(buyer):
             return refusal
-        self._look()
+        self._refresh_wares()
         ware: Ware | None = self.models.get(capability) or self._capabilities.get(capability)
         ware = ware or self._timed.get(capability)
         if ware is None:
@@ -246,7 +246,7 @@ class Wares:
 
     def choose_any(self, buyer: bytes) -> bytes:
         """The id of some ware that this buyer can have; empty if there is none."""
-        self._look()
+        self._refresh_wares()
         wares = {**self._timed, **self.models, **self._capabilities}
         return next((id_ for id_, ware in wares.items() if ware.serves(buyer)), b"")
 
@@ -258,12 +258,12 @@ class Wares:
         executor = self._node.executor
         if self.is_timed(capability):  # tasks and other wares use the same workers
             calls = max(calls, executor.count_busy())
-        memory_left = executor.admission.get_left()[0]
+        memory_left = executor.admission.get_unclaimed_resources()[0]
         unclaimed = max(0, memory_left)
         memory_bytes = min(executor.admission.resources.memory_bytes, unclaimed)
         return Capacity(max(0, slots - calls), max(0, calls - slots), memory_bytes)
 
-    def _look(self) -> None:
+    def _refresh_wares(self) -> None:
         """Rebuild the wares from the offers, unless the cached ones are still fresh."""
         changes, expires_at = self._cache_stamp
         if changes == self._offers.changes and trio.current_time() < expires_at:

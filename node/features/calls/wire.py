@@ -84,14 +84,14 @@ class Wire:
         self._end_sessions(peer)
         return False
 
-    def note_paid(self, peer: bytes, size: int, messages: int = 0) -> None:
+    def grant_read_allowance(self, peer: bytes, size: int, messages: int = 0) -> None:
         """Raise the limit on the rate at which this node reads from a peer that is not a committee
         member, by `size` bytes and `messages` messages. This is for the traffic of calls that are
         paid by time.
         """
-        self._streams.note_wanted(peer, size, messages)
+        self._streams.refund_requested_data(peer, size, messages)
 
-    async def wait_room(
+    async def wait_until_sendable(
         self,
         peer: bytes,
         size: int,

@@ -19,7 +19,7 @@ from node.services.orders import order, order_fact, require_rules
 from protocols.economy.cells.rules import NAMES, PREPAID
 from protocols.economy.cells.store import Cell
 from protocols.economy.operations.cells import NameWriter, WriteCell
-from protocols.memory.roster import SPACES
+from protocols.memory.roster import SPACE_CELL_PREFIX
 from protocols.named_rules import SINCE
 
 
@@ -95,7 +95,7 @@ class CellService:
         asker = ASKER.get()
         if asker is not None and key == self._me and name.startswith((NAMES, PREPAID)):
             raise explain_right(asker.grant, "owner")
-        if asker is not None and name.startswith(SPACES):
+        if asker is not None and name.startswith(SPACE_CELL_PREFIX):
             raise explain_right(asker.grant, "owner")
         if name.startswith(PREPAID) and value is None and self._find(key, name):
             # A prepaid/ cell records what a buyer has paid for calls to an actor. Under older
@@ -119,7 +119,9 @@ class CellService:
         books = self._place.chain.state.books
         if asker is not None and may_write and not books.rules.reserved_cells:
             own = (cell.name for cell in books.cells if cell.owner == self._me)
-            if any(name.startswith(SPACES) for name in own):  # a writer could edit a space's roster
+            if any(
+                name.startswith(SPACE_CELL_PREFIX) for name in own
+            ):  # a writer could edit a space's roster
                 raise explain_right(asker.grant, "owner")
         return await order_fact(
             self._place,

@@ -62,10 +62,10 @@ class _Backlog:
     """
 
     number: int = 0
-    since: float = 0.0
+    first_seen_at: float = 0.0
     senders: frozenset[bytes] = frozenset()
     refusals: int = 0
-    not_before: float = 0.0
+    retry_not_before: float = 0.0
     renew_not_before: float = 0.0
     is_under_way: bool = False
 
@@ -107,12 +107,12 @@ class Carrier:
                 self._changed = trio.Event()
                 for source, target in list(list_pairs(self._places)):
                     backlog = self._backlogs.setdefault((source.id, target.id), _Backlog())
-                    await self._look(source, target, backlog)
+                    await self._update_backlog(source, target, backlog)
                     if not backlog.is_under_way and self._is_due(source, target, backlog):
                         backlog.is_under_way = True
                         nursery.start_soon(self._import_or_renew, source, target, backlog)
 
-    async def _look(self, source: Place, target: Place, backlog: _Backlog) -> None:
+    async def _update_backlog(self, source: Place, target: Place, backlog: _Backlog) -> None:
         """Update `backlog` with the first pending transfer and the senders, if they changed."""
         border = target.chain.state.get_border(source.id)
         assert border is not None
@@ -121,7 +121,7 @@ class Carrier:
         has_work = waiting > 0 or is_old(target, border.time_ms)
         if number != backlog.number or not has_work:
             backlog.number = number
-            backlog.since = trio.current_time()
+            backlog.first_seen_at = trio.current_time()
             backlog.refusals = 0
             backlog.senders = frozenset()
         if number and not backlog.senders:
@@ -143,7 +143,7 @@ class Carrier:
         is_behind = source.seat.catch_up.is_behind() or target.seat.catch_up.is_behind()
         if turn is None or is_behind:
             return False
-        if now < max(backlog.since + turn * TURN_SECONDS, backlog.not_before):
+        if now < max(backlog.first_seen_at + turn * TURN_SECONDS, backlog.retry_not_before):
             return False
         return bool(backlog.number) or now >= backlog.renew_not_before
 
@@ -209,7 +209,7 @@ class Carrier:
             )
             pause = min(RETRY_SECONDS * 2**backlog.refusals, RETRY_SECONDS_MAX)
             backlog.refusals = min(backlog.refusals + 1, 32)
-            backlog.not_before = trio.current_time() + pause
+            backlog.retry_not_before = trio.current_time() + pause
         except EconodeError as error:
             logger.info(
                 "an import from %s into %s: %s",

@@ -65,7 +65,7 @@ class Funder:
         self._changed = trio.Event()
         self._started: set[bytes] = set()
         self._steps: dict[Stage, Callable[[Funding], Awaitable[Funding]]] = {
-            "leaving": self._leave,
+            "leaving": self._export_credits,
             "crossing": self._await_import,
             "opening": self._begin_tasks,
             "working": self._await_tasks,
@@ -130,15 +130,17 @@ class Funder:
                 statement=operation.request.data,
                 signed_at=source.chain.get_position(),
             )
-            self._pin(funding)
-            with self._sending(funding, source, operation):
+            self._pin_inputs(funding)
+            with self._send_after_storing(funding, source, operation):
                 await hold(operation)
                 await once.note(source, operation)
                 await self._store(funding)
         return funding
 
     @contextmanager
-    def _sending(self, funding: Funding, place: Place, operation: Ordered) -> Iterator[None]:
+    def _send_after_storing(
+        self, funding: Funding, place: Place, operation: Ordered
+    ) -> Iterator[None]:
         """Send the operation after the `with` block that stores it, even if the block fails.
 
         The operation has taken a nonce, and a nonce that is never sent would block the account's
@@ -178,8 +180,8 @@ class Funder:
                 )
         for funding in sorted(fundings, key=self._get_nonce):
             self._open[funding.id] = funding
-            self._pin(funding)
-            place = self._find_signer(funding)
+            self._pin_inputs(funding)
+            place = self._find_submitting_place(funding)
             if funding.statement and place is not None:
                 operation = place.account.resume(funding.statement)
                 if operation is not None:
@@ -228,11 +230,11 @@ class Funder:
             self._open[funding.id] = funding
         else:
             self._open.pop(funding.id, None)
-            self._unpin(funding)
+            self._unpin_inputs(funding)
 
     # --- steps: each returns the funding in its next stage ------------------------------------
 
-    async def _leave(self, funding: Funding) -> Funding:
+    async def _export_credits(self, funding: Funding) -> Funding:
         source, target = self._get_places(funding)
         body = Export(target.id, self._node.key.public, funding.amount)
         try:
@@ -269,7 +271,7 @@ class Funder:
         except NotHeld as error:
             return self._plan_return(funding, 0, str(error))
         assert isinstance(fact, TaskOpened)
-        ids = self._compute_ids(funding, target)
+        ids = self._compute_task_ids(funding, target)
         return replace(
             funding, stage="working", statement=b"", opened=ids, opened_position=position
         )
@@ -283,7 +285,7 @@ class Funder:
                 and not any(state.get_task(task) for task in funding.opened)
             )
         )
-        return self._plan_return(funding, await self._compute_change(funding, target), "")
+        return self._plan_return(funding, await self._compute_balance_change(funding, target), "")
 
     def _plan_return(self, funding: Funding, change: int, reason: str) -> Funding:
         """Move to the stage that returns unspent credits.
@@ -340,14 +342,14 @@ class Funder:
         while True:
             operation = self._pending_operations.get(funding.id)
             if operation is None and not funding.statement:
-                operation = await _prepare(place, body)
+                operation = await _sign_with_retries(place, body)
                 funding = replace(
                     self._open[funding.id],
                     statement=operation.request.data,
                     signed_at=place.chain.get_position(),
                     returned=funding.returned,
                 )
-                with self._sending(funding, place, operation):
+                with self._send_after_storing(funding, place, operation):
                     await self._store(funding)
             if operation is not None:
                 try:
@@ -388,7 +390,7 @@ class Funder:
         ledger = self._node.ledger
         me = self._node.key.public
         request, _ = parse_request(funding.statement, place.committee)
-        ids = self._compute_ids(funding, place)
+        ids = self._compute_task_ids(funding, place)
         after: tuple[int, int] | None = (funding.signed_at, 0)
         while after is not None:
             rows = await ledger.read_facts(place.id, count_max=FACTS_PAGE, after=after, account=me)
@@ -415,7 +417,7 @@ class Funder:
             )
         return None
 
-    def _compute_ids(self, funding: Funding, place: Place) -> tuple[bytes, ...]:
+    def _compute_task_ids(self, funding: Funding, place: Place) -> tuple[bytes, ...]:
         """The ids that the tasks get if the stored operation is the one that opens them."""
         stored = self._open[funding.id]
         request, _ = parse_request(stored.statement, place.committee)
@@ -427,7 +429,7 @@ class Funder:
             for index in range(len(funding.tasks))
         )
 
-    async def _compute_change(self, funding: Funding, target: Place) -> int:
+    async def _compute_balance_change(self, funding: Funding, target: Place) -> int:
         """Return how much the ended tasks changed this node's balance, free and held credits
         together. The result is negative if they cost credits.
 
@@ -486,33 +488,33 @@ class Funder:
     def _get_places(self, funding: Funding) -> tuple[Place, Place]:
         return self._node.places[funding.source], self._node.places[funding.target]
 
-    def _find_signer(self, funding: Funding) -> Place | None:
+    def _find_submitting_place(self, funding: Funding) -> Place | None:
         """This node's state in the committee to which the current stage submits its operation."""
         id_ = funding.source if funding.stage == "leaving" else funding.target
         return self._node.places.get(id_)
 
     def _get_nonce(self, funding: Funding) -> int:
-        place = self._find_signer(funding)
+        place = self._find_submitting_place(funding)
         if place is None or not funding.statement:
             return 0
         request, _ = parse_request(funding.statement, place.committee)
         return request.operation.nonce
 
-    def _pin(self, funding: Funding) -> None:
+    def _pin_inputs(self, funding: Funding) -> None:
         """Keep the tasks' inputs in the blob store until the funding ends."""
         store = self._node.blobs.store.store
         for digest in {spec.input for spec in funding.tasks}:
             if store.has(digest):
                 store.pin(digest)
 
-    def _unpin(self, funding: Funding) -> None:
+    def _unpin_inputs(self, funding: Funding) -> None:
         store = self._node.blobs.store.store
         for digest in {spec.input for spec in funding.tasks}:
             if store.has(digest):
                 store.unpin(digest)
 
 
-async def _prepare(place: Place, body: AnyBody) -> Ordered:
+async def _sign_with_retries(place: Place, body: AnyBody) -> Ordered:
     while (operation := place.account.prepare(body)) is None:
         await trio.sleep(PREPARE_PAUSE_SECONDS)
     return operation

@@ -36,24 +36,24 @@ class Homing:
         self._node = node
         self._funder = funder
         settings = node.config.committees
-        self._home = settings.home
+        self._home_name = settings.home
         self._keep_free = settings.keep_free
-        self._busy: set[bytes] = set()
+        self._busy_committees: set[bytes] = set()
         """Committees with a pending export of this node, or that refused one lately."""
-        self.is_held: Callable[[bytes], bool] = lambda _: False
+        self.are_credits_reserved: Callable[[bytes], bool] = lambda _: False
         """Whether another service needs the free credits in a committee."""
 
     async def run(self) -> None:
         """Send surplus credits to the home committee until cancelled."""
         async with trio.open_nursery() as nursery:
-            while self._home:
+            while self._home_name:
                 await trio.sleep(POLL_SECONDS)
                 places = list(self._node.places.values())
-                for home in (place for place in places if place.name == self._home):
+                for home in (place for place in places if place.name == self._home_name):
                     for place in places:
                         amount = self._compute_surplus(place, home)
-                        if amount and place.id not in self._busy:
-                            self._busy.add(place.id)
+                        if amount and place.id not in self._busy_committees:
+                            self._busy_committees.add(place.id)
                             nursery.start_soon(self._send, place, home, amount)
 
     def _compute_surplus(self, place: Place, home: Place) -> int:
@@ -64,7 +64,7 @@ class Homing:
         incoming = home.chain.state.get_border(place.id)
         if outgoing is None or incoming is None or find_obstacle(place, home) is not None:
             return 0
-        is_needed = self._funder.is_busy(place.id) or self.is_held(place.id)
+        is_needed = self._funder.is_busy(place.id) or self.are_credits_reserved(place.id)
         if is_needed or place.seat.catch_up.is_behind():
             return 0
         fee = state.parameters.operation_fee
@@ -93,4 +93,4 @@ class Homing:
             )
             await trio.sleep(REFUSED_PAUSE_SECONDS)
         finally:
-            self._busy.discard(place.id)
+            self._busy_committees.discard(place.id)

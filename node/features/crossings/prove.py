@@ -18,7 +18,7 @@ import msgspec
 
 from crdt.facts import Exported, decode_fact
 from identity.certificate import Certificate
-from node.audit.prove import ProofReader, open_snapshot
+from node.audit.prove import ProofReader, open_read_transaction
 from node.problem import Problem
 from protocols.economy.model import Border
 from protocols.economy.operations.operation import (
@@ -44,7 +44,7 @@ def prove_import(
     epochs behind. Returns None if no transfer is pending, it is not certified yet, or the ledger
     lacks it. Raises Problem for a damaged ledger.
     """
-    with open_snapshot(path) as connection:
+    with open_read_transaction(path) as connection:
         prover = _Prover(connection, path, network, source, border)
         with suppress(Problem):
             return prover.build_import(target)
@@ -56,7 +56,7 @@ def prove_renewal(path: Path, network: bytes, source: bytes, border: Border) -> 
 
     Returns None and raises Problem as `prove_import` does.
     """
-    with open_snapshot(path) as connection:
+    with open_read_transaction(path) as connection:
         prover = _Prover(connection, path, network, source, border)
         with suppress(Problem):
             return prover.build_renewal()
@@ -106,15 +106,15 @@ class _Prover:
             return None
         certified, certificate = row
         entry = self._reader.prove_items(certified, [])
-        if self._is_known(entry, certificate):
+        if self._is_known_to_receiver(entry, certificate):
             return None
         proof = self._prove(entry, certified, certificate)
         if proof is None:
             return self._build_partial_renewal(certified)
         return _make_import(proof, [])
 
-    def _is_known(self, entry: ProvenEntry, certificate: bytes) -> bool:
-        is_same_epoch = self._read_epoch(certificate) == self._known_epoch.epoch
+    def _is_known_to_receiver(self, entry: ProvenEntry, certificate: bytes) -> bool:
+        is_same_epoch = self._decode_epoch(certificate) == self._known_epoch.epoch
         return is_same_epoch and entry.header.time_ms <= self._border.time_ms
 
     def _build_partial_renewal(self, certified: int) -> Import | None:
@@ -139,7 +139,7 @@ class _Prover:
         position = entry.header.position
         if len(epoch_ends) > IMPORT_EPOCHS_MAX or certified - position > HEADERS_MAX:
             return None
-        if self._known_epoch.epoch + len(epoch_ends) != self._read_epoch(certificate):
+        if self._known_epoch.epoch + len(epoch_ends) != self._decode_epoch(certificate):
             return None  # an epoch's end is missing: this node skipped it by a state transfer
         return Bundle(
             network=self._network,
@@ -150,7 +150,7 @@ class _Prover:
             certificate=certificate,
         )
 
-    def _read_epoch(self, certificate: bytes) -> int:
+    def _decode_epoch(self, certificate: bytes) -> int:
         decoded = Certificate.decode(certificate, self._network, size_max=CERTIFICATE_BYTES_MAX)
         return decoded.context.epoch
 

@@ -54,7 +54,7 @@ class CrossingService:
         """
         place = self._place
         target = find_neighbour(self._place, wanted.to_committee)
-        _check_open(place, target)
+        _check_bridge_open(place, target)
         body = Export(target.id, parse_peer_id(wanted.to), wanted.amount)
         executed = await finish(place, await once.submit(place, body))
         await place.flush()  # the next request may read the transfer from the ledger
@@ -127,11 +127,11 @@ class CrossingService:
                 remedy="submit without the pool, or pay from the committee that runs the tasks",
             )
         specs = await make_specs(target, wanted)
-        _check_open(source, target)
-        _check_open(target, source)
+        _check_bridge_open(source, target)
+        _check_bridge_open(target, source)
         free = source.chain.state.stake.get(source.node.key.public, "free")
         me = source.node.key.public
-        spare = meters.count_spare(source.chain.state, me)
+        spare = meters.count_spare_credits(source.chain.state, me)
         specs = meters.add_reserves(target.chain.state, me, specs, spare, count_token_spare())
         amount = compute_amount(target, specs) + source.chain.state.parameters.operation_fee
         if amount > free:
@@ -198,7 +198,7 @@ class CrossingService:
         )
 
 
-def _check_open(source: Place, target: Place) -> None:
+def _check_bridge_open(source: Place, target: Place) -> None:
     """Raise Problem if credits that leave `source` now would not arrive in `target`."""
     obstacle = find_obstacle(source, target)
     if obstacle is not None:

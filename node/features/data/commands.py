@@ -132,7 +132,7 @@ def get(
     if out is not None and peer is None:
         raise typer.BadParameter("--out needs --peer PEERID, to say whose value to save")
     with open_client(home) as client:
-        values = _read_all(client, _require_utf8(namespace), _require_utf8(key), peer)
+        values = _fetch_all_pages(client, _require_utf8(namespace), _require_utf8(key), peer)
     if peer is not None and not values:
         raise not_found("value", f"{namespace} {key}", "`econode data list` shows the keys")
     if out is not None:
@@ -232,7 +232,9 @@ def _print_change(change: DataChange, as_json: bool) -> None:
     sys.stdout.flush()
 
 
-def _read_all(client: "NodeClient", namespace: str, key: str, peer: str | None) -> list[DataValue]:
+def _fetch_all_pages(
+    client: "NodeClient", namespace: str, key: str, peer: str | None
+) -> list[DataValue]:
     values: list[DataValue] = []
     cursor: str | None = None
     while True:

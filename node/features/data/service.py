@@ -103,7 +103,7 @@ class DataService:
         await trio.lowlevel.checkpoint()
         values: list[schemas.DataValue] = []
         size = 0
-        for author in self._choose(peer):
+        for author in self._select_authors(peer):
             register = self._logs.directory.get_data(author, namespace, key)
             if register is None or (cursor is not None and author.hex() <= cursor):
                 continue
@@ -120,7 +120,7 @@ class DataService:
         await trio.lowlevel.checkpoint()
         keys: list[schemas.DataKey] = []
         after = None if cursor is None else _parse_cursor(cursor)
-        for author in self._choose(peer):
+        for author in self._select_authors(peer):
             for key, register in self._logs.directory.list_namespace(author, namespace).items():
                 if after is not None and (author, key) <= after:
                     continue
@@ -144,7 +144,9 @@ class DataService:
     ) -> "Iterator[DataWatch]":
         """Watch a key's changes, at all peers or at one. With `wildcard`, `key` is a pattern."""
         watched = None if peer is None else _parse_peer(peer)
-        watch = DataWatch(self, Place(namespace, key), watched, self._choose(peer), wildcard)
+        watch = DataWatch(
+            self, Place(namespace, key), watched, self._select_authors(peer), wildcard
+        )
         self._logs.add_listener(watch.hear)
         try:
             yield watch
@@ -161,7 +163,7 @@ class DataService:
     def list_keys(self, author: bytes, namespace: str) -> Iterable[str]:
         return self._logs.directory.list_namespace(author, namespace)
 
-    def _choose(self, peer: str | None) -> Iterable[bytes]:
+    def _select_authors(self, peer: str | None) -> Iterable[bytes]:
         if peer is None:
             return self._logs.directory.get_authors()
         return [_parse_peer(peer)]
@@ -210,7 +212,7 @@ class DataWatch:
             if self._is_watched(key)
         )
         self._reported: set[tuple[bytes, str]] = set()
-        self._is_ready = False
+        self._has_sent_ready = False
         self._changed = trio.Event()
 
     def _is_watched(self, key: str) -> bool:
@@ -238,8 +240,8 @@ class DataWatch:
             changes = self._pop_changes()
             if changes:
                 return tuple(changes)
-            if not self._is_ready:
-                self._is_ready = True
+            if not self._has_sent_ready:
+                self._has_sent_ready = True
                 return (schemas.DataChange(ready=True),)
             self._changed = trio.Event()
             await self._changed.wait()

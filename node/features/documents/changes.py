@@ -10,7 +10,7 @@ from typing import NamedTuple
 from identity.errors import InvalidBytes
 from node.features.memory.fold import NOTES, load_body
 from node.features.memory.tables import IN_LIST, HeldSpace, Tables
-from protocols.memory.documents import Signed, decode_operation
+from protocols.memory.documents import AuthoredOperation, decode_operation
 from protocols.memory.notes import DocumentChange
 
 _LIVE = (
@@ -26,12 +26,12 @@ class Change(NamedTuple):
     author: bytes
     body: bytes
 
-    def decode(self) -> Signed | None:
+    def decode(self) -> AuthoredOperation | None:
         """Decode the operation; None if it is malformed."""
         body = load_body(self.body)
         assert isinstance(body, DocumentChange)
         try:
-            return Signed(self.id, self.author, decode_operation(body.data))
+            return AuthoredOperation(self.id, self.author, decode_operation(body.data))
         except InvalidBytes:
             return None
 

@@ -31,7 +31,7 @@ from protocols.memory.documents import (
     Operation,
     count_parts,
     decode_operation,
-    write_json,
+    to_canonical_json,
 )
 from protocols.memory.notes import OPERATION_BYTES_MAX, DocumentChange
 
@@ -182,12 +182,12 @@ def _resolve(document: Document, edit: schemas.Edit) -> Operation:
         case schemas.CounterEdit():
             return Count(edit.field, edit.amount)
         case schemas.SetEdit():
-            values = dict.fromkeys(map(write_json, edit.discard))
-            values |= dict.fromkeys(map(write_json, edit.add), PRESENT)
+            values = dict.fromkeys(map(to_canonical_json, edit.discard))
+            values |= dict.fromkeys(map(to_canonical_json, edit.add), PRESENT)
             return document.make_put("set", edit.field, values)
         case schemas.MapEdit():
             values = dict.fromkeys(edit.delete)
-            values |= {key: write_json(value) for key, value in edit.put.items()}
+            values |= {key: to_canonical_json(value) for key, value in edit.put.items()}
             return document.make_put("map", edit.field, values)
     text = document.get_text(edit.field)
     start = text.size - edit.delete if edit.at is None else edit.at

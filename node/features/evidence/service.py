@@ -34,7 +34,7 @@ class EvidenceService:
         self._node = node
 
     async def recent(self, limit: int, cursor: str | None = None) -> EvidenceList:
-        known = self._list_known()
+        known = self._list_cases()
         slashes = await self._read_slashes()
         page, next_cursor = cut_page(known, lambda case: case.claim.id.hex(), limit, cursor)
         items = tuple(self._describe(case, slashes) for case in page)
@@ -65,7 +65,7 @@ class EvidenceService:
                 f"not a file of evidence of this network: {error.reason}",
                 remedy="give one that `econode evidence show ID --out FILE` wrote",
             ) from None
-        claim = await self._check(proof)
+        claim = await self._verify_and_record(proof)
         if claim.kind == "log":
             await self._freeze_author(proof)
         else:
@@ -75,7 +75,7 @@ class EvidenceService:
 
     # --- submitting ---------------------------------------------------------------------------
 
-    async def _check(self, proof: Evidence) -> Claim:
+    async def _verify_and_record(self, proof: Evidence) -> Claim:
         docket = self._node.services[Docket]
         try:
             claim = evidence.read_claim(proof, self._node.network)
@@ -90,7 +90,7 @@ class EvidenceService:
                 return evidence.check(proof, self._node.network, docket.find_committee)
             return await docket.take(proof)
         except UnknownMembers as unknown:
-            raise self._explain_unknown(unknown.claim) from None
+            raise self._explain_unknown_members(unknown.claim) from None
         except InvalidBytes as error:
             raise Problem(
                 "no-evidence",
@@ -99,7 +99,7 @@ class EvidenceService:
                 " contradict each other: docs/spec/protocol.md, Evidence",
             ) from None
 
-    def _explain_unknown(self, claim: Claim) -> Problem:
+    def _explain_unknown_members(self, claim: Claim) -> Problem:
         if claim.committee in self._node.places:
             return Problem(
                 "expired",
@@ -172,7 +172,7 @@ class EvidenceService:
 
     # --- known cases --------------------------------------------------------------------------
 
-    def _list_known(self) -> list[Case]:
+    def _list_cases(self) -> list[Case]:
         """List all known cases: the offences of members and committees, newest first, and then the
         cases in which a peer signed two versions of its own log.
         """
@@ -193,7 +193,7 @@ class EvidenceService:
         return Case(claim, proof, None, float("inf"))
 
     def _find(self, prefix: str) -> Case:
-        matches = [case for case in self._list_known() if case.claim.id.hex().startswith(prefix)]
+        matches = [case for case in self._list_cases() if case.claim.id.hex().startswith(prefix)]
         if not matches:
             raise not_found("evidence", prefix, "`econode evidence list` shows the known offences")
         if len(matches) > 1:

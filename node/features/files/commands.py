@@ -58,7 +58,7 @@ def _get(
     from econode.formats.file_list import NamedFile
     from node.text.outputs import open_output
 
-    root, size = _read_id(name)
+    root, size = _parse_file_id(name)
     with open_client(home) as client, open_output(path) as output, show_transfer() as on_progress:
         client.get_file(NamedFile(bytes.fromhex(root), size, ""), None, output.write, on_progress)
     show({"id": name, "file": str(path)}, json, lambda: [f"saved: {path}"])
@@ -112,7 +112,7 @@ def _remove(
 
     if bool(names) == unused:
         raise typer.BadParameter("give either ids from `econode file list`, or --unused")
-    files = [_read_id(name) for name in names or ()]
+    files = [_parse_file_id(name) for name in names or ()]
     removed = []
     freed = 0
     with open_client(home) as client:
@@ -135,7 +135,7 @@ def _remove(
     show({"removed": removed, "freed_bytes": freed}, json, lambda: [line])
 
 
-def _read_id(file_id: str) -> tuple[str, int]:
+def _parse_file_id(file_id: str) -> tuple[str, int]:
     if not (match := re.fullmatch(r"([0-9a-f]{64})-([0-9]{1,12})", file_id)):
         raise typer.BadParameter(f"expected ROOT-SIZE, as `file put` prints it, got {file_id!r}")
     return match[1], int(match[2])

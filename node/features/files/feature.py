@@ -6,12 +6,12 @@ from node.feature import Feature, Metric
 from node.features.files.handlers import FileHandlers
 from node.features.files.service import FileService
 from node.services.deliveries import Deliveries
-from node.services.files import Files, Spreader
+from node.services.files import FileReplicator, Files
 
 FEATURE = Feature(
     handlers=FileHandlers,
     per_node=(Files, FileService),
-    per_committee=(Spreader, Deliveries),
+    per_committee=(FileReplicator, Deliveries),
     metrics=(
         Metric("econode_file_store_bytes", "gauge", (), "Bytes of the files that tasks name."),
         Metric("econode_file_received_bytes_total", "counter", (), "Bytes of files from peers."),

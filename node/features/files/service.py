@@ -27,7 +27,7 @@ from node.problem import Problem
 from node.replication.file_store import NoRoom, read_pieces
 from node.replication.file_transfers import FileUnavailable
 from node.schemas.peer_ids import read_peer_id
-from node.services.files import REMEMBERED_MAX, Files, read_sealed
+from node.services.files import CONFIRMATIONS_MAX, Files, read_sealed
 from node.services.orders import require_rules
 from protocols.bounded import put_newest
 from protocols.economy.operations.operation import TaskSpec
@@ -99,7 +99,7 @@ class FileService:
         with _errors_as_problems("cannot store the file"):
             file = await self._files.put(pieces, size, sealed)
         if mark is not None:
-            put_newest(self._files.marks, mark, file, REMEMBERED_MAX)
+            put_newest(self._files.marks, mark, file, CONFIRMATIONS_MAX)
         return self._describe(file)
 
     async def fetch(
@@ -162,7 +162,9 @@ def add_file_keys(node: NodeContext, data: bytes) -> bytes:
     return join_keys(keys, data)
 
 
-async def name_files(place: Place, digest: bytes, items: int | None, terms: TaskTerms) -> TaskTerms:
+async def add_files_to_terms(
+    place: Place, digest: bytes, items: int | None, terms: TaskTerms
+) -> TaskTerms:
     """Return `terms` with the files that the stored input `digest` names.
 
     If `items` is given, the input must be a valid pack, and all its items are searched. Raises
@@ -190,7 +192,7 @@ async def name_files(place: Place, digest: bytes, items: int | None, terms: Task
     return replace(terms, files=tuple(FileRef(root, size) for root, size in sorted(named_files)))
 
 
-def cut_by_files(specs: Sequence[TaskSpec], may_cut: bool) -> list[TaskSpec]:
+def truncate_to_file_limit(specs: Sequence[TaskSpec], may_cut: bool) -> list[TaskSpec]:
     """Return as many tasks from the front of `specs` as name at most `REQUEST_FILES_MAX` files
     together.
 
@@ -207,7 +209,7 @@ def cut_by_files(specs: Sequence[TaskSpec], may_cut: bool) -> list[TaskSpec]:
     return list(specs)
 
 
-async def spread_files(place: Place, specs: Iterable[TaskSpec]) -> None:
+async def replicate_files(place: Place, specs: Iterable[TaskSpec]) -> None:
     """Copy the tasks' files to the committee's members.
 
     Raises Problem if no member takes a file.

@@ -13,12 +13,12 @@ FEATURE = Feature(
     per_node=(outvoted.Outvoted, seller_records.SellerRecords),
     per_committee=(Forecasts, outvoted.OutvotedListener),
     files={
-        outvoted.NAME: outvoted.FILE_BYTES_MAX,
-        seller_records.NAME: seller_records.FILE_BYTES_MAX,
+        outvoted.FILE_NAME: outvoted.FILE_BYTES_MAX,
+        seller_records.FILE_NAME: seller_records.FILE_BYTES_MAX,
     },
     on_cut={
-        outvoted.NAME: "a wrong result stays wrong",
-        seller_records.NAME: "a passed check stays passed",
+        outvoted.FILE_NAME: "a wrong result stays wrong",
+        seller_records.FILE_NAME: "a passed check stays passed",
     },
     metrics=(
         Metric(

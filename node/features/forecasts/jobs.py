@@ -10,9 +10,9 @@ from node.features.forecasts.service import Forecasts
 from node.grants.purse import ASKER
 from node.place import Place
 from protocols.agents.quotes import Supply
-from protocols.agents.task_plan import Demand, TaskPlan, expect_award
+from protocols.agents.task_plan import Demand, TaskPlan, estimate_award_price
 from protocols.agents.workload import PREFETCH_MS
-from protocols.economy.sampling import ONE_IN
+from protocols.economy.sampling import SAMPLE_ONE_IN
 from protocols.economy.tasks.packs import is_packable
 
 
@@ -22,9 +22,11 @@ def forecast_job(
     """Forecast `demand.count` tasks with inputs of `size` bytes; times need earlier such tasks."""
     books = place.chain.state.books
     me = place.node.key.public
-    check_interval = ONE_IN if plan.checks.startswith("spot") else 1
+    check_interval = SAMPLE_ONE_IN if plan.checks.startswith("spot") else 1
     checks_per_task = (plan.verifiers_min or 0) / check_interval
-    forecast = JobForecast(credits=_count_credits(supply, demand, plan, size, checks_per_task))
+    forecast = JobForecast(
+        credits=_estimate_least_cost(supply, demand, plan, size, checks_per_task)
+    )
     if forecast.credits:
         shortfall = _describe_shortfall(
             forecast.credits, demand.count, books.count_task_credits(me)
@@ -32,7 +34,7 @@ def forecast_job(
         forecast = replace(forecast, shortfall=shortfall)
     if (history := place.services[Forecasts].find(demand.capability)) is None:
         return forecast
-    track = history.choose_track()
+    track = history.choose_stats()
     forecast = replace(forecast, failed=sum(track.failed), ended=len(track.failed))
     median_ms = track.median.forecast(size)
     p90_ms = track.p90.forecast(size)
@@ -75,7 +77,7 @@ def _describe_shortfall(credits: int, count: int, available: int) -> str:
     )
 
 
-def _count_credits(
+def _estimate_least_cost(
     supply: Supply, demand: Demand, plan: TaskPlan, size: int, checks_per_task: float
 ) -> int | None:
     """Return the least that the job will cost, in credits. Returns None if the price is unknown, or
@@ -89,4 +91,6 @@ def _count_credits(
         cost_per_task = plan.price + checks_per_task * (plan.check_fee or 0)
         return int(demand.count * cost_per_task) + plan.fees
     asks = supply.with_flat_prices(size, replace(terms, items=demand.count)).list_asks(0)
-    return int(expect_award(asks, terms, demand.count * demand.budget) * (1 + checks_per_task))
+    return int(
+        estimate_award_price(asks, terms, demand.count * demand.budget) * (1 + checks_per_task)
+    )

@@ -23,7 +23,7 @@ from protocols.step import Executed
 
 logger = logging.getLogger("econode.agent")
 
-NAME = "outvoted.json"
+FILE_NAME = "outvoted.json"
 SELLERS_MAX = 256
 FILE_BYTES_MAX = 1 << 16
 
@@ -32,13 +32,13 @@ class Outvoted:
     """The outvoted sellers, stored in `outvoted.json` by PeerId with the time of the last loss."""
 
     def __init__(self, node: NodeContext) -> None:
-        self._path = node.home.path / NAME
+        self._path = node.home.path / FILE_NAME
         self._me = node.key.public
-        self._sellers = dict[bytes, int]()
+        self._outvoted_at_ms = dict[bytes, int]()
         self._file_error = ""
         try:
             stored = msgspec.json.decode(self._path.read_bytes(), type=dict[str, int])
-            self._sellers = {parse_peer_id(peer): at_ms for peer, at_ms in stored.items()}
+            self._outvoted_at_ms = {parse_peer_id(peer): at_ms for peer, at_ms in stored.items()}
         except FileNotFoundError:
             pass
         except (OSError, ValueError, InvalidKey) as error:
@@ -51,10 +51,10 @@ class Outvoted:
 
     def get_time_ms(self, seller: bytes) -> int | None:
         """When the seller was outvoted last; None if it never was, or is forgiven."""
-        return self._sellers.get(seller)
+        return self._outvoted_at_ms.get(seller)
 
     def list_sellers(self) -> list[bytes]:
-        return list(self._sellers)
+        return list(self._outvoted_at_ms)
 
     def record_spot_check(self, fact: SpotChecked, now_ms: int) -> None:
         """Remember the sellers that `fact` outvotes, if this node paid for the task."""
@@ -72,15 +72,15 @@ class Outvoted:
             compute_peer_id(seller),
             extra=about("seller_avoided", task=task),
         )
-        put_newest(self._sellers, seller, now_ms, SELLERS_MAX)
+        put_newest(self._outvoted_at_ms, seller, now_ms, SELLERS_MAX)
         self._save()
 
     def remove(self, seller: bytes) -> None:
-        if self._sellers.pop(seller, None) is not None:
+        if self._outvoted_at_ms.pop(seller, None) is not None:
             self._save()
 
     def _save(self) -> None:
-        by_peer_id = {compute_peer_id(key): at_ms for key, at_ms in self._sellers.items()}
+        by_peer_id = {compute_peer_id(key): at_ms for key, at_ms in self._outvoted_at_ms.items()}
         try:
             write_atomic(self._path, msgspec.json.encode(by_peer_id))
             self._file_error = ""
@@ -92,7 +92,7 @@ class Outvoted:
         refuse the task with that exclusion, return `terms` unchanged.
         """
         books = place.chain.state.books
-        narrower = add_avoided(books, capability, self._me, terms, self._sellers)
+        narrower = add_avoided(books, capability, self._me, terms, self._outvoted_at_ms)
         if narrower is terms or find_misfit(books, capability, self._me, narrower):
             return terms
         return narrower
@@ -114,10 +114,10 @@ class OutvotedListener(Woken):
                 case (
                     facts.Outvoted(party=seller, task=task, strike=True)
                     | facts.Slashed(offender=seller, task=bytes(task))
-                ) if self._is_own(task, executed):
+                ) if self._is_own_task(task, executed):
                     self._outvoted.add(seller, executed.time_ms, task)
 
-    def _is_own(self, task: bytes, executed: Executed) -> bool:
+    def _is_own_task(self, task: bytes, executed: Executed) -> bool:
         """Whether this node opened the task, which may have ended in this batch."""
         me = self._place.node.key.public
         if (open_task := self._place.chain.state.books.tasks.get(task)) is not None:

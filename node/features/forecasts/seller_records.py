@@ -25,7 +25,7 @@ from node.problem import Problem
 from protocols.agents.shunning import SHUN_MS
 from protocols.bounded import put_newest
 
-NAME = "seller-records.json"
+FILE_NAME = "seller-records.json"
 RECORDS_MAX = 1024
 FILE_BYTES_MAX = 1 << 19
 _SAVE_SECONDS = 30.0
@@ -73,13 +73,13 @@ class SellerRecords:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._outvoted = node.services[Outvoted]
-        self._path = node.home.path / NAME
+        self._path = node.home.path / FILE_NAME
         self._entries: dict[bytes, _Entry] = {}
         self._inviters: dict[bytes, Inviters] = {}
         self._untraced: dict[bytes, None] = {}
         self._wake = trio.Event()
-        self._saving = trio.Lock()
-        self._is_changed = False
+        self._save_lock = trio.Lock()
+        self._has_unsaved_changes = False
         self._file_error = ""
 
     def read(self, seller: bytes) -> SellerRecord:
@@ -91,19 +91,19 @@ class SellerRecords:
         if seller not in self._inviters:
             put_newest(self._untraced, seller, None, RECORDS_MAX)
             self._wake.set()
-        entry = self._find_entry(seller)
+        entry = self._compute_current_entry(seller)
         outvoted_ms = self._outvoted.get_time_ms(seller)
         is_avoided = outvoted_ms is not None and read_clock_ms() < outvoted_ms + SHUN_MS
         return SellerRecord(entry.passed, entry.blamed is not None, is_avoided)
 
     def note_passed(self, seller: bytes, count: int) -> None:
         """Count `count` results of the seller that passed a check."""
-        entry = self._find_entry(seller)
+        entry = self._compute_current_entry(seller)
         self._put(seller, replace(entry, passed=entry.passed + max(count, 0)))
 
     def note_doubted(self, seller: bytes) -> None:
         """Reset the seller's count, after results differed and no majority could decide."""
-        self._put(seller, replace(self._find_entry(seller), passed=0))
+        self._put(seller, replace(self._compute_current_entry(seller), passed=0))
         self._wake.set()  # Saved at once: a crash must not restore the seller's good record.
 
     def note_outvoted(self, seller: bytes) -> None:
@@ -118,7 +118,7 @@ class SellerRecords:
         accounts that it invited. Raises LedgerError.
         """
         await self._trace_inviters(seller)
-        entry = self._find_entry(seller)
+        entry = self._compute_current_entry(seller)
         self._outvoted.remove(seller)
         if entry.blamed is not None:
             self._put(seller, replace(entry, forgiven_ms=entry.counted_after_ms, blamed=None))
@@ -130,7 +130,10 @@ class SellerRecords:
         sellers = dict.fromkeys([*self._entries, *self._outvoted.list_sellers()])
         for seller in sellers:
             await self._trace_inviters(seller)
-        return {seller: (self.read(seller), self._find_entry(seller).blamed) for seller in sellers}
+        return {
+            seller: (self.read(seller), self._compute_current_entry(seller).blamed)
+            for seller in sellers
+        }
 
     async def load(self) -> None:
         try:
@@ -139,7 +142,7 @@ class SellerRecords:
             self._entries = {parse_peer_id(peer): entry for peer, entry in stored.items()}
         except (Problem, InvalidKey) as error:
             self._file_error = (
-                f"{NAME} is damaged, so {_EFFECT_OF_DAMAGE}; it will be written again: {error}"
+                f"{FILE_NAME} is damaged, so {_EFFECT_OF_DAMAGE}; it will be written again: {error}"
             )
 
     async def run(self) -> None:
@@ -158,7 +161,7 @@ class SellerRecords:
     def list_warnings(self) -> list[str]:
         return [self._file_error] if self._file_error else []
 
-    def _find_entry(self, seller: bytes) -> _Entry:
+    def _compute_current_entry(self, seller: bytes) -> _Entry:
         """The seller's entry, updated for the votes that the seller or its inviters have lost."""
         entry = self._entries.get(seller, _Entry())
         inviters = self._inviters.get(seller, Inviters())
@@ -181,7 +184,7 @@ class SellerRecords:
 
     def _put(self, seller: bytes, entry: _Entry) -> None:
         put_newest(self._entries, seller, entry, RECORDS_MAX)
-        self._is_changed = True
+        self._has_unsaved_changes = True
 
     async def _trace_inviters(self, seller: bytes) -> None:
         """Look up the seller's inviters, unless they are known. A light node finds none, because
@@ -196,8 +199,8 @@ class SellerRecords:
         put_newest(self._inviters, seller, inviters, 2 * RECORDS_MAX)
 
     async def _save(self) -> None:
-        async with self._saving:
-            if not self._is_changed:
+        async with self._save_lock:
+            if not self._has_unsaved_changes:
                 return
             entries = dict(self._entries)
             try:
@@ -205,7 +208,7 @@ class SellerRecords:
             except Problem as problem:
                 self._file_error = f"{problem.detail}; {problem.remedy}"
             else:
-                self._is_changed = entries != self._entries
+                self._has_unsaved_changes = entries != self._entries
                 self._file_error = ""
 
     def _write(self, entries: dict[bytes, _Entry]) -> None:

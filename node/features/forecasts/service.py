@@ -20,11 +20,11 @@ from protocols.forecast.history import INTERVAL_MS, KINDS, CapabilityStats, Hist
 from protocols.pbft.clock import STALE_MS_MAX
 from protocols.step import Executed
 
-RECALLED_MAX = 1_000
+REPLAYED_FACTS_MAX = 1_000
 """How many of the newest facts (ledger events) of each kind are read back at startup."""
 UNKNOWN_RUN_US = 1_000_000
 _POLL_SECONDS = 30.0
-_RUN_ANY_CODE = (*RATES, CAPABILITY, ACCEPTED_CAPABILITY)
+_ARBITRARY_CODE_CAPABILITIES = (*RATES, CAPABILITY, ACCEPTED_CAPABILITY)
 
 
 class Forecasts(Woken):
@@ -46,7 +46,7 @@ class Forecasts(Woken):
         for kind in KINDS:
             tag = str(kind.__struct_config__.tag)
             rows += await ledger.read_facts(
-                self._place.id, count_max=RECALLED_MAX, kind=tag, newest_first=True
+                self._place.id, count_max=REPLAYED_FACTS_MAX, kind=tag, newest_first=True
             )
 
         def replay() -> None:
@@ -110,7 +110,9 @@ class Forecasts(Woken):
                 if agent
                 else set()
             )
-            run_us = stats.own.find_run_us(size) if names.isdisjoint(_RUN_ANY_CODE) else 0
+            run_us = (
+                stats.own.find_run_us(size) if names.isdisjoint(_ARBITRARY_CODE_CAPABILITIES) else 0
+            )
         return replace(terms, run_us=run_us) if run_us else terms
 
     def list_samples(self) -> Iterator[Sample]:

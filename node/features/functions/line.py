@@ -29,7 +29,7 @@ from econode.formats.direct_packs import (
     RUN_TERMS,
     SUBPROTOCOL,
     TARGET,
-    Frames,
+    FrameParser,
 )
 from econode.formats.pack_format import InvalidPack
 from node.features.functions.purchases import Purchase, Purchases
@@ -39,13 +39,13 @@ from node.problem import Problem
 from node.schemas.peer_ids import read_peer_id
 from node.service_set import ServiceSet
 
-PACKS_MAX, HELD_BYTES_MAX = 2_048, 1 << 30
+PACKS_MAX, BUFFERED_BYTES_MAX = 2_048, 1 << 30
 """Limits for one line: the packs under way, and the total size of their inputs and unread
 outputs."""
 _MESSAGE_BYTES = 1 << 20
 
 
-class Shop(Protocol):
+class PackBuyer(Protocol):
     """Gets each pack run and returns its output. `Purchases` implements it."""
 
     async def buy(self, purchase: Purchase) -> list[bytes]: ...
@@ -63,7 +63,9 @@ async def serve_line(services: ServiceSet, scope: Scope, receive: Receive, send:
     )
 
 
-async def serve_packs(shop: Shop, run: str, native: bytes, receive: Receive, send: Send) -> None:
+async def serve_packs(
+    shop: PackBuyer, run: str, native: bytes, receive: Receive, send: Send
+) -> None:
     """Accept the WebSocket, and buy its packs for the job's `run` with the capability `native`."""
     line = _Line(shop, run, native, send)
     await receive()  # the `websocket.connect` event
@@ -75,10 +77,10 @@ async def serve_packs(shop: Shop, run: str, native: bytes, receive: Receive, sen
 
 
 class _Line:
-    def __init__(self, purchases: Shop, run: str, native: bytes, send: Send) -> None:
+    def __init__(self, purchases: PackBuyer, run: str, native: bytes, send: Send) -> None:
         self._purchases = purchases
-        self._run = run
-        self._native = native
+        self._run_id = run
+        self._capability_id = native
         self._send = send
         self._packs: dict[int, tuple[Purchase, trio.CancelScope]] = {}
         self._buffered_bytes = 0
@@ -86,25 +88,27 @@ class _Line:
 
     async def read(self, receive: Receive, nursery: trio.Nursery) -> None:
         """Start and cancel packs, until the program hangs up or breaks the format."""
-        frames = Frames()
+        frames = FrameParser()
         try:
             while data := (await receive()).get("bytes"):
                 for kind, number, body in frames.feed(data):
                     if kind == CANCEL and number in self._packs:
                         self._cancel(number)
                     elif kind != CANCEL:
-                        purchase = self._admit(kind, number, body)
+                        purchase = self._register_pack(kind, number, body)
                         purchase.on_notice = partial(self._start_notice, nursery, number)
                         seller_peer_id = TARGET.unpack_from(body)[0]
                         nursery.start_soon(self._serve_pack, number, seller_peer_id)
         except InvalidPack:
             return
 
-    def _admit(self, kind: bytes, number: int, body: memoryview) -> Purchase:
+    def _register_pack(self, kind: bytes, number: int, body: memoryview) -> Purchase:
         header_bytes = TARGET.size
         if kind == DURABLE_RUN:
             header_bytes += RUN_TERMS.size
-        is_full = len(self._packs) >= PACKS_MAX or self._buffered_bytes + len(body) > HELD_BYTES_MAX
+        is_full = (
+            len(self._packs) >= PACKS_MAX or self._buffered_bytes + len(body) > BUFFERED_BYTES_MAX
+        )
         if (
             kind not in (RUN, DURABLE_RUN)
             or number in self._packs
@@ -113,7 +117,9 @@ class _Line:
         ):
             raise InvalidPack("the frame starts no pack")
         least_ms = TARGET.unpack_from(body)[1]
-        purchase = Purchase(self._run, self._native, b"", bytes(body[header_bytes:]), least_ms)
+        purchase = Purchase(
+            self._run_id, self._capability_id, b"", bytes(body[header_bytes:]), least_ms
+        )
         if kind == DURABLE_RUN:
             terms = RUN_TERMS.unpack_from(body, TARGET.size)
             purchase.id, purchase.limit_ms, purchase.is_kept = terms
@@ -150,7 +156,7 @@ class _Line:
         pieces = [b'{"type": "cancelled", "detail": "the pack was cancelled"}']
         try:
             with scope:
-                purchase.seller = _read_seller(peer)
+                purchase.seller = _parse_seller(peer)
                 pieces = await self._purchases.buy(purchase)
                 kind = DONE
         except Problem as problem:
@@ -184,5 +190,5 @@ class _Line:
 
 
 @lru_cache(256)
-def _read_seller(padded: bytes) -> bytes:
+def _parse_seller(padded: bytes) -> bytes:
     return read_peer_id(padded.rstrip(b"\0").decode(errors="replace"), "seller")

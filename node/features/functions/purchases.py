@@ -22,7 +22,7 @@ from econode.formats.direct_packs import ALLOWANCE_MS_MIN, decode_input, read_he
 from econode.formats.file_calls import find_files
 from econode.formats.pack_format import LEFT_OUT, InvalidPack, read_statuses
 from identity.keys import compute_peer_id
-from node.features.calls.bought_runs import AHEAD_MS
+from node.features.calls.bought_runs import UNPAID_RUN_MS_MAX
 from node.features.calls.buyer import Buyer, Order
 from node.features.calls.exchanges import BoughtRun, Paid
 from node.features.calls.market import UNREACHED, Market
@@ -273,22 +273,22 @@ class Purchases:
         """
         job = claim.job
         asker = ASKER.get()
-        if problem := claim.payer.find_objection():
+        if problem := claim.payer.find_stop_reason():
             raise problem
         price_min = claim.price(claim.least_ms)
         sharing_slots = min(claim.all_slots, _count_unfinished(job) or claim.all_slots)
-        if (free := job.find_free()) is not None:
+        if (free := job.compute_free_micro()) is not None:
             # Wait while the job is opening tasks, because the credits for those tasks are not yet
             # included in `job.held`.
-            if job.turn.locked() or (free < price_min and job.held):
+            if job.turn.locked() or (free < price_min and job.reserved_credits):
                 return None
             if free < price_min:
                 raise _explain_budget(job, price_min)
-        if asker and (left := self._spending.find_left(asker)) is not None:
+        if asker and (left := self._spending.find_remaining_micro(asker)) is not None:
             if left < price_min and job.open:  # its tasks may cost less than they hold
                 return None
             if left < price_min:
-                self._spending.refuse(asker, price_min)
+                self._spending.raise_limit_reached(asker, price_min)
         funds = claim.payer.list_funds(sharing_slots)
         if not claim.is_paid_as_it_runs:
             allowance_ms = self._fit_cover(claim, funds)
@@ -312,7 +312,9 @@ class Purchases:
         """The cover that the seller's tab has or can get. Raises Problem."""
         tab = self._buyer.deals.get(claim.seller).tab
         demand = self._prepayments.demands.get(claim.seller)
-        current_cover = Fund(tab.left + tab.credit, demand.held if demand else 0, claim.slots)
+        current_cover = Fund(
+            tab.unspent_micro + tab.credit, demand.held if demand else 0, claim.slots
+        )
         asked_price = claim.price(claim.asked_ms)
         if current_cover.left >= max(claim.slots * asked_price, current_cover.held + asked_price):
             return current_cover
@@ -341,7 +343,7 @@ def _make_run(
         capability=capability,
         rates=claim.rates,
         input_bytes=claim.size,
-        ceiling_ms=held_ms if claim.payer.list_funds() else min(limit_ms, AHEAD_MS),
+        ceiling_ms=held_ms if claim.payer.list_funds() else min(limit_ms, UNPAID_RUN_MS_MAX),
         limit_ms=limit_ms,
         began_ms=read_clock_ms(),
         job=claim.job.record.id,

@@ -36,7 +36,7 @@ from protocols.calls.rates import MICRO, Rates
 from protocols.calls.routing import SellerRecord
 from protocols.calls.timed import compute_functions_id
 
-DIRECT_MAX, LISTED_MAX = 16, 256
+QUOTED_SELLERS_MAX, LISTED_MAX = 16, 256
 """The most sellers that are asked for quotes, and the most that are listed."""
 RATE_FACTOR = 3
 """A seller's rate may be at most this multiple of the median of the sellers' posted prices per
@@ -86,16 +86,16 @@ class Sellers:
         if name.partition("@")[0] != CAPABILITY:
             detail = f"expected a version of {CAPABILITY}, got {name[:100]!r}"
             raise Problem("invalid-request", detail, where="capability")
-        return self._listings.choose(name).id
+        return self._listings.resolve_capability(name).id
 
     def get_market(self, native: bytes) -> Market:
-        by_price = partial(self._list_by_price, native)
+        by_price = partial(self._rank_by_price_and_set_cap, native)
         market = self._buyer.get_market(compute_functions_id(native), "functions", by_price)
-        market.asked_max = DIRECT_MAX
+        market.asked_max = QUOTED_SELLERS_MAX
         return market
 
-    def _list_by_price(self, native: bytes) -> Sequence[bytes]:
-        prices = self._listings.list_second_prices(native)
+    def _rank_by_price_and_set_cap(self, native: bytes) -> Sequence[bytes]:
+        prices = self._listings.list_prices_per_second(native)
         second_prices = {key: price for key, price in prices.items() if price}
         state = self._node.main.chain.state
         # Sellers that have stopped keep their listings, but must not set the usual price.
@@ -187,11 +187,11 @@ class Sellers:
         market = self.get_market(native)
         await self._refresh_quotes(market)
         self._note_verdicts(request)  # not earlier: a request that fails is sent again
-        prices = self._listings.list_second_prices(native)
+        prices = self._listings.list_prices_per_second(native)
         suitable = [seller for seller in prices if self._meets_needs(seller, needs or None)]
         suitable.sort(key=lambda key: key not in market.invited)
         sellers = {
-            key: self._describe(native, market, key, prices[key], needs or None, is_trading)
+            key: self._describe_seller(native, market, key, prices[key], needs or None, is_trading)
             for key in suitable[:LISTED_MAX]
         }
         if is_trading:  # a seller without slots is listed only if it can take tasks
@@ -211,7 +211,7 @@ class Sellers:
         """Renew stale quotes in the background. If there are none yet, wait briefly for the
         first."""
         quoted = [seller for seller in market.invited if market.records[seller].rates]
-        have_all_quoted = len(quoted) >= min(DIRECT_MAX, len(market.list_sellers()))
+        have_all_quoted = len(quoted) >= min(QUOTED_SELLERS_MAX, len(market.list_sellers()))
         age_max_s = FRESH_SECONDS if have_all_quoted else _REQUOTE_SECONDS
         if trio.current_time() - market.asked_at > age_max_s:
             self._buyer.request_quotes(market)
@@ -219,7 +219,7 @@ class Sellers:
             while market.is_deciding and not quoted:
                 await market.lot.park()
 
-    def _describe(
+    def _describe_seller(
         self,
         native: bytes,
         market: Market,
@@ -243,7 +243,7 @@ class Sellers:
             tab = self._buyer.deals.get(seller).tab
             is_free = seller in self._node.own_machines and not rates.per_output
             cover_needed = max(1, rates.per_output * _COVER_MS_MIN)
-            if not is_free and tab.left + tab.credit < cover_needed:
+            if not is_free and tab.unspent_micro + tab.credit < cover_needed:
                 obstacle = "its tab has no cover left, and it does not work on account now"
         slots = self.count_slots(record, needs) if record and not obstacle else 0
         if rates and record and record.bills_cores:

@@ -35,7 +35,7 @@ from econode.formats.pack_format import (
     InvalidPack,
     ItemResult,
     count_result_overhead,
-    split_results,
+    encode_result_parts,
 )
 from econode.selling.calling import RunFailed, make_output_failure
 from identity.errors import EconodeError
@@ -89,24 +89,24 @@ class FunctionSales:
         per_ms = -(-with_margin_ppm // (PPM * 1_000))  # rounded up
         rates = Rates(0, make_rates(cost).per_input, min(per_ms, RATE_MAX))
         self._turns.slots = self._node.executor.get_load(offered.id).workers
-        ware = _Functions(self._node, offered.id, rates, self._turns)
+        ware = _FunctionWare(self._node, offered.id, rates, self._turns)
         return {compute_functions_id(offered.id): ware}
 
 
-class _Functions:
+class _FunctionWare:
     """Runs packs for one version of `native`. It shares the node's worker processes with tasks."""
 
     name = "functions"
 
     def __init__(self, node: NodeContext, native: bytes, rates: Rates, turns: Turns) -> None:
         self._node = node
-        self._native = native
+        self._capability_id = native
         self._turns = turns
         self.rates = rates
         self.jobs = turns.slots
 
     def serves(self, buyer: bytes) -> bool:
-        return self._node.services[Offers].serves(self._native, buyer)
+        return self._node.services[Offers].serves(self._capability_id, buyer)
 
     def make_meter(self, data: bytes) -> TimeMeter:
         return TimeMeter(data, read_elapsed_ms)
@@ -143,9 +143,9 @@ class _Functions:
     ) -> None:
         turn = context.turn
         buyer = context.buyer
-        timeout_s = head.patience_ms / 1_000
+        timeout_s = head.queue_timeout_ms / 1_000
         assert turn is not None
-        while not (results.is_full or turn.is_over or turn.used_s > PACK_SECONDS_MAX):
+        while not (results.must_stop or turn.is_over or turn.used_s > PACK_SECONDS_MAX):
             done_count = len(results.collected)
             used_s = turn.used_s
             with trio.move_on_after(timeout_s) as wait_scope:
@@ -156,7 +156,7 @@ class _Functions:
                 if not done_count or turn.must_end.is_set():
                     await self._turns.enter(buyer, turn, has_begun=done_count > 0)
                 outcome = await self._node.executor.execute_turn(
-                    self._native, items[done_count:], context
+                    self._capability_id, items[done_count:], context
                 )
             if wait_scope.cancelled_caught:
                 return
@@ -168,38 +168,38 @@ class _Functions:
                 if isinstance(outcome, Failed)
                 else outcome.results
             )
-            results.is_full |= turn.awaits_files
+            results.must_stop |= turn.awaits_files
             timeout_s = _NEXT_TURN_TIMEOUT_SECONDS
 
 
 class _Results:
-    """Collects the results of a pack's calls, in order. `is_full` is set once no further call
+    """Collects the results of a pack's calls, in order. `must_stop` is set once no further call
     should run: all have run, a limit on output or failures is reached, or the seller or the
     allowance has failed a call.
     """
 
     def __init__(self, count: int) -> None:
         self.collected: list[ItemResult] = []
-        self.is_full = False
-        self._count = count
-        self._size = count_result_overhead(count)
+        self.must_stop = False
+        self._call_count = count
+        self._output_bytes = count_result_overhead(count)
         self._failures = 0
 
     def add(self, outcomes: Sequence[RunResult]) -> None:
         for outcome in outcomes:
-            bytes_left = DIRECT_BYTES_MAX - _REASON_BYTES_MAX - self._size
+            bytes_left = DIRECT_BYTES_MAX - _REASON_BYTES_MAX - self._output_bytes
             if isinstance(outcome, bytes) and len(outcome) > bytes_left:
                 if self.collected:  # leave it out; it may fit into a pack of its own
-                    self.is_full = True
+                    self.must_stop = True
                     return
                 outcome = make_output_failure(len(outcome), bytes_left)
             status, body = (
                 (OUTPUT, outcome) if isinstance(outcome, bytes) else self._record_failure(outcome)
             )
             self.collected.append((status, body))
-            self._size += len(body)
-        is_over_limit = self._size > OUTPUT_BYTES_MAX or self._failures >= FAILURES_MAX
-        self.is_full |= is_over_limit or len(self.collected) == self._count
+            self._output_bytes += len(body)
+        is_over_limit = self._output_bytes > OUTPUT_BYTES_MAX or self._failures >= FAILURES_MAX
+        self.must_stop |= is_over_limit or len(self.collected) == self._call_count
 
     def _record_failure(self, failed: RunFailed) -> ItemResult:
         if failed.reason == OVERRUN:
@@ -209,15 +209,15 @@ class _Results:
         else:
             failure = Failure.CALL
         self._failures += 1
-        self.is_full |= failure is not Failure.CALL
+        self.must_stop |= failure is not Failure.CALL
         return REJECTED, (failure + failed.detail.encode(errors="replace"))[:_REASON_BYTES_MAX]
 
     def encode(self) -> list[bytes]:
         """Encode the pack's output as one or two pieces to send. A large last result is a piece of
         its own, which saves copying it.
         """
-        left_out = [(LEFT_OUT, b"")] * (self._count - len(self.collected))
-        *parts, last = filter(None, split_results(self.collected + left_out))
+        left_out = [(LEFT_OUT, b"")] * (self._call_count - len(self.collected))
+        *parts, last = filter(None, encode_result_parts(self.collected + left_out))
         if len(last) > OUTPUT_BYTES_MAX:
             return [b"".join(parts), last]
         return [b"".join([*parts, last])]

@@ -23,7 +23,7 @@ from econode.jobs.scheduler import NO_SELLER_REFUSALS, Capacity
 from identity.errors import EconodeError
 from node.agents.supply import read_supply
 from node.consensus.account import Ordered
-from node.features.files.service import spread_files
+from node.features.files.service import replicate_files
 from node.features.graphs.pace import find_room
 from node.features.graphs.run import Run
 from node.features.growth.chooser import Chooser
@@ -45,7 +45,7 @@ from node.schemas.task_options import TaskOptions
 from node.services import once
 from node.services.once import Begun
 from protocols.agents.keys import sum_key_fees
-from protocols.agents.quotes import Quote, RequestedTerms, Supply, cut_budget, make_quote
+from protocols.agents.quotes import Quote, RequestedTerms, Supply, make_affordable_quote, make_quote
 from protocols.economy.checking import WAYS
 from protocols.economy.model import compute_task_id
 from protocols.economy.operations.operation import BLOB_BYTES_MAX, ITEMS_MAX, OpenTasks, TaskSpec
@@ -126,7 +126,7 @@ class TaskOpener:
             terms = make_wanted(step, work, 1).terms
             run.supplies[name] = read_supply(state, self._node.logs.directory, *asked, terms)
         wanted = make_wanted(step, work, 1)
-        quote = cut_budget(state, self._node.key.public, run.supplies[name], wanted)
+        quote = make_affordable_quote(state, self._node.key.public, run.supplies[name], wanted)
         return max(compute_cost(place, step, work.verification, quote), run.costs.get(name, 0))
 
     async def open(
@@ -180,7 +180,7 @@ class TaskOpener:
             del taken[len(specs) * items :]
             if not specs:
                 return
-            await spread_files(place, specs)
+            await replicate_files(place, specs)
             others = [key for key in place.committee.members if key != self._node.key.public]
             receipts = await place.receipts.gather(dict(inputs[: len(specs)]), others)
             if run.walk.state != "running":
@@ -232,7 +232,11 @@ class TaskOpener:
         batch = TaskBatch(tuple(requests[:count]), *terms, paced=True)
         own_fees = FEES * place.chain.state.parameters.operation_fee
         try:
-            if step.anywhere and place is self._node.main and chooser.may_spread(batch):
+            if (
+                step.anywhere
+                and place is self._node.main
+                and chooser.may_use_other_committees(batch)
+            ):
                 place, count = await chooser.choose_place(batch, *await chooser.quote(batch))
             specs = await make_specs(place, replace(batch, tasks=batch.tasks[:count]))
         except Problem as problem:

@@ -43,7 +43,7 @@ def find_room(run: Run, place: Place, name: str) -> Capacity:
     is_young = True
     # Open tasks count as load only once a run time has been measured. After a restart there is
     # none, so the tasks that were opened before it do not hold back new ones.
-    if any(each.services[RunTimes].recall(tasks) for each in places):
+    if any(each.services[RunTimes].list_measurements(tasks) for each in places):
         if step.anywhere and place is place.node.main:
             size = place.services[Chooser].choose_pack_size(tasks, left)
         else:

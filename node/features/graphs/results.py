@@ -8,10 +8,16 @@ from collections.abc import Callable
 
 import trio
 
-from crdt.tasks import ENDED_STATES, TaskRow, find_code
+from crdt.tasks import ENDED_STATES, TaskRow, find_failure_code
 from econode.formats import failure_codes
 from econode.formats.file_calls import find_files
-from econode.formats.pack_format import LEFT_OUT, OUTPUT, InvalidPack, decode_results, share_price
+from econode.formats.pack_format import (
+    LEFT_OUT,
+    OUTPUT,
+    InvalidPack,
+    compute_price_share,
+    decode_results,
+)
 from identity.errors import EconodeError
 from node.consensus.account import Ordered
 from node.features.files.schemas import FetchRequest
@@ -116,7 +122,7 @@ class ResultTaker:
             else:
                 # No retry: a script's failure or a rejected input would repeat at any seller, and a
                 # cancelled task is not wanted.
-                is_rejected = find_code(row) == failure_codes.INPUT_REJECTED
+                is_rejected = find_failure_code(row) == failure_codes.INPUT_REJECTED
                 is_final = row.state in ("settled", "cancelled") or is_rejected
                 run.walk.fail(at, paid, fault or "it has no result", is_final=is_final)
         run.ending.discard(at)
@@ -164,7 +170,7 @@ async def _take_pack(
         fault = f"the result of its pack is invalid: {error}"
     if not results:
         for number, at in enumerate(pack.places):
-            part = share_price(paid, count, number)
+            part = compute_price_share(paid, count, number)
             if row.state == "failed":
                 walk.leave_out(at, part)
             else:

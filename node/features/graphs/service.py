@@ -22,7 +22,7 @@ from node.features.graphs.schemas import (
 )
 from node.features.graphs.walker import Walker
 from node.features.tasks.capability_names import choose_capability
-from node.features.tasks.specs import read_terms
+from node.features.tasks.specs import make_checked_terms
 from node.grants.makers import check_maker
 from node.grants.purse import ASKER
 from node.ledger.graph_notes import Order, State, Work
@@ -124,7 +124,7 @@ class GraphService:
             if step.as_files and not chosen.takes_files:
                 detail = f"{step.capability} is not a command with files"
                 raise Problem("invalid-graph", detail, remedy="leave out `as_files`")
-            read_terms(place, chosen, make_options(step, work))
+            make_checked_terms(place, chosen, make_options(step, work))
             wanted = make_wanted(step, work, 1)
             supply = await gather_supply(place, chosen.id, chosen.verification, wanted.terms)
             check_fit(place, chosen.id, wanted.terms)

@@ -205,7 +205,7 @@ class Walker:
     async def _look(self, run: Run, place: Place, nursery: trio.Nursery) -> None:
         """Poll a graph once: collect ended tasks, accept or cancel open ones, and open new ones."""
         try:
-            await place.look_at_market(LOOK_SECONDS)
+            await place.refresh_market(LOOK_SECONDS)
         except Problem as problem:
             run.wait(problem.detail)
             return

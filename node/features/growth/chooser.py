@@ -59,7 +59,7 @@ class Chooser:
     def _grown(self) -> GrownCommittees:
         return self._node.services[GrownCommittees]
 
-    def may_spread(self, batch: TaskBatch) -> bool:
+    def may_use_other_committees(self, batch: TaskBatch) -> bool:
         # Tasks for which the buyer has set a check fee stay in `main`, because another committee's
         # checkers may refuse that fee.
         is_movable = batch.paced and not batch.options.pool and batch.options.check_fee is None
@@ -68,7 +68,7 @@ class Chooser:
             self._node.config.growth.buy
             and is_movable
             and has_one_capability
-            and self._grown.has_any()
+            and self._grown.follows_any()
         )
 
     async def quote(self, batch: TaskBatch) -> tuple[Chosen, int]:
@@ -85,11 +85,11 @@ class Chooser:
         """
         main = self._node.main
         me = self._node.key.public
-        places = self._list_places() if self._node.config.growth.buy else []
+        places = self._list_candidates() if self._node.config.growth.buy else []
         earlier = [
             task
             for place in (*places, main)
-            for task in place.services[RunTimes].recall(similar_tasks)
+            for task in place.services[RunTimes].list_measurements(similar_tasks)
         ]
         slots = []
         if places and earlier:
@@ -104,7 +104,7 @@ class Chooser:
             return replace(size, slots=size.slots + sum(slots))
         return size
 
-    def _list_places(self) -> list[Place]:
+    def _list_candidates(self) -> list[Place]:
         now = trio.current_time()
         usable = self._grown.list_usable()
         return [place for place in usable if self._avoided_until.get(place.id, now) <= now]
@@ -158,7 +158,7 @@ class Chooser:
         terms = batch.options.make_terms(capability.verification)
         queues = (
             self._read_queue(place, capability)
-            for place in self._list_places()
+            for place in self._list_candidates()
             if not needs_checkers
             or buying.has_verifiers(place.chain.state, me, capability.id, items_max)
             if find_misfit(place.chain.state.books, capability.id, me, terms) is None
@@ -207,7 +207,7 @@ class Chooser:
             amount = buying.compute_lump_sum(
                 grown.consent, main.chain.state, state, queue, cost_max, committees, allowance
             )
-            if not amount or (transfer := await self._send(place, amount)) is None:
+            if not amount or (transfer := await self._send_credits(place, amount)) is None:
                 return
         self._last_transfers[place.id] = transfer
         with trio.move_on_after(_ARRIVAL_SECONDS):
@@ -231,7 +231,7 @@ class Chooser:
                     extra=about("growth_step_failed", step="sent"),
                 )
 
-    async def _send(self, place: Place, amount: int) -> Ordered | None:
+    async def _send_credits(self, place: Place, amount: int) -> Ordered | None:
         """Send `amount` credits to this node's account in `place`; None if nothing was sent.
 
         The credits stay the owner's, so the request's API token is charged only the transfer fees.
@@ -245,7 +245,7 @@ class Chooser:
             with trio.CancelScope(shield=True):  # a nonce that is never sent would stop the account
                 await hold(transfer)
                 main.account.release(transfer)
-        self._grown.steps["sent"] += 1
+        self._grown.step_counts["sent"] += 1
         self._grown.used_at[place.id] = trio.current_time()
         logger.info(
             "this node sends %d credits to %s to pay for tasks there",

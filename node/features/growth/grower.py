@@ -24,18 +24,18 @@ from node.place import NodeContext, Place
 from node.service_set import Sample
 from protocols.economy.model import Formed
 from protocols.economy.operations.operation import AnyBody, Bond, Export, FormCommittee
-from protocols.growth.buying import IDLE_MS, compute_return
-from protocols.growth.consent import can_export, count_held, has_joined, is_trusted
+from protocols.growth.buying import IDLE_MS, compute_withdrawal
+from protocols.growth.consent import can_export, has_joined, is_trusted, sum_credits
 from protocols.growth.forming import Founder
-from protocols.growth.load import REPORT, Gauge, Report, encode_load_report
-from protocols.growth.working import Mover, plan_move
+from protocols.growth.load import REPORT_LOCATION, Gauge, Report, encode_load_report
+from protocols.growth.working import CommitteeChooser, plan_move
 
 logger = logging.getLogger("econode.growth")
 
 _POLL_MS = 1_000
 _REPORT_SECONDS = 2.0
 """The least time between two published load reports."""
-_ORDER_SECONDS = 10.0
+_OPERATION_TIMEOUT_SECONDS = 10.0
 """The longest wait for an operation; a committee that hangs must not hold up the others."""
 _REFUSED_PAUSE_SECONDS = 60.0
 """After a committee has refused an operation, no operation of that kind is submitted for this long,
@@ -54,13 +54,13 @@ class Grower:
         self._grown = node.services[GrownCommittees]
         self._consent = consent = self._grown.consent
         self._founder = Founder(consent)
-        self._mover = Mover(consent)
+        self._mover = CommitteeChooser(consent)
         self._gauge = Gauge(consent)
         self._selling_in: set[bytes] = set()
         """The committees in which this node sells work, or is about to."""
         self._paused_until: dict[str, float] = {}
         self._reported_at = float("-inf")
-        node.services[Homing].is_held = self._needs_credits_in
+        node.services[Homing].are_credits_reserved = self._needs_credits_in
 
     async def run(self) -> None:
         """Take steps until cancelled; return at once if no role is enabled. Raises LedgerError."""
@@ -85,7 +85,7 @@ class Grower:
         as a seller return whether they submitted one.
         """
         settings = self._settings
-        if settings.serve and await self._serve(reports, funds):
+        if settings.serve and await self._step_as_member(reports, funds):
             return
         if settings.work and await self._step_as_seller(reports, funds):
             return
@@ -94,7 +94,7 @@ class Grower:
 
     # --- as a member --------------------------------------------------------------------------
 
-    async def _serve(self, reports: dict[bytes, Report], funds: Funds) -> bool:
+    async def _step_as_member(self, reports: dict[bytes, Report], funds: Funds) -> bool:
         main = self._node.main
         body = self._founder.plan(main.chain.state, reports, funds.allowance, _POLL_MS)
         if body is None or len(self._node.places) >= COMMITTEES_MAX:
@@ -113,12 +113,12 @@ class Grower:
         if place is None or not self._grown.is_ready(place):
             return
         data = encode_load_report(self._gauge.read(place.chain.state, _POLL_MS))
-        published = logs.directory.get_data(me, *REPORT)
+        published = logs.directory.get_data(me, *REPORT_LOCATION)
         is_due = trio.current_time() >= self._reported_at + _REPORT_SECONDS
         is_new = published is None or published.value != data
-        if is_due and is_new and logs.directory.has_room(me, REPORT, len(data)):
+        if is_due and is_new and logs.directory.has_room(me, REPORT_LOCATION, len(data)):
             self._reported_at = trio.current_time()
-            logs.append([Data(*REPORT, data)])
+            logs.append([Data(*REPORT_LOCATION, data)])
 
     # --- as a seller --------------------------------------------------------------------------
 
@@ -131,7 +131,7 @@ class Grower:
         self._selling_in |= joined
         if not self._settings.buy:  # a buyer's credits there may be meant for tasks instead
             self._selling_in.update(
-                place.id for place in followed if count_held(me, place.chain.state)
+                place.id for place in followed if sum_credits(me, place.chain.state)
             )
             self._selling_in.update(id_ for id_, amount in funds.in_transit.items() if amount > 0)
         untrusted = {
@@ -146,8 +146,10 @@ class Grower:
             trusted_reports = {
                 id_: report for id_, report in reports.items() if id_ not in untrusted
             }
-            self._choose(
-                self._mover.list_joinable(state, trusted_reports, joined, funds.allowance, _POLL_MS)
+            self._choose_committee_to_sell_in(
+                self._mover.update_joinable(
+                    state, trusted_reports, joined, funds.allowance, _POLL_MS
+                )
             )
         elif node.sought_peers and all(id_ in node.places for id_ in self._selling_in):
             self._connect_to_members([])
@@ -169,7 +171,7 @@ class Grower:
             place, body, "bonded", f"bonds {body.amount} credits in {place.name}"
         )
 
-    def _choose(self, candidates: list[Formed]) -> None:
+    def _choose_committee_to_sell_in(self, candidates: list[Formed]) -> None:
         """Measure the network latency to the members of the `candidates`. If one of them is then
         chosen for selling work, start following its log.
         """
@@ -224,7 +226,7 @@ class Grower:
             ):
                 used_at[place.id] = now
             is_idle = now >= used_at.setdefault(place.id, now) + IDLE_MS / 1_000
-            amount = compute_return(self._consent, state)
+            amount = compute_withdrawal(self._consent, state)
             if is_idle and amount and place.name != node.config.committees.home:
                 description = f"returns {amount} credits from {place.name}"
                 await self._submit(place, Export(node.main_id, me, amount), "returned", description)
@@ -252,10 +254,10 @@ class Grower:
             return False
         if (operation := place.account.try_submit(body)) is None:
             return False
-        self._grown.steps[step] += 1
+        self._grown.step_counts[step] += 1
         logger.info("this node %s", description, extra=about("growth_step", step=step))
         try:
-            with trio.move_on_after(_ORDER_SECONDS):
+            with trio.move_on_after(_OPERATION_TIMEOUT_SECONDS):
                 await operation.wait()
         except EconodeError as error:
             self._paused_until[step] = trio.current_time() + _REFUSED_PAUSE_SECONDS
@@ -283,7 +285,7 @@ class Grower:
         yield (
             "econode_growth_held_credits",
             (),
-            sum(count_held(me, place.chain.state) for place in places),
+            sum(sum_credits(me, place.chain.state) for place in places),
         )
-        for step, count in self._grown.steps.items():
+        for step, count in self._grown.step_counts.items():
             yield "econode_growth_steps_total", (step,), count

@@ -18,7 +18,7 @@ from node.place import NodeContext, Place
 from protocols.economy.model import Formed
 from protocols.economy.operations.operation import ConsentCommittee, Export
 from protocols.growth.consent import Consent, can_export, compute_allowance, is_trusted, list_grown
-from protocols.growth.load import REPORT, Report, decode_load_report, merge_reports
+from protocols.growth.load import REPORT_LOCATION, Report, decode_load_report, merge_reports
 
 STEPS = ("proposed", "consented", "sent", "bonded", "returned")
 
@@ -54,7 +54,7 @@ class GrownCommittees:
             queue_ms=1_000 * settings.queue_s,
         )
         self.transfer_lock = trio.Lock()
-        self.steps = dict.fromkeys(STEPS, 0)
+        self.step_counts = dict.fromkeys(STEPS, 0)
         """How many operations this node has submitted for each kind of step in `STEPS`, for the
         metrics.
         """
@@ -73,7 +73,7 @@ class GrownCommittees:
             places[formed.committee] for formed in self.list_formed() if formed.committee in places
         ]
 
-    def has_any(self) -> bool:
+    def follows_any(self) -> bool:
         """Whether this node follows any grown committee."""
         return bool(self.list_followed())
 
@@ -159,7 +159,7 @@ def read_report(node: NodeContext, formed: Formed) -> Report | None:
     """A committee's load, merged from its founders' reports; None before the first report."""
     reports = []
     for key in formed.members:
-        published = node.logs.directory.get_data(key, *REPORT)
+        published = node.logs.directory.get_data(key, *REPORT_LOCATION)
         with suppress(InvalidBytes):  # a newer format, or garbage: other reports still count
             if published is not None:
                 reports.append(decode_load_report(published.value))

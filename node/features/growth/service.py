@@ -15,7 +15,7 @@ from node.features.growth.grown import GrownCommittees, read_report
 from node.features.tasks.capability_names import Chosen
 from node.features.tasks.items import split_id
 from node.features.tasks.service import TaskService
-from node.features.tasks.versions import list_named
+from node.features.tasks.versions import list_capability_names
 from node.place import NodeContext, Place
 from node.problem import Problem
 from node.schemas.committees import Committee
@@ -23,7 +23,7 @@ from node.schemas.service import TaskBatch, TasksSubmitted
 from node.services import once
 from protocols.genesis import MAIN_COMMITTEE
 from protocols.growth import buying
-from protocols.growth.consent import count_held, is_grown
+from protocols.growth.consent import is_grown, sum_credits
 from protocols.growth.load import count_waiting, count_workers
 
 _ID_DIGITS = 64
@@ -49,19 +49,19 @@ class SpreadService:
         The response may cover only part of the batch. Raises the Problems of `submit_tasks`.
         """
         main = self._node.main
-        earlier_committee = once.get_begun_committee()
+        earlier_committee = once.get_earlier_attempt_committee()
         if earlier_committee is not None and earlier_committee != main.id:
             # A retry must go to the same committee, or its tasks would be opened twice.
             capability = self._chooser.choose_capability(batch)
-            return await self._open(self._node.places[earlier_committee], batch, capability)
-        if earlier_committee or not self._chooser.may_spread(batch):
+            return await self._submit_in(self._node.places[earlier_committee], batch, capability)
+        if earlier_committee or not self._chooser.may_use_other_committees(batch):
             return await self._get_task_service(MAIN_COMMITTEE).submit_tasks(batch)
         capability, cost_max = await self._chooser.quote(batch)
         place, count = await self._chooser.choose_place(batch, capability, cost_max)
         batch = replace(batch, tasks=batch.tasks[:count])
         if place is not main:
             try:
-                return await self._open(place, batch, capability)
+                return await self._submit_in(place, batch, capability)
             except Problem as problem:  # any Problem means that no task was opened
                 self._chooser.note_refusal(place, problem)
                 if once.is_repeated():  # the idempotency key is bound to the refused operation
@@ -69,7 +69,7 @@ class SpreadService:
                         f"committee {place.name} refused the tasks, and opened none"
                     ) from None
         try:
-            return await self._open(main, batch, None)
+            return await self._submit_in(main, batch, None)
         except Problem as problem:
             if problem.type == "insufficient-credits" and self._are_credits_returning(cost_max):
                 raise _must_wait_problem(
@@ -100,12 +100,12 @@ class SpreadService:
             raise Problem("ambiguous", detail, remedy="give more digits")
         return matches[0] if matches else committee
 
-    async def _open(
+    async def _submit_in(
         self, place: Place, batch: TaskBatch, capability: Chosen | None
     ) -> TasksSubmitted:
         """Submit the tasks in `place`, with the `capability` chosen in `main`, if one is given."""
         self._grown.used_at[place.id] = trio.current_time()
-        names = list_named(self._node.main.id, batch)
+        names = list_capability_names(self._node.main.id, batch)
         batch = batch if capability is None else _pin_capability(batch, capability)
         return replace(
             await self._get_task_service(place.name).submit_tasks(batch, names),
@@ -124,7 +124,7 @@ class SpreadService:
                 return True
             if place.name != node.config.committees.home:
                 state = place.chain.state
-                total += buying.compute_return(consent, state)
+                total += buying.compute_withdrawal(consent, state)
                 total += state.stake.get(consent.me, "escrow")
         return total > cost_max + node.main.chain.state.parameters.operation_fee
 
@@ -151,7 +151,7 @@ def add_load(node: NodeContext, committee: Committee) -> Committee:
     if (place := node.places.get(id_)) is not None:
         state = place.chain.state
         load = {"workers": count_workers(state), "waiting": count_waiting(state)}
-        return replace(committee, **load, own_credits=count_held(node.key.public, state))
+        return replace(committee, **load, own_credits=sum_credits(node.key.public, state))
     formed = node.main.chain.state.books.formed.get(id_)
     report = None if formed is None else read_report(node, formed)
     if report is None:

@@ -26,7 +26,7 @@ from node.machine.beat import await_beat
 from node.place import NodeContext
 from node.problem import Problem, not_found
 from node.schemas.refusals import Rejection, explain_refusal
-from node.services.trading import find_refusal, lacks_own_operations
+from node.services.trading import find_refusal, may_lack_own_operations
 from protocols.economy.operations.operation import Transfer
 from protocols.submitter import Submitter
 
@@ -113,7 +113,7 @@ class InvitationBook:
         Problem."""
         record = self._find(id_)
         now_ms = self._node.main.estimate_agreed_ms()
-        self._admission.close(id_)
+        self._admission.close_invitation(id_)
         if now_ms < record.expires_ms:
             await self._store(replace(record, expires_ms=now_ms))
         await self._reclaim_credits(id_)
@@ -132,7 +132,7 @@ class InvitationBook:
         """Take back the credits of expired invitations, until cancelled."""
         while True:
             await await_beat(POLL_SECONDS)
-            if lacks_own_operations(self._node.main) or find_refusal(self._node.main):
+            if may_lack_own_operations(self._node.main) or find_refusal(self._node.main):
                 continue  # a lost return would count twice if it were repeated before `rewind`
             try:
                 for invitation in self.list():
@@ -158,7 +158,7 @@ class InvitationBook:
         key = derive_key(self._node.key, id_)
         async with self._reclaim_lock:
             while amount := self._compute_returnable(key.public):
-                if await self._pay_back(key, amount):
+                if await self._try_pay_back(key, amount):
                     record = self._find(id_)
                     logger.info(
                         "invitation %s: %d credits are back",
@@ -168,7 +168,7 @@ class InvitationBook:
                     )
                     await self._store(replace(record, returned=record.returned + amount))
 
-    async def _pay_back(self, key: PrivateKey, amount: int) -> bool:
+    async def _try_pay_back(self, key: PrivateKey, amount: int) -> bool:
         """Try once to transfer `amount` from the invitation's account to this node. Raises Problem.
 
         Returns False if the transfer is not executed in time, or if the newcomer, who also has the

@@ -45,7 +45,9 @@ async def claim(
     credits.
     """
     with tempfile.TemporaryDirectory(prefix="econode-join-") as folder:
-        credits = await _claim(invitation, genesis, to, Home(Path(folder)), listen)
+        credits = await _claim_with_temporary_node(
+            invitation, genesis, to, Home(Path(folder)), listen
+        )
     if not credits:
         raise Problem(
             "used-invitation",
@@ -56,7 +58,7 @@ async def claim(
     return credits
 
 
-async def _claim(
+async def _claim_with_temporary_node(
     invitation: Invitation, genesis: Genesis, to: bytes, home: Home, listen: Sequence[str]
 ) -> int:
     key = PrivateKey(invitation.seed)
@@ -79,7 +81,7 @@ async def _claim(
                 await nursery.start(node.transport.run)
                 node.update_peers()
                 nursery.start_soon(finder.run)
-                nursery.start_soon(_find_members, node)
+                nursery.start_soon(_keep_updating_peers, node)
                 nursery.start_soon(node.driver.run)
                 nursery.start_soon(place.account.run)
                 if place.light is not None:
@@ -107,7 +109,7 @@ async def _move_credits(place: Place, source: bytes, to: bytes, share: int | Non
             free = state.stake.get(source, "free")
             amount = min(free, share or free) - state.parameters.operation_fee
             if amount <= 0 or (share and state.stake.has(to)):
-                return await _read_free(place, to)
+                return await _read_free_credits(place, to)
             with trio.move_on_at(deadline):
                 await _transfer(place, to, amount)
         if place.light and (alarm := next(iter(place.light.list_alarms()), None)) is not None:
@@ -125,7 +127,7 @@ async def _move_credits(place: Place, source: bytes, to: bytes, share: int | Non
         await trio.sleep(POLL_SECONDS)
 
 
-async def _find_members(node: NodeContext) -> None:
+async def _keep_updating_peers(node: NodeContext) -> None:
     """Keep updating the peers to dial, so that members who joined after the network was founded are
     dialled as soon as the log shows them.
     """
@@ -134,7 +136,7 @@ async def _find_members(node: NodeContext) -> None:
         node.update_peers()
 
 
-async def _read_free(place: Place, account: bytes) -> int:
+async def _read_free_credits(place: Place, account: bytes) -> int:
     if place.light is None:
         return place.chain.state.stake.get(account, "free")
     record = await place.light.read_account(account)

@@ -33,7 +33,7 @@ class Kept(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     returned: U63 = 0
 
 
-class _Head(msgspec.Struct):
+class _FormatHeader(msgspec.Struct):
     format: int
 
 
@@ -46,7 +46,7 @@ def read_file(path: Path) -> dict[str, Kept]:
     """Read the invitations by id, the oldest first; empty without a file. Raises Problem."""
     try:
         data = read_bounded(path, FILE_BYTES_MAX)
-        file_format = msgspec.json.decode(data, type=_Head).format
+        file_format = msgspec.json.decode(data, type=_FormatHeader).format
         if file_format > FORMAT:
             raise Problem(
                 "newer-invitations",

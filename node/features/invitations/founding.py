@@ -84,7 +84,7 @@ class Meeting:
     ) -> None:
         self._home = home
         self._founders = founders
-        self._own = own
+        self._own_address = own
         self._report_progress = tell
         # The genesis's creation time comes from the key files' modification times, and not from the
         # clock, so that an attempt after an interruption computes the same genesis.
@@ -96,18 +96,18 @@ class Meeting:
         """Answer and ask the other founders until all agree. Raises Problem and OSError."""
         _, _, host, _, port, *_ = listen.split("/")  # /ip4/HOST/tcp/PORT
         async with trio.open_nursery() as nursery:
-            serve = partial(trio.serve_tcp, self._answer, int(port), host=host)
+            serve = partial(trio.serve_tcp, self._send_identity, int(port), host=host)
             await nursery.start(serve)
             while not await self._poll_founders():
                 await trio.sleep(POLL_SECONDS)
             nursery.cancel_scope.cancel()
 
-    async def _answer(self, stream: trio.SocketStream) -> None:
+    async def _send_identity(self, stream: trio.SocketStream) -> None:
         with trio.move_on_after(ASK_SECONDS_MAX):
             try:
                 await stream.receive_some(LINE_BYTES_MAX)
                 await stream.send_all(
-                    msgspec.json.encode(self._founders_by_address[self._own]) + b"\n"
+                    msgspec.json.encode(self._founders_by_address[self._own_address]) + b"\n"
                 )
             except trio.BrokenResourceError:
                 return  # the asker has hung up, and will ask again
@@ -117,8 +117,8 @@ class Meeting:
         running = set[str]()
         async with trio.open_nursery() as nursery:
             for address in self._founders.addresses:
-                if address != self._own:
-                    nursery.start_soon(self._ask, address, running)
+                if address != self._own_address:
+                    nursery.start_soon(self._query_founder, address, running)
         if running:
             if self._home.genesis_path.exists():
                 return True
@@ -141,12 +141,12 @@ class Meeting:
             self._reported_missing = missing
             return False
         network = self._write_genesis()
-        self._founders_by_address[self._own] = msgspec.structs.replace(
-            self._founders_by_address[self._own], network=network
+        self._founders_by_address[self._own_address] = msgspec.structs.replace(
+            self._founders_by_address[self._own_address], network=network
         )
         return all(founder.network == network for founder in self._founders_by_address.values())
 
-    async def _ask(self, address: str, running: set[str]) -> None:
+    async def _query_founder(self, address: str, running: set[str]) -> None:
         _, _, host, _, port = address.split("/")
         answer = b""
         with trio.move_on_after(ASK_SECONDS_MAX):
@@ -192,6 +192,6 @@ class Meeting:
                 remedy="name each founder once, and give each a key of its own",
             ) from None
         network = genesis.compute_network_id().hex()
-        if network != self._founders_by_address[self._own].network:
+        if network != self._founders_by_address[self._own_address].network:
             self._home.write_genesis(genesis)
         return network

@@ -13,7 +13,7 @@ from node.home.distance import Distance, find_host_distance, find_internet_hosts
 from node.home.interfaces import list_hosts
 from node.problem import Problem
 from protocols.invitation import Invitation
-from protocols.rendezvous import JoinReply, write_reply
+from protocols.rendezvous import JoinReply, format_reply
 
 
 def needs_stun(invitation: Invitation) -> bool:
@@ -45,7 +45,7 @@ def make_reply(invitation: Invitation, key: bytes, hosts: list[str], network: Ne
     # A rendezvous has ports of its own, so it also works for a node that listens on no fixed one.
     port = find_outward_port(network.listen) or find_outward_port(Network().listen)
     reply = JoinReply(PrivateKey(invitation.seed).public, key, packed, port)
-    return write_reply(reply, invitation.network)
+    return format_reply(reply, invitation.network)
 
 
 def _find_inviter_hosts(invitation: Invitation) -> dict[Distance, str]:

@@ -24,8 +24,8 @@ from protocols.addresses import ADDRESS_CHARS_MAX
 from protocols.economy.operations.operation import Transfer
 from protocols.invitation import Contact
 
-_FIRST_NODES_ADDRESSES = 5
-_OTHER_NODES_ADDRESSES = 2
+_ADDRESSES_OF_BEST_NODE = 5
+_ADDRESSES_PER_OTHER_NODE = 2
 CONTACTS_MAX = 4
 """The most nodes in an invitation's line, which must stay short enough to copy."""
 
@@ -110,10 +110,10 @@ def _list_contacts(node: NodeContext) -> tuple[Contact, ...]:
     me = node.key.public
     first, *others = _rank_nodes(node)[:CONTACTS_MAX]
     relayed = [Contact(me, address) for address in node.transport.reach.standalone.addresses[:1]]
-    best = _choose_addresses(_list_addresses(node, first), _FIRST_NODES_ADDRESSES)
+    best = _choose_addresses(_list_addresses(node, first), _ADDRESSES_OF_BEST_NODE)
     contacts = [*(Contact(first, address) for address in best), *relayed]
     for peer in others:
-        chosen = _choose_addresses(_list_addresses(node, peer), _OTHER_NODES_ADDRESSES)
+        chosen = _choose_addresses(_list_addresses(node, peer), _ADDRESSES_PER_OTHER_NODE)
         contacts += [Contact(peer, address) for address in chosen]
     if not contacts:
         raise Problem(
@@ -154,7 +154,9 @@ def _rank_nodes(node: NodeContext) -> list[bytes]:
     dialable: dict[bytes, bool | None] = {me: node.transport.reach.is_dialable}
     for peer in (*connected, *confirmed):
         if peer != me and (confirmed.get(peer) or (is_member(peer) and peer in connected)):
-            seen_dialable = True if node.transport.find_dialled(peer) else None  # None: untested
+            seen_dialable = (
+                True if node.transport.find_dialled_address(peer) else None
+            )  # None: untested
             dialable[peer] = confirmed.get(peer, seen_dialable)
 
     def rank(peer: bytes) -> tuple[int, bool, bool, bool]:
@@ -166,7 +168,7 @@ def _rank_nodes(node: NodeContext) -> list[bytes]:
         else:
             tier = 3
         # Any account can claim to be reachable, so those that this node has dialled come first.
-        return tier, peer != me, not is_member(peer), not node.transport.find_dialled(peer)
+        return tier, peer != me, not is_member(peer), not node.transport.find_dialled_address(peer)
 
     def is_local(peer: bytes) -> bool:
         return dialable[peer] is False or not any(map(is_public, _list_addresses(node, peer)))

@@ -11,7 +11,7 @@ import msgspec
 from node.features.jobs.schemas import JobMachine
 from protocols.calls.rates import MICRO
 
-OWN = ""
+OWN_MACHINE = ""
 """Stands for the machine of the job's program."""
 SPANS_MAX = 32
 _GAP_MS = 1_000
@@ -48,5 +48,5 @@ class MachineUsage(msgspec.Struct):
             spans[closest : closest + 2] = [(starts[closest], ends[closest + 1])]
 
     def describe(self, machine: str) -> JobMachine:
-        seller = None if machine == OWN else machine
+        seller = None if machine == OWN_MACHINE else machine
         return JobMachine(seller, self.calls, self.run_ms, self.price / MICRO, tuple(self.spans))

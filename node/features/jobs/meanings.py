@@ -40,7 +40,7 @@ class CapabilityLookup(NamedTuple):
     find: Callable[[CapabilityName], Awaitable[bytes | None]]
 
 
-def explain_change(name: str, earlier: bytes, present: bytes) -> Problem:
+def explain_capability_change(name: str, earlier: bytes, present: bytes) -> Problem:
     return Problem(
         "capability-changed",
         f"this job ran {name!r} as the capability {earlier.hex()[:16]}, but the name now stands"

@@ -17,17 +17,17 @@ from itertools import islice
 import trio
 from msgspec.structs import replace
 
-from crdt.tasks import find_code
+from crdt.tasks import find_failure_code
 from econode.formats import failure_codes
 from identity.errors import EconodeError
 from identity.keys import compute_peer_id
 from node.feature import Cut
-from node.features.jobs.machines import OWN, MachineUsage
+from node.features.jobs.machines import OWN_MACHINE, MachineUsage
 from node.features.jobs.meanings import (
     CapabilityLookup,
     CapabilityName,
     ResolvedName,
-    explain_change,
+    explain_capability_change,
 )
 from node.features.jobs.schemas import (
     JobOrder,
@@ -103,7 +103,7 @@ class Jobs:
         try:
             while True:
                 await trio.sleep(_POLL_SECONDS)
-                for job in list(self.settling.busy):
+                for job in list(self.settling.busy_jobs):
                     await self.settling.settle(job)
                     await self._cancel_tasks(job)
                 with suppress(Problem):  # the next request reports the failure
@@ -171,7 +171,7 @@ class Jobs:
             if earlier_id != current_id:
                 record.meanings[named.key] = ResolvedName(named, earlier_id)
                 self._store.put(record.id, record)
-                raise explain_change(named.name, earlier_id, current_id)
+                raise explain_capability_change(named.name, earlier_id, current_id)
 
     def begin(self, id_: bytes, grant: int | None, order: JobOrder) -> Job:
         """Create the job if it is new, and make `order` its current attempt. Raises Problem."""
@@ -229,7 +229,7 @@ class Jobs:
         before = job.record.report
         now_ms = read_clock_ms()
         if report.own_calls > before.own_calls:
-            usage = job.record.machines.setdefault(OWN, MachineUsage())
+            usage = job.record.machines.setdefault(OWN_MACHINE, MachineUsage())
             usage.calls += report.own_calls - before.own_calls
             run_ms = max(0, report.own_ms - before.own_ms)
             usage.run_ms += run_ms
@@ -373,7 +373,10 @@ class Jobs:
             return True
         row = await self._node.ledger.get_task(entry.committee, bytes.fromhex(task.id))
         if row and row.state == "failed" and task.paid and not entry.is_copy:
-            return find_code(row) in (failure_codes.INPUT_REJECTED, failure_codes.NOT_REPRODUCIBLE)
+            return find_failure_code(row) in (
+                failure_codes.INPUT_REJECTED,
+                failure_codes.NOT_REPRODUCIBLE,
+            )
         return row is not None and row.state == ("delivered" if task.state == "open" else "settled")
 
     async def cancel(self, prefix: str) -> JobShown:

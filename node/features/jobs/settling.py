@@ -26,7 +26,7 @@ from node.machine.clock import read_clock_ms
 from node.place import NodeContext, Place
 from node.problem import Problem
 from node.services import once
-from node.services.trading import lacks_own_operations
+from node.services.trading import may_lack_own_operations
 from protocols.economy.model import compute_task_id
 from protocols.economy.operations.operation import OpenTasks
 from protocols.requests import parse_request
@@ -35,21 +35,21 @@ _REWIND_PAGE_SIZE = 1_000
 
 
 class Settling:
-    """Keeps the jobs' records in step with the ledger. `busy` holds the jobs with open tasks, and
-    `tasks` those tasks by id."""
+    """Keeps the jobs' records in step with the ledger. `busy_jobs` holds the jobs with open tasks,
+    and `tasks` those tasks by id."""
 
     def __init__(self, node: NodeContext, store: JobStore) -> None:
         self._node = node
         self._store = store
         self._lock = trio.Lock()
-        self.busy: set[Job] = set()
+        self.busy_jobs: set[Job] = set()
         self.tasks: dict[str, tuple[Job, TaskEntry]] = {}
-        self._signed: dict[bytes, Ordered] = {}
+        self._signed_operations: dict[bytes, Ordered] = {}
 
     def follow(self, job: Job, entry: TaskEntry) -> None:
         job.open[entry.number] = entry
         self.tasks[entry.shown.id] = (job, entry)
-        self.busy.add(job)
+        self.busy_jobs.add(job)
 
     async def record(
         self,
@@ -75,7 +75,7 @@ class Settling:
         record.undecided[request.digest] = once.Begun(
             place.id, place.chain.get_position(), request.data
         )
-        self._signed[request.digest] = operation
+        self._signed_operations[request.digest] = operation
         record.paid += place.chain.state.parameters.operation_fee + body.pool
         for index, spec in enumerate(body.tasks):
             id_ = compute_task_id(node.network, place.id, node.key.public, nonce, index).hex()
@@ -126,7 +126,9 @@ class Settling:
                     if entry.committee == place.id and entry.request not in job.record.undecided
                     if (id_ := bytes.fromhex(entry.shown.id)) not in running
                 }
-                if ended and not (place.seat.catch_up.is_behind() or lacks_own_operations(place)):
+                if ended and not (
+                    place.seat.catch_up.is_behind() or may_lack_own_operations(place)
+                ):
                     await place.flush()
                     path = self._node.home.ledger_path
                     outcomes = await trio.to_thread.run_sync(read_ended, path, place.id, [*ended])
@@ -134,7 +136,7 @@ class Settling:
                         row, paid, awarded_ms = outcomes.get(id_, (None, entry.most, None))
                         self._record_end(job, entry, row, paid, awarded_ms)
             if not job.open:
-                self.busy.discard(job)
+                self.busy_jobs.discard(job)
 
     async def rewind(self, job: Job, cut: Cut) -> None:
         """After the ledger was rolled back to `cut`, drop the job's tasks that it no longer has,
@@ -191,7 +193,7 @@ class Settling:
     async def _resolve_operation(self, job: Job, digest: bytes, pending: once.Begun) -> None:
         if (place := self._node.places.get(pending.committee)) is None:
             return
-        operation = self._signed.get(digest)
+        operation = self._signed_operations.get(digest)
         request = (
             operation.request if operation else parse_request(pending.statement, place.committee)[0]
         )
@@ -209,7 +211,7 @@ class Settling:
         record = job.record
         body = request.operation.body
         del record.undecided[digest]
-        self._signed.pop(digest, None)
+        self._signed_operations.pop(digest, None)
         self._store.put(record.id, record)
         if (operation is None or operation.rejected) and isinstance(body, OpenTasks):
             record.paid -= body.pool

@@ -28,7 +28,7 @@ from node.services.once import Begun
 from protocols.calls.rates import MICRO, round_up
 
 FILE = "jobs.sqlite3"
-SILENT_MS = 60_000
+INACTIVITY_TIMEOUT_MS = 60_000
 _REPORT_TIMEOUT_MS = 15_000
 """After this long without a report, an Executor may be dead: it reports every two seconds."""
 _PAGE_BYTES = 4 << 20
@@ -116,11 +116,11 @@ class Job:
     """Its direct runs at sellers, as last counted."""
 
     @property
-    def held(self) -> int:
+    def reserved_credits(self) -> int:
         return sum(entry.most for entry in self.open.values()) + round_up(self.reserved)
 
     @property
-    def left(self) -> int | None:
+    def unspent_credits(self) -> int | None:
         """The credits of its budget that are not paid yet."""
         budget = self.record.order.budget
         return None if budget is None else max(0, budget - self.record.paid)
@@ -132,14 +132,17 @@ class Job:
         """
         return sum(usage.price for usage in self.record.machines.values())
 
-    def find_free(self) -> int | None:
+    def compute_free_micro(self) -> int | None:
         """The part of the job's budget that is neither spent nor reserved for open tasks and calls,
         in millionths of a credit; None without a budget.
         """
         if (budget := self.record.order.budget) is None:
             return None
         task_credits = (
-            self.record.paid - round_up(self.direct_price) + self.held - round_up(self.reserved)
+            self.record.paid
+            - round_up(self.direct_price)
+            + self.reserved_credits
+            - round_up(self.reserved)
         )
         return (budget - task_credits) * MICRO - self.direct_price - self.reserved
 
@@ -148,7 +151,9 @@ class Job:
         the owner has to accept them by hand.
         """
         record = self.record
-        is_reporting = not record.report.closed and now_ms < record.changed_ms + SILENT_MS
+        is_reporting = (
+            not record.report.closed and now_ms < record.changed_ms + INACTIVITY_TIMEOUT_MS
+        )
         return record.order.kind == "graph" or (is_reporting and record.order.kind != "submit")
 
     def describe(self, now_ms: int) -> JobShown:
@@ -182,7 +187,7 @@ class Job:
             len(self.open),
             order.budget,
             record.paid,
-            self.held,
+            self.reserved_credits,
             record.created_ms,
             record.changed_ms,
             left_ms,
@@ -200,7 +205,7 @@ class Job:
         if self.open:
             return "running"
         if not record.report.closed:
-            if self.runs or now_ms < record.changed_ms + SILENT_MS:
+            if self.runs or now_ms < record.changed_ms + INACTIVITY_TIMEOUT_MS:
                 return "running"
             return "done" if total and done >= total else "stopped"
         if not failed and (total is None or done >= total):

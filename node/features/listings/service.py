@@ -13,10 +13,10 @@ from node.place import NodeContext
 from node.services.direct_sellers import is_committee_unavailable, may_sell_directly
 from protocols.calls.listing import LISTING, SellerListing, decode_seller_listing
 
-DECODED_MAX = 256
+CACHED_LISTINGS_MAX = 256
 _FRESH_SECONDS = 0.5
 
-Offered = dict[bytes, tuple[OfferedCapability, ...]]
+OffersBySeller = dict[bytes, tuple[OfferedCapability, ...]]
 """Capabilities by seller."""
 
 
@@ -25,15 +25,15 @@ class Listings:
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self._listed: Offered = {}
+        self._listed: OffersBySeller = {}
         self._listed_at = float("-inf")
 
-    def choose(self, name: str) -> Chosen:
+    def resolve_capability(self, name: str) -> Chosen:
         """Resolve the name of a capability. Raises Problem if nobody offers it."""
         state = self._node.main.chain.state
         return choose_capability(state, name, None, self._node.key.public, self.list_offers())
 
-    def list_offers(self) -> Offered:
+    def list_offers(self) -> OffersBySeller:
         """The ledger's offers, and the listed capabilities that those lack."""
         offers = dict(self._node.main.chain.state.offers())
         for seller, listed in self._list_current().items():
@@ -43,7 +43,7 @@ class Listings:
             offers[seller] = tuple(merged.values())
         return offers
 
-    def list_second_prices(self, capability: bytes) -> dict[bytes, int]:
+    def list_prices_per_second(self, capability: bytes) -> dict[bytes, int]:
         """The sellers that may serve this account, each with its posted price for a second of the
         capability; 0 if it does not sell by time."""
         books = self._node.main.chain.state.books
@@ -69,7 +69,7 @@ class Listings:
             self._read_listing(account)
         )
 
-    def _list_current(self) -> Offered:
+    def _list_current(self) -> OffersBySeller:
         if trio.current_time() > self._listed_at + _FRESH_SECONDS:
             self._listed = {
                 seller: listing.capabilities
@@ -105,7 +105,7 @@ class Listings:
         return _decode(published.value)
 
 
-@lru_cache(DECODED_MAX)
+@lru_cache(CACHED_LISTINGS_MAX)
 def _decode(data: bytes) -> SellerListing | None:
     try:
         return decode_seller_listing(data)

@@ -30,7 +30,7 @@ class Admission:
         }
         self._book.change(invitations={id_: terms} | still_listed)
 
-    def close(self, id_: str) -> None:
+    def close_invitation(self, id_: str) -> None:
         invitations = self._book.stored.invitations
         if id_ in invitations:
             ended = replace(invitations[id_], expires_ms=0)

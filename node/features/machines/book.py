@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from identity.keys import compute_peer_id
 from node.features.machines.file import FILE, MachinesFile, read_machines
-from node.features.machines.rights import delete_removed, list_others
+from node.features.machines.rights import delete_removed, list_other_machines
 from node.features.machines.schemas import OwnMachine, OwnMachines
 from node.logger.lines import about
 from node.machine.json_files import write_json
@@ -45,7 +45,7 @@ class MachineBook:
         except Problem as problem:
             self._load_error = problem
         self._written = self.stored
-        self._node.own_machines = list_others(self.roster, self._me)
+        self._node.own_machines = list_other_machines(self.roster, self._me)
 
     def list_alarms(self) -> list[str]:
         if self._load_error:
@@ -138,7 +138,7 @@ class MachineBook:
             stored = replace(stored, invitations=ended, informed=frozenset())
         self.roster = roster
         self.stored = stored
-        self._set_others(list_others(roster, self._me))
+        self._set_others(list_other_machines(roster, self._me))
         self.save()
 
     def change(self, **fields: object) -> None:

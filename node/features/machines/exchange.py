@@ -36,9 +36,9 @@ class MachineExchange:
         self._joining = node.services[Joining]
         self._sent: WeakKeyDictionary[Any, messages.MachinesRecords] = WeakKeyDictionary()
         """By connection: the records that were last sent over it."""
-        self._pace = Pace(CHECKED_PER_SECOND_MAX)
+        self._rate_limiter = Pace(CHECKED_PER_SECOND_MAX)
         self._alarm = ""
-        self._is_loaded = trio.Event()
+        self._started = trio.Event()
         self._streams = node.transport.open_side(
             messages.FEATURE, messages.MESSAGE_BYTES_MAX, self._handle_frame, self._forget_sent
         )
@@ -49,11 +49,11 @@ class MachineExchange:
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
             await nursery.start(self._streams.run)
-            self._is_loaded.set()
+            self._started.set()
             while True:
                 try:
                     self._book.save()
-                    self._joining.poll()
+                    self._joining.reload_ticket()
                     self._alarm = ""
                 except Problem as problem:
                     self._set_alarm(problem)
@@ -93,7 +93,7 @@ class MachineExchange:
             self._sent.pop(connection, None)
 
     async def _handle_frame(self, peer: bytes, frame: bytes) -> int:
-        await self._is_loaded.wait()
+        await self._started.wait()
         try:
             match message := messages.decode_machine_message(frame):
                 case messages.MachinesJoin():
@@ -124,7 +124,7 @@ class MachineExchange:
             return
         group = book.roster.group
         if peer not in self._node.own_machines:  # it may have joined while this machine was off
-            await self._pace.wait(len(message.records) + len(book.roster.records))
+            await self._rate_limiter.wait(len(message.records) + len(book.roster.records))
         book.merge(message.records)
         awaits_confirmation = peer in self._node.own_machines and peer not in book.stored.informed
         if awaits_confirmation and book.roster.removed <= Roster(group, message.records).removed:

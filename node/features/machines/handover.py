@@ -24,7 +24,7 @@ async def hand_over(place: Place, machine: bytes) -> Executed:
     group = node.services[MachineBook].stored.group
     assert group is not None
     steward = node.services[Steward]
-    with steward.hold_seats():
+    with steward.suspend_seat_votes():
         node.services[Gate].decide(machine, is_admitted=True)
         node.services[MachineExchange].send(machine, MachinesTakeSeat(group.id))
         with trio.move_on_after(_READY_SECONDS):
@@ -33,7 +33,7 @@ async def hand_over(place: Place, machine: bytes) -> Executed:
         if machine in steward.list_ready():
             return await steward.hand_over(machine)
         node.services[Gate].decide(machine, is_admitted=False)  # or it might get a second seat
-    raise _refuse(
+    raise _make_refusal(
         f"{compute_peer_id(machine)} was not ready for the seat within {_READY_SECONDS:.0f} s",
         "run this again once it has caught up: see `econode status` there. To give up, its owner"
         " runs `econode member leave` there",
@@ -51,20 +51,20 @@ def _check_preconditions(place: Place, machine: bytes) -> None:
         raise not_found("other machine of yours", peer, "see `econode peers --mine`")
     is_alone = place is node.main and place.committee.members == (node.key.public,)
     if not (is_alone and state.books.has_seats_by_consent):
-        raise _refuse(
+        raise _make_refusal(
             "only the sole member of a network whose seats need consent can choose its successor",
             "run `econode member join` there, and once it is admitted, `econode member leave` here",
         )
     if machine not in node.transport.list_connected():
-        raise _refuse(f"{peer} is not connected", "start its node: econode up")
+        raise _make_refusal(f"{peer} is not connected", "start its node: econode up")
     bond = max(0, state.parameters.member_bond_min - state.get_standing_bond(machine))
     lacking = bond + state.parameters.operation_fee - state.stake.get(machine, "free")
     if lacking > 0:
-        raise _refuse(
+        raise _make_refusal(
             f"{peer} lacks {lacking} credits for a member's bond",
             f"send them: econode stake transfer {peer} {lacking}",
         )
 
 
-def _refuse(detail: str, remedy: str) -> Problem:
+def _make_refusal(detail: str, remedy: str) -> Problem:
     return Problem("seat-not-handed-over", detail, remedy=remedy, status=409)

@@ -38,7 +38,7 @@ class Joining:
             return [f"this is not one of your machines yet: it waits for its inviter {inviter}"]
         return [self._refusal] if self._refusal else []
 
-    def poll(self) -> None:
+    def reload_ticket(self) -> None:
         self.ticket = read_ticket(self._node.home)
 
     def handle_records(self, peer: bytes, message: MachinesRecords) -> None:

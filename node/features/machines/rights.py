@@ -11,7 +11,7 @@ from node.home.config_sharing import GRANT_KEYS, Sharing
 from protocols.machines.roster import Roster
 
 
-def list_others(roster: Roster | None, me: bytes) -> frozenset[bytes]:
+def list_other_machines(roster: Roster | None, me: bytes) -> frozenset[bytes]:
     """The owner's other machines; none if this machine does not belong."""
     if roster is None or me not in roster.machines:
         return frozenset()
@@ -24,7 +24,7 @@ def apply_roster(sharing: Sharing, roster: Roster | None, me: bytes) -> Sharing:
     if roster is None:
         return sharing
     lists = _drop_removed(sharing, roster)
-    own = sorted(map(compute_peer_id, list_others(roster, me)))
+    own = sorted(map(compute_peer_id, list_other_machines(roster, me)))
     for key in ("trusted", "free"):
         lists[key] = tuple(dict.fromkeys([*lists[key], *own]))
     return replace(sharing, **lists)

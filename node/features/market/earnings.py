@@ -1,11 +1,11 @@
 """Builds the API response that lists this node's earnings by offer, and explains its bids."""
 
-from node.agents.learning import Earned, Learning
+from node.agents.learning import Earned, PriceLearning
 from node.agents.offers import Offers
 from node.features.market.schemas import Earnings, OfferEarnings
 
 
-def describe_earnings(offers: Offers, learning: Learning) -> Earnings:
+def describe_earnings(offers: Offers, learning: PriceLearning) -> Earnings:
     idle = {id_: Earned(offers.get_name(id_) or "") for id_ in offers.costs}
     found = []
     for id_, x in (idle | learning.earned).items():

@@ -59,7 +59,7 @@ class _VectorIndex:
 
         live = numpy.array(ids, "int64")
         self._chunks_by_author = {
-            author: list(self._choose(author, live)) for author in self._chunks_by_author
+            author: list(self._filter_chunks(author, live)) for author in self._chunks_by_author
         }
 
     def find(
@@ -76,7 +76,7 @@ class _VectorIndex:
         for author in self._chunks_by_author.keys() & authors:
             scored = [
                 (ids, vectors.astype("float32") @ query_vector / norms)
-                for ids, vectors, norms in self._choose(author, allowed_ids)
+                for ids, vectors, norms in self._filter_chunks(author, allowed_ids)
             ]
             if scored:
                 ids, cosines = map(numpy.concatenate, zip(*scored, strict=True))
@@ -84,7 +84,7 @@ class _VectorIndex:
                 matches += zip(ids[best].tolist(), cosines[best].tolist(), strict=True)
         return matches
 
-    def _choose(self, author: int, ids: Any) -> Iterator[tuple[Any, ...]]:
+    def _filter_chunks(self, author: int, ids: Any) -> Iterator[tuple[Any, ...]]:
         """Yield the author's non-empty chunks, reduced to these `ids` unless that is None."""
         import numpy
 
@@ -95,17 +95,17 @@ class _VectorIndex:
                 yield tuple(column[mask] for column in chunk)
 
 
-_holder: _VectorIndex | None = None
+_index: _VectorIndex | None = None
 
 
 def serve(data: bytes) -> bytes:
     """Run one call, encoded as [method, arguments]. The first call must be `load`."""
-    global _holder
+    global _index
     method, arguments = msgspec.msgpack.decode(data)
     if method != "load":
-        return msgspec.msgpack.encode(getattr(_holder, method)(*arguments))
+        return msgspec.msgpack.encode(getattr(_index, method)(*arguments))
     # Use one thread, at low priority. The libraries read these variables when they are imported.
     os.environ.update(OPENBLAS_NUM_THREADS="1", OMP_NUM_THREADS="1", TOKENIZERS_PARALLELISM="false")
     os.nice(_NICENESS)
-    _holder = _VectorIndex(*arguments)
+    _index = _VectorIndex(*arguments)
     return msgspec.msgpack.encode(None)

@@ -12,7 +12,7 @@ import trio
 
 import node as package
 from econode.selling import worker
-from econode.selling.worker_failures import read_reply
+from econode.selling.worker_failures import decode_reply
 from identity.errors import EconodeError
 from node.features.meaning import model, vectors
 from node.features.meaning.schemas import MeaningState
@@ -58,7 +58,7 @@ class _Embedder:
         self.card = card
         self._lock = trio.Lock()
         self.failure: str | None = None
-        self.held = 0
+        self.vector_count = 0
         """The number of vectors in the worker's memory."""
 
     async def call(self, method: str, *arguments: Any) -> Any:
@@ -77,10 +77,10 @@ class _Embedder:
                     if status == worker.STATUS_OUTPUT:
                         self.failure = None
                         return msgspec.msgpack.decode(reply)
-                    self.failure = str(read_reply(status, reply, None))
+                    self.failure = str(decode_reply(status, reply, None))
             raise _WorkerFailed(self.failure)
 
-    async def check(self) -> None:
+    async def raise_if_failed(self) -> None:
         """Raise _WorkerFailed if a call has failed."""
         async with self._lock:
             if self.failure is not None:
@@ -88,7 +88,7 @@ class _Embedder:
 
     async def add_vectors(self, rows: list[tuple[int, int, bytes]]) -> None:
         await self.call("hold", rows)
-        self.held += len(rows)
+        self.vector_count += len(rows)
 
     async def close(self) -> None:
         with trio.CancelScope(shield=True):
@@ -109,7 +109,7 @@ class Meaning:
         self._scope = trio.CancelScope()
         self._failure: str | None = None
         self._retry_s = _RETRY_S
-        self._embedded = self._waiting = 0
+        self._embedded_count = self._waiting_count = 0
 
     async def load(self) -> None:
         """Switch to the model that is installed now, or to none."""
@@ -124,7 +124,7 @@ class Meaning:
         while True:
             with trio.CancelScope() as self._scope:
                 if self._card is None:
-                    self._embedded = self._waiting = 0
+                    self._embedded_count = self._waiting_count = 0
                     await trio.sleep_forever()
                     continue
                 try:
@@ -144,13 +144,13 @@ class Meaning:
             )
 
     def list_samples(self) -> Iterator[Sample]:
-        yield "econode_memory_vectors", (), self._embedded
-        yield "econode_memory_vectors_waiting", (), self._waiting
+        yield "econode_memory_vectors", (), self._embedded_count
+        yield "econode_memory_vectors_waiting", (), self._waiting_count
 
     async def describe(self) -> MeaningState:
         if (card := self._card) is None:
             return MeaningState(None, 0, 0, self._failure)
-        embedded, waiting = await self._store.run(vectors.count)
+        embedded, waiting = await self._store.run(vectors.count_embedded_and_waiting)
         if self._embedder is None:
             embedded, waiting = 0, embedded + waiting
         return MeaningState(card.name, embedded, waiting, self._failure)
@@ -207,11 +207,13 @@ class Meaning:
             if changed is not counted_change and trio.current_time() >= recount_at:
                 counted_change = changed
                 recount_at = trio.current_time() + _RECOUNT_S
-                self._embedded, self._waiting = await self._store.run(vectors.count)
-                if embedder.held != self._embedded:
+                self._embedded_count, self._waiting_count = await self._store.run(
+                    vectors.count_embedded_and_waiting
+                )
+                if embedder.vector_count != self._embedded_count:
                     live_ids = await self._store.run(vectors.list_ids)
                     await embedder.call("retain", live_ids)
-                    embedder.held = len(live_ids)
+                    embedder.vector_count = len(live_ids)
             if batch := await self._store.run(vectors.list_waiting):
                 texts = [embedder.card.note_prefix + text if text else text for _, _, text in batch]
                 embeddings = await embedder.call("embed", texts)
@@ -225,4 +227,4 @@ class Meaning:
             else:
                 with trio.move_on_after(_RECOUNT_S):
                     await changed.wait()
-                await embedder.check()
+                await embedder.raise_if_failed()

@@ -65,7 +65,7 @@ def read_page(tables: Tables, after: int) -> list[tuple[int, int, bytes]]:
     return tables.all(f"{select} ORDER BY id LIMIT ?", after, _PAGE_VECTORS)
 
 
-def count(tables: Tables) -> tuple[int, int]:
+def count_embedded_and_waiting(tables: Tables) -> tuple[int, int]:
     """Count the notes with a vector, and those without."""
     waiting = tables.one("SELECT count(*) FROM search_vectors WHERE vector IS NULL")
     return tables.one("SELECT count(*) FROM search_vectors") - waiting, waiting

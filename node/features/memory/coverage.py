@@ -31,7 +31,7 @@ class Coverage:
         for word in sorted(set(words)) if rows else ():
             expression = f"{{own labels}}: {terms.match_any([word])}"
             if word not in self._weights:
-                self._weights[word] = self._weigh(expression)
+                self._weights[word] = self._compute_idf(expression)
             weights.append(self._weights[word])
             for row in self._list_matching(expression, rows):
                 weights_by_row[row].append(self._weights[word])
@@ -41,7 +41,7 @@ class Coverage:
             for row, matched in weights_by_row.items()
         }
 
-    def _weigh(self, expression: str) -> float:
+    def _compute_idf(self, expression: str) -> float:
         for table, is_insider, notes in self._tables:
             if is_insider:
                 count = count_matches(self._db, table, expression, _COMMON_NOTES)

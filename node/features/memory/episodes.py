@@ -45,19 +45,19 @@ class Episodes:
         self._memory = place.services[Memory]
         self._waits = Waits(place.chain, place.node.logs.directory)
         self._progress_setting = f"episodes_until_{place.id.hex()}"
-        self._ended: list[bytes] | None = None
+        self._ended_task_ids: list[bytes] | None = None
         """The ids of the tasks that have ended since the last poll. None means that some may have
         been missed, so the ledger must be searched by time.
         """
 
     def on_executed(self, executed: Executed) -> None:
-        if self._ended is not None:
-            self._ended += (fact.task for fact in executed.find(TaskEnded))
-            if len(self._ended) > EPISODES_MAX:
-                self._ended = None
+        if self._ended_task_ids is not None:
+            self._ended_task_ids += (fact.task for fact in executed.find(TaskEnded))
+            if len(self._ended_task_ids) > EPISODES_MAX:
+                self._ended_task_ids = None
 
     def on_transferred(self, transferred: Transferred) -> None:
-        self._ended = None
+        self._ended_task_ids = None
 
     def on_certified(self, certified: Certified) -> None:
         """Nothing to do: an episode needs no certificate."""
@@ -70,15 +70,15 @@ class Episodes:
                 private = self._memory.find(PRIVATE)
                 if trio.current_time() >= trim_at:
                     trim_at = trio.current_time() + _TRIM_SECONDS
-                    await self._memory.store.run(_trim, private, read_clock_ms())
-                may_have_new = self._ended is None or len(self._ended) > 0
+                    await self._memory.store.run(_erase_old_episodes, private, read_clock_ms())
+                may_have_new = self._ended_task_ids is None or len(self._ended_task_ids) > 0
                 if may_have_new and not await self._memory.store.run(Tables.is_full):
-                    ended = self._ended
-                    self._ended = []
+                    ended = self._ended_task_ids
+                    self._ended_task_ids = []
                     try:
                         await self._write_episodes(private, ended)
                     except Exception:  # whatever failed, read the rest from the ledger later
-                        self._ended = None
+                        self._ended_task_ids = None
                         raise
 
     async def _write_episodes(self, private: HeldSpace, ended: list[bytes] | None) -> None:
@@ -144,7 +144,7 @@ def _store_episodes(tables: Tables, private: HeldSpace, notes: list[Note], setti
         tables.put_setting(setting, max(note.written_ms for note in notes))
 
 
-def _trim(tables: Tables, private: HeldSpace, now_ms: int) -> None:
+def _erase_old_episodes(tables: Tables, private: HeldSpace, now_ms: int) -> None:
     newest_first = tables.all(
         "SELECT row, written_ms FROM notes n WHERE space = ? AND key GLOB ?"
         f" AND NOT EXISTS (SELECT 1 FROM {fold.USEFUL}) ORDER BY written_ms DESC",

@@ -24,7 +24,7 @@ from node.features.memory import fold, logs
 from node.features.memory.tables import IN_LIST, MISSING, HeldSpace, Tables
 from protocols.bounded import put_newest
 from protocols.memory import messages as m
-from protocols.memory.entries import open_entry
+from protocols.memory.entries import verify_entry
 from protocols.memory.notes import Note, compute_id, decode_body
 from protocols.memory.roster import MEMBER_ROLES, MEMBERS_MAX, WRITING_ROLES, decode_roster
 
@@ -69,11 +69,11 @@ class _SyncState:
 
     roster: bytes
     news: dict[bytes, m.SpaceHave] = field(default_factory=dict)
-    pulled: dict[bytes, tuple[int, float]] = field(default_factory=dict)
+    completed_pulls: dict[bytes, tuple[int, float]] = field(default_factory=dict)
     """By peer: its version of the space when the last completed pull began, and the time after
     which to pull again even if that version has not changed.
     """
-    pulls: dict[bytes, _Pull] = field(default_factory=dict)
+    active_pulls: dict[bytes, _Pull] = field(default_factory=dict)
     skipped_rows: dict[bytes, tuple[int, float]] = field(default_factory=dict)
     """By peer: the last row of a full batch of bodies that the peer could not supply, and the time
     until which requests to that peer skip all rows up to that one. Without this, bodies that their
@@ -82,8 +82,8 @@ class _SyncState:
     followers: dict[bytes, None] = field(default_factory=dict)
     announced: dict[bytes, tuple[int, float]] = field(default_factory=dict)
     """By peer: the version last announced to it, and when it was last contacted."""
-    held: dict[bytes, m.SpaceHeld] = field(default_factory=dict)
-    heads: tuple[int, bytes] = (_NO_VERSION, b"")
+    confirmations: dict[bytes, m.SpaceHeld] = field(default_factory=dict)
+    cached_heads: tuple[int, bytes] = (_NO_VERSION, b"")
 
     def get_skipped_rows(self, peer: bytes, now: float) -> tuple[int, float]:
         """The peer's entry in `skipped_rows`, or a fresh one if that entry has expired."""
@@ -98,10 +98,10 @@ class Exchange:
 
     def __init__(self, tables: Tables, cite: Cite) -> None:
         self._tables = tables
-        self._cite = cite
+        self._check_citation = cite
         self._me = tables.key.public
         self._sync_states: dict[int, _SyncState] = {}
-        self.received = 0
+        self.received_bodies = 0
         """The number of bodies received since the start."""
 
     def tick(self, now: float, reachable: Collection[bytes]) -> Outgoing:
@@ -157,8 +157,8 @@ class Exchange:
         }
         if not space.is_current or not writers:
             return space.is_current
-        pulled = writers & self._get_sync_state(space).pulled.keys()
-        return self._has_space_for_entries() and any(peer in reachable for peer in pulled)
+        pulled = writers & self._get_sync_state(space).completed_pulls.keys()
+        return self._can_store_entries() and any(peer in reachable for peer in pulled)
 
     def count_copies(
         self, space: HeldSpace, log: logs.Log, reachable: Collection[bytes]
@@ -166,7 +166,7 @@ class Exchange:
         """Count the other members that have confirmed that they hold all entries of `log`, which is
         this node's own. Also returns messages that ask the remaining reachable members to confirm.
         """
-        confirmations = self._get_sync_state(space).held
+        confirmations = self._get_sync_state(space).confirmations
         holders = {
             peer
             for peer, confirmation in confirmations.items()
@@ -220,7 +220,7 @@ class Exchange:
         self, space: HeldSpace, peer: bytes, message: m.SpaceMessage, now: float
     ) -> m.SpaceMessage | None:
         sync = self._get_sync_state(space)
-        pull = sync.pulls.get(peer)
+        pull = sync.active_pulls.get(peer)
         match message:
             case m.SpaceHave() if peer not in space.members:
                 put_newest(sync.followers, peer, None, FOLLOWERS_MAX)
@@ -250,7 +250,7 @@ class Exchange:
             case m.SpaceAskHeld() if self._has_whole_log(space, message.log, message.length):
                 return m.SpaceHeld(space.id, message.log, message.length)
             case m.SpaceHeld() if peer in space.members:
-                sync.held[peer] = message
+                sync.confirmations[peer] = message
         return None
 
     def _advance(self, space: HeldSpace, now: float, reachable: Collection[bytes]) -> Outgoing:
@@ -261,19 +261,21 @@ class Exchange:
             return []
         sync = self._get_sync_state(space)
         outgoing = self._announce(space, sync, now, reachable)
-        sync.pulled = {peer: last for peer, last in sync.pulled.items() if peer in reachable}
-        for peer, pull in list(sync.pulls.items()):
+        sync.completed_pulls = {
+            peer: last for peer, last in sync.completed_pulls.items() if peer in reachable
+        }
+        for peer, pull in list(sync.active_pulls.items()):
             if peer not in reachable or now - pull.asked_at > PULL_SECONDS_MAX:
-                del sync.pulls[peer]
+                del sync.active_pulls[peer]
         for peer, announcement in list(sync.news.items()):
-            if any(pull.is_progressing(now) for pull in sync.pulls.values()):
+            if any(pull.is_progressing(now) for pull in sync.active_pulls.values()):
                 break
-            if peer in sync.pulls or peer not in reachable:
+            if peer in sync.active_pulls or peer not in reachable:
                 continue
             del sync.news[peer]
-            version, retry_at = sync.pulled.get(peer, (_NO_VERSION, now))
+            version, retry_at = sync.completed_pulls.get(peer, (_NO_VERSION, now))
             if version != announcement.version or now >= retry_at:
-                sync.pulls[peer] = _Pull(announcement.version, now, now, now)
+                sync.active_pulls[peer] = _Pull(announcement.version, now, now, now)
                 has_same_heads = (
                     announcement.heads == hashlib.sha256(self._pack_heads(space)).digest()
                 )
@@ -305,10 +307,10 @@ class Exchange:
 
     def _pack_heads(self, space: HeldSpace) -> bytes:
         sync = self._get_sync_state(space)
-        version, packed = sync.heads
+        version, packed = sync.cached_heads
         if version != space.version:
             packed = m.pack_heads(logs.list_heads(self._tables, space))
-            sync.heads = (space.version, packed)
+            sync.cached_heads = (space.version, packed)
         return packed
 
     def _make_next_request(
@@ -318,7 +320,7 @@ class Exchange:
         after that row. Returns None, and ends the pull, if there is nothing to ask for."""
         sync = self._get_sync_state(space)
         tables = self._tables
-        pull = sync.pulls[peer]
+        pull = sync.active_pulls[peer]
         pull.asked_at = now
         if after is None:
             at_limit = tuple(logs.list_at_limit(tables, space))
@@ -338,8 +340,11 @@ class Exchange:
             f"SELECT 1 FROM notes INDEXED BY notes_missing WHERE space = ? AND {MISSING} LIMIT 1",
             space.number,
         )
-        sync.pulled[peer] = (pull.version, math.inf if is_complete else now + RETRY_SECONDS)
-        del sync.pulls[peer]
+        sync.completed_pulls[peer] = (
+            pull.version,
+            math.inf if is_complete else now + RETRY_SECONDS,
+        )
+        del sync.active_pulls[peer]
         return None
 
     def _serve_entries(self, space: HeldSpace, request: m.SpaceWantEntries) -> m.SpaceEntries:
@@ -355,7 +360,7 @@ class Exchange:
         )
         return m.SpaceBodies(space.id, _cut_batch(bodies)[0])
 
-    def _has_space_for_entries(self) -> bool:
+    def _can_store_entries(self) -> bool:
         """Whether the database has space for more log entries. Entries are accepted up to a quarter
         above the owner's storage limit, because they may say which notes to forget, and so free
         space.
@@ -364,9 +369,9 @@ class Exchange:
 
     def _store_entries(self, space: HeldSpace, statements: tuple[bytes, ...]) -> bool:
         tables = self._tables
-        if not statements or not self._has_space_for_entries():
+        if not statements or not self._can_store_entries():
             return False
-        opened = [open_entry(data, space.id) for data in statements]
+        opened = [verify_entry(data, space.id) for data in statements]
         with tables.change():
             accepted = [logs.accept_entry(tables, space, entry) for entry in opened]
             fold.apply_quotas(tables, space)
@@ -387,7 +392,7 @@ class Exchange:
             if body is None:
                 invalid.append(row)
             else:
-                citation = self._cite(body) if isinstance(body, Note) else None
+                citation = self._check_citation(body) if isinstance(body, Note) else None
                 arrived.append(fold.ReceivedBody(row, data, body, citation))
         if not arrived and not invalid:
             return False
@@ -395,7 +400,7 @@ class Exchange:
             fold.store_bodies(self._tables, space, arrived)
             fold.erase(self._tables, space, invalid)
             fold.apply_quotas(self._tables, space)
-        self.received += len(arrived)
+        self.received_bodies += len(arrived)
         return True
 
     def _has_whole_log(self, space: HeldSpace, id_: bytes, length: int) -> bool:

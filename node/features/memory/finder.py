@@ -33,7 +33,7 @@ CONFLICTS_MAX = 16
 VALUE_DEPTH_MAX = 64
 _READABLE = "is_counted AND is_held AND document IS NULL"
 _HEX_ID = re.compile("[0-9a-f]{8,64}")
-_RIVALS = tuple(
+_CONFLICTING_NOTES_SQL = tuple(
     f"notes r {index} WHERE r.space = n.space AND {same} AND r.is_live AND r.row != n.row"
     for index, same in (
         ("INDEXED BY notes_live_by_key", "r.key = n.key"),
@@ -41,7 +41,9 @@ _RIVALS = tuple(
         ("", "r.id = n.origin"),
     )
 )
-_IN_CONFLICT = f"({' OR '.join(f'EXISTS (SELECT 1 FROM {rivals})' for rivals in _RIVALS)})"
+_IN_CONFLICT = (
+    f"({' OR '.join(f'EXISTS (SELECT 1 FROM {rivals})' for rivals in _CONFLICTING_NOTES_SQL)})"
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -80,7 +82,7 @@ def render_filter(
         values.append(json.dumps(_list_versions_valid_at(tables, space, note_filter.at_ms)))
     if note_filter.trusted is not None:
         parts.append(f"(hex(author) {IN_LIST}) = ?")
-        values += [_list_trusted(tables, space), note_filter.trusted]
+        values += [_encode_trusted(tables, space), note_filter.trusted]
     muted = [key for key, regard in space.regards.items() if regard == "muted"]
     prefix = note_filter.key_prefix
     for condition, value in (
@@ -107,7 +109,7 @@ def render_filter(
     return " AND ".join(parts), values
 
 
-def _list_trusted(tables: Tables, space: HeldSpace) -> str:
+def _encode_trusted(tables: Tables, space: HeldSpace) -> str:
     """The trusted accounts as a JSON list, to compare with `hex(author)` in SQL."""
     return json.dumps([key.hex().upper() for key in fold.list_trusted(tables, space)])
 
@@ -246,7 +248,7 @@ def search(
     )
 
 
-def _find_start(tables: Tables, space: HeldSpace, start: str) -> list[int]:
+def _find_rows_by_id(tables: Tables, space: HeldSpace, start: str) -> list[int]:
     is_id = _HEX_ID.fullmatch(start) and _list_by_prefix(tables, space, start, _READABLE)
     return [find_row(tables, space, start)] if is_id else []
 
@@ -259,7 +261,7 @@ def list_related(
     `start` is a note's id, or a name (a key or thread), whose notes are 0 steps away. If there are
     too many notes at one distance, those of trusted authors are kept.
     """
-    trusted = _list_trusted(tables, space)
+    trusted = _encode_trusted(tables, space)
     condition, values = render_filter(tables, space, Filter(now_ms=now_ms))
 
     def select(subquery: str, *parameters: object) -> list[int]:
@@ -280,7 +282,7 @@ def list_related(
             parameters += [space.number, value]
         return select(union, *parameters)
 
-    start_rows = _find_start(tables, space, start)
+    start_rows = _find_rows_by_id(tables, space, start)
     distances = dict.fromkeys(start_rows or resolve(start), 0)
     frontier = list(distances)
     names = set() if start_rows else {start}
@@ -347,7 +349,7 @@ def list_history(tables: Tables, space: HeldSpace, start: str) -> schemas.Notes:
     are more. Raises Problem.
     """
     keyed = f"SELECT row FROM notes WHERE space = ? AND key = ? AND {_READABLE}"
-    rows = _find_start(tables, space, start) or tables.column(keyed, space.number, start)
+    rows = _find_rows_by_id(tables, space, start) or tables.column(keyed, space.number, start)
     if not rows:
         raise not_found("note or key", start, "find one with `econode memory search`")
     replaced = _walk_versions(tables, rows, _EARLIER, _LATER)
@@ -396,7 +398,7 @@ def _describe(
         id=id_.hex(),
         author=compute_peer_id(author),
         text=note.text,
-        value=_read_value(note.value),
+        value=_decode_value(note.value),
         key=note.key,
         thread=note.thread,
         speaker=note.speaker,
@@ -421,13 +423,14 @@ def _describe(
 
 def _list_conflicting(tables: Tables, row: int) -> tuple[str, ...]:
     selects = (
-        f"SELECT r.id FROM notes n CROSS JOIN {rivals} AND n.row = ? LIMIT ?" for rivals in _RIVALS
+        f"SELECT r.id FROM notes n CROSS JOIN {rivals} AND n.row = ? LIMIT ?"
+        for rivals in _CONFLICTING_NOTES_SQL
     )
     ids = {id_ for select in selects for id_ in tables.column(select, row, CONFLICTS_MAX)}
     return tuple(id_.hex() for id_ in sorted(ids)[:CONFLICTS_MAX])
 
 
-def _read_value(text: str | None) -> Any:
+def _decode_value(text: str | None) -> Any:
     """Decode a note's JSON value. Invalid or too deeply nested JSON is returned as text."""
     try:
         value = None if text is None else msgspec.json.decode(text)

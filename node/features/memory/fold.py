@@ -26,12 +26,12 @@ from node.features.memory.index import Row
 from node.features.memory.schemas import NoteTask
 from node.features.memory.tables import IN_LIST, HeldSpace, Tables
 from protocols.memory.notes import BODY_BYTES_MAX, Body, DocumentChange, Note
-from protocols.memory.roster import ALL
+from protocols.memory.roster import ALL_ENTRIES
 
 EXPIRED_MAX = 2_000
 """The most notes that expire in one step."""
 _BATCH_ROWS = 5_000
-_CONTENT_BYTES = 16
+_CONTENT_DIGEST_BYTES = 16
 VALID_MARK = (
     "m.position < min(w.writes, w.length) AND (w.author = l.author OR m.position < w.edits)"
 )
@@ -121,7 +121,7 @@ def store_bodies(tables: Tables, space: HeldSpace, arrived: Collection[ReceivedB
             json.dumps(dated),
         )
         _index(tables, space, earlier, notes)
-    space.touch([row for _, row in changes])
+    space.record_document_changes([row for _, row in changes])
 
 
 def _get_times(note: Note) -> tuple[int | None, ...]:
@@ -136,10 +136,10 @@ def settle(
     space.version += 1
     ordered = sorted(rows)
     for start in range(0, len(ordered), _BATCH_ROWS):
-        _settle_batch(tables, space, ordered[start : start + _BATCH_ROWS], decoded or {})
+        _recompute_batch(tables, space, ordered[start : start + _BATCH_ROWS], decoded or {})
 
 
-def _settle_batch(
+def _recompute_batch(
     tables: Tables, space: HeldSpace, rows: list[int], decoded: dict[int, Note]
 ) -> None:
     states = tables.all(
@@ -174,7 +174,7 @@ def _settle_batch(
             if was_live or was_replaced:
                 to_unindex.append(row)
             if is_document_change:
-                space.touch([row])
+                space.record_document_changes([row])
         became_live = is_live and not was_live
         if is_held and not is_forgotten and (is_replaced or became_live):
             to_index.append(row)
@@ -207,14 +207,14 @@ def _index(tables: Tables, space: HeldSpace, rows: list[int], decoded: dict[int,
         thread = note.thread if is_live else None
         context = (thread, note.written_ms, note.speaker, time_ms)
         labels = (note.thread or "", *note.tags)
-        indexed.append(Row(row, author, note.text, *context, labels, compute_content(note)))
+        indexed.append(Row(row, author, note.text, *context, labels, compute_content_digest(note)))
     tables.index.add(space.id, indexed)
 
 
-def compute_content(note: Note) -> bytes:
+def compute_content_digest(note: Note) -> bytes:
     """A digest of a note's content, without its salt, time of writing and origin."""
     content = replace(note, salt=b"", written_ms=0, origin=None)
-    return hashlib.sha256(msgspec.msgpack.encode(content)).digest()[:_CONTENT_BYTES]
+    return hashlib.sha256(msgspec.msgpack.encode(content)).digest()[:_CONTENT_DIGEST_BYTES]
 
 
 def renew_index(tables: Tables) -> None:
@@ -253,7 +253,7 @@ def erase(tables: Tables, space: HeldSpace, rows: list[int], *, is_urgent: bool 
             log,
         )
         if changes:
-            space.touch(rows)
+            space.record_document_changes(rows)
         if stored_bodies:
             tables.put_setting("must_scrub" if is_urgent else "should_scrub", 1)
     for table in ("bodies", "tags", "links"):
@@ -333,7 +333,7 @@ def _list_within_quota(tables: Tables, space: HeldSpace, author: bytes) -> Itera
             yield row
 
 
-def settle_entries(tables: Tables, space: HeldSpace, log: int, start: int, end: int) -> None:
+def recompute_entries(tables: Tables, space: HeldSpace, log: int, start: int, end: int) -> None:
     """Recompute the notes that a log's entries from `start` up to `end` list or mark, after those
     entries have begun or ceased to count."""
     in_range = "m.log = ?1 AND m.position >= ?2 AND m.position < ?3"
@@ -366,7 +366,7 @@ def adopt_roster(tables: Tables, space: HeldSpace, data: bytes) -> None:
                 )
                 changed.append(number)
         for number in changed:
-            settle_entries(tables, space, number, 0, ALL)
+            recompute_entries(tables, space, number, 0, ALL_ENTRIES)
         tables.all("UPDATE logs SET is_changed = 1 WHERE space = ?", space.number)
         apply_quotas(tables, space)
         space.version += 1

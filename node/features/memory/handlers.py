@@ -84,7 +84,7 @@ async def _read_filter(
         now_ms=read_clock_ms(),
         key_prefix=key_prefix or None,
         tags=tag or (),
-        author=None if author is None else _read_account("author", author),
+        author=None if author is None else _parse_account("author", author),
         at_ms=at_ms,
         since_ms=since_ms,
         before_ms=before_ms,
@@ -116,7 +116,7 @@ class MemoryHandlers(Handlers):
 
         def prepare(number: int, draft: schemas.NoteDraft) -> writer.Draft:
             note = _make_note(number, draft, proofs.get(draft.task or ""), now_ms)
-            return writer.Draft(note, draft.replaces, self._memory.sources.cite(note))
+            return writer.Draft(note, draft.replaces, self._memory.sources.verify_citation(note))
 
         now_ms = read_clock_ms()
         drafts = await trio.to_thread.run_sync(
@@ -138,7 +138,7 @@ class MemoryHandlers(Handlers):
         task = await main.task(name)
         item = await main.prove_item(task.id)
         result = await self._node.proofs.prove(main.get_id(), "result", task.id, item)
-        return await self._memory.sources.complete(task.id, msgspec.json.encode(result))
+        return await self._memory.sources.complete_proof(task.id, msgspec.json.encode(result))
 
     @handles(routes.FORGET)
     async def _forget(self, request: Request, space: SpaceQuery = PRIVATE) -> Response:
@@ -174,7 +174,7 @@ class MemoryHandlers(Handlers):
         cursor: Annotated[str | None, Query(pattern="^([0-9]{1,18}-)?[0-9]{1,18}$")] = None,
     ) -> Response:
         """List the live notes of a space, in the order in which this node learnt of them."""
-        local_space = await self._open(space, after)
+        local_space = await self._find_space_and_wait(space, after)
         if key is not None and not local_space.is_private:
             await self._memory.wait_successor(local_space, key)
         wanted = replace(wanted, key=key, thread=thread, conflicts=conflicts)
@@ -211,7 +211,9 @@ class MemoryHandlers(Handlers):
     ) -> Response:
         """Search the live notes of a space. Outsiders, such as the writers of a public space, get
         at most a fifth of the places, and those that stay empty."""
-        return await self._run_search(q, wanted, await self._open(space, after), limit)
+        return await self._run_search(
+            q, wanted, await self._find_space_and_wait(space, after), limit
+        )
 
     @handles(routes.SEARCH_LONG)
     async def _search_long(
@@ -224,12 +226,14 @@ class MemoryHandlers(Handlers):
     ) -> Response:
         """Search like `GET`, with the question in the body. It may be a whole long message."""
         question = parse(await request.body(), schemas.Question).q
-        return await self._run_search(question, wanted, await self._open(space, after), limit)
+        return await self._run_search(
+            question, wanted, await self._find_space_and_wait(space, after), limit
+        )
 
     async def _run_search(
         self, question: str, note_filter: finder.Filter, space: HeldSpace, limit: int
     ) -> Response:
-        scores = self._memory.list_scores(space)
+        scores = self._memory.begin_search(space)
         run = self._memory.store.run
         near = await self._node.services[Meaning].find(
             space, question[:_EMBEDDED_CHARS_MAX], note_filter
@@ -245,7 +249,9 @@ class MemoryHandlers(Handlers):
     ) -> Response:
         """Read one note, live or replaced, by its id or a unique prefix of it."""
         return answer(
-            await self._memory.store.run(finder.show, await self._open(space, after), id_)
+            await self._memory.store.run(
+                finder.show, await self._find_space_and_wait(space, after), id_
+            )
         )
 
     @handles(routes.HISTORY)
@@ -269,7 +275,7 @@ class MemoryHandlers(Handlers):
     @handles(routes.WATCH)
     async def _watch(self, space: SpaceQuery = PRIVATE) -> Response:
         """Stream an event `space` at once, and whenever the space has changed."""
-        return self._open_stream(_feed(self._memory, self._memory.find(space)))
+        return self._open_stream(_feed_space_changes(self._memory, self._memory.find(space)))
 
     @handles(routes.SPACES)
     async def _spaces(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:
@@ -315,7 +321,7 @@ class MemoryHandlers(Handlers):
         """Erase this node's copy of a space, and describe it as it was. The roster stays."""
         local_space = self._memory.find(space)
         before = await self._describe(local_space)
-        await self._keeper.abandon(local_space)
+        await self._keeper.leave_space(local_space)
         return before
 
     @handles(routes.SET_ROLE)
@@ -323,7 +329,7 @@ class MemoryHandlers(Handlers):
         """Change an account's role in a space. Only the keeper can."""
         local_space = self._memory.find(space)
         body = parse(await request.body(), schemas.RoleOrder)
-        await self._keeper.set_role(local_space, _read_account("account", body.account), body.role)
+        await self._keeper.set_role(local_space, _parse_account("account", body.account), body.role)
         return await self._describe(local_space)
 
     @handles(routes.SET_REGARD)
@@ -332,11 +338,11 @@ class MemoryHandlers(Handlers):
         local_space = self._memory.find(space)
         body = parse(await request.body(), schemas.RegardOrder)
         await self._keeper.set_regard(
-            local_space, _read_account("account", body.account), body.regard
+            local_space, _parse_account("account", body.account), body.regard
         )
         return await self._describe(local_space)
 
-    async def _open(self, name: str, after: str | None) -> HeldSpace:
+    async def _find_space_and_wait(self, name: str, after: str | None) -> HeldSpace:
         space = self._memory.find(name)
         await self._memory.wait_for(space, after)
         return space
@@ -345,7 +351,7 @@ class MemoryHandlers(Handlers):
         return answer(await self._keeper.describe(space))
 
 
-def _read_account(field: str, text: str) -> bytes:
+def _parse_account(field: str, text: str) -> bytes:
     return parse_peer_id(check_peer(field, text))
 
 
@@ -388,7 +394,7 @@ def _make_note(number: int, draft: schemas.NoteDraft, proof: TaskProof | None, n
 
 
 @contextmanager
-def _feed(memory: Memory, space: HeldSpace) -> Iterator[ReadEvents]:
+def _feed_space_changes(memory: Memory, space: HeldSpace) -> Iterator[ReadEvents]:
     version = -1
 
     async def read() -> bytes:

@@ -115,7 +115,7 @@ class _Indexed(NamedTuple):
 
 _Columns = tuple[int, str, str, str, str]
 _Threads = dict[str | None, list[_Indexed]]
-_INDEXED = "position, row, speaker, day, terms, labels, digest"
+_INDEXED_COLUMNS = "position, row, speaker, day, terms, labels, digest"
 
 
 class Index:
@@ -145,8 +145,8 @@ class Index:
     def add(self, space: bytes, rows: Iterable[Row]) -> None:
         """Index notes. Rows that are indexed already are skipped, unless their terms differ."""
         by_row = {note.row: note for note in rows}
-        new = {row: _prepare(note) for row, note in by_row.items()}
-        select = f"SELECT {_INDEXED} FROM search_notes WHERE row {_IN_LIST}"
+        new = {row: _to_indexed(note) for row, note in by_row.items()}
+        select = f"SELECT {_INDEXED_COLUMNS} FROM search_notes WHERE row {_IN_LIST}"
         stale = []
         for known in map(_Indexed._make, self._db.execute(select, (json.dumps(list(new)),))):
             if known == new[known.row]:
@@ -167,10 +167,10 @@ class Index:
 
     def remove(self, space: bytes, rows: Iterable[int]) -> None:
         """Remove notes, also from their neighbours' entries. Unknown rows are skipped. The notes'
-        words stay in the file until `erase`."""
+        words stay in the file until `purge_removed`."""
         by_author = defaultdict[tuple[int, bool], _Threads](dict)
         for number, is_insider, thread, *rest in self._db.execute(
-            f"SELECT a.id, is_insider, thread, {_INDEXED} FROM search_rows r"
+            f"SELECT a.id, is_insider, thread, {_INDEXED_COLUMNS} FROM search_rows r"
             " CROSS JOIN search_notes USING (row) CROSS JOIN search_authors a ON a.id = r.author"
             f" WHERE row {_IN_LIST} AND space = ?",
             (json.dumps(list(rows)), space),
@@ -211,7 +211,7 @@ class Index:
         ):
             self._db.execute(f"DELETE FROM {name} WHERE {condition}", (space,))
 
-    def erase(self) -> None:
+    def purge_removed(self) -> None:
         """Rewrite the tables from which notes were removed.
 
         With `secure_delete` on, a commit and a truncating checkpoint then leave no word of the
@@ -391,7 +391,7 @@ class Index:
             "SELECT id, is_insider, notes FROM search_tables WHERE space = ?", (space,)
         ).fetchall()
 
-    def _open_table(self, space: bytes, is_insider: bool) -> int:
+    def _ensure_table(self, space: bytes, is_insider: bool) -> int:
         for table, kind, _ in self._list_tables(space):
             if kind == is_insider:
                 return table
@@ -411,7 +411,8 @@ class Index:
         )
         threads: _Threads = {}
         for thread, *rest in self._db.execute(
-            f"SELECT thread, {_INDEXED} FROM search_rows CROSS JOIN search_notes USING (row)"
+            "SELECT thread,"
+            f" {_INDEXED_COLUMNS} FROM search_rows CROSS JOIN search_notes USING (row)"
             " WHERE author = ?",
             (author,),
         ):
@@ -421,17 +422,20 @@ class Index:
             self._insert_notes(space, author, is_insider, threads)
 
     def _insert_notes(self, space: bytes, author: int, is_insider: bool, threads: _Threads) -> None:
-        table = self._open_table(space, is_insider)
+        table = self._ensure_table(space, is_insider)
         circle = -table if is_insider else author  # negative, to differ from all authors' numbers
         self._rewrite(table, circle, threads, is_adding=True)
         self._db.executemany(
-            f"INSERT INTO search_notes (circle, thread, {_INDEXED}) VALUES (?,?,?,?,?,?,?,?,?)",
+            (
+                "INSERT INTO search_notes (circle, thread,"
+                f" {_INDEXED_COLUMNS}) VALUES (?,?,?,?,?,?,?,?,?)"
+            ),
             ((circle, thread, *note) for thread, notes in threads.items() for note in notes),
         )
 
     def _delete_notes(self, space: bytes, author: int, is_insider: bool, threads: _Threads) -> str:
         """Remove one author's notes from a word table. Returns their rows, as JSON."""
-        table = self._open_table(space, is_insider)
+        table = self._ensure_table(space, is_insider)
         circle = -table if is_insider else author
         self._rewrite(table, circle, threads, is_adding=False)
         self._db.execute("UPDATE search_tables SET has_deleted = 1 WHERE id = ?", (table,))
@@ -461,7 +465,7 @@ class Index:
         stretches of the thread between two of `notes` are skipped.
         """
         query = (
-            f"SELECT {_INDEXED} FROM search_notes WHERE circle = ? AND thread = ? "
+            f"SELECT {_INDEXED_COLUMNS} FROM search_notes WHERE circle = ? AND thread = ? "
             "AND (position, row)"
         )
 
@@ -500,14 +504,14 @@ class Index:
         )
 
 
-def _prepare(note: Row) -> _Indexed:
+def _to_indexed(note: Row) -> _Indexed:
     speaker = " ".join(terms.split_words(note.speaker or ""))
-    day = _name_day(note.time_ms)
+    day = _format_day(note.time_ms)
     text, labels = (" ".join(terms.split(part)) for part in (note.text, "\n".join(note.labels)))
     return _Indexed(note.position, note.row, speaker, day, text, labels, note.digest)
 
 
-def _name_day(time_ms: int | None) -> str:
+def _format_day(time_ms: int | None) -> str:
     if time_ms is None:
         return ""
     try:

@@ -27,7 +27,7 @@ from node.services.orders import order, require_rules
 from protocols.economy.cells.store import Cell
 from protocols.economy.operations.cells import WriteCell
 from protocols.memory import roster as rosters
-from protocols.memory.roster import SPACES, Roster, RosterMember
+from protocols.memory.roster import SPACE_CELL_PREFIX, Roster, RosterMember
 from protocols.named_rules import SINCE
 
 SPACES_MAX = 64
@@ -83,13 +83,13 @@ class Keeper:
             detail = f"expected a name without a slash, got {request.name!r}"
             raise Problem("invalid-request", detail, where="name")
         async with self._lock:
-            if self._find_cell(self._me, request.name) is not None:
+            if self._find_roster_cell(self._me, request.name) is not None:
                 raise Problem(
                     "name-taken",
                     f"this account keeps a space {request.name!r} already",
                     remedy=f"join it: econode space join"
                     f" {compute_peer_id(self._me)}/{request.name};"
-                    f" or free the name: econode cell delete {SPACES}{request.name}",
+                    f" or free the name: econode cell delete {SPACE_CELL_PREFIX}{request.name}",
                     status=409,
                 )
             space = await self._ensure_local_space(self._me, request.name, request.name)
@@ -111,18 +111,18 @@ class Keeper:
         keeper_id, _, title = request.address.rpartition("/")
         keeper = parse_peer_id(keeper_id)
         with trio.move_on_after(_CELL_SECONDS):
-            while self._find_cell(keeper, title) is None:
+            while self._find_roster_cell(keeper, title) is None:
                 await trio.sleep(_CELL_SECONDS / 20)
-        if self._find_cell(keeper, title) is None:
+        if self._find_roster_cell(keeper, title) is None:
             raise not_found("space", request.address, "ask its keeper for: econode space show NAME")
         async with self._lock:
             space = await self._ensure_local_space(keeper, title, request.name or title)
         with trio.move_on_after(request.wait_ms / 1_000):
-            await self._wait_current(space)
+            await self._wait_for_roster(space)
             await self._memory.wait_caught_up(space)
         return space
 
-    async def abandon(self, space: HeldSpace) -> None:
+    async def leave_space(self, space: HeldSpace) -> None:
         _check_shared(space)
         async with self._lock:
             await self._store.run(Tables.drop_space, space)
@@ -140,7 +140,9 @@ class Keeper:
             raise not_found("member", compute_peer_id(account), "see `econode space show`")
 
         def revise(tables: Tables, roster: Roster) -> Roster:
-            return rosters.set_role(roster, account, role, logs.list_cuts(tables, space, account))
+            return rosters.set_role(
+                roster, account, role, logs.list_log_lengths(tables, space, account)
+            )
 
         await self._revise_roster(space, revise)
 
@@ -160,11 +162,11 @@ class Keeper:
         }
         return await self._store.run(_describe, space, connected)
 
-    def _find_cell(self, keeper: bytes, title: str) -> Cell | None:
+    def _find_roster_cell(self, keeper: bytes, title: str) -> Cell | None:
         if self._node.main.light is not None:
             raise refuse_light("a shared space")
         state = self._node.main.chain.state
-        return state.books.cells.get(keeper, SPACES + title, state.time_ms)
+        return state.books.cells.get(keeper, SPACE_CELL_PREFIX + title, state.time_ms)
 
     async def _ensure_local_space(self, keeper: bytes, title: str, name: str) -> HeldSpace:
         id_ = rosters.compute_space_id(self._node.genesis.compute_origin(), keeper, title)
@@ -183,7 +185,7 @@ class Keeper:
             raise Problem("too-many-spaces", detail, remedy="leave one", status=409)
         return await self._store.run(Tables.add_space, id_, name, keeper, title)
 
-    async def _wait_current(self, space: HeldSpace) -> None:
+    async def _wait_for_roster(self, space: HeldSpace) -> None:
         await self._memory.tick()
         while not space.is_current:
             await self._store.news.wait()
@@ -194,8 +196,8 @@ class Keeper:
         _check_shared(space)
         async with self._lock:
             with trio.move_on_after(_CELL_SECONDS):
-                await self._wait_current(space)
-            cell = self._find_cell(space.keeper, space.title)
+                await self._wait_for_roster(space)
+            cell = self._find_roster_cell(space.keeper, space.title)
             former = space.roster
             if cell is None or former is None or cell.value != space.digest:
                 raise Problem(
@@ -228,7 +230,9 @@ class Keeper:
             raise Problem("roster-full", str(error), remedy=remedy, status=409) from None
         await self._store.run(writer.propose_roster, space, data)
         digest = hashlib.sha256(data).digest()
-        await order(place, WriteCell(space.keeper, SPACES + space.title, digest, revision, 0))
+        await order(
+            place, WriteCell(space.keeper, SPACE_CELL_PREFIX + space.title, digest, revision, 0)
+        )
         await self._memory.tick()
 
 

@@ -57,7 +57,7 @@ def _choose_index(tables: Tables, space: HeldSpace, note_filter: Filter, newest:
     if note_filter.at_ms is not None or note_filter.replaced:
         return ""
     if note_filter.key is not None or (
-        note_filter.key_prefix and _is_sparse(tables, space, note_filter.key_prefix)
+        note_filter.key_prefix and _has_few_notes_under(tables, space, note_filter.key_prefix)
     ):
         return "INDEXED BY notes_live_by_key"
     if note_filter.thread is not None:
@@ -65,7 +65,7 @@ def _choose_index(tables: Tables, space: HeldSpace, note_filter: Filter, newest:
     return f"INDEXED BY notes_{'live_by_time' if newest else 'live'}"
 
 
-def _is_sparse(tables: Tables, space: HeldSpace, prefix: str) -> bool:
+def _has_few_notes_under(tables: Tables, space: HeldSpace, prefix: str) -> bool:
     return not tables.one(
         "SELECT 1 FROM notes INDEXED BY notes_live_by_key WHERE space = ?1 AND is_live"
         " AND key >= ?2 AND key < ?2 || x'ff' LIMIT 1 OFFSET ?3",

@@ -15,7 +15,7 @@ from node.features.memory import fold
 from node.features.memory.tables import HeldSpace, Tables
 from node.problem import Problem
 from protocols.memory import entries
-from protocols.memory.entries import FIRST, Add, Forget, Item, Signed, SpaceEntry
+from protocols.memory.entries import NO_PREVIOUS, Add, Forget, Item, SignedEntry, SpaceEntry
 from protocols.memory.messages import LogHead
 from protocols.memory.notes import compute_id
 from protocols.memory.roster import LOGS_MAX, Cut
@@ -49,7 +49,7 @@ def find_log(tables: Tables, space: HeldSpace, id_: bytes) -> Log | None:
     return Log(*rows[0]) if rows else None
 
 
-def list_cuts(tables: Tables, space: HeldSpace, author: bytes) -> list[Cut]:
+def list_log_lengths(tables: Tables, space: HeldSpace, author: bytes) -> list[Cut]:
     """The length of each of an account's logs on this node."""
     rows = tables.all(f"{_SELECT_LOGS} AND author = ? ORDER BY id", space.number, author)
     return [Cut(log.id, log.length) for log in map(Log._make, rows)]
@@ -60,7 +60,7 @@ def list_heads(tables: Tables, space: HeldSpace) -> list[LogHead]:
         "SELECT id, min(length, writes), coalesce(digest, ?), fork IS NOT NULL AND length < writes"
         " FROM logs l LEFT JOIN entries e ON log = number AND position = min(length, writes) - 1"
         " WHERE space = ?",
-        FIRST,
+        NO_PREVIOUS,
         space.number,
     )
     return [head for head in map(LogHead._make, rows) if head.length or head.is_forked]
@@ -69,7 +69,7 @@ def list_heads(tables: Tables, space: HeldSpace) -> list[LogHead]:
 def _get_digest(tables: Tables, log: Log, position: int) -> bytes:
     select = "SELECT digest FROM entries WHERE log = ? AND position = ?"
     if position < 0:
-        return FIRST
+        return NO_PREVIOUS
     return bytes(tables.one(select, log.number, position))
 
 
@@ -100,7 +100,7 @@ def list_lacking(
     heads.sort(key=lambda head: (authors[head.log] in at_limit, head.log not in peer_heads))
     select = "SELECT data FROM entries WHERE log = ? AND position = ?"
     for own_head in heads:
-        peer_head = peer_heads.get(own_head.log) or LogHead(own_head.log, 0, FIRST, False)
+        peer_head = peer_heads.get(own_head.log) or LogHead(own_head.log, 0, NO_PREVIOUS, False)
         if peer_head == own_head:
             continue
         log = find_log(tables, space, own_head.log)
@@ -119,7 +119,7 @@ def list_lacking(
                 yield from proof
 
 
-def accept_entry(tables: Tables, space: HeldSpace, signed: Signed) -> bool:
+def accept_entry(tables: Tables, space: HeldSpace, signed: SignedEntry) -> bool:
     """Store an entry if the roster allows it and it continues its log. A different entry for a
     known position is a fork, and ends the log before that position.
 
@@ -132,7 +132,7 @@ def accept_entry(tables: Tables, space: HeldSpace, signed: Signed) -> bool:
     valid_writes, _ = member.count_valid(signed.log)
     if position >= valid_writes:
         return False
-    log_count, id_count = _count_logs(tables, space, signed.author)
+    log_count, id_count = _count_logs_and_ids(tables, space, signed.author)
     log = find_log(tables, space, signed.log)
     if log is None:
         if position or log_count >= LOGS_MAX:
@@ -151,7 +151,7 @@ def accept_entry(tables: Tables, space: HeldSpace, signed: Signed) -> bool:
     return True
 
 
-def _count_logs(tables: Tables, space: HeldSpace, author: bytes) -> tuple[int, int]:
+def _count_logs_and_ids(tables: Tables, space: HeldSpace, author: bytes) -> tuple[int, int]:
     sums = "SELECT count(*), coalesce(sum(ids), 0) FROM logs WHERE space = ? AND author = ?"
     ((log_count, id_count),) = tables.all(sums, space.number, author)
     return log_count, id_count
@@ -172,7 +172,7 @@ def _open_log(tables: Tables, space: HeldSpace, author: bytes, nonce: bytes) -> 
     return log
 
 
-def _end_at_fork(tables: Tables, space: HeldSpace, log: Log, rival: Signed) -> None:
+def _end_at_fork(tables: Tables, space: HeldSpace, log: Log, rival: SignedEntry) -> None:
     tables.all(
         "UPDATE logs SET length = ?2, rival = ?3, is_changed = 1,"
         " fork = (SELECT data FROM entries WHERE log = ?1 AND position = ?2) WHERE number = ?1",
@@ -183,10 +183,10 @@ def _end_at_fork(tables: Tables, space: HeldSpace, log: Log, rival: Signed) -> N
     tables.all(
         "DELETE FROM entries WHERE log = ? AND position >= ?", log.number, rival.entry.position
     )
-    fold.settle_entries(tables, space, log.number, rival.entry.position, log.length)
+    fold.recompute_entries(tables, space, log.number, rival.entry.position, log.length)
 
 
-def _append(tables: Tables, space: HeldSpace, log: Log, signed: Signed) -> None:
+def _append(tables: Tables, space: HeldSpace, log: Log, signed: SignedEntry) -> None:
     position = signed.entry.position
     entry_key = (log.number, signed.entry.position)
     added: dict[bytes, Add] = {}
@@ -236,7 +236,7 @@ def open_own_log(tables: Tables, space: HeldSpace, now_ms: int) -> Log:
     running out of logs continues the last one that was begun in this database.
     """
     me = tables.key.public
-    count, id_count = _count_logs(tables, space, me)
+    count, id_count = _count_logs_and_ids(tables, space, me)
     if space.nonce is None and (space.is_private or count >= LOGS_MAX - SPARE_LOGS):
         last = "SELECT max(nonce) FROM logs WHERE space = ? AND author = ? AND (is_own OR ?)"
         space.nonce = tables.one(last, space.number, me, space.is_private)

@@ -31,7 +31,7 @@ from protocols.economy.cells.store import Cells
 from protocols.memory.messages import FEATURE, MESSAGE_BYTES_MAX, decode_space_message
 from protocols.memory.roster import (
     MEMBER_ROLES,
-    SPACES,
+    SPACE_CELL_PREFIX,
     WRITING_ROLES,
     Roster,
     RosterMember,
@@ -40,7 +40,7 @@ from protocols.memory.roster import (
 
 TICK_SECONDS = 0.5
 UPKEEP_SECONDS = 5.0
-DEFAULT_EXPIRY_SECONDS = 60.0
+DEFAULT_EXPIRY_CHECK_SECONDS = 60.0
 SCRUB_PAUSE_SECONDS_MAX = 40.0
 """The usual upper limit on the interval between scrubs.
 
@@ -80,7 +80,7 @@ class Memory:
     async def load(self) -> None:
         await self.store.open(self._node.key, self._node.config.storage.memory_bytes_max)
         with suppress(Problem):  # an alarm reports it
-            self._exchange = await self.store.run(Exchange, self.sources.cite)
+            self._exchange = await self.store.run(Exchange, self.sources.verify_citation)
             await self.store.run(_open_private, self._node.genesis.compute_origin())
             await self._renew_index()
 
@@ -98,7 +98,7 @@ class Memory:
             return
         async with trio.open_nursery() as nursery:
             await nursery.start(self._streams.run)
-            nursery.start_soon(self._keep_up)
+            nursery.start_soon(self._run_maintenance)
             while True:
                 if len(self.list_spaces()) > 1:
                     with suppress(Problem):
@@ -107,7 +107,7 @@ class Memory:
                 await trio.sleep(TICK_SECONDS)
 
     def list_alarms(self) -> Iterator[str]:
-        if (trouble := self.store.trouble) is not None:
+        if (trouble := self.store.last_failure) is not None:
             yield f"{trouble.detail}; {trouble.remedy}"
 
     def list_warnings(self) -> Iterator[str]:
@@ -115,7 +115,7 @@ class Memory:
             yield "the spaces are full and take no new notes: raise [storage] memory_bytes_max"
 
     def list_samples(self) -> Iterator[Sample]:
-        received = self._exchange.received if self._exchange else 0
+        received = self._exchange.received_bodies if self._exchange else 0
         yield "econode_memory_spaces", (), len(self.list_spaces())
         yield "econode_memory_bytes", (), self._used_bytes
         yield "econode_memory_written_total", (), self._written
@@ -254,7 +254,7 @@ class Memory:
         while space.version == version:
             await self.store.news.wait()
 
-    def list_scores(self, space: HeldSpace) -> dict[bytes, int]:
+    def begin_search(self, space: HeldSpace) -> dict[bytes, int]:
         """Return the members' reputations, by which a search orders untrusted authors, and count
         the search. Raises Problem while the search index is outdated.
         """
@@ -317,7 +317,7 @@ class Memory:
 
     def _refresh_roster_digest(self, space: HeldSpace) -> None:
         state = self._node.main.chain.state
-        cell = state.books.cells.get(space.keeper, SPACES + space.title, state.time_ms)
+        cell = state.books.cells.get(space.keeper, SPACE_CELL_PREFIX + space.title, state.time_ms)
         if cell is not None and len(cell.value) == 32:
             space.follow(cell.value, cell.revision)
         else:
@@ -334,7 +334,7 @@ class Memory:
                 priorities[key] = min(priority, priorities.get(key, priority))
         return [key for key in sorted(priorities, key=priorities.__getitem__) if key != self._me]
 
-    async def _keep_up(self) -> None:
+    async def _run_maintenance(self) -> None:
         """Expire notes, and rewrite the file after some were erased."""
         next_default_expiry = next_scrub = next_expired_scrub = 0.0
         while True:
@@ -342,7 +342,7 @@ class Memory:
             now = trio.current_time()
             is_default_expiry_due = now >= next_default_expiry
             if is_default_expiry_due:
-                next_default_expiry = now + DEFAULT_EXPIRY_SECONDS
+                next_default_expiry = now + DEFAULT_EXPIRY_CHECK_SECONDS
             if is_default_expiry_due and not self._is_indexed:
                 with suppress(Problem):  # an alarm reports it
                     await self._renew_index()
@@ -360,7 +360,7 @@ class Memory:
                 self._used_bytes = await self.store.run(Tables.count_bytes)
                 began = trio.current_time()
                 if began >= next_scrub and await self.store.run(
-                    _scrub, began >= next_expired_scrub
+                    _scrub_if_due, began >= next_expired_scrub
                 ):
                     next_expired_scrub = began + EXPIRED_SCRUB_SECONDS
                 else:
@@ -403,13 +403,13 @@ def _find_log_of(tables: Tables, space: HeldSpace, id_: bytes) -> logs.Log | Non
 def _lower_revisions(tables: Tables, cells: Cells) -> None:
     with tables.change():
         for space in tables.spaces.values():
-            cell = cells.get(space.keeper, SPACES + space.title)
+            cell = cells.get(space.keeper, SPACE_CELL_PREFIX + space.title)
             space.revision = min(space.revision, (cell or cells).revision)
             update = "UPDATE spaces SET revision = ? WHERE number = ?"
             tables.all(update, space.revision, space.number)
 
 
-def _scrub(tables: Tables, also_expired: bool) -> bool:
+def _scrub_if_due(tables: Tables, also_expired: bool) -> bool:
     is_due = tables.get_setting("must_scrub") or (
         also_expired and tables.get_setting("should_scrub")
     )

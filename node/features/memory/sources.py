@@ -36,7 +36,7 @@ class Sources:
         self._path = node.home.ledger_path
         self._trust = Trust(node.genesis, make_anchor(node.genesis))
 
-    async def complete(self, task: str, result: bytes) -> TaskProof:
+    async def complete_proof(self, task: str, result: bytes) -> TaskProof:
         """Complete a note's proof: add the proof of the task's opening to `result`, the proof of
         its result. Raises Problem.
         """
@@ -48,7 +48,7 @@ class Sources:
             raise Problem("too-large", detail, remedy=remedy, status=413)
         return TaskProof(opened, result)
 
-    def cite(self, note: Note) -> Citation | None:
+    def verify_citation(self, note: Note) -> Citation | None:
         """Check a note's proof, and return the task that it cites; None without a valid proof. This
         blocks."""
         if note.proof is None:

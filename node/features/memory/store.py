@@ -19,32 +19,33 @@ T = TypeVar("T")
 
 
 class Store:
-    """Async access to the database of notes. `trouble` is its last failure, until a write succeeds
-    again."""
+    """Async access to the database of notes. `last_failure` is its last failure, until a write
+    succeeds again."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
         self._limiter = trio.CapacityLimiter(1)
         self.tables: Tables | None = None
-        self.trouble: Problem | None = None
+        self.last_failure: Problem | None = None
         self.news = trio.Event()
         """An event that is set, and replaced by a new one, after each job that wrote to the
         database.
         """
 
     async def open(self, key: PrivateKey, bytes_max: int) -> None:
-        """Open the database. A failure is kept in `trouble`: the node runs on without its notes."""
+        """Open the database. A failure is kept in `last_failure`: the node runs on without its
+        notes."""
         try:
             self.tables = await trio.to_thread.run_sync(Tables, self._path, key, bytes_max)
         except Problem as problem:
-            self.trouble = problem
+            self.last_failure = problem
         except (OSError, sqlite3.Error, InvalidBytes) as error:
-            self.trouble = self._explain(error)
+            self.last_failure = self._explain(error)
 
     def get_tables(self) -> Tables:
         """The open database. Raises Problem if the file could not be opened."""
         if self.tables is None:
-            raise self.trouble or self._explain(OSError("it is closed"))
+            raise self.last_failure or self._explain(OSError("it is closed"))
         return self.tables
 
     async def run(
@@ -65,10 +66,10 @@ class Store:
         try:
             result = await trio.to_thread.run_sync(call, limiter=self._limiter)
         except sqlite3.DatabaseError as error:
-            self.trouble = self._explain(error)
-            raise self.trouble from error
+            self.last_failure = self._explain(error)
+            raise self.last_failure from error
         if has_written:
-            self.trouble = None
+            self.last_failure = None
             self.news.set()
             self.news = trio.Event()
         return result

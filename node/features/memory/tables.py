@@ -162,7 +162,7 @@ class HeldSpace:
         self.recorded = digest if revision >= self.revision or digest == self.digest else None
         self.revision = max(self.revision, revision)
 
-    def touch(self, rows: Collection[int]) -> None:
+    def record_document_changes(self, rows: Collection[int]) -> None:
         self.touched += rows
         self.changes += len(rows)
 
@@ -293,7 +293,7 @@ class Tables:
         the file is rewritten. Raises sqlite3.Error while a backup reads it.
         """
         with self.change():
-            self.index.erase()
+            self.index.purge_removed()
         self.db.execute("VACUUM")
         if self.one("PRAGMA wal_checkpoint(TRUNCATE)"):
             raise sqlite3.OperationalError("another process is reading the file")

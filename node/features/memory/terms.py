@@ -10,8 +10,8 @@ VERSION = 2
 WORDS_MAX = 4_096
 """The most distinct words of a question that are used: half from its start, half from its end."""
 _NAME_CHARS_MAX = 200
-_HASH_CHARS = 7
-_NAME = re.compile(
+_SHORT_HASH_CHARS = 7
+_IDENTIFIER = re.compile(
     r"(?<![A-Za-z0-9])[A-Za-z0-9]++(?:(?:[._/@-]|::?)[A-Za-z0-9]++)*+(?:\+\+|#(?![A-Za-z0-9]))?"
 )
 """Matches a word, or words that punctuation joins into a name, an address or a path."""
@@ -49,12 +49,12 @@ def split(text: str) -> list[str]:
     """The terms of a text: its plain words, followed by extra terms for identifiers such as paths,
     addresses and camel-case names.
     """
-    names = (name for name in _NAME.findall(text) if len(name) <= _NAME_CHARS_MAX)
+    names = (name for name in _IDENTIFIER.findall(text) if len(name) <= _NAME_CHARS_MAX)
     identifiers = (name for name in names if not (name.isalpha() and name[1:].islower()))
-    return split_words(text) + [term for name in identifiers for term in _split_name(name)]
+    return split_words(text) + [term for name in identifiers for term in _split_identifier(name)]
 
 
-def _split_name(name: str) -> Iterator[str]:
+def _split_identifier(name: str) -> Iterator[str]:
     """The terms that `split_words` misses: `C++` or `10.0.2.1` as a whole, the file in a path, the
     words in `getUserById`, and the short form of a commit's hash."""
     for whole in dict.fromkeys([name, *re.split("[/@:]+", name)]):
@@ -62,7 +62,7 @@ def _split_name(name: str) -> Iterator[str]:
             yield whole.lower().translate(_PUNCTUATION_CODES)
     for word in re.split("[^A-Za-z0-9]+", name):
         if _HASH.fullmatch(word.lower()):
-            yield word[:_HASH_CHARS].lower()
+            yield word[:_SHORT_HASH_CHARS].lower()
         elif len(camel_parts := _CAMEL_BOUNDARY.split(word)) > 1:
             yield from map(str.lower, camel_parts)
 
@@ -74,7 +74,7 @@ def split_words(text: str) -> list[str]:
     if text.isascii():
         return _ASCII_WORD.findall(text.lower())
     text = _ACCENT.sub("", unicodedata.normalize("NFKD", text).casefold()).translate(_PLAIN)
-    text = _EMOJI.sub(_name_emoji, unicodedata.normalize("NFC", text))
+    text = _EMOJI.sub(_encode_emoji, unicodedata.normalize("NFC", text))
     for pattern, sizes in _UNSPACED:
         text = _split_into_ngrams(text, pattern, sizes)
     return _NO_LETTER.sub(_blank_unless_vowel_sign, text).split()
@@ -96,7 +96,7 @@ def match_any(words: list[str]) -> str:
     return " OR ".join(f'"{word}"' for word in words)
 
 
-def _name_emoji(match: re.Match[str]) -> str:
+def _encode_emoji(match: re.Match[str]) -> str:
     return f" {''.join(f'0u{ord(character)}' for character in match[0])} "
 
 

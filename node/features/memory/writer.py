@@ -59,7 +59,7 @@ def add(
     before, the earlier ids are returned and nothing is written. Raises Problem.
     """
     with tables.change():
-        log = _open(tables, space, now_ms)
+        log = _open_writable_log(tables, space, now_ms)
         if request and (
             packed_ids := tables.one("SELECT ids FROM requests WHERE key = ?", request)
         ):
@@ -67,7 +67,7 @@ def add(
             select_log = f"SELECT l.id FROM {fold.NOTES} WHERE n.space = ? AND n.id = ?"
             earlier_log_id = tables.one(select_log, space.number, ids[-1])
             return Written(ids, logs.find_log(tables, space, earlier_log_id) or log)
-        items, bodies, ids = _prepare(tables, space, log, drafts, now_ms)
+        items, bodies, ids = _make_log_items(tables, space, log, drafts, now_ms)
         if not items:
             return Written(ids, log)
         log = logs.write_items(tables, space, log, items)
@@ -88,7 +88,7 @@ def add(
         return Written(ids, log)
 
 
-def _prepare(
+def _make_log_items(
     tables: Tables, space: HeldSpace, log: logs.Log, drafts: Sequence[Draft], now_ms: int
 ) -> tuple[list[Item], dict[bytes, tuple[bytes, Draft]], list[bytes]]:
     """Turn drafts into log items. Returns the items, the encoded bodies by id, and the id for each
@@ -149,22 +149,22 @@ class _DuplicateFinder:
         """Notes written before this time do not count as duplicates: they have used up half of the
         space's default lifetime, and would expire much sooner than the writer expects.
         """
-        self._new: dict[bytes, bytes] = {}
+        self._pending_ids_by_content: dict[bytes, bytes] = {}
         self._replaced: set[bytes] = set()
 
     def note(self, body: Note, id_: bytes, replaced: Iterable[bytes]) -> None:
         """Remember a note of the current request, which is not stored yet, so that later notes of
         the request are compared with it too.
         """
-        self._new[fold.compute_content(body)] = id_
+        self._pending_ids_by_content[fold.compute_content_digest(body)] = id_
         self._replaced.update(replaced)
 
     def find(self, body: Note) -> bytes | None:
         if body.thread is not None and body.speaker is not None:
             return None
         tables = self._tables
-        content = fold.compute_content(body)
-        duplicate_id = self._new.get(content)
+        content = fold.compute_content_digest(body)
+        duplicate_id = self._pending_ids_by_content.get(content)
         if duplicate_id is None and (rows := tables.index.list_equal(content)):
             if body.key is not None and len(finder.list_live(tables, self._space, body.key, 2)) > 1:
                 return None  # the key has several live notes, which this write replaces
@@ -280,7 +280,7 @@ def expire(tables: Tables, space: HeldSpace, now_ms: int, by_default: bool) -> N
         fold.erase(tables, space, [row for row, _, _ in expired], is_urgent=False)
         if own and not space.is_private:
             with suppress(Problem):  # the account cannot write; the notes expire anyway
-                logs.write_items(tables, space, _open(tables, space, now_ms), own)
+                logs.write_items(tables, space, _open_writable_log(tables, space, now_ms), own)
         fold.apply_quotas(tables, space)
 
 
@@ -305,12 +305,14 @@ def _mark(
     with tables.change():
         select = f"SELECT id FROM notes WHERE row {IN_LIST} AND NOT is_erased"
         ids = tables.column(select, json.dumps(rows))
-        log = logs.write_items(tables, space, _open(tables, space, now_ms), list(map(kind, ids)))
+        log = logs.write_items(
+            tables, space, _open_writable_log(tables, space, now_ms), list(map(kind, ids))
+        )
         fold.apply_quotas(tables, space)
         return Written(ids, log)
 
 
-def _open(tables: Tables, space: HeldSpace, now_ms: int) -> logs.Log:
+def _open_writable_log(tables: Tables, space: HeldSpace, now_ms: int) -> logs.Log:
     if tables.spaces.get(space.id) is not space:
         raise not_found("space", space.name, "this node has just left it")
     role = space.get_role(tables.key.public)

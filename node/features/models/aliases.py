@@ -10,7 +10,7 @@ from fnmatch import fnmatchcase
 
 from msgspec.structs import replace
 
-from node.features.models.fit import Source, list_required, strip_requirements
+from node.features.models.fit import Source, filter_by_requirements, strip_requirements
 from node.features.models.schemas import Model, ModelSource
 from node.problem import Problem
 from protocols.calls.model_list import ModelTraits
@@ -60,8 +60,8 @@ def add_aliases(aliases: Mapping[str, str], offered: Sequence[Model]) -> tuple[M
 
 
 def _apply_requirements(model: Model, target: str) -> Model:
-    matching = list_required(
-        target, {source.seller.encode(): _read_source(source) for source in model.sources}
+    matching = filter_by_requirements(
+        target, {source.seller.encode(): _convert_source(source) for source in model.sources}
     )
     sources = tuple(source for source in model.sources if source.seller.encode() in matching)
     context = max((source.context for source in matching.values()), default=0) or None
@@ -70,7 +70,7 @@ def _apply_requirements(model: Model, target: str) -> Model:
     )
 
 
-def _read_source(source: ModelSource) -> Source:
+def _convert_source(source: ModelSource) -> Source:
     traits = ModelTraits(
         "", quantization=source.quantization or "", digest=source.digest or "", abilities=None
     )

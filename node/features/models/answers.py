@@ -13,7 +13,7 @@ import msgspec
 
 from node.features.calls.buyer import Receipt
 from node.features.models.nesting import Json, decode_object
-from node.features.models.usage import read_report
+from node.features.models.usage import build_report
 from node.problem import Problem
 
 DONE = b"data: [DONE]\n\n"
@@ -26,7 +26,7 @@ class ResponseFormat(Protocol):
     """Formats one response for one API. The lines that it takes are the seller's JSON lines,
     already checked and counted by the call's meter."""
 
-    def take(self, lines: list[bytes]) -> bytes:
+    def convert_lines(self, lines: list[bytes]) -> bytes:
         """Convert the seller's lines into server-sent events; the result may be empty."""
 
     def keep_alive(self) -> bytes:
@@ -38,7 +38,7 @@ class ResponseFormat(Protocol):
     def fail(self, status: int, error: Json) -> bytes:
         """The last events of a stream that has failed. `error` has the form of the OpenAI API."""
 
-    def make_whole(self, receipt: Receipt) -> bytes:
+    def encode_unstreamed(self, receipt: Receipt) -> bytes:
         """The body of an answer that was not streamed."""
 
 
@@ -51,7 +51,7 @@ def frame_named(event: Json) -> bytes:
     return f"event: {event['type']}\n".encode() + frame(msgspec.json.encode(event))
 
 
-def read_fields(line: bytes) -> Json:
+def decode_fields(line: bytes) -> Json:
     """The fields of a line that has passed the meter, with their values still as JSON. Raises
     Problem."""
     try:
@@ -61,14 +61,14 @@ def read_fields(line: bytes) -> Json:
 
 
 def _add_usage(line: bytes, receipt: Receipt, **changes: Any) -> bytes:
-    fields = read_fields(line)
+    fields = decode_fields(line)
     reported_usage = None
     with suppress(ValueError):
         reported_usage = decode_object(fields.get("usage", b""))
-    return msgspec.json.encode(fields | changes | read_report(receipt, reported_usage))
+    return msgspec.json.encode(fields | changes | build_report(receipt, reported_usage))
 
 
-class Events:
+class PassthroughFormat:
     """Passes the seller's answer on unchanged, in the form of the OpenAI API.
 
     An event with a `finish_reason` is held back until the next event or the bill arrives, so that
@@ -81,7 +81,7 @@ class Events:
         self._wants_usage = wants_usage
         self._withheld_event = self._last_event = b""
 
-    def take(self, lines: list[bytes]) -> bytes:
+    def convert_lines(self, lines: list[bytes]) -> bytes:
         if not lines:
             return b""
         ready = [self._withheld_event, *lines] if self._withheld_event else lines
@@ -106,7 +106,7 @@ class Events:
     def fail(self, status: int, error: Json) -> bytes:
         return self._frame_withheld() + frame(msgspec.json.encode({"error": error}))
 
-    def make_whole(self, receipt: Receipt) -> bytes:
+    def encode_unstreamed(self, receipt: Receipt) -> bytes:
         return _add_usage(receipt.pieces[0], receipt)
 
     def _frame_withheld(self) -> bytes:

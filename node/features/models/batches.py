@@ -7,7 +7,7 @@ import msgspec
 
 from node.features.calls.buyer import Receipt
 from node.features.calls.exchanges import Paid
-from node.features.models.answers import read_fields
+from node.features.models.answers import decode_fields
 from node.problem import Problem
 
 BATCH_BYTES_MAX = 900_000
@@ -32,7 +32,7 @@ def split_texts(body: bytes) -> list[tuple[int, bytes]]:
     """Split a valid request into one request per batch, each with the index of its first text."""
     if len(body) <= BATCH_BYTES_MAX:
         return [(0, body)]
-    fields = read_fields(body)
+    fields = decode_fields(body)
     try:
         texts = msgspec.json.decode(fields.get("input", b""), type=list[msgspec.Raw])
     except (ValueError, RecursionError):  # the input is a single text
@@ -74,5 +74,5 @@ def join_vectors(parts: Sequence[tuple[int, Receipt]]) -> Receipt:
     bills = [receipt.paid for _, receipt in parts]
     _, last = parts[-1]
     paid = Paid(sum(bill.price for bill in bills), sum(bill.inputs for bill in bills), 0)
-    fields = read_fields(last.pieces[0])
+    fields = decode_fields(last.pieces[0])
     return Receipt(last.seller, paid, [msgspec.json.encode(fields | {"data": vectors})])

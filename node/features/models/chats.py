@@ -36,17 +36,17 @@ class Chat:
         if role == "system" and self._messages and self._messages[-1]["role"] != "system":
             role = "user"
         if content or role != "system":
-            self._current_message(role)["content"] += content
+            self._ensure_last_message(role)["content"] += content
 
     def add_reasoning(self, text: str) -> None:
         """Add the assistant's earlier reasoning, which models need between their tool calls."""
         if text:
-            self._current_message("assistant").setdefault("reasoning_content", []).append(text)
+            self._ensure_last_message("assistant").setdefault("reasoning_content", []).append(text)
 
     def add_call(self, call_id: str, name: str, arguments: str) -> None:
         function = {"name": name, "arguments": arguments or "{}"}
         call = {"id": call_id, "type": "function", "function": function}
-        self._current_message("assistant").setdefault("tool_calls", []).append(call)
+        self._ensure_last_message("assistant").setdefault("tool_calls", []).append(call)
 
     def add_result(self, call_id: str, content: list[Json]) -> None:
         texts = [part for part in content if part["type"] == "text"]
@@ -54,7 +54,7 @@ class Chat:
         self._media += [part for part in content if part["type"] != "text"]
 
     def finish(self) -> list[Json]:
-        self._add_media()
+        self._flush_media()
         for message in self._messages:
             if all(part["type"] == "text" for part in message["content"]):
                 message["content"] = "\n".join(part["text"] for part in message["content"])
@@ -62,13 +62,13 @@ class Chat:
                 message["reasoning_content"] = "\n".join(message["reasoning_content"])
         return self._messages
 
-    def _current_message(self, role: str) -> Json:
-        self._add_media()
+    def _ensure_last_message(self, role: str) -> Json:
+        self._flush_media()
         if not self._messages or self._messages[-1]["role"] != role:
             self._messages.append({"role": role, "content": []})
         return self._messages[-1]
 
-    def _add_media(self) -> None:
+    def _flush_media(self) -> None:
         if self._media:
             self._messages.append({"role": "user", "content": self._media})
             self._media = []
@@ -116,6 +116,6 @@ def convert(value: object, kind: type[T], where: str = "") -> T:
         raise Problem("invalid-request", detail, where=where) from None
 
 
-def refuse(expected: str, actual: object, where: str) -> Problem:
+def explain_unsupported_type(expected: str, actual: object, where: str) -> Problem:
     detail = f"expected the type {expected} in `{where}`, got {str(actual)[:64]!r}"
     return Problem("invalid-request", detail, where=where, remedy="sellers run only the model")

@@ -37,15 +37,15 @@ class Choice:
         self.sellers = sources.keys() - {me}
         self.own = own if me in sources else None
         self._me = me
-        self._model = meter.asked.model
-        self._is_asking = is_asking
+        self._model = meter.request.model
+        self._are_quotes_pending = is_asking
         self._grades = grade_sources(meter, sources)
         if self.own is not None and not self.own.context:
             # Ollama tells a context only once the model is loaded, and a rejection fails over.
             missing_abilities, _ = self._grades[me]
             self._grades[me] = missing_abilities, 0
-        self._inputs = meter.estimate_inputs()
-        self._outputs = meter.outputs_max
+        self._input_tokens = meter.estimate_inputs()
+        self._output_tokens_max = meter.outputs_max
         self._needs_slot = meter.path != "tokenize"
         self._began_ms = read_trio_ms()
         self._queue: list[Choice] = []
@@ -80,10 +80,10 @@ class Choice:
         if not priced:
             return None
         is_stale = any(now_ms >= record.quoted_ms + WATCH_MS for record, _ in priced)
-        if is_stale and len(self._grades) > 1 and self._is_asking():
+        if is_stale and len(self._grades) > 1 and self._are_quotes_pending():
             return None
         candidates = [
-            Candidate(record, read_load(record, self._inputs, now_ms), price)
+            Candidate(record, read_load(record, self._input_tokens, now_ms), price)
             for record, price in priced
         ]
         if (own := self._describe_own()) is not None:
@@ -95,7 +95,9 @@ class Choice:
             for candidate in candidates
             if self._grades[candidate.record.seller] == best_grade
         ]
-        demand = Demand(self._inputs, self._outputs, now_ms - self._began_ms, previous_seller)
+        demand = Demand(
+            self._input_tokens, self._output_tokens_max, now_ms - self._began_ms, previous_seller
+        )
         older = takewhile(lambda choice: choice is not self, self._queue)
         waiting_by_seller = Counter(
             choice._awaited_seller for choice in older if choice._model == self._model

@@ -52,7 +52,7 @@ async def rank(request: Json, post: Post, explain: Explain) -> bytes:
         if status != _OK:
             raise explain(status, body)
         if body.lstrip().startswith(b"["):  # SGLang
-            return _list_results(rerank, msgspec.json.decode(body, type=list[_Scored]), {})
+            return _encode_results(rerank, msgspec.json.decode(body, type=list[_Scored]), {})
     except (ValueError, LookupError):
         raise CallFailed("failed", "the seller's model server sent no valid ranking") from None
     return body
@@ -75,7 +75,7 @@ async def _rank_by_vectors(
         vector.embedding for vector in sorted(embeddings.data, key=lambda item: item.index)
     )
     scores = [_Scored(index, _cosine(query, vector)) for index, vector in enumerate(documents)]
-    return _list_results(rerank, scores, {"method": "embeddings", "usage": embeddings.usage})
+    return _encode_results(rerank, scores, {"method": "embeddings", "usage": embeddings.usage})
 
 
 def _cosine(one: list[float], other: list[float]) -> float:
@@ -85,7 +85,7 @@ def _cosine(one: list[float], other: list[float]) -> float:
     return 0.0
 
 
-def _list_results(rerank: _RerankRequest, scores: list[_Scored], extra_fields: Json) -> bytes:
+def _encode_results(rerank: _RerankRequest, scores: list[_Scored], extra_fields: Json) -> bytes:
     results = []
     for scored in sorted(scores, key=lambda item: -item.score)[: rerank.top_n or None]:
         result: Json = {"index": scored.index, "relevance_score": scored.score}

@@ -24,9 +24,9 @@ from protocols.calls.metering import CONTEXT_MAX
 from protocols.calls.model_list import MODELS_MAX, NAME_CHARS_MAX
 
 KEY_VARIABLE = "ECONODE_MODEL_KEY"
-JOBS_USUAL = 4
-JOBS_OF_BATCHING = 64
-_JOBS_BY_ENGINE = {"vllm": JOBS_OF_BATCHING, "sglang": JOBS_OF_BATCHING, "ollama": 1}
+DEFAULT_CONCURRENCY = 4
+BATCHING_CONCURRENCY = 64
+_CONCURRENCY_BY_ENGINE = {"vllm": BATCHING_CONCURRENCY, "sglang": BATCHING_CONCURRENCY, "ollama": 1}
 """The default number of concurrent requests. Ollama runs one per model, and its own queue would not
 put the owner's requests first."""
 LIST_SECONDS = 5.0
@@ -101,7 +101,7 @@ class Discovery:
             [] if self._chosen else [id_ for id_ in listed if is_in_cloud(id_, tags.get(id_))]
         )
         listed = {id_: model for id_, model in listed.items() if id_ not in in_cloud}
-        names, left_out = self._name_models(self._choose(listed, is_strict))
+        names, left_out = self._name_models(self._select_ids(listed, is_strict))
         left_out += [
             f"{id_[:200]!r} runs in a cloud, on your account; to offer it, name it with --model"
             for id_ in in_cloud
@@ -114,13 +114,13 @@ class Discovery:
         self._offered = set(names.values())
         owners = {str(entry.get("owned_by")) for entry in listed.values()}
         properties = self._fetch("GET", "props") if "llamacpp" in owners else None
-        self._find_contexts({id_: listed[id_] for id_ in self._offered}, properties)
+        self._refresh_context_lengths({id_: listed[id_] for id_ in self._offered}, properties)
         plain = (ServedModel(name, id_, self._contexts[id_]) for name, id_ in sorted(names.items()))
         models = [
             self._describe(model, listed[model.id], tags.get(model.id), properties)
             for model in plain
         ]
-        default_concurrency = _JOBS_BY_ENGINE.get(models[0].engine, JOBS_USUAL)
+        default_concurrency = _CONCURRENCY_BY_ENGINE.get(models[0].engine, DEFAULT_CONCURRENCY)
         concurrency = min(_read_number(properties, "total_slots") or default_concurrency, JOBS_MAX)
         return Inventory(tuple(models), tuple(left_out), concurrency)
 
@@ -153,7 +153,7 @@ class Discovery:
             return replace(model, engine=owner)
         return model
 
-    def _choose(self, listed: dict[str, Any], is_strict: bool) -> list[str]:
+    def _select_ids(self, listed: dict[str, Any], is_strict: bool) -> list[str]:
         """The ids of the listed models to sell. Models that are already on offer come first, so
         that a new model cannot push one of them beyond the limit on their number.
         """
@@ -188,7 +188,7 @@ class Discovery:
             left_out.append(f"{unlisted} models exceed the limit of {MODELS_MAX}: use --model")
         return names, left_out
 
-    def _find_contexts(self, listed: dict[str, Any], properties: Any) -> None:
+    def _refresh_context_lengths(self, listed: dict[str, Any], properties: Any) -> None:
         previous = self._contexts
         self._contexts = {}
         loaded = None

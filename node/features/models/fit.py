@@ -18,7 +18,7 @@ _REQUIREMENT = re.compile(
     r"context=(?P<context>[0-9]{1,10})|quanti[sz]ation=(?P<quantization>[\w.-]+)"
     r"|digest=(sha256:)?(?P<digest>[0-9a-f]{6,64})"
 )
-_NEEDED_BY = {
+_ABILITY_PATTERNS = {
     "vision": re.compile(rb'"type":\s*"image(_url)?"'),
     "audio": re.compile(rb'"type":\s*"input_audio"'),
     "tools": re.compile(rb'"tools":\s*\[\s*\{'),
@@ -40,7 +40,7 @@ def strip_requirements(requested: str) -> str:
 
 def list_fitting(meter: TokenMeter, sources: Mapping[bytes, Source]) -> dict[bytes, Source]:
     """The sources that may get the request. Raises Problem if it rules them all out."""
-    eligible = list_required(meter.asked.model, sources)
+    eligible = filter_by_requirements(meter.request.model, sources)
     tokens = estimate_prompt(meter)
     fitting = {key: source for key, source in eligible.items() if may_fit(tokens, source.context)}
     # The estimate may be too high, so fall back on sellers with traits: they never cut a prompt.
@@ -52,7 +52,7 @@ def list_fitting(meter: TokenMeter, sources: Mapping[bytes, Source]) -> dict[byt
     return fitting
 
 
-def list_required(requested: str, sources: Mapping[bytes, Source]) -> dict[bytes, Source]:
+def filter_by_requirements(requested: str, sources: Mapping[bytes, Source]) -> dict[bytes, Source]:
     """The sources that meet the requirements after a model's name. Raises Problem."""
     name, _, query = requested.partition("?")
     remaining = dict(sources)
@@ -80,7 +80,7 @@ def grade_sources(
     """Grade each source by the abilities, then the tokens of context, that it lacks; 0 is best."""
     if len(sources) < 2:
         return dict.fromkeys(sources, (0, 0))
-    needed = {name for name, pattern in _NEEDED_BY.items() if pattern.search(meter.body)}
+    needed = {name for name, pattern in _ABILITY_PATTERNS.items() if pattern.search(meter.body)}
     tokens = estimate_prompt(meter)
     needed_context = tokens + min(meter.outputs_max, _ANSWER_TOKENS)
     grades = {}

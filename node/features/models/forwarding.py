@@ -18,8 +18,8 @@ from node.features.models.nesting import Json, decode_object
 from protocols.calls.metering import TokenMeter, decode_request
 
 _FIELDS = msgspec.json.Decoder(dict[str, msgspec.Raw])
-_LIMITS = ("max_tokens", "max_completion_tokens")
-_OTHER_LIMITS = ("n_predict", "num_predict", "max_new_tokens")
+_LIMIT_FIELDS = ("max_tokens", "max_completion_tokens")
+_VENDOR_LIMIT_FIELDS = ("n_predict", "num_predict", "max_new_tokens")
 """Some servers' own names for the output limit. On those servers they override `max_tokens`."""
 _OPENAI_FIELDS = """
     model messages prompt input suffix echo stream stream_options n stop seed user
@@ -52,11 +52,11 @@ _PROMPT_FIELDS = """
 _HARMLESS = frozenset(
     [
         *(_OPENAI_FIELDS + _SAMPLER_FIELDS + _FORMAT_FIELDS + _PROMPT_FIELDS).split(),
-        *_LIMITS,
-        *_OTHER_LIMITS,
+        *_LIMIT_FIELDS,
+        *_VENDOR_LIMIT_FIELDS,
     ]
 )
-_LOADING = frozenset(
+_CODE_LOADING_FIELDS = frozenset(
     {
         *("lora", "lora_path", "lora_request", "chat_template", "kv_transfer_params"),
         *("logits_processors", "custom_logit_processor"),
@@ -74,7 +74,7 @@ def drop_unknown(body: bytes, known: Collection[str] = ()) -> tuple[bytes, list[
     that a seller rejects are kept, so that the buyer gets the error, and so are those that are
     `known` to the request's own API. Raises InvalidBytes."""
     fields: dict[str, msgspec.Raw] = decode_request(_FIELDS, body)
-    unknown = sorted(fields.keys() - _HARMLESS - _LOADING - set(known))
+    unknown = sorted(fields.keys() - _HARMLESS - _CODE_LOADING_FIELDS - set(known))
     if not unknown:
         return body, []
     dropped = {key: fields.pop(key) for key in unknown}
@@ -113,7 +113,7 @@ def ask_for_stream(request: Json) -> None:
 
 
 def _check_loading(fields: Mapping[str, Any]) -> None:
-    forbidden = sorted(key for key in _LOADING if fields.get(key))
+    forbidden = sorted(key for key in _CODE_LOADING_FIELDS if fields.get(key))
     if isinstance(variables := fields.get("chat_template_kwargs"), dict):
         forbidden += sorted(variables.keys() & {"chat_template", "tokenize"})
     if forbidden:
@@ -124,15 +124,15 @@ def _check_loading(fields: Mapping[str, Any]) -> None:
 def _apply_limit(request: Json, meter: TokenMeter) -> None:
     """Lower the request's output limit to the tokens that are paid for. A request without a limit
     gets none, because any limit would override the server owner's default."""
-    requested_limit = meter.asked.get_limit()
-    for key in _OTHER_LIMITS:
+    requested_limit = meter.request.get_limit()
+    for key in _VENDOR_LIMIT_FIELDS:
         value = request.get(key)
         is_within = type(value) is int and value <= (requested_limit or 0)
         if value is not None and not is_within:
             detail = f"the field {key!r} would lift the limit on output; use max_tokens"
             raise CallFailed("rejected", detail)
-    paid_limit = meter.outputs_max // meter.asked.count_choices()
-    for key in (*_LIMITS, *_OTHER_LIMITS):
+    paid_limit = meter.outputs_max // meter.request.count_choices()
+    for key in (*_LIMIT_FIELDS, *_VENDOR_LIMIT_FIELDS):
         if (value := request.get(key)) is None:
             continue
         if requested_limit is None or not paid_limit:  # a value of -1 would lift the limit

@@ -13,9 +13,9 @@ from fastapi import Request, Response
 from identity.errors import InvalidBytes
 from node.api.bodies import answer, parse
 from node.api.handlers.base import Handlers, handles
-from node.api.relay import Outlet, Relay
+from node.api.relay import CancellableResponse, ResponseWriter
 from node.features.models import routes, schemas
-from node.features.models.answers import Events, ResponseFormat
+from node.features.models.answers import PassthroughFormat, ResponseFormat
 from node.features.models.errors import describe_error, wrap_error
 from node.features.models.forwarding import drop_unknown
 from node.features.models.message_events import MessageEvents
@@ -115,17 +115,17 @@ class ModelHandlers(Handlers):
             "tokenize", *translate_message(await _read_object(request))
         )
 
-        async def count(outlet: Outlet) -> None:
+        async def count(outlet: ResponseWriter) -> None:
             counted = await self._node.services[ModelService].count_tokens(meter)
             body = msgspec.json.encode({"input_tokens": counted or meter.estimate_inputs()})
             await outlet.end(body, None if counted else {ESTIMATED_HEADER: "true"})
 
-        return Relay(count, _JSON, headers)
+        return CancellableResponse(count, _JSON, headers)
 
     async def _relay(self, path: Path, request: Request) -> Response:
         meter, headers = await self._prepare_request(path, await request.body(), [])
         options = parse(meter.body, _Streamed).stream_options if meter.is_streamed else None
-        response_format = Events(bool(options and options.include_usage))
+        response_format = PassthroughFormat(bool(options and options.include_usage))
         return self._make_relay(request, meter, response_format, headers)
 
     async def _prepare_request(
@@ -152,17 +152,17 @@ class ModelHandlers(Handlers):
         headers: dict[str, str],
     ) -> Response:
         respond = partial(self._call_and_respond, request.scope["path"], meter, response_format)
-        return Relay(respond, EVENTS if meter.is_streamed else _JSON, headers)
+        return CancellableResponse(respond, EVENTS if meter.is_streamed else _JSON, headers)
 
     async def _call_and_respond(
-        self, path: str, meter: TokenMeter, response_format: ResponseFormat, outlet: Outlet
+        self, path: str, meter: TokenMeter, response_format: ResponseFormat, outlet: ResponseWriter
     ) -> None:
         try:
             if meter.is_streamed:
                 await self._stream(meter, response_format, outlet)
             else:
                 await outlet.end(
-                    response_format.make_whole(
+                    response_format.encode_unstreamed(
                         await self._node.services[ModelService].answer(meter)
                     )
                 )
@@ -177,14 +177,14 @@ class ModelHandlers(Handlers):
                 raise
 
     async def _stream(
-        self, meter: TokenMeter, response_format: ResponseFormat, outlet: Outlet
+        self, meter: TokenMeter, response_format: ResponseFormat, outlet: ResponseWriter
     ) -> None:
         stream = Stream(outlet, response_format)
         problem = None
         async with trio.open_nursery() as nursery:
             nursery.start_soon(stream.keep_alive)
             try:
-                receipt = await self._node.services[ModelService].call(meter, stream.take)
+                receipt = await self._node.services[ModelService].call(meter, stream.write_lines)
             except Problem as raised:  # the nursery would wrap it in an ExceptionGroup
                 problem = raised
             await stream.stop(nursery.cancel_scope)

@@ -9,8 +9,10 @@ from typing import Any
 
 from node.features.models.nesting import Json, decode_object
 
-_TEXTS = frozenset({"content", "reasoning_content", "reasoning", "refusal", "text", "arguments"})
-_TEXTS |= {"thinking", "partial_json"}
+_CONCATENATED_FIELDS = frozenset(
+    {"content", "reasoning_content", "reasoning", "refusal", "text", "arguments"}
+)
+_CONCATENATED_FIELDS |= {"thinking", "partial_json"}
 
 
 class _Pieces(list[str]):
@@ -21,11 +23,11 @@ class Joiner:
     """Merges the events of one answer. Their choices must have passed `read_choices`."""
 
     def __init__(self) -> None:
-        self._head: Json = {}
+        self._top_level_fields: Json = {}
         self._choices: dict[str, Json] = {}
 
     def add(self, event: Json) -> None:
-        self._head |= event
+        self._top_level_fields |= event
         for choice in event.get("choices") or ():
             joined = self._choices.setdefault(str(choice.get("index", 0)), {})
             delta = choice.pop("delta", None)
@@ -43,36 +45,36 @@ class Joiner:
             self._choices[key]
             for key in sorted(self._choices, key=lambda index: (len(index), index))
         ]
-        kind = str(self._head.get("object", "")).removesuffix(".chunk")
-        return self._head | {"object": kind, "choices": _join(choices)}
+        kind = str(self._top_level_fields.get("object", "")).removesuffix(".chunk")
+        return self._top_level_fields | {"object": kind, "choices": _concatenate_pieces(choices)}
 
 
 class MessageJoiner:
     """Merges the events of one answer in Anthropic's form. They come from `MessageReader`."""
 
     def __init__(self) -> None:
-        self._head: Json = {}
+        self._top_level_fields: Json = {}
         self._blocks: dict[int, Json] = {}
 
     def add(self, event: Json) -> None:
         piece = event.get("content_block") or event.get("delta") or {}
         if event["type"] == "message_start":
-            self._head |= event["message"]
+            self._top_level_fields |= event["message"]
         elif event["type"] == "message_delta":
-            self._head |= piece
+            self._top_level_fields |= piece
         elif piece:
             if event["type"] == "content_block_delta":
                 piece.pop("type", None)
             _merge(self._blocks.setdefault(event.get("index", 0), {}), piece)
 
     def finish(self) -> Json:
-        content = _join(list(self._blocks.values()))
+        content = _concatenate_pieces(list(self._blocks.values()))
         for block in content:
             if block.get("type") == "tool_use":
                 block.setdefault("input", {})
                 with suppress(ValueError):  # a call that was cut off has no arguments
                     block["input"] = decode_object(block.pop("partial_json", None) or "")
-        return self._head | {"type": "message", "content": content}
+        return self._top_level_fields | {"type": "message", "content": content}
 
 
 def _add_call(calls: list[Json], call: Json) -> None:
@@ -89,7 +91,7 @@ def _add_call(calls: list[Json], call: Json) -> None:
 def _merge(joined: Json, piece: Json) -> None:
     for key, value in piece.items():
         existing = joined.get(key)
-        if isinstance(value, str) and key in _TEXTS:
+        if isinstance(value, str) and key in _CONCATENATED_FIELDS:
             if not isinstance(existing, _Pieces):
                 existing = joined[key] = _Pieces()
             existing.append(value)
@@ -103,11 +105,11 @@ def _merge(joined: Json, piece: Json) -> None:
             joined[key] = value
 
 
-def _join(value: Any) -> Any:
+def _concatenate_pieces(value: Any) -> Any:
     if isinstance(value, _Pieces):
         return "".join(value)
     if isinstance(value, dict):
-        return {key: _join(item) for key, item in value.items()}
+        return {key: _concatenate_pieces(item) for key, item in value.items()}
     if isinstance(value, list):
-        return [_join(item) for item in value]
+        return [_concatenate_pieces(item) for item in value]
     return value

@@ -12,7 +12,7 @@ from node.features.models.answers import frame_named
 from node.features.models.errors import wrap_for_anthropic
 from node.features.models.nesting import Json, decode_object
 from node.features.models.parts import Part, Parts, Step, make_id
-from node.features.models.usage import read_additions, read_cached, read_report
+from node.features.models.usage import build_report, pick_econode_fields, read_cached
 from node.problem import Problem
 from protocols.calls.metering import read_message_line
 
@@ -35,21 +35,21 @@ class MessageEvents:
         self._head = {"id": make_id("msg"), "type": "message", "role": "assistant"}
         self._head["model"] = request.get("model", "")
         self._parts = Parts()
-        self._stops = request.get("stop_sequences") or ()
+        self._stop_sequences = request.get("stop_sequences") or ()
         empty: Json = {"content": [], "stop_reason": None, "stop_sequence": None}
         message = self._head | empty | {"usage": {"input_tokens": 0, "output_tokens": 0}}
         self._unsent_start_event = frame_named({"type": "message_start", "message": message})
         self._is_native: bool | None = None
         self._native_end: Json = {}
 
-    def take(self, lines: list[bytes]) -> bytes:
+    def convert_lines(self, lines: list[bytes]) -> bytes:
         if not lines:
             return b""
         if self._is_native is None:
-            self._is_native = _is_native(lines[0])
+            self._is_native = _is_anthropic_line(lines[0])
         if self._is_native:
             return b"".join(self._forward_native(_decode(line)) for line in lines)
-        return self._frame(self._parts.take(lines))
+        return self._frame(self._parts.add_lines(lines))
 
     def _forward_native(self, event: Json) -> bytes:
         kind = event.get("type")
@@ -71,7 +71,7 @@ class MessageEvents:
         last = {
             "type": "message_delta",
             "delta": self._make_stop_fields(),
-            "usage": _count(receipt),
+            "usage": _make_usage(receipt),
         }
         events = self._frame(self._parts.end())
         return events + frame_named(last) + frame_named({"type": "message_stop"})
@@ -79,13 +79,13 @@ class MessageEvents:
     def fail(self, status: int, error: Json) -> bytes:
         return frame_named(wrap_for_anthropic(status, error))
 
-    def make_whole(self, receipt: Receipt) -> bytes:
-        if receipt.pieces and _is_native(receipt.pieces[0]):
+    def encode_unstreamed(self, receipt: Receipt) -> bytes:
+        if receipt.pieces and _is_anthropic_line(receipt.pieces[0]):
             message = {"stop_sequence": None} | _decode(receipt.pieces[0])
-            return msgspec.json.encode(message | {"usage": _count(receipt)})
-        self._parts.take(receipt.pieces)
+            return msgspec.json.encode(message | {"usage": _make_usage(receipt)})
+        self._parts.add_lines(receipt.pieces)
         content = [_make_block(part, is_whole=True) for part in self._parts.all]
-        rest = {"content": content, "usage": _count(receipt)}
+        rest = {"content": content, "usage": _make_usage(receipt)}
         return msgspec.json.encode(self._head | self._make_stop_fields() | rest)
 
     def _frame(self, steps: list[Step]) -> bytes:
@@ -107,16 +107,16 @@ class MessageEvents:
         if self._native_end:
             return {"stop_sequence": None} | self._native_end
         parts = self._parts
-        if parts.finish in _REASONS:
-            return {"stop_reason": _REASONS[parts.finish], "stop_sequence": None}
+        if parts.finish_reason in _REASONS:
+            return {"stop_reason": _REASONS[parts.finish_reason], "stop_sequence": None}
         if any(part.kind == "call" for part in parts.all):
             return {"stop_reason": "tool_use", "stop_sequence": None}
-        if parts.stop and parts.stop in self._stops:
+        if parts.stop and parts.stop in self._stop_sequences:
             return {"stop_reason": "stop_sequence", "stop_sequence": parts.stop}
         return {"stop_reason": "end_turn", "stop_sequence": None}
 
 
-def _is_native(line: bytes) -> bool:
+def _is_anthropic_line(line: bytes) -> bool:
     try:
         return bool(read_message_line(line).type)
     except InvalidBytes:  # a chat may have any further fields
@@ -136,18 +136,18 @@ def _make_block(part: Part, *, is_whole: bool) -> Json:
         return {"type": "text", "text": text}
     if part.kind == "reasoning":
         return {"type": "thinking", "thinking": text, "signature": ""}
-    arguments = part.read_arguments() if is_whole else None
+    arguments = part.parse_arguments() if is_whole else None
     return {"type": "tool_use", "id": part.call_id, "name": part.name, "input": arguments or {}}
 
 
-def _count(receipt: Receipt) -> Json:
+def _make_usage(receipt: Receipt) -> Json:
     """The `usage` object. In this API, `input_tokens` excludes cached tokens."""
-    usage = read_report(receipt)["usage"]
+    usage = build_report(receipt)["usage"]
     cached = read_cached(usage)
     return {
         "input_tokens": usage["prompt_tokens"] - cached,
         "cache_creation_input_tokens": 0,
         "cache_read_input_tokens": cached,
         "output_tokens": usage["completion_tokens"],
-        **read_additions(usage),
+        **pick_econode_fields(usage),
     }

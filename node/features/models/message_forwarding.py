@@ -18,11 +18,11 @@ from node.features.models.schemas import ServedModel
 from node.problem import Problem
 from protocols.calls.metering import TokenMeter
 
-_SHARED = ("model", "max_tokens", "stream", "temperature", "top_p", "top_k")
+_SHARED_FIELDS = ("model", "max_tokens", "stream", "temperature", "top_p", "top_k")
 """The fields that a chat and a message have in common."""
-_PASSED = frozenset(
+_FORWARDED_FIELDS = frozenset(
     {
-        *_SHARED,
+        *_SHARED_FIELDS,
         "messages",
         "system",
         "stop_sequences",
@@ -54,7 +54,7 @@ class MessageRoute:
         return self._exists
 
 
-def make_chat(meter: TokenMeter, model: ServedModel) -> Json:
+def make_chat_request(meter: TokenMeter, model: ServedModel) -> Json:
     """Check a message request, and translate it for this model's server. Raises CallFailed."""
     unreadable = [] if model.engine == "unknown" else ["file"]
     if model.abilities is not None and "vision" not in model.abilities:
@@ -75,16 +75,16 @@ def make_chat(meter: TokenMeter, model: ServedModel) -> Json:
     return chat
 
 
-def make_message(meter: TokenMeter, model: ServedModel, chat: Json) -> Json | None:
+def make_messages_request(meter: TokenMeter, model: ServedModel, chat: Json) -> Json | None:
     """The request for the server's own route; None if that would lose something that a chat keeps.
-    `chat` is the result of `make_chat`, and has the limit on output that is paid for."""
+    `chat` is the result of `make_chat_request`, and has the limit on output that is paid for."""
     # Another server may be a proxy, which would answer the probe without having the route.
     if model.engine not in ("llamacpp", "ollama"):
         return None
     fields = {
         key: value for key, value in msgspec.json.decode(meter.body).items() if value is not None
     }
-    if fields.keys() - _PASSED or "max_tokens" not in chat or "response_format" in chat:
+    if fields.keys() - _FORWARDED_FIELDS or "max_tokens" not in chat or "response_format" in chat:
         return None
     messages = [_simplify_message(message) for message in fields["messages"]]
     # Many chat templates reject a system message in the middle of a conversation.
@@ -92,7 +92,7 @@ def make_message(meter: TokenMeter, model: ServedModel, chat: Json) -> Json | No
         return None
     if model.engine == "llamacpp" and _needs_chat_at_llamacpp(model, messages, chat):
         return None
-    request = {key: chat.get(key) for key in _SHARED}
+    request = {key: chat.get(key) for key in _SHARED_FIELDS}
     request["messages"] = messages
     request["system"] = simplify_system(fields)
     request["stop_sequences"] = chat.get("stop")

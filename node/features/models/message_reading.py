@@ -24,13 +24,13 @@ class MessageReader(Reader):
     def _make_joiner(self) -> MessageJoiner:
         return MessageJoiner()
 
-    async def _cut(self) -> None:
+    async def _send_truncation_events(self) -> None:
         events: list[Json] = [
             {"type": "content_block_stop", "index": index} for index in sorted(self._open_blocks)
         ]
         delta = {"stop_reason": "max_tokens", "stop_sequence": None}
         events.append({"type": "message_delta", "delta": delta})
-        self._finished_choices = self._meter.asked.count_choices()
+        self._finished_choices = self._meter.request.count_choices()
         await self._forward([msgspec.json.encode(event) + b"\n" for event in events])
 
     def _convert(self, event: bytes) -> bytes:
@@ -48,7 +48,7 @@ class MessageReader(Reader):
             self._failure = CallFailed("failed", "the seller's model server sent no valid answer")
             self._failure.add_note(str(error))
             return b""
-        self._count(line)
+        self._track_progress(line)
         self._usage.record_message_counts(message.get("usage"), is_last=line.is_last)
         if "model" in message:
             message["model"] = self._name
@@ -57,13 +57,13 @@ class MessageReader(Reader):
             return b""
         return msgspec.json.encode(fields) + b"\n"
 
-    def _count(self, line: MessageLine) -> None:
+    def _track_progress(self, line: MessageLine) -> None:
         if line.type == "content_block_start":
             self._open_blocks.add(line.index)
         elif line.type == "content_block_stop":
             self._open_blocks.discard(line.index)
         elif line.is_last:
-            self._finished_choices = self._meter.asked.count_choices()
+            self._finished_choices = self._meter.request.count_choices()
         if measure_message_line(line):
             self._text_events += 1
-        self._usage.guess_outputs(self._text_events)
+        self._usage.set_output_estimate(self._text_events)

@@ -10,11 +10,11 @@ from node.features.models.chats import (
     Translation,
     convert,
     encode_chat,
+    explain_unsupported_type,
     force_tool,
     make_picture,
     make_text,
     make_tool,
-    refuse,
 )
 from node.features.models.nesting import Json
 
@@ -113,7 +113,7 @@ def translate_message(fields: Json, unreadable: Collection[str] = ()) -> Transla
         "messages": _make_messages(request, dropped, unreadable),
         "stop": request.stop_sequences or None,
     }
-    chat |= _choose_tools(request, dropped)
+    chat |= _translate_tools(request, dropped)
     if request.thinking is not None and "chat_template_kwargs" not in chat:
         chat["chat_template_kwargs"] = {
             "enable_thinking": request.thinking.get("type") != "disabled"
@@ -141,7 +141,7 @@ def simplify_blocks(content: list[Json]) -> list[Json]:
     fields only. Text within documents, search results and references to tools becomes plain text,
     because servers skip those blocks."""
     blocks: list[Json] = []
-    for block in _read_blocks(content, []):
+    for block in _parse_blocks(content, []):
         if block.type == "thinking":
             blocks.append({"type": block.type, "thinking": block.thinking})
         elif block.type == "tool_use":
@@ -173,7 +173,7 @@ def _make_block(part: Json) -> Json:
     return {"type": "image" if is_picture else "document", "source": source}
 
 
-def _choose_tools(request: _Request, dropped: list[str]) -> Json:
+def _translate_tools(request: _Request, dropped: list[str]) -> Json:
     """Translate the tools and the tool choice. Anthropic's built-in tools, which have no schema,
     are dropped because other models do not know them."""
     declared = request.tools or []
@@ -206,7 +206,7 @@ def _make_messages(
         "system", [part for part in system if not part.get("text", "").startswith(_BILLING_LINE)]
     )
     for message in request.messages:
-        for block in _read_blocks(message.content, dropped):
+        for block in _parse_blocks(message.content, dropped):
             if block.type == "thinking":
                 chat.add_reasoning(block.thinking)
             elif block.type == "tool_use":
@@ -227,7 +227,7 @@ def _replace_unreadable(parts: list[Json], unreadable: Collection[str]) -> list[
     return [note if part["type"] in unreadable else part for part in parts]
 
 
-def _read_blocks(content: str | list[Json] | None, dropped: list[str]) -> list[_Block]:
+def _parse_blocks(content: str | list[Json] | None, dropped: list[str]) -> list[_Block]:
     """Parse the content blocks of known types. Other blocks are dropped: they come from Anthropic's
     own tools, or are encrypted for its models."""
     if not isinstance(content, list):
@@ -247,7 +247,7 @@ def _read_blocks(content: str | list[Json] | None, dropped: list[str]) -> list[_
 def _make_content(
     content: str | list[Json] | None, dropped: list[str], depth: int = 0
 ) -> list[Json]:
-    blocks = _read_blocks(content, dropped)
+    blocks = _parse_blocks(content, dropped)
     return [part for block in blocks for part in _make_parts(block, dropped, depth)]
 
 
@@ -269,4 +269,6 @@ def _make_parts(block: _Block, dropped: list[str], depth: int = 0) -> list[Json]
         return [make_picture(url) if is_picture else {"type": "file", "file": {"file_data": url}}]
     if source.type == "url" and block.type == "image":
         return [make_picture(source.url)]
-    raise refuse("text, or an image or document with its data", block.type, "messages")
+    raise explain_unsupported_type(
+        "text, or an image or document with its data", block.type, "messages"
+    )

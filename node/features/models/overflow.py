@@ -14,11 +14,11 @@ from node.features.models.schemas import ServedModel
 from node.features.models.server_errors import explain_error
 from protocols.calls.metering import TokenMeter
 
-_OVERESTIMATE = 1.25
+_OVERESTIMATE_FACTOR = 1.25
 """Plain English has fewer tokens than estimated, by up to this factor."""
-_UNDERESTIMATE = 4
+_UNDERESTIMATE_FACTOR = 4
 """Digits and unusual scripts can have a token in each byte."""
-_OLLAMAS_SHORTEST = 2_048
+_OLLAMA_CONTEXT_MIN = 2_048
 
 Post = Callable[[str, Json], Awaitable[tuple[int, bytes]]]
 
@@ -26,12 +26,12 @@ Post = Callable[[str, Json], Awaitable[tuple[int, bytes]]]
 def estimate_prompt(meter: TokenMeter) -> int:
     """The likely tokens of one prompt; 0 if the request generates no text, as for embeddings."""
     if meter.outputs_max:
-        return meter.estimate_inputs() // meter.asked.count_prompts()
+        return meter.estimate_inputs() // meter.request.count_prompts()
     return 0
 
 
 def may_fit(tokens: int, context: int) -> bool:
-    return not context or tokens <= context * _OVERESTIMATE
+    return not context or tokens <= context * _OVERESTIMATE_FACTOR
 
 
 def describe_overflow(context: int) -> Json:
@@ -48,8 +48,8 @@ async def check_length(model: ServedModel, meter: TokenMeter, request: Json, pos
     tokens = estimate_prompt(meter)
     fits = None
     if model.engine == "ollama":
-        is_short = tokens * _UNDERESTIMATE < (model.context or _OLLAMAS_SHORTEST)
-        fits = is_short or await _try_at_ollama(request, post)
+        is_short = tokens * _UNDERESTIMATE_FACTOR < (model.context or _OLLAMA_CONTEXT_MIN)
+        fits = is_short or await _probe_ollama(request, post)
         if not may_fit(tokens // 2, model.context):  # an old Ollama accepts any trial
             fits = False
     elif model.engine != "unknown":
@@ -62,7 +62,7 @@ async def check_length(model: ServedModel, meter: TokenMeter, request: Json, pos
         )
 
 
-async def _try_at_ollama(request: Json, post: Post) -> bool | None:
+async def _probe_ollama(request: Json, post: Post) -> bool | None:
     """Whether the prompt fits; None if Ollama does not say. It caches what it has read."""
     trial = {"model": request["model"], "stream": False, "truncate": False}
     trial["options"] = {"num_predict": 1}

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from node.features.calls.sold_ceiling import SoldCeiling
 from node.features.calls.wares import CallFailed
 from node.features.models.usage import Usage
-from protocols.calls.limits import SHORTFALL_TOKENS_MAX, plan_ahead
+from protocols.calls.limits import SHORTFALL_TOKENS_MAX, count_tokens_ahead
 from protocols.calls.metering import OUTPUT_TOKENS_USUAL, TokenMeter
 from protocols.calls.rates import Rates
 
@@ -20,7 +20,7 @@ class Pace:
     rates: Rates
     per_cached: int
 
-    async def cover_input(self, *, is_trusted: bool) -> None:
+    async def wait_input_covered(self, *, is_trusted: bool) -> None:
         """Wait until the ceiling pays for the likely input, or for the longest possible one if the
         buyer has left too many tokens unpaid. Raises CallFailed."""
         inputs = self.meter.inputs_max
@@ -31,16 +31,16 @@ class Pace:
             raise CallFailed("failed", detail)
 
     def may_outrun_budget(self) -> bool:
-        asked = self.meter.asked
+        asked = self.meter.request
         outputs = asked.count_choices() * (asked.get_limit() or OUTPUT_TOKENS_USUAL)
         if outputs > SHORTFALL_TOKENS_MAX:  # too many to rely on the buyer's stated budget
             return True
         return self.rates.compute_price(self.usage.inputs, outputs) > self.ceiling.budget
 
-    def is_covered(self) -> bool:
+    def check_and_request_cover(self) -> bool:
         """Whether the ceiling pays for the answer so far. Asks for a higher one in good time."""
-        ahead = plan_ahead(self.usage.outputs, self.meter.outputs_max)
-        return self.ceiling.allows(self._compute_price(), ahead * self.rates.per_output)
+        ahead = count_tokens_ahead(self.usage.outputs, self.meter.outputs_max)
+        return self.ceiling.try_cover(self._compute_price(), ahead * self.rates.per_output)
 
     async def wait_covered(self) -> bool:
         """Wait until the ceiling pays for the answer so far; False if it never will."""

@@ -35,7 +35,7 @@ class Part:
     def text(self) -> str:
         return "".join(self.pieces)
 
-    def read_arguments(self) -> Json | None:
+    def parse_arguments(self) -> Json | None:
         """A call's arguments; None unless they are a whole JSON object."""
         try:
             return decode_object(self.text)
@@ -48,22 +48,22 @@ Step = tuple[Literal["open", "add", "close"], Part, str]
 
 
 class Parts:
-    """The parts of one answer. `finish` is the answer's finish reason, and `stop` the stop sequence
-    that ended it, if the server names one."""
+    """The parts of one answer. `finish_reason` is the answer's finish reason, and `stop` the stop
+    sequence that ended it, if the server names one."""
 
     def __init__(self) -> None:
         self.all: list[Part] = []
-        self.finish = ""
+        self.finish_reason = ""
         self.stop = ""
         self._calls: dict[int, Part] = {}
         self._current = self._pieces_sent = 0
         self._is_open = False
 
-    def take(self, lines: list[bytes]) -> list[Step]:
+    def add_lines(self, lines: list[bytes]) -> list[Step]:
         """Add the seller's JSON lines, and return the steps to stream now. Raises Problem."""
         for choice in (parsed for line in lines for parsed in read_choices(line)):
             if choice.finish_reason:
-                self.finish = choice.finish_reason
+                self.finish_reason = choice.finish_reason
                 for stop in (choice.stop_reason, choice.matched_stop):
                     with suppress(ValueError):  # null, or the number of a token
                         self.stop = msgspec.json.decode(stop, type=str)
@@ -110,7 +110,7 @@ class Parts:
             raise Problem("seller-failed", detail, status=502)
         if self.all:
             last = self.all[-1]
-            last.is_complete = last.kind != "call" or last.read_arguments() is not None
+            last.is_complete = last.kind != "call" or last.parse_arguments() is not None
         self.all.append(Part(kind, len(self.all)))
         return self.all[-1]
 

@@ -46,7 +46,9 @@ class PermanentOffers:
         self._scopes.clear()
         async with trio.open_nursery() as nursery:
             while True:
-                current_stamps = [_stamp(path) for path in (home.config_path, home.path / FILE)]
+                current_stamps = [
+                    _read_file_stamp(path) for path in (home.config_path, home.path / FILE)
+                ]
                 if current_stamps != stamps:
                     stamps = current_stamps
                     await self._reload(nursery)
@@ -105,7 +107,7 @@ class PermanentOffers:
                     nursery.start_soon(poller.run)
                     while True:
                         await await_beat(_RENEW_SECONDS)
-                        self._warnings[entry] = self._renew(entry, poller.stock)
+                        self._warnings[entry] = self._renew(entry, poller.inventory)
 
     def _renew(self, entry: _Entry, inventory: Inventory) -> tuple[str, ...]:
         """Renew the offer of a server's models. Returns the reasons why any of them is not
@@ -123,23 +125,23 @@ class _ModelPoller:
 
     def __init__(self, discovery: Discovery) -> None:
         self._discovery = discovery
-        self.stock = Inventory((), (), 1)
+        self.inventory = Inventory((), (), 1)
 
     async def run(self) -> None:
         while True:
             try:
                 fetch = self._discovery.fetch_inventory
-                self.stock = await trio.to_thread.run_sync(fetch, abandon_on_cancel=True)
+                self.inventory = await trio.to_thread.run_sync(fetch, abandon_on_cancel=True)
             except Problem as problem:
-                self.stock = Inventory((), (_explain(problem),), self.stock.jobs)
-            await await_beat(LIST_SECONDS if self.stock.models else _RENEW_SECONDS)
+                self.inventory = Inventory((), (_explain(problem),), self.inventory.jobs)
+            await await_beat(LIST_SECONDS if self.inventory.models else _RENEW_SECONDS)
 
 
 def _explain(problem: Problem) -> str:
     return "; ".join(filter(None, (f"nothing is offered: {problem.detail}", problem.remedy)))
 
 
-def _stamp(path: Path) -> tuple[int, int, int] | None:
+def _read_file_stamp(path: Path) -> tuple[int, int, int] | None:
     try:
         status = path.stat()
     except OSError:

@@ -66,12 +66,12 @@ class Reader:
         self._text_events = self._finished_choices = 0
         self._is_done = False
         self._failure: CallFailed | None = None
-        # `_texts_max` is the number of events with text after which the stream is cut off. If the
+        # `_text_events_max` counts the events with text after which the stream is cut off. If the
         # request has a token limit, the server enforces it, but may send more events than tokens.
         # So the cut-off is then only a generous safeguard.
-        self._texts_max = self._meter.outputs_max
-        if self._meter.asked.get_limit() is not None:
-            self._texts_max = 2 * self._texts_max + _SPARE_EVENTS
+        self._text_events_max = self._meter.outputs_max
+        if self._meter.request.get_limit() is not None:
+            self._text_events_max = 2 * self._text_events_max + _SPARE_EVENTS
 
     def _make_joiner(self) -> Joiner | MessageJoiner:
         return Joiner()
@@ -99,7 +99,7 @@ class Reader:
             )
         elif line := self._convert(body):
             await self._work.emit(line)
-            self._usage.guess_outputs(self._meter.outputs_seen // BYTES_PER_TOKEN)
+            self._usage.set_output_estimate(self._meter.outputs_seen // BYTES_PER_TOKEN)
             self._is_done = True
         return self._failure
 
@@ -119,8 +119,8 @@ class Reader:
         if self._failure is not None:
             return
         if self._is_cut:
-            await self._cut()
-        self._is_done |= self._finished_choices >= self._meter.asked.count_choices()
+            await self._send_truncation_events()
+        self._is_done |= self._finished_choices >= self._meter.request.count_choices()
         if self._joiner is not None and self._is_done and self._finished_choices:
             await self._work.emit(msgspec.json.encode(self._joiner.finish()) + b"\n")
 
@@ -134,9 +134,9 @@ class Reader:
                 self._is_done = True
             elif field == b"data" and data and (event := self._convert(data)):
                 ready.append(event)
-                self._is_cut = self._text_events > self._texts_max
-                is_open = self._finished_choices < self._meter.asked.count_choices()
-                if self._pace and is_open and not self._pace.is_covered():
+                self._is_cut = self._text_events > self._text_events_max
+                is_open = self._finished_choices < self._meter.request.count_choices()
+                if self._pace and is_open and not self._pace.check_and_request_cover():
                     await self._forward(ready)
                     ready = []
                     self._usage.is_cut = not await self._pace.wait_covered()
@@ -152,11 +152,11 @@ class Reader:
         elif events:
             await self._work.emit(b"".join(events))
 
-    async def _cut(self) -> None:
+    async def _send_truncation_events(self) -> None:
         """End each choice with the finish reason "length", as the server would at a limit."""
         is_chat = self._meter.path != "completions"
         empty_content: Json = {"delta": {}} if is_chat else {"text": ""}
-        self._finished_choices = count = self._meter.asked.count_choices()
+        self._finished_choices = count = self._meter.request.count_choices()
         ends = [
             {"index": index, **empty_content, "finish_reason": "length"} for index in range(count)
         ]
@@ -176,8 +176,8 @@ class Reader:
                 if any(map(measure_choice, choices)):
                     self._text_events += 1
                 self._finished_choices += sum(bool(choice.finish_reason) for choice in choices)
-                self._usage.guess_outputs(self._text_events)
-            self._usage.take(fields, is_whole=not self._is_stream)
+                self._usage.set_output_estimate(self._text_events)
+            self._usage.record_counts(fields, is_whole=not self._is_stream)
             if self._is_stream:
                 fields.pop("usage", None)
                 if bytes(fields.get("choices", b"null")) in _NO_CHOICES:

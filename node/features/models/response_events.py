@@ -11,7 +11,7 @@ from node.features.models.nesting import Json
 from node.features.models.parts import Part, Parts, Step, make_id
 from node.features.models.response_tools import Tools
 from node.features.models.server_errors import is_overflow
-from node.features.models.usage import read_additions, read_cached, read_count, read_report
+from node.features.models.usage import build_report, pick_econode_fields, read_cached, read_count
 from node.machine.clock import read_clock_ms
 
 _STEMS = {
@@ -39,26 +39,35 @@ class ResponseEvents:
     def __init__(
         self, request: Json, tools: Tools, store_items: Callable[[list[Json]], None]
     ) -> None:
-        self._head: Json = {key: request.get(key, default) for key, default in _ECHOED.items()}
-        self._head |= {"id": make_id("resp"), "object": "response", "store": False, "error": None}
-        self._head |= {"created_at": read_clock_ms() // 1000, "incomplete_details": None}
+        self._common_fields: Json = {
+            key: request.get(key, default) for key, default in _ECHOED.items()
+        }
+        self._common_fields |= {
+            "id": make_id("resp"),
+            "object": "response",
+            "store": False,
+            "error": None,
+        }
+        self._common_fields |= {"created_at": read_clock_ms() // 1000, "incomplete_details": None}
         self._tools = tools
         self._store_items = store_items
         self._parts = Parts()
         self._items: list[Json] = []
         self._events: list[bytes] = []
-        self._count = 0
+        self._sequence_number = 0
         for kind in ("created", "in_progress"):
-            self._emit(kind, response=self._head | {"status": "in_progress", "output": []})
+            self._emit(kind, response=self._common_fields | {"status": "in_progress", "output": []})
 
-    def take(self, lines: list[bytes]) -> bytes:
-        self._apply(self._parts.take(lines))
+    def convert_lines(self, lines: list[bytes]) -> bytes:
+        self._apply(self._parts.add_lines(lines))
         return self._flush()
 
     def keep_alive(self) -> bytes:
         """Send an `in_progress` event. Codex gives up after five minutes without an event, and does
         not count a comment as one."""
-        self._emit("in_progress", response=self._head | {"status": "in_progress", "output": []})
+        self._emit(
+            "in_progress", response=self._common_fields | {"status": "in_progress", "output": []}
+        )
         return self._flush()
 
     def end(self, receipt: Receipt) -> bytes:
@@ -69,7 +78,7 @@ class ResponseEvents:
         limit ends with `response.completed`, and only its status says that it is incomplete.
         """
         response = self._finish(receipt)
-        has_client_limit = self._head["max_output_tokens"] is not None
+        has_client_limit = self._common_fields["max_output_tokens"] is not None
         self._emit(response["status"] if has_client_limit else "completed", response=response)
         return self._flush()
 
@@ -83,12 +92,13 @@ class ResponseEvents:
         error = error | {
             "code": "context_length_exceeded" if is_overflow(error) else str(error["code"])
         }
-        event = {**error, "error": error, "type": "error", "sequence_number": self._count}
+        event = {**error, "error": error, "type": "error", "sequence_number": self._sequence_number}
         self._events.append(frame_named(event))
-        self._count += 1
+        self._sequence_number += 1
         summary = {"code": error["code"], "message": error["message"]}
         self._emit(
-            "failed", response=self._head | {"status": "failed", "output": [], "error": summary}
+            "failed",
+            response=self._common_fields | {"status": "failed", "output": [], "error": summary},
         )
         events = self._flush()
         # Keep the items so far, since the client may refer to them. Their closing events are not
@@ -97,15 +107,15 @@ class ResponseEvents:
         self._store_items(self._items)
         return events
 
-    def make_whole(self, receipt: Receipt) -> bytes:
-        self.take(receipt.pieces)
+    def encode_unstreamed(self, receipt: Receipt) -> bytes:
+        self.convert_lines(receipt.pieces)
         return msgspec.json.encode(self._finish(receipt))
 
     def _finish(self, receipt: Receipt) -> Json:
         self._apply(self._parts.end())
         self._store_items(self._items)
-        incomplete_reason = _INCOMPLETE_REASONS.get(self._parts.finish)
-        usage = read_report(receipt)["usage"]
+        incomplete_reason = _INCOMPLETE_REASONS.get(self._parts.finish_reason)
+        usage = build_report(receipt)["usage"]
         reasoning_tokens = read_count(usage.get("completion_tokens_details"), "reasoning_tokens")
         counts = {
             "input_tokens": usage["prompt_tokens"],
@@ -113,11 +123,11 @@ class ResponseEvents:
             "output_tokens": usage["completion_tokens"],
             "output_tokens_details": {"reasoning_tokens": reasoning_tokens},
         }
-        return self._head | {
+        return self._common_fields | {
             "status": "incomplete" if incomplete_reason else "completed",
             "incomplete_details": incomplete_reason and {"reason": incomplete_reason},
             "output": self._items,
-            "usage": counts | {"total_tokens": usage["total_tokens"]} | read_additions(usage),
+            "usage": counts | {"total_tokens": usage["total_tokens"]} | pick_econode_fields(usage),
         }
 
     def _apply(self, steps: list[Step]) -> None:
@@ -159,7 +169,7 @@ class ResponseEvents:
             item["arguments"] = text or "{}"
             self._emit(f"{stem}.done", **location, name=item["name"], arguments=item["arguments"])
         elif item["type"] == "custom_tool_call":
-            tool_input = (part.read_arguments() or {}).get("input")
+            tool_input = (part.parse_arguments() or {}).get("input")
             item["input"] = tool_input if isinstance(tool_input, str) else text
             self._emit(f"{stem}.delta", **location, delta=item["input"])
             self._emit(f"{stem}.done", **location, input=item["input"])
@@ -167,7 +177,7 @@ class ResponseEvents:
             item["content"] = [_make_content(part, text)]
             self._emit(f"{stem}.done", **location, text=text)
             self._emit("content_part.done", **location, part=item["content"][0])
-        is_cut = self._parts.finish in _INCOMPLETE_REASONS and part is self._parts.all[-1]
+        is_cut = self._parts.finish_reason in _INCOMPLETE_REASONS and part is self._parts.all[-1]
         item["status"] = "incomplete" if is_cut else "completed"
         self._emit("output_item.done", output_index=part.index, item=item)
 
@@ -176,11 +186,11 @@ class ResponseEvents:
         return location if part.kind == "call" else location | {"content_index": 0}
 
     def _emit(self, kind: str, **fields: Any) -> None:
-        event = {"type": f"response.{kind}", "sequence_number": self._count, **fields}
+        event = {"type": f"response.{kind}", "sequence_number": self._sequence_number, **fields}
         if kind.startswith("output_text"):
             event["logprobs"] = []
         self._events.append(frame_named(event))
-        self._count += 1
+        self._sequence_number += 1
 
     def _flush(self) -> bytes:
         events = self._events

@@ -10,7 +10,7 @@ from node.features.models.nesting import Json
 from node.grants.purse import ASKER
 
 BYTES_MAX = 64 << 20
-_ENTRY_BYTES = 256
+_ENTRY_OVERHEAD_BYTES = 256
 
 
 class ItemCache:
@@ -23,10 +23,10 @@ class ItemCache:
     def store(self, items: list[Json]) -> None:
         for item in items:
             self._items[_make_key(item["id"])] = encoded = msgspec.json.encode(item)
-            self._size += len(encoded) + _ENTRY_BYTES
+            self._size += len(encoded) + _ENTRY_OVERHEAD_BYTES
         while self._size > BYTES_MAX:
             oldest = self._items.pop(next(iter(self._items)))
-            self._size -= len(oldest) + _ENTRY_BYTES
+            self._size -= len(oldest) + _ENTRY_OVERHEAD_BYTES
 
     def find(self, id_: str) -> Json | None:
         key = _make_key(id_)

@@ -9,9 +9,9 @@ from node.features.models.chats import (
     Translation,
     convert,
     encode_chat,
+    explain_unsupported_type,
     make_picture,
     make_text,
-    refuse,
 )
 from node.features.models.nesting import Json
 from node.features.models.response_tools import Tools
@@ -74,7 +74,7 @@ def translate_request(fields: Json, find_item: FindItem) -> tuple[Translation, T
     chat["messages"], skipped = _make_messages(request, tools, find_item)
     chat["max_tokens"] = request.max_output_tokens
     chat["reasoning_effort"] = (request.reasoning or {}).get("effort")
-    chat["tools"], chat["tool_choice"] = tools.choose(request.tool_choice)
+    chat["tools"], chat["tool_choice"] = tools.convert_choice(request.tool_choice)
     if request.text is not None:
         chat |= {
             "response_format": _make_format(request.text.format),
@@ -100,7 +100,7 @@ def _make_messages(
     chat = Chat()
     skipped = []
     chat.add("system", _make_content(request.instructions))
-    for fields in _resolve(items, find_item):
+    for fields in _resolve_references(items, find_item):
         kind = fields.get("type") or "message"
         if kind not in ("message", "reasoning", *_CALLS, *_RESULTS):
             skipped.append(f"input.{kind}")
@@ -123,7 +123,7 @@ def _make_messages(
     return chat.finish(), skipped
 
 
-def _resolve(items: list[Json], find_item: FindItem) -> list[Json]:
+def _resolve_references(items: list[Json], find_item: FindItem) -> list[Json]:
     """The items, with each reference replaced by its item. Raises Problem."""
     resolved = []
     seen = set[str]()
@@ -156,4 +156,6 @@ def _make_part(part: _Part) -> Json:
         return {"type": "file", "file": {"filename": part.filename, "file_data": part.file_data}}
     if part.type == "input_audio":
         return {"type": "input_audio", "input_audio": part.input_audio}
-    raise refuse("input_text, or a picture, sound or file with its data", part.type, "input")
+    raise explain_unsupported_type(
+        "input_text, or a picture, sound or file with its data", part.type, "input"
+    )

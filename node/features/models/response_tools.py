@@ -10,7 +10,7 @@ from typing import Annotated, Any, NamedTuple
 
 import msgspec
 
-from node.features.models.chats import convert, force_tool, make_tool, refuse
+from node.features.models.chats import convert, explain_unsupported_type, force_tool, make_tool
 from node.features.models.nesting import Json
 
 _RUN_BY_CLIENT = ("function", "custom")
@@ -88,7 +88,7 @@ class Tools:
         """The tool that a function stands for."""
         return self._origins.get(name, Origin(None, name))
 
-    def choose(self, choice: str | Json | None) -> tuple[list[Json], Any]:
+    def convert_choice(self, choice: str | Json | None) -> tuple[list[Json], Any]:
         """Convert the request's `tool_choice`. Returns the `tools` and the `tool_choice` for the
         chat request. Raises Problem.
         """
@@ -96,14 +96,14 @@ class Tools:
             return self.functions, choice
         if choice.get("type") == "allowed_tools":
             allowed = convert(choice.get("tools"), list[Json], "tool_choice")
-            names = {self._name_chosen(entry) for entry in allowed}
+            names = {self._get_chosen_name(entry) for entry in allowed}
             functions = [tool for tool in self.functions if tool["function"]["name"] in names]
             return functions, choice.get("mode")
         if choice.get("type") not in _RUN_BY_CLIENT:
-            raise refuse("function", choice.get("type"), "tool_choice")
-        return force_tool(self.functions, self._name_chosen(choice))
+            raise explain_unsupported_type("function", choice.get("type"), "tool_choice")
+        return force_tool(self.functions, self._get_chosen_name(choice))
 
-    def _name_chosen(self, chosen: Json) -> str:
+    def _get_chosen_name(self, chosen: Json) -> str:
         namespace = chosen.get("namespace")
         return self.get_name(None if namespace is None else str(namespace), str(chosen.get("name")))
 

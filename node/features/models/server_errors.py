@@ -14,7 +14,7 @@ import msgspec
 from econode.selling.calling import REJECTING_STATUSES
 from node.features.calls.buyer import explain_rejection
 from node.features.calls.exchanges import Unpaid
-from node.features.calls.market import make_plain
+from node.features.calls.market import replace_unprintable
 from node.features.calls.wares import CallFailed
 from node.problem import Problem
 from protocols.calls.messages import DETAIL_CHARS_MAX
@@ -26,15 +26,16 @@ _TEXT_FIELDS = ("type", "code", "param")
 _NUMBER_FIELDS = ("code", "n_prompt_tokens", "n_ctx")
 _TEXT_CHARS_MAX = 128
 # llama.cpp and Ollama answer many mistakes of a request with status 500, and give them no code.
-_PART = (
+_REQUEST_PART_WORDS = (
     r"\b(input|prompt|request|message|role|content|context|tool|image|audio|schema|grammar|token)"
 )
-_FAULT = (
+_FAULT_WORDS = (
     r"\b(not support|unsupported|too (large|long|many)|exceed|invalid|missing|expected|unknown"
     r"|empty|must|cannot|requires|only one)"
 )
 _ABOUT_REQUEST = re.compile(
-    rf"{_PART}.{{0,60}}{_FAULT}|{_FAULT}.{{0,60}}{_PART}|does not support|json\.exception|jinja"
+    rf"{_REQUEST_PART_WORDS}.{{0,60}}{_FAULT_WORDS}|{_FAULT_WORDS}.{{0,60}}{_REQUEST_PART_WORDS}"
+    r"|does not support|json\.exception|jinja"
     r"|failed to (parse|load image|decode image|tokenize)|schema conversion",
     re.IGNORECASE,
 )
@@ -74,7 +75,7 @@ def is_overflow(error: Mapping[str, Any]) -> bool:
 def explain_error(status: int | None, body: bytes, secrets: Mapping[str, str]) -> CallFailed:
     """The failure for a server's error. `status` is None for an error within a stream. `secrets`
     maps texts that the buyer must not see to their replacements."""
-    error = _read_error(body)
+    error = _parse_error(body)
     message = str(error.get("message", ""))[: 4 * DETAIL_CHARS_MAX]
     code = error.get("code")
     effective_status = status or (code if type(code) is int else 500)
@@ -86,7 +87,7 @@ def explain_error(status: int | None, body: bytes, secrets: Mapping[str, str]) -
     if effective_status not in (*REJECTING_STATUSES, _NOT_IMPLEMENTED) and not is_buyer_mistake:
         summary = f"answered {status}" if status else "sent an error"
         failed = CallFailed("failed", f"the seller's model server {summary}")
-        failed.add_note(make_plain(_redact(message, secrets)[:300]))
+        failed.add_note(replace_unprintable(_redact(message, secrets)[:300]))
         return failed
     message = _redact(message, secrets)
     if is_buyer_mistake:
@@ -121,7 +122,7 @@ def read_rejection(end: Unpaid) -> Problem:
     return ServerRejection(report.status, error)
 
 
-def _read_error(body: bytes) -> dict[str, Any]:
+def _parse_error(body: bytes) -> dict[str, Any]:
     """Extract the fields of a server's error response. Servers differ: the error may or may not be
     nested under `error`, and may be an object or a plain message.
     """
@@ -144,4 +145,4 @@ def _redact(text: str, secrets: Mapping[str, str]) -> str:
 def _drop_controls(text: str) -> str:
     """Replace control characters in untrusted text, so that a terminal can show it. Newlines
     stay."""
-    return "\n".join(map(make_plain, text.split("\n")))
+    return "\n".join(map(replace_unprintable, text.split("\n")))

@@ -21,7 +21,7 @@ from node.features.calls.market import ABOVE_POSTED
 from node.features.calls.wares import CallFailed, Work
 from node.features.models import schemas
 from node.features.models.aliases import add_aliases, find_model, resolve_alias
-from node.features.models.answers import read_fields
+from node.features.models.answers import decode_fields
 from node.features.models.batches import ANSWER_BYTES_MAX, join_vectors, split_texts
 from node.features.models.choice import Choice, OwnServerChosen
 from node.features.models.fit import Source, list_fitting, strip_requirements
@@ -38,8 +38,8 @@ from node.problem import Problem
 from node.schemas.service import ModelNames
 from protocols.calls.metering import (
     BODY_BYTES_MAX,
-    LATER_PATHS,
     OUTPUT_TOKENS_USUAL,
+    PATHS_NEEDING_LIMITS,
     Path,
     TokenMeter,
     compute_model_id,
@@ -49,7 +49,7 @@ from protocols.calls.model_list import ModelTraits
 from protocols.calls.rates import Rates, round_up
 
 _NAMES_IN_ERROR_MAX = 12
-_READ_TOKENS, _WRITTEN_TOKENS = 6_000, 1_200
+_INPUT_TOKENS_PER_TIMEOUT, _OUTPUT_TOKENS_PER_TIMEOUT = 6_000, 1_200
 """The numbers of input and of output tokens that the slowest honest server is assumed to process
 within `[calls] silence_s`. The timeout of a long request is extended accordingly.
 """
@@ -110,7 +110,7 @@ class ModelService:
         )
 
     def explain_absence(self, name: str) -> Problem:
-        if self._shelf.is_expected(name):
+        if self._shelf.was_offered_recently(name):
             detail = (
                 f"the model {name!r} is unavailable: its server or seller is down, or withdrew it"
             )
@@ -135,10 +135,10 @@ class ModelService:
             meter = TokenMeter(join_request(path, body))
         except InvalidBytes as error:
             raise explain_invalid(error) from None
-        target = resolve_alias(self._node.config.api.model_aliases, meter.asked.model)
+        target = resolve_alias(self._node.config.api.model_aliases, meter.request.model)
         name = strip_requirements(target)
         offered = await self._find_offered(name) + target[len(name) :]
-        if offered == meter.asked.model:
+        if offered == meter.request.model:
             return meter
         return TokenMeter(_change_request(meter, model=offered))
 
@@ -152,7 +152,7 @@ class ModelService:
         for candidate in (name, tagged):
             if self._shelf.list_unconfirmed(candidate):
                 return candidate
-        raise self.explain_absence(tagged if self._shelf.is_expected(tagged) else name)
+        raise self.explain_absence(tagged if self._shelf.was_offered_recently(tagged) else name)
 
     async def answer(self, meter: TokenMeter) -> Receipt:
         """Get the answer to a request that is not streamed. Large embedding requests are split."""
@@ -174,7 +174,7 @@ class ModelService:
     def _check_budget(self, meter: TokenMeter) -> None:
         """Raise Problem before the first batch if the API token is unlikely to afford all
         batches."""
-        name = strip_requirements(meter.asked.model)
+        name = strip_requirements(meter.request.model)
         asker = ASKER.get()
         listings = self._shelf.list_others().get(name)
         if asker is not None and listings and name not in self._shelf.own:
@@ -187,7 +187,7 @@ class ModelService:
 
     async def count_tokens(self, meter: TokenMeter) -> int | None:
         """The number of tokens in a chat's prompt; None if no seller's server can count them."""
-        name = strip_requirements(meter.asked.model)
+        name = strip_requirements(meter.request.model)
         listings = self._shelf.list_others().get(name, ())
         if name not in self._shelf.own and not any(listing.details for listing in listings):
             return None
@@ -199,9 +199,9 @@ class ModelService:
 
     async def call(self, meter: TokenMeter, deliver: Deliver | None) -> Receipt:
         """Have a request answered, by this node's own server or by a seller."""
-        name = strip_requirements(meter.asked.model)
+        name = strip_requirements(meter.request.model)
         sources = list_fitting(meter, self._list_sources(name))
-        if name != meter.asked.model:
+        if name != meter.request.model:
             meter = TokenMeter(_change_request(meter, model=name))
         own = self._shelf.own.get(name)
         choice = Choice(
@@ -268,7 +268,7 @@ class ModelService:
     ) -> Receipt:
         message = join_request(meter.path, meter.body) if meter.path == "messages" else None
         meter = _translate_to_chat(meter)
-        is_unlimited = meter.outputs_max > 0 and meter.asked.get_limit() is None
+        is_unlimited = meter.outputs_max > 0 and meter.request.get_limit() is None
         order = Order(
             compute_model_id(name),
             name,
@@ -280,7 +280,7 @@ class ModelService:
             judge=partial(self._find_objection, name, choice),
             choose=choice.choose,
             message=message,
-            needs_limits=meter.path in LATER_PATHS,
+            needs_limits=meter.path in PATHS_NEEDING_LIMITS,
             silence_s=self._compute_silence_timeout(meter),
             explain=read_rejection,
         )
@@ -294,9 +294,9 @@ class ModelService:
 
     def _compute_silence_timeout(self, meter: TokenMeter) -> float:
         """The seconds without output after which a seller has failed."""
-        factor = 1 + meter.estimate_inputs() / _READ_TOKENS
+        factor = 1 + meter.estimate_inputs() / _INPUT_TOKENS_PER_TIMEOUT
         if not meter.is_streamed:
-            factor += min(meter.outputs_max, OUTPUT_TOKENS_USUAL) / _WRITTEN_TOKENS
+            factor += min(meter.outputs_max, OUTPUT_TOKENS_USUAL) / _OUTPUT_TOKENS_PER_TIMEOUT
         return self._node.config.calls.silence_s * factor
 
     def _list_sellers(self, name: str) -> list[bytes]:
@@ -359,7 +359,7 @@ class ModelService:
         detail = "its answer is unreadable or overdue"
         work.announce = partial(forward, [])
         # The call is free, so its output is not capped.
-        if meter.outputs_max and meter.asked.get_limit() is None:
+        if meter.outputs_max and meter.request.get_limit() is None:
             meter.outputs_max = BODY_BYTES_MAX
         try:
             with scope:
@@ -414,7 +414,7 @@ def _compute_conversation_id(meter: TokenMeter) -> bytes | None:
     meter = _translate_to_chat(meter)  # a message's marks for caching move with each turn
     if meter.path != "chat/completions":
         return None
-    digest = hashlib.sha256(meter.asked.model.encode())
+    digest = hashlib.sha256(meter.request.model.encode())
     try:
         for message in msgspec.json.decode(meter.body, type=_ChatMessages).messages:
             digest.update(message)
@@ -426,7 +426,7 @@ def _compute_conversation_id(meter: TokenMeter) -> bytes | None:
 
 
 def _limit_output(meter: TokenMeter, tokens: int) -> bytes:
-    limit = max(1, tokens // meter.asked.count_choices())
+    limit = max(1, tokens // meter.request.count_choices())
     return _change_request(meter, max_tokens=limit, max_completion_tokens=None)
 
 
@@ -434,7 +434,7 @@ def _change_request(meter: TokenMeter, **changes: object) -> bytes:
     """The call's input with other values of some fields; None removes a field."""
     fields = {
         key: value
-        for key, value in (read_fields(meter.body) | changes).items()
+        for key, value in (decode_fields(meter.body) | changes).items()
         if value is not None
     }
     return join_request(meter.path, msgspec.json.encode(fields))

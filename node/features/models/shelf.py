@@ -25,7 +25,7 @@ from node.features.models.schemas import ModelOffer, ModelOfferRequest, ServedMo
 from node.features.models.slots import SlotRules
 from node.features.models.upstream import Server, SoldModel
 from node.features.offers.service import check_agent
-from node.home.buyers import read_buyers
+from node.home.buyers import parse_buyers
 from node.home.config_calls import SERVERS_MAX
 from node.machine.beat import await_beat
 from node.machine.clock import read_clock_ms
@@ -51,9 +51,9 @@ from protocols.calls.model_list import (
 )
 
 LEASE_SECONDS = 5.0
-AWAY_MS_MAX = 7 * 86_400_000
+WITHDRAWN_MS_MAX = 7 * 86_400_000
 """A model that was withdrawn less than this long ago is expected back."""
-LISTS_KEPT_MAX = 1_024
+CACHED_LISTS_MAX = 1_024
 _POLL_SECONDS = 1.0
 _CONNECT_SECONDS = 5.0
 _KEEP_ALIVE_SECONDS = 2.0
@@ -136,7 +136,7 @@ class Shelf:
             detail = f"this node offers the models of {request.url} permanently"
             remedy = "change that offer with --permanent, or end it with --withdraw"
             raise Problem("already-offered", detail, remedy=remedy, status=409)
-        buyers = read_buyers(request.buyers)
+        buyers = parse_buyers(request.buyers)
         server = self._servers.get(request.url)
         request, problems = self._drop_unofferable(request)
         if server is None:
@@ -190,10 +190,12 @@ class Shelf:
         self._wares.models = {compute_model_id(name): sold for name, sold in self.own.items()}
         listed = self._list_own()
         details = self._list_own_details()
-        changes = self._list_change(MODELS, encode_models(listed) if listed else None)
-        changes += self._list_change(DETAILS, encode_details(details) if details else None)
+        changes = self._make_update_if_changed(MODELS, encode_models(listed) if listed else None)
+        changes += self._make_update_if_changed(
+            DETAILS, encode_details(details) if details else None
+        )
         traits = tuple(self.get_traits(name) for name in sorted(self.own))
-        changes += self._list_change(TRAITS, encode_traits(traits) if traits else None)
+        changes += self._make_update_if_changed(TRAITS, encode_traits(traits) if traits else None)
         if changes:
             self._node.logs.append(changes)
         for server in self._servers.values():
@@ -205,7 +207,7 @@ class Shelf:
         model = self.own[name].model
         return ModelTraits(name, model.quantization, model.digest, model.abilities)
 
-    def _list_change(self, key: Place, value: bytes | None) -> list[Data]:
+    def _make_update_if_changed(self, key: Place, value: bytes | None) -> list[Data]:
         me = self._node.key.public
         directory = self._node.logs.directory
         published = directory.get_data(me, *key)
@@ -224,7 +226,7 @@ class Shelf:
         withdrawn = [
             replace(details, withdrawn_ms=details.withdrawn_ms or now_ms)
             for details in published
-            if details.name not in self.own and _is_expected(details, now_ms)
+            if details.name not in self.own and _was_offered_recently(details, now_ms)
         ]
         withdrawn.sort(key=lambda details: -details.withdrawn_ms)
         offered = [ModelDetails(name, sold.context, sold.per_cached, 0) for name, sold in own]
@@ -234,12 +236,12 @@ class Shelf:
         published = self._node.logs.directory.get_data(seller, *DETAILS)
         return {} if published is None else _decode_details(published.value)
 
-    def is_expected(self, name: str) -> bool:
+    def was_offered_recently(self, name: str) -> bool:
         """Whether this node, or a seller that it may call, has offered the model lately."""
         me = self._node.key.public
         now_ms = read_clock_ms()
         return any(
-            _is_expected(details, now_ms) and (seller == me or self._scout.allows(seller))
+            _was_offered_recently(details, now_ms) and (seller == me or self._scout.allows(seller))
             for seller in self._node.logs.directory.get_authors()
             if (details := self._read_details(seller).get(name)) is not None
         )
@@ -257,7 +259,7 @@ class Shelf:
             seller
             for seller in self._node.logs.directory.get_authors()
             if (details := self._read_details(seller).get(name)) and details.withdrawn_ms
-            if _is_expected(details, now_ms) and self._scout.allows(seller)
+            if _was_offered_recently(details, now_ms) and self._scout.allows(seller)
         ]
 
     def _list_own(self) -> tuple[ListedModel, ...]:
@@ -292,8 +294,8 @@ class Shelf:
         return self._listings
 
 
-def _is_expected(details: ModelDetails, now_ms: int) -> bool:
-    return not details.withdrawn_ms or abs(now_ms - details.withdrawn_ms) < AWAY_MS_MAX
+def _was_offered_recently(details: ModelDetails, now_ms: int) -> bool:
+    return not details.withdrawn_ms or abs(now_ms - details.withdrawn_ms) < WITHDRAWN_MS_MAX
 
 
 def _explain_full() -> Problem:
@@ -315,7 +317,7 @@ def _make_client(url: str) -> httpx.AsyncClient:
     )
 
 
-@lru_cache(LISTS_KEPT_MAX)
+@lru_cache(CACHED_LISTS_MAX)
 def _decode_models(data: bytes) -> tuple[ListedModel, ...]:
     try:
         return decode_models(data)
@@ -323,7 +325,7 @@ def _decode_models(data: bytes) -> tuple[ListedModel, ...]:
         return ()
 
 
-@lru_cache(LISTS_KEPT_MAX)
+@lru_cache(CACHED_LISTS_MAX)
 def _decode_details(data: bytes) -> dict[str, ModelDetails]:
     try:
         return {details.name: details for details in decode_details(data)}
@@ -331,7 +333,7 @@ def _decode_details(data: bytes) -> dict[str, ModelDetails]:
         return {}
 
 
-@lru_cache(LISTS_KEPT_MAX)
+@lru_cache(CACHED_LISTS_MAX)
 def _decode_traits(data: bytes) -> dict[str, ModelTraits]:
     try:
         return {traits.name: traits for traits in decode_traits(data)}

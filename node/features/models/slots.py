@@ -38,10 +38,10 @@ class Slots:
         self._running: set[_Waiter] = set()
         self._waiting: list[_Waiter] = []
         self._calls = Counter[bytes]()
-        self._turns = count(1)
+        self._turn_counter = count(1)
         self._last_turns: dict[bytes, int] = {}
 
-    def count_others(self, buyer: bytes) -> int:
+    def count_calls_ahead(self, buyer: bytes) -> int:
         """The calls of other buyers that would go before a new one of this buyer."""
         waiting = {waiter.buyer for waiter in self._waiting} - {buyer}
         if self._rules.is_owner(buyer):
@@ -58,7 +58,7 @@ class Slots:
         waiter = _Waiter(buyer)
         self._waiting.append(waiter)
         self._calls[buyer] += 1
-        self._last_turns.setdefault(buyer, next(self._turns))
+        self._last_turns.setdefault(buyer, next(self._turn_counter))
         try:
             self.assign()
             if not waiter.decided.is_set():
@@ -98,7 +98,7 @@ class Slots:
     def _forget(self, waiter: _Waiter) -> None:
         if waiter in self._running:
             self._running.remove(waiter)
-            self._last_turns[waiter.buyer] = next(self._turns)
+            self._last_turns[waiter.buyer] = next(self._turn_counter)
         if not waiter.decided.is_set():
             self._waiting.remove(waiter)
         self._calls[waiter.buyer] -= 1

@@ -22,16 +22,16 @@ class _Average:
     def __init__(self) -> None:
         self._seconds = 0.0
         self._units = 0.0
-        self._expires_s = float("-inf")
+        self._expires_at = float("-inf")
 
     def add(self, seconds: float, units: int) -> None:
-        decay = _DECAY if trio.current_time() < self._expires_s else 0.0
+        decay = _DECAY if trio.current_time() < self._expires_at else 0.0
         self._seconds = decay * self._seconds + seconds
         self._units = decay * self._units + units
-        self._expires_s = trio.current_time() + _EXPIRY_SECONDS
+        self._expires_at = trio.current_time() + _EXPIRY_SECONDS
 
     def read_us(self) -> int:
-        is_known = trio.current_time() < self._expires_s
+        is_known = trio.current_time() < self._expires_at
         return round(1e6 * self._seconds / self._units) if is_known else 0
 
 

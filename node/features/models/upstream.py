@@ -17,7 +17,11 @@ import trio
 from node.features.calls.wares import CallFailed, Work
 from node.features.models import dialects
 from node.features.models.forwarding import ask_for_stream, make_request
-from node.features.models.message_forwarding import MessageRoute, make_chat, make_message
+from node.features.models.message_forwarding import (
+    MessageRoute,
+    make_chat_request,
+    make_messages_request,
+)
 from node.features.models.message_reading import MessageReader
 from node.features.models.nesting import Json
 from node.features.models.overflow import check_length
@@ -31,7 +35,12 @@ from node.features.models.usage import Usage
 from node.text.causes import name_cause
 from protocols.calls.limits import Shortfalls, find_lowest_limits
 from protocols.calls.messages import ModelLoad
-from protocols.calls.metering import BODY_BYTES_MAX, LATER_PATHS, OUTPUT_TOKENS_USUAL, TokenMeter
+from protocols.calls.metering import (
+    BODY_BYTES_MAX,
+    OUTPUT_TOKENS_USUAL,
+    PATHS_NEEDING_LIMITS,
+    TokenMeter,
+)
 from protocols.calls.rates import Rates
 
 _RUNAWAY_SECONDS = 600.0
@@ -89,7 +98,7 @@ class SoldModel:
         self._speed = server.speeds.setdefault(model.id, Speed())
 
     def describe_load(self, buyer: bytes) -> ModelLoad:
-        return self._speed.describe(self.jobs, self.slots.count_others(buyer))
+        return self._speed.describe(self.jobs, self.slots.count_calls_ahead(buyer))
 
     def serves(self, buyer: bytes) -> bool:
         return self.server.buyers is None or buyer in self.server.buyers
@@ -102,9 +111,11 @@ class SoldModel:
         meter = work.meter
         assert isinstance(meter, TokenMeter)
         is_message = meter.path == "messages"
-        request = make_chat(meter, self.model) if is_message else make_request(meter, self._id)
+        request = (
+            make_chat_request(meter, self.model) if is_message else make_request(meter, self._id)
+        )
         usage = Usage(meter.estimate_inputs(self.context))
-        work.tally = partial(self._tally, work, meter, usage)
+        work.update_units = partial(self._tally, work, meter, usage)
         pace = await self._start_pacing(work, meter, usage)
         server.under_way += 1
         try:
@@ -140,7 +151,7 @@ class SoldModel:
         rate = max(1, self.rates.per_input, self.rates.per_output)
         work.ceiling.on_excess = lambda excess: shortfalls.note(work.buyer, excess // rate, 0)
         pace = Pace(work.ceiling, meter, usage, self.rates, self.per_cached)
-        await pace.cover_input(is_trusted=shortfalls.trusts(work.buyer))
+        await pace.wait_input_covered(is_trusted=shortfalls.trusts(work.buyer))
         return pace
 
     def _guard_limits(
@@ -152,7 +163,7 @@ class SoldModel:
         output limit to `request` where one is needed, or asks for a stream, which can be cut off.
         """
         is_trusted = self.server.shortfalls.trusts(buyer)
-        asked = meter.asked
+        asked = meter.request
         inputs_min = find_lowest_limits(meter, self.context).inputs
         if inputs_min and not is_trusted:  # files hide text from the usual estimate
             longest = self.context * asked.count_prompts() if meter.outputs_max else 0
@@ -188,8 +199,8 @@ class SoldModel:
         """Add a call's tokens to the server's statistics, and record the unpaid ones against its
         buyer."""
         server = self.server
-        asked = meter.asked
-        work.tally()
+        asked = meter.request
+        work.update_units()
         if not meter.size or meter.path == "tokenize":
             if meter.outputs_max and asked.get_limit() is None and seconds > _RUNAWAY_SECONDS:
                 server.shortfalls.note(work.buyer, OUTPUT_TOKENS_USUAL, 0)
@@ -212,13 +223,13 @@ class SoldModel:
         reader = Reader(work, request, usage, self.name, self._secrets, pace)
         try:
             await check_length(self.model, meter, request, self._post)
-            if meter.path in LATER_PATHS:
+            if meter.path in PATHS_NEEDING_LIMITS:
                 failed = await reader.forward_whole(await self._tokenize_or_rank(meter, request))
             else:
                 path, request = await self._choose_route(meter, request)
                 if path == "messages":
                     reader = MessageReader(work, request, usage, self.name, self._secrets, pace)
-                async with self._open(path, request) as response:
+                async with self._open_stream(path, request) as response:
                     failed = await reader.read(response)
         except httpx.HTTPError as error:
             failed = CallFailed("failed", "the seller's model server is down, or hung up")
@@ -230,7 +241,7 @@ class SoldModel:
         """The server's path for a request, and the body to send there."""
         if meter.path != "messages":
             return meter.path, request
-        message = make_message(meter, self.model, request)
+        message = make_messages_request(meter, self.model, request)
         if message is not None and await self.server.message_route.exists(self._post):
             return "messages", message
         return "chat/completions", request
@@ -242,10 +253,10 @@ class SoldModel:
         return await dialects.rank(request, self._post, explain)
 
     async def _post(self, path: str, request: Json) -> tuple[int, bytes]:
-        async with self._open(path, request) as response:
+        async with self._open_stream(path, request) as response:
             return response.status_code, await read_body(response, BODY_BYTES_MAX)
 
-    def _open(self, path: str, request: Json) -> AbstractAsyncContextManager[httpx.Response]:
+    def _open_stream(self, path: str, request: Json) -> AbstractAsyncContextManager[httpx.Response]:
         offer = self.server.offer
         headers = {"content-type": "application/json", "accept-encoding": "identity"}
         if offer.key:

@@ -39,11 +39,11 @@ class Usage:
             return self._counted
         return self._counted + self._estimated - self._estimated_at_last_count
 
-    def guess_outputs(self, tokens: int) -> None:
+    def set_output_estimate(self, tokens: int) -> None:
         """Note an estimate of all output so far."""
         self._estimated = tokens
 
-    def take(self, fields: Mapping[str, msgspec.Raw], *, is_whole: bool) -> None:
+    def record_counts(self, fields: Mapping[str, msgspec.Raw], *, is_whole: bool) -> None:
         """Record the token counts that the server has put into an event or a whole answer. Counts
         of zero, which Ollama puts into every event, are ignored. Raises ValueError.
         """
@@ -93,7 +93,7 @@ class Usage:
         }
         usage = self._reported.get("usage", {}) | counts
         if self.cached:
-            details = _read_object(usage.get("prompt_tokens_details"))
+            details = _dict_or_empty(usage.get("prompt_tokens_details"))
             usage["prompt_tokens_details"] = details | {"cached_tokens": min(self.cached, inputs)}
         cut = {"cut": True} if self.is_cut else {}
         report = msgspec.json.encode({**self._reported, "usage": usage, **cut})
@@ -102,15 +102,15 @@ class Usage:
 
 def read_count(untrusted: object, key: str) -> int:
     """Read a count from an untrusted object; 0 if it is missing or invalid."""
-    value = _read_object(untrusted).get(key)
+    value = _dict_or_empty(untrusted).get(key)
     return value if type(value) is int and 0 <= value <= _COUNT_MAX else 0
 
 
-def _read_object(untrusted: object) -> Json:
+def _dict_or_empty(untrusted: object) -> Json:
     return untrusted if isinstance(untrusted, dict) else {}
 
 
-def read_report(receipt: Receipt, answer_usage: Any = None) -> Json:
+def build_report(receipt: Receipt, answer_usage: Any = None) -> Json:
     """Build the fields `usage` and `timings` of the response to the buyer's program.
 
     `usage` has the counts and details that the seller has reported, but never fewer tokens than
@@ -124,7 +124,7 @@ def read_report(receipt: Receipt, answer_usage: Any = None) -> Json:
     parts = {key: report[key] for key in _REPORT_FIELDS if isinstance(report.get(key), dict)}
     inputs = max(paid.inputs, read_count(parts.get("usage"), "prompt_tokens"))
     outputs = max(paid.outputs, read_count(parts.get("usage"), "completion_tokens"))
-    usage = _read_object(parts.get("usage", answer_usage)) | {
+    usage = _dict_or_empty(parts.get("usage", answer_usage)) | {
         "prompt_tokens": inputs,
         "completion_tokens": outputs,
         "total_tokens": inputs + outputs,
@@ -137,14 +137,14 @@ def read_report(receipt: Receipt, answer_usage: Any = None) -> Json:
     return parts | {"usage": usage}
 
 
-def read_additions(usage: Json) -> Json:
-    """The fields of a `usage` from `read_report` that Econode adds in every API."""
+def pick_econode_fields(usage: Json) -> Json:
+    """The fields of a `usage` from `build_report` that Econode adds in every API."""
     return {key: usage[key] for key in ("cost", "seller", "cut_short") if key in usage}
 
 
 def read_cached(usage: Json) -> int:
     """The number of prompt tokens that the server had cached, according to a `usage` object from
-    `read_report`.
+    `build_report`.
     """
     cached = read_count(usage.get("prompt_tokens_details"), "cached_tokens")
     return min(cached, read_count(usage, "prompt_tokens"))

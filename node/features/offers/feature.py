@@ -7,7 +7,7 @@ from functools import partial
 from node.agents.agent import Agent
 from node.agents.card_writer import CardWriter
 from node.agents.departure import depart
-from node.agents.learning import Learning
+from node.agents.learning import PriceLearning
 from node.agents.offers import Offers
 from node.agents.onward import go_onward
 from node.agents.samples import Samples
@@ -30,12 +30,12 @@ def _add_offers(node: NodeContext) -> None:
             lambda: [place.chain.state for place in places],
         )
     )
-    offers.holds_back = services.add(Trials(node, offers)).holds_back
+    offers.is_withheld = services.add(Trials(node, offers)).is_withheld
     samples = services.add(Samples(node, offers))
     services.warnings.append(lambda: samples.warnings.values())
     card_writer = services.add(CardWriter(node, offers.costs, node.executor.list_specs))
     node.transport.reach.on_change = card_writer.look
-    services.leaves.append(
+    services.leave_hooks.append(
         lambda: depart(offers, [(place, place.services[Agent]) for place in places])
     )
 
@@ -44,7 +44,7 @@ def _add_agent(place: Place) -> None:
     services = place.services
     offers = services[Offers]
     services.add(Agent(place, offers, services[RunTracer].tell_run))
-    services.add(Learning(place, offers))
+    services.add(PriceLearning(place, offers))
     services.add(Penalties(place, offers.get_name))
     services.runs.append(partial(go_onward, place))
 

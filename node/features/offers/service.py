@@ -13,7 +13,7 @@ from node.agents.trials import Trials
 from node.features.offers import schemas
 from node.grants.makers import check_maker
 from node.grants.purse import ASKER
-from node.home.buyers import read_buyers
+from node.home.buyers import parse_buyers
 from node.home.capability import (
     HostedFileCommand,
     InvalidCapability,
@@ -75,13 +75,15 @@ class OfferService:
             self._check_tolerance(wanted, way)
             way = "judged"
         if way is None:
-            await self._node.main.look_at_market()
-        entry = _make_config_entry(wanted, way or self._choose(wanted, loans.get(name)))
+            await self._node.main.refresh_market()
+        entry = _make_config_entry(
+            wanted, way or self._choose_verification(wanted, loans.get(name))
+        )
         if name in loans and loans[name].item == entry:
             await trio.lowlevel.checkpoint()
         else:
             async with self._lock:
-                await self._check_new(entry, loans.get(name))
+                await self._check_new_offer(entry, loans.get(name))
         limits = replace(self._limits, **msgspec.to_builtins(wanted.limits or {}))
         loan = self._offers.lend(entry, wanted.jobs, limits)
         self._creator_tokens = {
@@ -139,7 +141,9 @@ class OfferService:
 
     async def _check_corrected(self, capability: bytes) -> None:
         trials = self._node.services[Trials]
-        if difference := trials.get_difference(capability) or await trials.compare(capability):
+        if difference := trials.get_difference(capability) or await trials.find_difference(
+            capability
+        ):
             raise _results_differ(difference)
         if all(offered.id != capability for offered in self._offers.list_offered()):
             obstacle = self._node.executor.health.get_obstacle(capability) or "it is not ready"
@@ -191,7 +195,9 @@ class OfferService:
         newest = max(self._node.places.values(), key=lambda place: place.committee.semantics)
         require_rules(newest, SINCE.tolerances, "a capability may have a tolerance")
 
-    def _choose(self, request: schemas.OfferRequest, existing: Loan | None) -> schemas.Verification:
+    def _choose_verification(
+        self, request: schemas.OfferRequest, existing: Loan | None
+    ) -> schemas.Verification:
         """Choose the default verification: `exact` if other sellers offer the capability that way,
         and so can repeat its runs; otherwise `accepted`."""
         if (
@@ -206,7 +212,7 @@ class OfferService:
         )
         return "exact" if is_common else "accepted"
 
-    async def _check_new(self, entry: Capability, existing: Loan | None) -> None:
+    async def _check_new_offer(self, entry: Capability, existing: Loan | None) -> None:
         if WAYS[entry.verification].is_scored and entry.judge is None and entry.tolerance is None:
             raise Problem(
                 "no-judge",
@@ -232,7 +238,7 @@ class OfferService:
         connect_error = await find_silence(str(entry.target))
         replaced = None if existing is None else existing.spec.id
         buyer_count = sum(len(keys) for id_, keys in self._offers.buyers.items() if id_ != replaced)
-        read_buyers(entry.buyers, others=buyer_count)
+        parse_buyers(entry.buyers, others=buyer_count)
         if connect_error is not None:
             raise Problem(
                 "no-service",

@@ -13,12 +13,12 @@ from node.features.jobs.service import Jobs
 from node.features.models.shelf import Shelf
 from node.features.overview.schemas import Concern, Overview, Period, Sold
 from node.features.overview.takings import Takings
-from node.features.overview.tally import compute_lasting_ms, join_periods
+from node.features.overview.tally import compute_runway_ms, join_periods
 from node.features.seats.book import SeatBook
 from node.home.credits import choose_credits, limit_invitation
 from node.place import NodeContext, Place
 from node.schemas.service import Task
-from protocols.economy.tabs.rules import compute_due
+from protocols.economy.tabs.rules import compute_payout
 
 _COUNTING_SECONDS = 1.0
 _TASKS_SHOWN_MAX = 5
@@ -42,7 +42,7 @@ class Overviews:
         readers = [place.services[Takings] for place in places]
         with trio.move_on_after(_COUNTING_SECONDS) as counting:
             for reader in readers:
-                await reader.read()
+                await reader.update()
         periods = join_periods(reader.tally for reader in readers)
         now_ms = self._node.main.estimate_agreed_ms()
         unclaimed = Period(now_ms, **self._count_unclaimed())
@@ -62,7 +62,7 @@ class Overviews:
             free=free,
             bonded=bonded,
             held=locked + escrow,
-            lasts_ms=compute_lasting_ms(free, (*periods, unclaimed), now_ms),
+            lasts_ms=compute_runway_ms(free, (*periods, unclaimed), now_ms),
             periods=periods,
             counting=counting.cancelled_caught,
             whole_since_ms=max(filter(None, gaps), default=None),
@@ -87,7 +87,7 @@ class Overviews:
             terms = totals.make_terms(tab.buyer, tab.seller, tab.number)
             if statement := totals.get(terms):
                 category = "earned" if tab.seller == self._me else "spent"
-                unclaimed[category] += compute_due(tab, terms.read(statement).amount)
+                unclaimed[category] += compute_payout(tab, terms.read(statement).amount)
         return unclaimed
 
     def _list_awaiting(self, place: Place) -> Iterator[_RankedTask]:

@@ -5,7 +5,7 @@ import trio
 
 from crdt.facts import load_own_fact
 from identity.schema import U63_MAX
-from node.features.overview.tally import KEPT_MS, Tally
+from node.features.overview.tally import RETENTION_MS, Tally
 from node.place import Place
 
 _FACTS_AT_ONCE = 200
@@ -18,31 +18,33 @@ class Takings:
     """Keeps `tally`, the sums of the credits that this node's account gained and lost in one
     committee during the last week.
 
-    The facts read so far form one range of the log. Each `read` extends it forwards to the present,
-    and backwards to a week ago. So a cancelled `read` loses no work.
+    The facts read so far form one range of the log. Each `update` extends it forwards to the
+    present, and backwards to a week ago. So a cancelled `update` loses no work.
     """
 
     def __init__(self, place: Place) -> None:
         self._place = place
         self._lock = trio.Lock()
         self.tally = Tally(place.node.key.public)
-        self._newest: tuple[int, int] | None = None
-        self._oldest: tuple[int, int] | None = None
+        self._newest_cursor: tuple[int, int] | None = None
+        self._oldest_cursor: tuple[int, int] | None = None
         """The log position and item of the oldest fact read; None once the whole week is read."""
 
-    async def read(self) -> None:
+    async def update(self) -> None:
         place = self._place
         async with self._lock:
             position = place.chain.get_position()
             now_ms = place.estimate_agreed_ms()
             await place.flush()
             self.tally.drop_expired(now_ms)
-            if self._newest is None:
-                self._newest = self._oldest = position, U63_MAX
-            while last := await self._add_batch(self._newest, now_ms, backwards=False):
-                self._newest = last
-            while self._oldest:
-                self._oldest = await self._add_batch(self._oldest, now_ms, backwards=True)
+            if self._newest_cursor is None:
+                self._newest_cursor = self._oldest_cursor = position, U63_MAX
+            while last := await self._add_batch(self._newest_cursor, now_ms, backwards=False):
+                self._newest_cursor = last
+            while self._oldest_cursor:
+                self._oldest_cursor = await self._add_batch(
+                    self._oldest_cursor, now_ms, backwards=True
+                )
 
     async def _add_batch(
         self, after: tuple[int, int], now_ms: int, *, backwards: bool
@@ -59,7 +61,7 @@ class Takings:
             account=node.key.public,
             newest_first=backwards,
         )
-        recent = [row for row in rows if row.time_ms >= now_ms - KEPT_MS]
+        recent = [row for row in rows if row.time_ms >= now_ms - RETENTION_MS]
         for row in recent:
             self.tally.add(load_own_fact(row.data), row.time_ms)
         is_over = not rows or (backwards and len(recent) < len(rows))
@@ -76,6 +78,6 @@ class Takings:
         _, gap_end = gaps[-1]
         following = await ledger.read_headers(place.id, gap_end + 1, U63_MAX, count_max=1)
         time_ms = following[0].time_ms if following else place.chain.get_time_ms()
-        if time_ms > place.estimate_agreed_ms() - KEPT_MS:
+        if time_ms > place.estimate_agreed_ms() - RETENTION_MS:
             return time_ms
         return None

@@ -12,7 +12,7 @@ from node.features.overview.schemas import Period
 PERIOD_MS = 900_000
 HOUR_MS = 3_600_000
 DAY_MS = 24 * HOUR_MS
-KEPT_MS = 7 * DAY_MS
+RETENTION_MS = 7 * DAY_MS
 _TRANSFERS = (
     facts.Minted,
     facts.Paid,
@@ -41,14 +41,16 @@ class Tally:
         me = self._account
         for move in fact.moves:
             if (move.source == me) != (move.target == me):
-                self.sums[time_ms - time_ms % PERIOD_MS][self._name(fact, move)] += move.amount
+                self.sums[time_ms - time_ms % PERIOD_MS][self._categorize(fact, move)] += (
+                    move.amount
+                )
         is_failure = isinstance(fact, facts.TaskEnded) and fact.outcome == "failed"
         if is_failure and any(
             (move.source, move.source_bucket) == (me, "escrow") for move in fact.moves
         ):
             self.failed[fact.subject or b""] = time_ms
 
-    def _name(self, fact: Fact, move: Move) -> str:
+    def _categorize(self, fact: Fact, move: Move) -> str:
         is_transfer = isinstance(fact, _TRANSFERS)
         if move.target == self._account:
             return "received" if is_transfer else "earned"
@@ -60,7 +62,7 @@ class Tally:
         return "spent"
 
     def drop_expired(self, now_ms: int) -> None:
-        for start_ms in [start for start in self.sums if start < now_ms - KEPT_MS - PERIOD_MS]:
+        for start_ms in [start for start in self.sums if start < now_ms - RETENTION_MS - PERIOD_MS]:
             del self.sums[start_ms]
         self.failed = {
             task: failed_ms
@@ -78,7 +80,7 @@ def join_periods(tallies: Iterable[Tally]) -> tuple[Period, ...]:
     return tuple(Period(start_ms, **sums[start_ms]) for start_ms in sorted(sums))
 
 
-def compute_lasting_ms(free: int, periods: Iterable[Period], now_ms: int) -> int | None:
+def compute_runway_ms(free: int, periods: Iterable[Period], now_ms: int) -> int | None:
     """How long `free` credits last if each day costs what the last 24 hours did."""
     cost = sum(
         period.spent + period.fined - period.earned

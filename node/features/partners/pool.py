@@ -6,7 +6,7 @@ from crdt.facts.resources import Resources
 from econode.runtime.function_call import CAPABILITY
 from identity.keys import compute_peer_id, parse_peer_id
 from node.agents.offers import Offers
-from node.features.calls.market import make_plain
+from node.features.calls.market import replace_unprintable
 from node.features.listings.service import Listings
 from node.features.models.shelf import Shelf
 from node.features.names.service import Naming
@@ -93,7 +93,7 @@ def _describe_partner(
 
 def _add_load(machine: PoolMachine, quote: Quote) -> PoolMachine:
     if quote.rates is None:
-        return replace(machine, obstacle=make_plain(quote.detail))
+        return replace(machine, obstacle=replace_unprintable(quote.detail))
     if not (quote.slots and quote.capacity):  # older releases state no load
         return machine
     cores = min(quote.slots, machine.cores or quote.slots)

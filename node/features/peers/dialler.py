@@ -25,7 +25,7 @@ PEERS_MAX = 512
 @dataclass(slots=True)
 class _Attempts:
     count: int = 0
-    last_s: float = 0.0
+    last_dialled_at: float = 0.0
     pause_s: float = 0.0
 
 
@@ -49,13 +49,13 @@ class Dialler:
         self._attempts = {
             peer: attempts
             for peer, attempts in self._attempts.items()
-            if now < attempts.last_s + FORGET_SECONDS
+            if now < attempts.last_dialled_at + FORGET_SECONDS
         }
         history = {peer: self._attempts.get(peer) or _Attempts() for peer in candidates}
         for peer in sorted(history, key=lambda peer: history[peer].count):
             attempts = history[peer]
             addresses = candidates[peer]
-            is_backing_off = attempts.count and now < attempts.last_s + attempts.pause_s
+            is_backing_off = attempts.count and now < attempts.last_dialled_at + attempts.pause_s
             if is_backing_off or peer in self._dialling or not addresses:
                 continue
             if len(self._dialling) >= wanted or not self._rate.take(now):

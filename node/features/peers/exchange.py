@@ -19,7 +19,7 @@ from node.links.rate import Pace
 from node.links.transport import Transport
 from protocols.addresses import FEATURE, RECORD_BYTES_MAX
 
-SENT_MAX = 64
+RECORDS_PER_SEND_MAX = 64
 """The most records that one call of `send` sends to one peer."""
 VERIFIED_PER_SECOND_MAX = 256
 """The most received records that are verified per second, from all peers together that are not
@@ -36,7 +36,7 @@ class _Progress:
     """
 
     version: int = 0
-    resume_s: float = -math.inf
+    resume_at: float = -math.inf
     pause_s: float = PAUSE_SECONDS_MIN
 
 
@@ -58,10 +58,12 @@ class Exchange:
         now = trio.current_time()
         for peer, connection in self._transport.list_connected().items():
             progress = self._progress.setdefault(connection, _Progress())
-            is_due = progress.version < self._book.version and now >= progress.resume_s
+            is_due = progress.version < self._book.version and now >= progress.resume_at
             if not is_due or self.streams.count_waiting(peer):
                 continue
-            for version, _, entry in islice(self._book.list_confirmed(progress.version), SENT_MAX):
+            for version, _, entry in islice(
+                self._book.list_confirmed(progress.version), RECORDS_PER_SEND_MAX
+            ):
                 if not self.streams.send(peer, entry.data):
                     break
                 progress.version = version
@@ -71,12 +73,12 @@ class Exchange:
             await trio.lowlevel.checkpoint()
         else:
             await self._pace.wait(1)
-        self._book.take(frame)
+        self._book.add_record(frame)
         return 0  # the stream's usual window is enough
 
     def _on_stream_ended(self, peer: bytes) -> None:
         """After a stream has ended, send all records again: any of them may have been lost."""
         connection = self._transport.list_connected().get(peer)
         if connection is not None and (progress := self._progress.get(connection)) is not None:
-            progress.version, progress.resume_s = 0, trio.current_time() + progress.pause_s
+            progress.version, progress.resume_at = 0, trio.current_time() + progress.pause_s
             progress.pause_s = min(2 * progress.pause_s, PAUSE_SECONDS_MAX)

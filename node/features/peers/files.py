@@ -40,11 +40,11 @@ class PeerFiles:
         """For each file name, the warning that says why the file cannot be read or written."""
 
     async def load(self) -> None:
-        self._read_contacts()
+        self._reload_contacts_if_changed()
         try:
             stored = read_json(self._path, _File, FILE_BYTES_MAX, _EFFECT_OF_DELETING)
             for data in stored.records if stored else ():
-                self._node.note_account(self._node.addresses.take(data))
+                self._node.note_account(self._node.addresses.add_record(data))
         except (Problem, InvalidBytes) as error:
             self._warnings[FILE] = f"{FILE} is damaged, and will be written again: {error}"
         self._node.addresses.confirm_accounts()
@@ -52,7 +52,7 @@ class PeerFiles:
     async def run(self) -> None:
         while True:
             await await_beat(POLL_SECONDS)
-            if self._read_contacts():
+            if self._reload_contacts_if_changed():
                 self._node.update_peers()
             await self._save()
 
@@ -76,7 +76,7 @@ class PeerFiles:
                 self._saved_version = version
                 self._warnings.pop(FILE, None)
 
-    def _read_contacts(self) -> bool:
+    def _reload_contacts_if_changed(self) -> bool:
         """Read contacts.json if it has changed. Returns whether new contacts were loaded."""
         home = self._node.home.path
         try:

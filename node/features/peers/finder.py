@@ -59,10 +59,10 @@ class Finder:
                     for peer in contacts:
                         self._dialler.reset_backoff(peer)
                 self._exchange.send()
-                self._look(nursery)
+                self._maintain_connections(nursery)
                 await await_beat(POLL_SECONDS)
 
-    def _look(self, nursery: trio.Nursery) -> None:
+    def _maintain_connections(self, nursery: trio.Nursery) -> None:
         node = self._node
         committee = self._node.main.committee
         connected = node.transport.list_connected()

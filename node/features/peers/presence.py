@@ -11,7 +11,12 @@ import trio
 
 from node.machine.beat import await_beat
 from node.place import NodeContext
-from protocols.addresses import PRESENCE_BYTES_MAX, PRESENCE_FEATURE, PRESENT_MAX, read_present
+from protocols.addresses import (
+    PRESENCE_BYTES_MAX,
+    PRESENCE_FEATURE,
+    PRESENT_MAX,
+    decode_connected_peers,
+)
 
 POLL_SECONDS = 2.0
 _PEERS_PER_INTERVAL = 8
@@ -32,7 +37,7 @@ class Presence:
     def list_online(self) -> set[bytes]:
         connected = self._transport.list_connected()
         reports = (self._received.get(connection, b"") for connection in connected.values())
-        return set(connected).union(*map(read_present, reports))
+        return set(connected).union(*map(decode_connected_peers, reports))
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
@@ -53,7 +58,7 @@ class Presence:
                 self._sent[connected[peer]] = frame
 
     async def _on_report(self, peer: bytes, frame: bytes) -> int:
-        read_present(frame)  # raises if the frame is malformed
+        decode_connected_peers(frame)  # raises if the frame is malformed
         for connection in self._transport.list_connections(peer):
             self._received[connection] = frame
         await trio.lowlevel.checkpoint()

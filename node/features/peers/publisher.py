@@ -53,4 +53,4 @@ class Publisher:
             ):
                 return
             record = replace(record, time_ms=min(max(now_ms, previous_ms + 1), U63_MAX))
-        node.addresses.take(sign_record(node.key, node.network, record))
+        node.addresses.add_record(sign_record(node.key, node.network, record))

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from node.home.addresses import read_relay
+from node.home.addresses import parse_relay
 from node.links.circuit import read_circuit
 from node.machine.beat import await_beat
 from node.place import NodeContext
@@ -15,7 +15,7 @@ class RelayChoice:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._relays = node.transport.reach.standalone
-        self._relays.set_wanted(dict(map(read_relay, node.config.network.relays)))
+        self._relays.set_wanted(dict(map(parse_relay, node.config.network.relays)))
 
     async def run(self) -> None:
         while not self._node.config.network.relays:

@@ -38,7 +38,7 @@ class Representative:
             for id_, turn in turns.items():
                 if turn is None or turn == former.get(id_) or place.seat.catch_up.is_behind():
                     continue
-                if ballots.draw_representative(place.committee, id_, turn) == self._node.key.public:
+                if ballots.choose_carrier(place.committee, id_, turn) == self._node.key.public:
                     with suppress(Problem):  # already counted, or left to the next turn
                         await self._carry(polls[id_])
 
@@ -50,7 +50,7 @@ class Representative:
             held = directory.get_data(voter, ballots.NAMESPACE, poll.id.hex())
             return b"" if held is None else held.value
 
-        for body in ballots.gather(place.chain.state.books, poll, read):
+        for body in ballots.batch_uncounted_ballots(place.chain.state.books, poll, read):
             await trio.lowlevel.checkpoint()
             if body is not None:
                 await order(place, body)

@@ -167,7 +167,9 @@ class Polls:
 
     def _choose_own_ms(self, poll: schemas.Poll) -> int:
         times = poll.opened_ms or 0, poll.ends_ms or 0
-        return ballots.choose_own_ms(*times, poll.voters, self._node.main.estimate_agreed_ms())
+        return ballots.choose_self_submit_ms(
+            *times, poll.voters, self._node.main.estimate_agreed_ms()
+        )
 
     def _list_waiting(self) -> dict[str, Ballot]:
         """Return this node's published ballots, by poll id.

@@ -10,7 +10,7 @@ from node.features.calls.buyer import Buyer
 from node.features.calls.market import ABOVE_POSTED, UNREACHED, Market
 from node.features.calls.prepayments import require_tabs
 from node.features.calls.wire import Wire
-from node.features.functions.sellers import DIRECT_MAX, RATE_FACTOR
+from node.features.functions.sellers import QUOTED_SELLERS_MAX, RATE_FACTOR
 from node.features.listings.service import Listings
 from node.features.names.service import Naming
 from node.features.programs.schemas import CommandBid, CommandBids
@@ -36,7 +36,7 @@ class Bids:
 
     def get_market(self) -> Market:
         market = self._buyer.get_market(WARE, "commands", self._list_sellers)
-        market.asked_max = DIRECT_MAX
+        market.asked_max = QUOTED_SELLERS_MAX
         return market
 
     def _read_prices(self) -> dict[bytes, int]:
@@ -87,15 +87,17 @@ class Bids:
                 self._wire.send(seller, Ask(WARE))
         self._buyer.request_quotes(market)
         began = trio.current_time()
-        while market.is_asking and self._is_waiting(
+        while market.is_asking and self._should_keep_waiting(
             market, only_seller, trio.current_time() - began
         ):
             await trio.sleep(_POLL_SECONDS)
         names = self._node.services[Naming].list_shown()
         asked = (seller for seller in market.invited if only_seller in (None, seller))
-        return CommandBids(tuple(self._describe(market.records[seller], names) for seller in asked))
+        return CommandBids(tuple(self._make_bid(market.records[seller], names) for seller in asked))
 
-    def _is_waiting(self, market: Market, only_seller: bytes | None, waited_s: float) -> bool:
+    def _should_keep_waiting(
+        self, market: Market, only_seller: bytes | None, waited_s: float
+    ) -> bool:
         if only_seller is not None:
             return only_seller in market.waiting
         expects_reply = waited_s < _REPLY_SECONDS and any(map(self._wire.can_reach, market.waiting))
@@ -119,7 +121,7 @@ class Bids:
             return f"it asks more than {RATE_FACTOR} times the usual price of a second"
         return ""
 
-    def _describe(self, record: SellerRecord, names: dict[str, str]) -> CommandBid:
+    def _make_bid(self, record: SellerRecord, names: dict[str, str]) -> CommandBid:
         peer = compute_peer_id(record.seller)
         obstacle = self.find_obstacle(record)
         if obstacle or not (record.rates and record.quote and record.quote.capacity):

@@ -17,7 +17,7 @@ from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id, parse_peer_id
 from node.features.calls.buyer import Buyer
 from node.features.calls.exchanges import BoughtRun
-from node.features.calls.market import UNREACHED, make_plain
+from node.features.calls.market import UNREACHED, replace_unprintable
 from node.features.functions.line import serve_packs
 from node.features.functions.purchases import Purchase, Purchases
 from node.features.jobs.schemas import REASON_CHARS_MAX, JobCommand
@@ -35,7 +35,7 @@ from protocols.programs import messages
 from protocols.programs.messages import WARE, Order, Outcome, Poll, Progress
 
 _STAY_CONNECTED_SECONDS = 300.0
-_LOG_SECONDS = 3.0
+_LOG_TIMEOUT_SECONDS = 3.0
 
 
 async def serve_line(services: ServiceSet, scope: Scope, receive: Receive, send: Send) -> None:
@@ -71,7 +71,7 @@ class CommandPurchases:
             return
         try:
             receipt = await self._buyer.resume(run, lambda _: None)
-            outcome = _read_outcome(receipt.pieces if receipt else [])
+            outcome = _decode_outcome(receipt.pieces if receipt else [])
         except Problem as problem:
             outcome = Outcome(failure=problem.detail)
         if (job := self._jobs.find(run.job)) is not None:
@@ -85,7 +85,7 @@ class CommandPurchases:
         purchase.market = self._node.services[Bids].get_market()
         try:
             if self._buyer.runs.find(purchase.id) is None:
-                await self._prepare(purchase, job)
+                await self._check_and_record_order(purchase, job)
             pieces = await self._purchases.buy(purchase)
         except Problem as problem:
             if problem.type != "cancelled":
@@ -95,13 +95,13 @@ class CommandPurchases:
             if not (purchase.is_kept or self._buyer.runs.is_stopping):
                 self._record_outcome(job, purchase.seller, Outcome(failure="it was interrupted"))
             raise
-        self._record_outcome(job, purchase.seller, _read_outcome(pieces))
+        self._record_outcome(job, purchase.seller, _decode_outcome(pieces))
         return pieces
 
     def finish(self, purchase: Purchase, output_bytes: int | None) -> None:
         self._purchases.finish(purchase, output_bytes)
 
-    async def _prepare(self, purchase: Purchase, job: Job) -> None:
+    async def _check_and_record_order(self, purchase: Purchase, job: Job) -> None:
         try:
             _, (item,) = decode_input(purchase.data)
             order: Order = messages.decode(item, Order)
@@ -129,7 +129,7 @@ class CommandPurchases:
         if record.command is None:
             return
         is_done = outcome.exit_code == 0
-        reason = make_plain(outcome.failure) or f"the exit code is {outcome.exit_code}"
+        reason = replace_unprintable(outcome.failure) or f"the exit code is {outcome.exit_code}"
         record.command = replace(record.command, exit_code=outcome.exit_code)
         record.report = replace(
             record.report,
@@ -153,7 +153,7 @@ class CommandPurchases:
             raise Problem("not-found", "only a single command has a log", status=404)
         request = messages.encode(Poll(bytes.fromhex(command.run), None))
         try:
-            with trio.fail_after(_LOG_SECONDS):
+            with trio.fail_after(_LOG_TIMEOUT_SECONDS):
                 response = await self._forward_request(parse_peer_id(command.seller), job, request)
             progress: Progress = messages.decode(response, Progress)
         except (trio.TooSlowError, InvalidBytes):
@@ -161,10 +161,12 @@ class CommandPurchases:
         if not progress.is_known:
             raise Problem("not-found", "it does not have this command", status=404)
         output = b"".join(data for _, data in messages.split_log(progress.log))
-        return CommandLog(TerminalFilter(is_plain=True).feed(output), make_plain(progress.phase))
+        return CommandLog(
+            TerminalFilter(is_plain=True).feed(output), replace_unprintable(progress.phase)
+        )
 
 
-def _read_outcome(pieces: list[bytes]) -> Outcome:
+def _decode_outcome(pieces: list[bytes]) -> Outcome:
     try:
         outcome: Outcome = messages.decode(b"".join(pieces), Outcome)
     except InvalidBytes:

@@ -16,11 +16,11 @@ from node.place import NodeContext
 from node.problem import Problem
 from protocols.programs.messages import FEATURE, MESSAGE_BYTES_MAX, read_size
 
-REQUESTS_MAX, HELD_BYTES_MAX = 1_024, 32 << 20
+REQUESTS_MAX, REQUEST_BYTES_MAX = 1_024, 32 << 20
 """The limits on the number and total size of one buyer's requests in progress at a seller."""
 _HEADER = struct.Struct(">?Q32s")
 """Whether the frame is a response, the request's number, and the id of its job."""
-_ANSWER_SECONDS = 300.0
+_RESPONSE_TIMEOUT_SECONDS = 300.0
 _IN_FLIGHT_BYTES = 8 << 20
 _PAUSE_SECONDS = 0.01
 
@@ -37,7 +37,7 @@ class Channel:
             FEATURE, frame_bytes_max, self._on_frame, self._on_stream_ended
         )
         self._waiting: dict[tuple[bytes, int], trio.MemorySendChannel[bytes]] = {}
-        self._requests = Counter[bytes]()
+        self._request_counts = Counter[bytes]()
         self._request_bytes = Counter[bytes]()
         self._nursery: trio.Nursery | None = None
 
@@ -59,7 +59,7 @@ class Channel:
         self._waiting[seller, number], responses = trio.open_memory_channel[bytes](1)
         try:
             if self._streams.send(seller, _HEADER.pack(False, number, job) + request):
-                with trio.move_on_after(_ANSWER_SECONDS):
+                with trio.move_on_after(_RESPONSE_TIMEOUT_SECONDS):
                     async for response in responses:
                         return response
         finally:
@@ -68,9 +68,9 @@ class Channel:
 
     def exempt_from_rate_limit(self, peer: bytes, size: int) -> None:
         """Exempt useful data from the rate limit for peers outside the committee."""
-        self._streams.note_wanted(peer, size, 1)
+        self._streams.refund_requested_data(peer, size, 1)
 
-    async def wait_room(self, buyer: bytes) -> None:
+    async def wait_for_send_capacity(self, buyer: bytes) -> None:
         """Wait before making a large response, while the buyer has not read earlier ones."""
         while self._streams.count_waiting_bytes(buyer) > _IN_FLIGHT_BYTES:
             await trio.sleep(_PAUSE_SECONDS)
@@ -83,11 +83,12 @@ class Channel:
         if not is_response:
             size = len(body) + read_size(body)
             while (
-                self._requests[peer] >= REQUESTS_MAX or self._request_bytes[peer] > HELD_BYTES_MAX
+                self._request_counts[peer] >= REQUESTS_MAX
+                or self._request_bytes[peer] > REQUEST_BYTES_MAX
             ):
                 await trio.sleep(_PAUSE_SECONDS)
             if self._nursery is not None:
-                self._requests[peer] += 1
+                self._request_counts[peer] += 1
                 self._request_bytes[peer] += size
                 self._nursery.start_soon(self._respond, peer, number, job, body, size)
         elif (waiting := self._waiting.pop((peer, number), None)) is not None:
@@ -102,7 +103,7 @@ class Channel:
             response = await self.serve(buyer, job, request)
             self._streams.send(buyer, _HEADER.pack(True, number, job) + response)
         finally:
-            self._requests -= Counter({buyer: 1})
+            self._request_counts -= Counter({buyer: 1})
             self._request_bytes -= Counter({buyer: size})
 
     def _on_stream_ended(self, peer: bytes) -> None:

@@ -18,7 +18,7 @@ import node
 from econode.selling.calling import RunFailed
 from node.containers.container import Container, open_container
 from node.containers.script import PROXY_PORT
-from node.containers.spec import HOME, Grants, Mount, Spec, check_path, is_within
+from node.containers.spec import HOME, Grants, Mount, Spec, find_mount_obstacle, is_within
 from node.environments import pythons
 from node.native.access_watch import ContainerWatch
 from node.native.interpreters import OWN, Interpreter
@@ -27,7 +27,7 @@ from node.native.tether import Tether
 from node.work.limits import NO_CPU_LIMIT, Limits
 
 _MOUNT_ROOT = "/run/function"
-_NEUTRAL_PATH = f"{_MOUNT_ROOT}/work"
+_FALLBACK_WORK_PATH = f"{_MOUNT_ROOT}/work"
 """The working folder's path in the container, if the buyer's path overlaps another mount."""
 _EXIT_SECONDS = 5.0
 _SIGNAL_EXIT_BASE = 128
@@ -101,7 +101,7 @@ class ContainedSandbox(Sandbox):
         mounts += [Mount(packages, f"{_MOUNT_ROOT}/packages"), *grants.folders]
         path = self._path
         if not _can_mount_at(path, [_MOUNT_ROOT, *(mount.target for mount in mounts)]):
-            path = _NEUTRAL_PATH
+            path = _FALLBACK_WORK_PATH
         for alias in aliases:
             if _can_mount_at(alias, [path, *(mount.target for mount in mounts)]):
                 mounts.append(Mount(code, alias))
@@ -139,7 +139,7 @@ class ContainedSandbox(Sandbox):
             priority=bounds.priority,
             has_network=grants.has_network,
             gpus=sorted(grants.gpus),
-            is_given=self.files.is_laid_out,
+            is_added_by_node=self.files.is_laid_out,
             is_pinned=False,
             subject="the function",
             disk_setting="file_bytes_max",
@@ -150,7 +150,7 @@ class ContainedSandbox(Sandbox):
         of packages look for it."""
         base = vars(sys)["_base_executable"] if executable == OWN.executable else executable
         real = Interpreter("", 0, os.path.realpath(base))
-        inside = pythons.locate_inside(real)
+        inside = pythons.get_container_path(real)
         for name in {"python", "python3", inside.name, Path(executable).name}:
             self.function_path.with_name(name).symlink_to(inside)
         empty = self._folder / "empty"
@@ -179,7 +179,7 @@ class ContainedSandbox(Sandbox):
         self._container.set_frozen(is_frozen)
 
     def _start_watching(self, nursery: trio.Nursery) -> None:
-        nursery.start_soon(self._watch, self._look, CHECK_INTERVAL_S)
+        nursery.start_soon(self._enforce_periodically, self._look, CHECK_INTERVAL_S)
 
     async def _look(self) -> None:
         current_grants = self._terms.read_grants()
@@ -217,4 +217,4 @@ class ContainedSandbox(Sandbox):
 
 def _can_mount_at(path: str, taken: list[str]) -> bool:
     overlaps = is_within(path, *taken) or any(is_within(other, path) for other in taken)
-    return not (check_path(path) or overlaps)
+    return not (find_mount_obstacle(path) or overlaps)

@@ -36,7 +36,7 @@ class Record(msgspec.Struct):
 
 
 class HostedCommand:
-    """A buyer's command on this machine. `changed` is set at each change that a waiting buyer
+    """A buyer's command on this machine. `news` is set at each change that a waiting buyer
     should see. Methods raise OSError."""
 
     def __init__(self, folder: Path, record: Record) -> None:

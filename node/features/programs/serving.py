@@ -8,7 +8,7 @@ from itertools import compress
 import trio
 
 from identity.errors import InvalidBytes, InvalidSchema
-from node.containers.spec import check_path
+from node.containers.spec import find_mount_obstacle
 from node.features.calls.wares import Wares
 from node.features.programs.channel import Channel
 from node.features.programs.hosted import HostedCommand
@@ -37,11 +37,11 @@ from protocols.programs.messages import (
     Response,
 )
 
-_WAIT_SECONDS = 10.0
+_LONG_POLL_SECONDS = 10.0
 _ARRIVAL_SECONDS, _POLL_SECONDS = 1.0, 0.01
 """How long a request waits for its command's order or payment, and how often it checks. Those
 travel on another stream, so the request may overtake them."""
-_INPUT_WAIT_SECONDS = 6 * _WAIT_SECONDS
+_INPUT_WAIT_SECONDS = 6 * _LONG_POLL_SECONDS
 _OFFERS_KEPT = 64
 _UNPAID = "the command's time has not been paid for"
 _to_thread = trio.to_thread.run_sync
@@ -77,7 +77,7 @@ class CommandServer:
         if isinstance(refusal := self._node.services[Wares].find(messages.WARE, buyer), str):
             return Refusal(refusal)
         if isinstance(request, Probe):
-            obstacle = await self._probe(request)
+            obstacle = await self._find_obstacle(request)
             return Refusal(obstacle[:2_000]) if obstacle else Done()
         space = self._storage.open_space(buyer)
         async with space.lock:
@@ -92,13 +92,13 @@ class CommandServer:
             await self._storage.ensure_free_bytes(space, needed_bytes)
             return lacking
 
-    async def _probe(self, probe: Probe) -> str:
+    async def _find_obstacle(self, probe: Probe) -> str:
         program = os.fsdecode(probe.program)
         if probe.machine not in ("", arch := platform.machine()):
             remedy = "build it there, as by `econode exec -- make -B`"
             return f"the program is built for {probe.machine}, and it has Linux on {arch}; {remedy}"
         builder = self._node.services[CommandSales].builder
-        return check_path(os.fsdecode(probe.path)) or await builder.find_obstacle(
+        return find_mount_obstacle(os.fsdecode(probe.path)) or await builder.find_obstacle(
             probe.environment, program
         )
 
@@ -107,7 +107,7 @@ class CommandServer:
         if space is None or count_bytes(request.recipe) > BATCH_BYTES + CHUNK_BYTES_MAX:
             raise InvalidSchema("it has no such files")
         async with space.lock:
-            await self._channel.wait_room(buyer)
+            await self._channel.wait_for_send_capacity(buyer)
             chunks = await _to_thread(space.store.get, split_keys(request.recipe))
             response = await _to_thread(messages.encode, Chunks(chunks))
         self._channel.exempt_from_rate_limit(buyer, len(response))
@@ -157,7 +157,7 @@ class CommandServer:
 
     async def _poll(self, buyer: bytes, command: HostedCommand, poll: Poll) -> Progress:
         offset = command.record.tail_offset if poll.offset is None else poll.offset
-        with trio.move_on_after(_WAIT_SECONDS):
+        with trio.move_on_after(_LONG_POLL_SECONDS):
             while offset >= command.log_bytes and poll.phase is not None and not command.is_over:
                 if command.phase != poll.phase:
                     # Most phases pass at once, and each response costs a round trip.
@@ -167,7 +167,7 @@ class CommandServer:
                         break
                 else:
                     await command.news.wait()
-        await self._channel.wait_room(buyer)
+        await self._channel.wait_for_send_capacity(buyer)
         if not command.is_paid():
             return Progress(True, _UNPAID, is_withheld=True)
         log, is_last = command.read_log(offset)

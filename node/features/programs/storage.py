@@ -16,7 +16,7 @@ import msgspec
 import trio
 from msgspec.structs import replace
 
-from node.containers.spec import find_owner
+from node.containers.spec import get_container_uid_gid
 from node.features.calls.kept_results import RETENTION_MS
 from node.features.programs.hosted import HostedCommand, Record
 from node.folders.checkout import Checkout, Entries, check_tree, read_chunks, write_file
@@ -52,7 +52,7 @@ class Space:
         self.lock = trio.Lock()
         self.offered: tuple[bytes, ...] = ()
         """The latest manifests that the buyer has begun to send."""
-        self.used_s = time.time()
+        self.last_used_at = time.time()
         self.shared_bytes = 0
         self._cached_manifest: tuple[bytes, list[Entry]] = b"", []
 
@@ -68,7 +68,7 @@ class Space:
             if record.checkout:
                 command.checkout = self._open_checkout(record.checkout)
                 with suppress(OSError):  # `collect` reports it
-                    command.checkout.measure()
+                    command.checkout.update_size()
             if record.outcome is None:
                 command.is_over = True
                 record.outcome = Outcome(failure=_LOST)
@@ -110,7 +110,7 @@ class Space:
         """Account for an ended command whose changes were not collected. Blocks."""
         command.save()
         if command.checkout is not None and command.record.checkout:
-            command.checkout.measure()
+            command.checkout.update_size()
         elif command.checkout is not None:  # it was never complete
             folders.remove(command.checkout.folder)
             command.checkout = None
@@ -124,17 +124,19 @@ class Space:
         return self._open_checkout(secrets.token_hex(8))
 
     def _open_checkout(self, name: str) -> Checkout:
-        return Checkout(self.folder / "checkouts" / name, self.store, find_owner())
+        return Checkout(self.folder / "checkouts" / name, self.store, get_container_uid_gid())
 
     def locate_shared(self, entry: Entry) -> Path:
         return self.folder / "shared" / make_key(msgspec.msgpack.encode(entry)).hex()
 
-    def share(self, entry: Entry) -> None:
+    def write_shared_file(self, entry: Entry) -> None:
         """Write the one copy of a file that many commands read. Blocks; the caller has the lock."""
         path = self.locate_shared(entry)
         draft = path.with_suffix(".new")
         try:
-            write_file(os.fsencode(draft), entry, read_chunks(self.store, [entry]), find_owner())
+            write_file(
+                os.fsencode(draft), entry, read_chunks(self.store, [entry]), get_container_uid_gid()
+            )
             draft.rename(path)
         finally:
             draft.unlink(missing_ok=True)
@@ -162,7 +164,7 @@ class Space:
         if all(record.outcome for record in records):
             folders.empty(self.folder / "shared")
             self.shared_bytes = 0
-        needed = set(self.offered if time.time() < self.used_s + _SWEEP_SECONDS else ())
+        needed = set(self.offered if time.time() < self.last_used_at + _SWEEP_SECONDS else ())
         for record in records:
             if record.outcome and record.outcome.changes:
                 needed.add(record.outcome.changes)
@@ -180,7 +182,7 @@ class CommandStorage:
         self._folder = node.home.path / FOLDER
         self.spaces: dict[bytes, Space] = {}
         self._warning = ""
-        self._cleared_s = 0.0
+        self._last_cleared_at = 0.0
 
     async def load(self) -> None:
         for folder in self._folder.glob("[0-9a-f]" * 64):
@@ -195,7 +197,7 @@ class CommandStorage:
                 await trio.sleep(_SWEEP_SECONDS)
                 for space in list(self.spaces.values()):
                     await space.drop_commands(fetched_too=False)
-                    if time.time() > space.used_s + _SWEEP_SECONDS / 2:
+                    if time.time() > space.last_used_at + _SWEEP_SECONDS / 2:
                         await self._evict(space, RETENTION_MS / 1_000)
         finally:
             for space in self.spaces.values():
@@ -214,10 +216,10 @@ class CommandStorage:
         if buyer not in self.spaces:
             self._folder.mkdir(mode=0o700, exist_ok=True)
             self.spaces[buyer] = Space(self._folder / buyer.hex())
-        self.spaces[buyer].used_s = time.time()
+        self.spaces[buyer].last_used_at = time.time()
         return self.spaces[buyer]
 
-    def count_room(self, space: Space) -> int:
+    def count_free_bytes(self, space: Space) -> int:
         quota = self._node.config.storage.command_bytes_max
         used = {other: other.count_bytes() for other in self.spaces.values()}
         free = shutil.disk_usage(self._folder).free - _RESERVE_BYTES
@@ -227,26 +229,31 @@ class CommandStorage:
     async def clear_for_outputs(self, space: Space) -> int:
         """Delete cached files if they take most of the quota, and return the free bytes."""
         cached = sum(other.count_bytes() for other in self.spaces.values())
-        if self.count_room(space) < cached and time.time() > self._cleared_s + _RECENT_SECONDS:
-            self._cleared_s = time.time()
+        if (
+            self.count_free_bytes(space) < cached
+            and time.time() > self._last_cleared_at + _RECENT_SECONDS
+        ):
+            self._last_cleared_at = time.time()
             await self._evict_until(space, cached)
-        return self.count_room(space)
+        return self.count_free_bytes(space)
 
     async def _evict_until(self, space: Space, size: int) -> None:
-        others = sorted(self.spaces.values(), key=lambda other: (other is not space, other.used_s))
+        others = sorted(
+            self.spaces.values(), key=lambda other: (other is not space, other.last_used_at)
+        )
         for other in others:
-            if size <= self.count_room(space):
+            if size <= self.count_free_bytes(space):
                 return
             await other.drop_commands(fetched_too=True)
             await self._evict(other, _RECENT_SECONDS)
 
     async def ensure_free_bytes(self, space: Space, size: int) -> None:
         """Delete cached files, this buyer's first, until `size` more bytes fit."""
-        if size <= self.count_room(space):
+        if size <= self.count_free_bytes(space):
             return
         if size <= self._node.config.storage.command_bytes_max // 2:
             await self._evict_until(space, size)
-        if size > (free_bytes := self.count_room(space)):
+        if size > (free_bytes := self.count_free_bytes(space)):
             remedy = (
                 "send less, or have its owner free the disk or raise [storage] command_bytes_max"
             )
@@ -278,10 +285,10 @@ class CommandStorage:
                         f"econode: {checkout.skipped} paths are too long or too many to return\n"
                     )
                     command.append_log(STDERR, notice.encode())
-                await self._release(space, command, changes)
+                await self._release_checkout(space, command, changes)
             return changes
 
-    async def _release(self, space: Space, command: HostedCommand, changes: bytes) -> None:
+    async def _release_checkout(self, space: Space, command: HostedCommand, changes: bytes) -> None:
         record = command.record
         assert record.outcome is not None
         assert command.checkout is not None

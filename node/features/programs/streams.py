@@ -33,12 +33,12 @@ class Streams:
         self._input = trio.lowlevel.FdStream(write_end)
         cleanup.callback(self._input.close)
         cleanup.callback(os.close, read_end)
-        self.inner = [read_end]
+        self.container_fds = [read_end]
         self._outputs: dict[int, int] = {}
         for stream in (STDOUT, STDERR):
             is_terminal = stream in order.terminals
             if stream == STDERR and order.is_merged:
-                self.inner.append(self.inner[STDOUT])
+                self.container_fds.append(self.container_fds[STDOUT])
                 break
             node_end, container_end = os.openpty() if is_terminal else os.pipe()
             cleanup.callback(os.close, node_end)
@@ -48,7 +48,7 @@ class Streams:
                 termios.tcsetwinsize(container_end, order.size)
             os.set_blocking(node_end, False)
             self._outputs[stream] = node_end
-            self.inner.append(container_end)
+            self.container_fds.append(container_end)
 
     def start(self, nursery: trio.Nursery) -> None:
         nursery.start_soon(self._forward_input)

@@ -21,8 +21,8 @@ from identity.keys import compute_peer_id
 from node.agents.offers import Offers
 from node.containers import fitness
 from node.containers.container import open_container
-from node.containers.spec import Grants, Mount, Spec, check_path
-from node.environments.building import Builder, Prepared
+from node.containers.spec import Grants, Mount, Spec, find_mount_obstacle
+from node.environments.building import Builder, PreparedEnvironment
 from node.features.calls.wares import CallFailed, Ware, Wares, Work
 from node.features.programs.function_sandbox import FunctionContainers
 from node.features.programs.hosted import HostedCommand, Record
@@ -107,7 +107,7 @@ class CommandSales:
 
     @property
     def _is_enabled(self) -> bool:
-        return self._offers.sharing.commands == "on" and self._offers.has_functions()
+        return self._offers.sharing.commands == "on" and self._offers.offers_functions()
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
@@ -214,7 +214,7 @@ class CommandSales:
         workers = self._executor.get_load(WARE).workers
         if needs.cores > workers or not self._offers.resources.meets(needs):
             return "the command needs more cores or memory than it shares"
-        return check_path(os.fsdecode(order.path))
+        return find_mount_obstacle(os.fsdecode(order.path))
 
     async def _host(self, sale: _Sale) -> None:
         command = sale.command
@@ -253,7 +253,7 @@ class CommandSales:
                 command.set_phase("it waits for free cores")
                 async with self._executor.occupy(sale.needs):
                     command.set_phase("it writes the folder")
-                    spec = await self._prepare(sale, prepared)
+                    spec = await self._prepare_container_spec(sale, prepared)
                     await sale.turn.wait_until_thawed()
                     return await self._run_container(sale, spec)
         except (RunFailed, InvalidBytes) as error:
@@ -274,7 +274,7 @@ class CommandSales:
             for entry in large[:SHARED_FILES_MAX]:
                 if not space.locate_shared(entry).exists():
                     await self._storage.ensure_free_bytes(space, count_bytes(entry.content))
-                    await _to_thread(space.share, entry)
+                    await _to_thread(space.write_shared_file, entry)
                 target = os.fsdecode(order.path + b"/" + entry.path)
                 mounts.append(Mount(space.locate_shared(entry), target))
                 del entries[entry.path]
@@ -287,7 +287,7 @@ class CommandSales:
             await _to_thread(checkout.prepare, entries)
         return mounts
 
-    async def _prepare(self, sale: _Sale, prepared: Prepared) -> Spec:
+    async def _prepare_container_spec(self, sale: _Sale, prepared: PreparedEnvironment) -> Spec:
         order = sale.order
         command = sale.command
         mounts = [*await self._write_folder(sale), *prepared.mounts, *sale.grants.folders]
@@ -329,7 +329,7 @@ class CommandSales:
             cleanup.callback(streams.drain)
             cleanup.callback(setattr, command, "container", None)
             async with (
-                open_container(spec, *streams.inner) as container,
+                open_container(spec, *streams.container_fds) as container,
                 trio.open_nursery() as nursery,
             ):
                 command.container = container

@@ -17,8 +17,8 @@ from econode.machine.package_index import PYTHON, PYTHONS
 from econode.runtime.function_call import ACCEPTED_CAPABILITY
 from econode.selling.calling import RunFailed
 from identity.keys import compute_peer_id
-from node.agents.offers import Offers, is_busy
-from node.features.wishes.board import count_free, read_wishes
+from node.agents.offers import Offers, is_involved
+from node.features.wishes.board import get_free_credits, read_wishes
 from node.home.capability import OtherPython, make_spec
 from node.home.config import Capability, Config
 from node.home.folder import NATIVE_NAME
@@ -60,7 +60,7 @@ def copy_entry_for(item: Capability, interpreter: Interpreter) -> OtherPython:
     """Copy the configured offer `item` for another Python interpreter. The copy keeps its buyers,
     prices and permissions.
     """
-    version, specification = native.write_promise(interpreter.python)
+    version, specification = native.make_version_and_spec(interpreter.python)
     fields = asdict(item) | {"version": version, "specification": specification}
     return OtherPython(**fields, interpreter=interpreter)
 
@@ -106,29 +106,29 @@ class OtherPythons:
             state = place.chain.state
             capability_ids_in_use.update(capability.id for capability in state.get_offer(me) or ())
             capability_ids_in_use.update(
-                task.capability for task in state.books.tasks.values() if is_busy(task, me)
+                task.capability for task in state.books.tasks.values() if is_involved(task, me)
             )
-        await self._offer(
+        await self._find_and_offer(
             [
                 python
                 for python in self._missing
-                if not capability_ids_in_use.isdisjoint(self._list_ids(python))
+                if not capability_ids_in_use.isdisjoint(self._list_capability_ids(python))
             ]
         )
 
-    def _list_ids(self, python: str) -> Iterator[bytes]:
+    def _list_capability_ids(self, python: str) -> Iterator[bytes]:
         placeholder = Interpreter(python, 0, "")
         return (make_spec(copy_entry_for(entry, placeholder)).id for entry in self._entries)
 
     async def run(self) -> None:
-        await self._offer([*self._missing])
+        await self._find_and_offer([*self._missing])
         if self._offers.is_discovering:
             self._offers.is_discovering = False
             self._offers.note_change()
         while self._missing or not self._has_offered_native:
             await await_beat(_POLL_SECONDS)
             for python, buyer in self._find_wishes().items():
-                await self._offer([python])  # the owner may have installed it meanwhile
+                await self._find_and_offer([python])  # the owner may have installed it meanwhile
                 if python in self._missing:
                     await self._download(python, buyer)
                 if python in self._missing:
@@ -137,17 +137,22 @@ class OtherPythons:
     def _find_wishes(self) -> dict[str, bytes]:
         """For each missing version, a buyer that wishes for it, is served by this node, and can
         pay."""
-        if not (self._entries and self._offers.has_functions()) or self._offers.suspension_reason:
+        if (
+            not (self._entries and self._offers.offers_functions())
+            or self._offers.suspension_reason
+        ):
             return {}
         due = (python for python, due_s in self._missing.items() if due_s <= trio.current_time())
-        names = {f"{native.NAME}@{native.write_promise(python)[0]}": python for python in due}
+        names = {
+            f"{native.NAME}@{native.make_version_and_spec(python)[0]}": python for python in due
+        }
         buyers = dict[str, bytes]()
         capability = make_spec(self._entries[0]).id
         price = compute_ask(self._offers.costs[capability], 0)
         for place in self._node.places.values():
             for buyer, wish in read_wishes(place):
                 if wish.capability in names and buyer != self._node.key.public:
-                    free_balance = count_free(place, buyer)
+                    free_balance = get_free_credits(place, buyer)
                     is_served = self._offers.serves(capability, buyer)
                     if not find_objection(wish, price, free_balance, is_served=is_served):
                         buyers.setdefault(names[wish.capability], buyer)
@@ -167,9 +172,9 @@ class OtherPythons:
         except (RunFailed, Error, OSError, Unmeasurable) as error:
             _warn_unusable(python, f"it cannot be downloaded: {error}")
         else:
-            await self._offer([python])
+            await self._find_and_offer([python])
 
-    async def _offer(self, pythons: list[str]) -> None:
+    async def _find_and_offer(self, pythons: list[str]) -> None:
         """Offer those of these Python versions for which this machine has a working interpreter.
         All are found first and then added together, since each change of the node's offer costs a
         fee.
@@ -180,7 +185,7 @@ class OtherPythons:
         ]
         for interpreter in filter(None, interpreters):
             del self._missing[interpreter.python]
-            self._add(interpreter)
+            self._add_offers(interpreter)
 
     def _find_working(self, python: str) -> Interpreter | None:
         """The latest interpreter of a minor version whose sandbox passes its test. Blocks."""
@@ -197,7 +202,7 @@ class OtherPythons:
             )
         return None
 
-    def _add(self, interpreter: Interpreter) -> None:
+    def _add_offers(self, interpreter: Interpreter) -> None:
         for item in (copy_entry_for(entry, interpreter) for entry in self._entries):
             if not self._offers.has_capacity(item):
                 reason = (

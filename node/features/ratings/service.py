@@ -2,7 +2,7 @@
 
 import trio
 
-from crdt.direct_reputation import SUMMARY, WorkSummary, WorkTally
+from crdt.direct_reputation import SUMMARY_ADDRESS, WorkSummary, WorkTally
 from crdt.items import Data
 from crdt.replica import ReplicaFull
 from identity import schema
@@ -15,7 +15,7 @@ from node.services.direct_scores import DirectScores
 
 PAUSE_SECONDS, URGENT_PAUSE_SECONDS = 3_600.0, 300.0
 """The least time between two summaries, and the least before one that reports wrong work."""
-_LEAVE_SECONDS = 0.5
+_SHUTDOWN_TIMEOUT_SECONDS = 0.5
 _UNPUBLISHED = "this node's ratings of sellers are not published"
 
 
@@ -58,7 +58,7 @@ class Ratings:
 
     async def leave(self) -> None:
         if self._changed.is_set():
-            with trio.move_on_after(_LEAVE_SECONDS):
+            with trio.move_on_after(_SHUTDOWN_TIMEOUT_SECONDS):
                 await self._publish()
 
     def list_warnings(self) -> list[str]:
@@ -66,13 +66,13 @@ class Ratings:
 
     async def _publish(self) -> None:
         logs = self._node.logs
-        value = schema.encode(WorkSummary(tuple(self._scores.own.values())))
+        value = schema.encode(WorkSummary(tuple(self._scores.own_tallies.values())))
         self._warning = ""
-        if not logs.directory.has_room(self._node.key.public, SUMMARY, len(value)):
+        if not logs.directory.has_room(self._node.key.public, SUMMARY_ADDRESS, len(value)):
             self._warning = f"{_UNPUBLISHED}: its data is full; see `econode data --help`"
         else:
             try:
-                await logs.write(Data(*SUMMARY, value))
+                await logs.write(Data(*SUMMARY_ADDRESS, value))
             except (LogClosed, OutboxFull, ReplicaFull) as error:
                 self._warning = f"{_UNPUBLISHED}: {error}"
         if self._warning:

@@ -64,7 +64,7 @@ async def _request_genesis(
 ) -> tuple[bytes, Genesis] | Problem:
     fallback = "or copy genesis.json from any partner's home, and give it with --genesis FILE"
     try:
-        peer = peer or await host.find_peer(address)
+        peer = peer or await host.identify_peer_at(address)
         connection = await host.dial(peer, address)
     except DialError as error:
         return Problem(

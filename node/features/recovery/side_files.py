@@ -19,7 +19,7 @@ from node.grants.book import GrantBook
 from node.logger.lines import about
 from node.place import NodeContext, Place
 from node.problem import Problem
-from node.services.trading import CATCHING_UP, lacks_own_operations
+from node.services.trading import CATCHING_UP, may_lack_own_operations
 
 logger = logging.getLogger("econode.recovery")
 
@@ -117,7 +117,7 @@ class SideFiles:
     def _is_ready_to_rewind(self, place: Place) -> bool:
         """Whether the node has fetched the history for which its files were waiting."""
         position = self._get_cuts().get(place.id.hex())
-        if position is None or lacks_own_operations(place):
+        if position is None or may_lack_own_operations(place):
             return False
         return Cut(place, position).is_exact
 

@@ -124,7 +124,7 @@ class Splits:
                 f"{split.describe()}. This node's history goes on; the other node's owner must"
                 " run `econode ledger rejoin`"
                 for split in self.list_splits(place)
-                if not split.stops and self._was_seen(place, split)
+                if not split.stops and self._was_peer_seen_recently(place, split)
             ]
         return alarms
 
@@ -157,7 +157,7 @@ class Splits:
         detail = f"{split.describe()}, so this node confirms no payments"
         return Problem("ledger-split", detail, remedy=remedy, status=503)
 
-    def _was_seen(self, place: Place, split: Split) -> bool:
+    def _was_peer_seen_recently(self, place: Place, split: Split) -> bool:
         peer_log = self._peers.get((place.id, parse_peer_id(split.peer)))
         return peer_log is not None and trio.current_time() < peer_log.seen_s + SEEN_SECONDS
 
@@ -266,11 +266,13 @@ class Splits:
             last = shared
             if split is not None and await self._must_check_split_position(place, split, status):
                 last = min(shared, split.position)
-            heads_match = await self._has_head(place, status, last)
+            heads_match = await self._has_same_head(place, status, last)
             search = Search(0 if heads_match else last)  # 0: nothing is left to compare
             while (position := search.position) is not None:
                 answer = await self._fetch(place, peer, position)
-                search.take(answer, await self._read_own(place, position, len(answer.batches)))
+                search.handle_answer(
+                    answer, await self._read_own(place, position, len(answer.batches))
+                )
             peer_log.equal = last if search.is_equal() else -1
             if search.is_equal() and split is not None:
                 await self._clear_split(place, split)
@@ -300,7 +302,7 @@ class Splits:
         has_skipped = begin is not None and begin.position >= split.position
         return not status.head or (split.stops and has_skipped)
 
-    async def _has_head(self, place: Place, status: Status, last: int) -> bool:
+    async def _has_same_head(self, place: Place, status: Status, last: int) -> bool:
         """Whether the peer's log ends at position `last`, with the same entry as this node's."""
         if status.executed != last or not status.head:
             return False
@@ -416,4 +418,4 @@ class Splits:
     def _resume_seat(self, place: Place, now_ms: int) -> Step:
         if self._find_obstacle(place) is not None:  # another split was found meanwhile
             return Step()
-        return place.seat.proceed(place.chain.get_position(), now_ms)
+        return place.seat.unpause(place.chain.get_position(), now_ms)

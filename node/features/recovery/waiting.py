@@ -33,13 +33,13 @@ from protocols.step import Step
 
 logger = logging.getLogger("econode.recovery")
 
-LISTEN_MS = 20_000
+WAIT_MS_MIN = 20_000
 """The shortest time that a restored node waits after startup.
 
 Every running node redials within this time. So a partner gets to report even if it joined so
 recently that no known batch mentions it.
 """
-STRANGERS_MS = 30 * 86_400_000
+ADMIT_STRANGERS_MS = 30 * 86_400_000
 """For this long after a restore, peers without an account may connect, because their account may
 have been created by a batch that the restore lost.
 """
@@ -196,7 +196,7 @@ class RestoreWait:
             claimed, is_light = claims[peer]
             if claimed > position:
                 awaited.append(AwaitedPartner(name, "light" if is_light else "ahead", claimed))
-            elif not is_light and place.is_account(peer) and not self._has_own_log(peer):
+            elif not is_light and place.is_account(peer) and not self._is_own_log_synced_with(peer):
                 awaited.append(AwaitedPartner(name, "comparing"))
         return awaited
 
@@ -219,9 +219,9 @@ class RestoreWait:
             if committee == place.id and (believes_strangers or place.is_account(peer))
         }
 
-    def _has_own_log(self, peer: bytes) -> bool:
+    def _is_own_log_synced_with(self, peer: bytes) -> bool:
         """Whether this node has got back all entries of its personal log that `peer` holds."""
-        return not self._holds_log_back() or self._node.logs.is_level_with(peer)
+        return not self._holds_log_back() or self._node.logs.poll_caught_up_with(peer)
 
     def _can_end_wait(self, place: Place) -> bool:
         """Whether the wait after a restore can end, because no peer can still hold anything that
@@ -232,16 +232,17 @@ class RestoreWait:
         if not core.is_member:
             # This node may have been a member, and voted, in an epoch after its backup. In any
             # quorum of members at least one would know of that epoch, so wait for a quorum.
-            synced_members = sum(map(self._has_own_log, committee.members))
+            synced_members = sum(map(self._is_own_log_synced_with, committee.members))
             return (
-                place.seat.catch_up.count_reached() >= committee.q and synced_members > committee.f
+                place.seat.catch_up.count_members_not_ahead() >= committee.q
+                and synced_members > committee.f
             )
         if not core.memory.is_waiting_alone() or self._list_awaited(place):
             return False
         # Partners may have joined after the backup, so an empty list of awaited partners proves
         # nothing. Wait until some account has reported and all have had time to dial.
         was_answered = any(id_ == place.id and place.is_account(key) for id_, key in self._claims)
-        has_listened = read_timer_ms() - self._node.started_ms >= LISTEN_MS
+        has_listened = read_timer_ms() - self._node.started_ms >= WAIT_MS_MIN
         return was_answered and has_listened and core.executed > 0
 
     def _holds_log_back(self) -> bool:
@@ -250,7 +251,7 @@ class RestoreWait:
 
     def _may_have_lost_accounts(self) -> bool:
         core = self._node.main.seat.core
-        is_recent = read_clock_ms() < self._splits.record.restored_ms + STRANGERS_MS
+        is_recent = read_clock_ms() < self._splits.record.restored_ms + ADMIT_STRANGERS_MS
         is_alone = core.is_member and core.committee.n == 1
         return core.memory.is_waiting_alone() or (is_alone and is_recent)
 
@@ -304,7 +305,7 @@ class RestoreWait:
         if not awaited:
             partners = "any partner that joined after the backup"
             if self._claims:
-                partners += f", until {LISTEN_MS // 1000} s after its start"
+                partners += f", until {WAIT_MS_MIN // 1000} s after its start"
         return Problem(
             AWAITS_PARTNERS,
             "this node was restored or has rejoined, and orders nothing until it has all batches"

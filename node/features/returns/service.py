@@ -93,7 +93,7 @@ class ReturnFlow:
         require_rules(self._node.main, SINCE.cells, "credits can be returned")
         async with self._lock:
             record = self._read()
-            yesterday = self._read_day() - 1
+            yesterday = self._estimate_today() - 1
             await self._write(
                 replace(record, daily_ppm=daily_ppm, day=max(record.day or 0, yesterday))
             )
@@ -111,7 +111,7 @@ class ReturnFlow:
                 if record != stored:  # a successor takes over only what is stored
                     await self._write(record)
                 return
-            today = self._read_day()
+            today = self._estimate_today()
             days = 0 if record.day is None else today - record.day
             books = place.chain.state.books
             due = returns.plan_returns(books, self._me, dict(record.earned), share, days)
@@ -128,7 +128,7 @@ class ReturnFlow:
         end = place.chain.get_position()
         head = place.chain.get_head()
         await place.flush()
-        record = await self._fit_to_log(record, end)
+        record = await self._drop_abandoned_earnings(record, end)
         earned = dict(record.earned)
         last_position = record.position
         last_item = U63_MAX  # all facts at that position are counted already
@@ -141,7 +141,7 @@ class ReturnFlow:
                 break
             for row in rows:
                 if row.position <= end:
-                    returns.count_work(earned, load_own_fact(row.data), self._me)
+                    returns.add_work_payments(earned, load_own_fact(row.data), self._me)
             last_position = rows[-1].position
             last_item = rows[-1].item
         is_pruned = any(last > record.position for _, last in await ledger.read_gaps(place.id))
@@ -155,7 +155,7 @@ class ReturnFlow:
         record = replace(record, earned=tuple(earned.items()), received=tuple(received.items()))
         return replace(record, position=end, head=head)
 
-    async def _fit_to_log(self, record: _File, end: int) -> _File:
+    async def _drop_abandoned_earnings(self, record: _File, end: int) -> _File:
         """Drop earnings that were counted in a history which the ledger has given up. Those of a
         network's predecessor stay."""
         node = self._node
@@ -171,7 +171,7 @@ class ReturnFlow:
             return choose_return_ppm(self._node.genesis)
         return record.daily_ppm
 
-    def _read_day(self) -> int:
+    def _estimate_today(self) -> int:
         return self._node.main.estimate_agreed_ms() // returns.DAY_MS
 
     def _read(self) -> _File:

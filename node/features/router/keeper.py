@@ -20,8 +20,8 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("econode.router")
 
-ROUND_SECONDS_MAX = 20.0
-LEAVE_SECONDS_MAX = 2.0
+RENEWAL_TIMEOUT_SECONDS = 20.0
+REMOVAL_TIMEOUT_SECONDS = 2.0
 _RENEW_SECONDS = 60.0
 """The longest pause between two renewals of the port mapping. It is short because a renewal also
 detects that the router has rebooted or has a new outside address.
@@ -60,7 +60,7 @@ class PortKeeper:
         with trio.CancelScope() as self._renewing:
             while True:
                 async with self._lock:
-                    self._report(await self._renew())
+                    self._publish_state(await self._renew())
                 await trio.sleep(min(_RENEW_SECONDS, self._network.port_lease_s / 3))
 
     async def leave(self) -> None:
@@ -72,7 +72,7 @@ class PortKeeper:
         if self._router is None or (port := self._mapping.port) is None:
             return
         try:
-            with trio.fail_after(LEAVE_SECONDS_MAX):
+            with trio.fail_after(REMOVAL_TIMEOUT_SECONDS):
                 async with self._lock:
                     await self._mapping.remove(self._router)
         except (RouterError, trio.TooSlowError):
@@ -120,7 +120,7 @@ class PortKeeper:
         except ImportError as error:
             remedy = "install Econode again, with its dependencies"
             raise RouterError(f"the library for UPnP does not load: {error}", remedy) from None
-        with trio.move_on_after(ROUND_SECONDS_MAX):
+        with trio.move_on_after(RENEWAL_TIMEOUT_SECONDS):
             if self._router is not None and self._router.route == route:
                 try:
                     return await self._mapping.renew(self._router)
@@ -130,7 +130,7 @@ class PortKeeper:
             return await self._mapping.renew(router)
         raise NoAnswer(route.gateway)
 
-    def _report(self, state: RouterPort) -> None:
+    def _publish_state(self, state: RouterPort) -> None:
         """Announce the address, and log each change."""
         self._node.outside_address = state.address
         if state != self.state:

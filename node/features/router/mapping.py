@@ -49,13 +49,13 @@ class PortMapping:
 
     async def renew(self, router: "Router") -> str:
         """Make or renew the mapping. Returns the multiaddr at which it is reached."""
-        host = _check_outside(router.route.gateway, await router.read_outside_address())
+        host = _parse_public_address(router.route.gateway, await router.read_outside_address())
         if self.port is None:
-            ports = await self._list_free_ports(router)
+            ports = await self._reclaim_and_list_ports(router)
         elif await self._is_still_mapped(router, self.port):
             ports = [self.port]
         else:
-            ports = await self._list_free_ports(router, self.port)
+            ports = await self._reclaim_and_list_ports(router, self.port)
         for port in ports:
             self.port = port  # set first, so that a shutdown during the request can remove it
             try:
@@ -101,7 +101,7 @@ class PortMapping:
         )
         return False
 
-    async def _list_free_ports(self, router: "Router", *preferred: int) -> list[int]:
+    async def _reclaim_and_list_ports(self, router: "Router", *preferred: int) -> list[int]:
         """List the outside ports that this node may ask the router for, in order of preference. A
         port that the router already forwards to this node comes first.
         """
@@ -147,7 +147,7 @@ def _forwards_to_us(router: "Router", entry: "Entry") -> bool:
     return (entry.host, entry.port) == (router.route.host, router.route.port)
 
 
-def _check_outside(gateway: str, text: str) -> IPv4Address:
+def _parse_public_address(gateway: str, text: str) -> IPv4Address:
     """The router's outside address, if others on the internet can reach it. Raises RouterError."""
     if text in ("", "0.0.0.0"):
         raise RouterError(

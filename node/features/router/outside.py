@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import trio
 
-from node.home.addresses import find_dialable, find_outward_port, write_tcp
+from node.home.addresses import find_dialable, find_outward_port, format_tcp_address
 from node.links.observed import ExternalAddress
 from node.machine.beat import await_beat
 from node.place import NodeContext
@@ -12,7 +12,7 @@ from node.problem import Problem
 from node.schemas.service import OutsideAddress
 
 POLL_SECONDS = 2.0
-STUN_SECONDS = 300.0
+STUN_INTERVAL_SECONDS = 300.0
 STUN_RETRY_SECONDS = 30.0
 
 
@@ -21,7 +21,7 @@ class OutsideWatch:
         self._node = node
         self._network = node.config.network
         self._outside: ExternalAddress | None = None
-        self._stun_due_s = 0.0
+        self._next_stun_at = 0.0
         self._last_local_address = ""
         self._failure: Problem | None = None
 
@@ -33,7 +33,7 @@ class OutsideWatch:
         while True:
             self._publish()
             await await_beat(POLL_SECONDS)
-            observed = await self._node.transport.observers.ask()
+            observed = await self._node.transport.address_finder.ask()
             if observed is None and last_observed:
                 await self.refresh()
             elif observed is None:
@@ -45,7 +45,7 @@ class OutsideWatch:
 
     async def refresh(self) -> None:
         """Ask a STUN server now, if the owner allows that: the address may have changed."""
-        self._stun_due_s = 0.0
+        self._next_stun_at = 0.0
         await self._ask_stun_if_due()
         self._publish()
 
@@ -60,13 +60,13 @@ class OutsideWatch:
         port = find_outward_port(self._node.transport.listen_addresses())
         self._node.observed_address = None
         if port and self._outside and self._outside.nat == "keeps-ports":
-            self._node.observed_address = write_tcp(self._outside.host, port)
+            self._node.observed_address = format_tcp_address(self._outside.host, port)
 
     async def _ask_stun_if_due(self) -> None:
         if not self._network.stun:
             return
         local = find_dialable("/ip4/0.0.0.0/")
-        if local == self._last_local_address and trio.current_time() < self._stun_due_s:
+        if local == self._last_local_address and trio.current_time() < self._next_stun_at:
             return
         from node.features.router.stun import ask_servers  # loads a library
 
@@ -76,5 +76,5 @@ class OutsideWatch:
             self._failure = None
         except Problem as problem:
             self._failure = problem
-        pause_s = STUN_RETRY_SECONDS if self._failure else STUN_SECONDS
-        self._stun_due_s = trio.current_time() + pause_s
+        pause_s = STUN_RETRY_SECONDS if self._failure else STUN_INTERVAL_SECONDS
+        self._next_stun_at = trio.current_time() + pause_s

@@ -53,14 +53,14 @@ async def _ask_server(server: str) -> ExternalAddress:
         while mapped is None:
             await socket.send(bytes(request))
             with trio.move_on_after(_REPEAT_SECONDS):
-                mapped = read_response(await socket.recv(_PACKET_BYTES), request.transaction_id)
+                mapped = parse_response(await socket.recv(_PACKET_BYTES), request.transaction_id)
         outside = classify_nat(socket.getsockname(), mapped)
     if outside is None:
         raise ValueError(f"it sees {mapped[0]}, which is no IPv4 address on the internet")
     return outside
 
 
-def read_response(data: bytes, transaction: bytes) -> tuple[str, int]:
+def parse_response(data: bytes, transaction: bytes) -> tuple[str, int]:
     """The host and the port that a server has seen. Raises ValueError."""
     try:
         message = stun.parse_message(data)

@@ -26,7 +26,7 @@ DATAGRAM_BYTES_MAX = 2_048
 REQUEST_SECONDS_MAX = 5.0
 ANSWER_BYTES_MAX = 128 * 1024
 DESCRIPTIONS_MAX = 32
-_SSDP = ("239.255.255.250", 1900)
+_SSDP_MULTICAST_ADDRESS = ("239.255.255.250", 1900)
 _DEVICES = tuple(f"urn:schemas-upnp-org:device:InternetGatewayDevice:{n}" for n in (1, 2))
 _SERVICES = (":WANIPConnection:", ":WANPPPConnection:")
 
@@ -55,18 +55,20 @@ async def search(route: GatewayRoute) -> str:
         while True:
             # Ask the gateway directly as well as by multicast: this machine's firewall may admit
             # only replies from an address that was asked directly.
-            for target in (_SSDP, (route.gateway, _SSDP[1])):
+            for target in (_SSDP_MULTICAST_ADDRESS, (route.gateway, _SSDP_MULTICAST_ADDRESS[1])):
                 for device in _DEVICES:
-                    await udp.sendto(build_ssdp_search_packet(_SSDP, 1, device), target)
+                    await udp.sendto(
+                        build_ssdp_search_packet(_SSDP_MULTICAST_ADDRESS, 1, device), target
+                    )
             with trio.move_on_after(SEARCH_SECONDS_MAX / 3):
                 while True:
                     data, sender = await udp.recvfrom(DATAGRAM_BYTES_MAX)
-                    if sender[0] == route.gateway and (url := _read_location(data, sender)):
+                    if sender[0] == route.gateway and (url := _parse_location(data, sender)):
                         return url
     raise NoAnswer(route.gateway)
 
 
-def _read_location(data: bytes, sender: tuple[str, int]) -> str | None:
+def _parse_location(data: bytes, sender: tuple[str, int]) -> str | None:
     try:
         _, headers = decode_ssdp_packet(data, None, sender)
     except Exception:  # the library names no errors for damaged packets
@@ -83,7 +85,7 @@ class _Requester(UpnpRequester):
 
     def __init__(self, route: GatewayRoute) -> None:
         self._route = route
-        self._descriptions = 0
+        self._descriptions_fetched = 0
 
     async def async_http_request(self, http_request: HttpRequest) -> HttpResponse:
         gateway = self._route.gateway
@@ -92,8 +94,8 @@ class _Requester(UpnpRequester):
         if (url.scheme, url.host) != ("http", gateway):
             raise BadAnswer(gateway, f"it points to {str(url)[:80]!a}, not to http://{gateway}")
         if method == "GET":
-            self._descriptions += 1
-        if self._descriptions > DESCRIPTIONS_MAX:
+            self._descriptions_fetched += 1
+        if self._descriptions_fetched > DESCRIPTIONS_MAX:
             raise BadAnswer(gateway, f"it names more than {DESCRIPTIONS_MAX} descriptions")
         request = httpx.Request(
             method, url, headers=http_request.headers, content=http_request.body
@@ -148,7 +150,7 @@ class Router:
 
     async def look_up(self, port: int) -> Entry:
         """The mapping of an outside port. Raises Refused, with the code 714 if there is none."""
-        fields = await self._call("GetSpecificPortMappingEntry", **_name(port))
+        fields = await self._call("GetSpecificPortMappingEntry", **_make_mapping_key(port))
         with _translate_errors(self.route.gateway):
             label = str(fields.get("NewPortMappingDescription"))
             return Entry(str(fields["NewInternalClient"]), int(fields["NewInternalPort"]), label)
@@ -159,7 +161,7 @@ class Router:
         """
         await self._call(
             "AddPortMapping",
-            **_name(port),
+            **_make_mapping_key(port),
             NewInternalPort=self.route.port,
             NewInternalClient=self.route.host,
             NewEnabled=True,
@@ -168,14 +170,14 @@ class Router:
         )
 
     async def delete(self, port: int) -> None:
-        await self._call("DeletePortMapping", **_name(port))
+        await self._call("DeletePortMapping", **_make_mapping_key(port))
 
     async def _call(self, action: str, **arguments: Any) -> Mapping[str, Any]:
         with _translate_errors(self.route.gateway):
             return await self._service.action(action).async_call(**arguments)
 
 
-def _name(port: int) -> dict[str, Any]:
+def _make_mapping_key(port: int) -> dict[str, Any]:
     return {"NewRemoteHost": "", "NewExternalPort": port, "NewProtocol": "TCP"}
 
 

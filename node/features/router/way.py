@@ -13,7 +13,7 @@ _ROUTES = Path("/proc/thread-self/net/route")
 _ROUTE_COMMAND = ("/sbin/route", "-n", "get", "default")
 _UP_THROUGH_GATEWAY = 0x3
 """The kernel's route flags RTF_UP | RTF_GATEWAY."""
-_HOME_NETWORKS = tuple(map(IPv4Network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")))
+_PRIVATE_NETWORKS = tuple(map(IPv4Network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")))
 
 
 class GatewayRoute(NamedTuple):
@@ -31,11 +31,11 @@ def find_gateway_route(listen: Iterable[str]) -> GatewayRoute | None:
     node does not listen on that address.
     """
     gateway = _read_gateway()
-    host = gateway and _find_source(gateway)
+    host = gateway and _find_local_address(gateway)
     if (
         not gateway
         or not host
-        or not any(IPv4Address(host) in network for network in _HOME_NETWORKS)
+        or not any(IPv4Address(host) in network for network in _PRIVATE_NETWORKS)
     ):
         return None
     for address in listen:
@@ -73,7 +73,7 @@ def _read_macos_gateway() -> str | None:
     return match[1] if match else None
 
 
-def _find_source(gateway: str) -> str | None:
+def _find_local_address(gateway: str) -> str | None:
     """Return this machine's address on the route to the gateway. It is found by connecting a UDP
     socket, which sends no packet.
     """

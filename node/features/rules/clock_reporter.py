@@ -35,7 +35,7 @@ class ClockReporter:
                 due_s = now_s + PATIENCE_SECONDS
             elif now_s >= due_s and find_refusal(self._place) is None:
                 self._place.account.try_submit(ReportClock(read_clock_ms()))
-                due_s = now_s + clocks.REPORT_MS / 1000
+                due_s = now_s + clocks.REPORT_LIFETIME_MS / 1000
 
     def list_warnings(self) -> list[str]:
         lead_ms = self._place.chain.get_time_ms() - read_clock_ms()

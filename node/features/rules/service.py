@@ -29,7 +29,7 @@ from protocols.economy.members.amendments import (
     check_consent,
     is_in_force,
     list_amendable,
-    list_open,
+    list_pending_consents,
 )
 from protocols.economy.operations.amendments import ConsentAmendment, SetAllowance
 from protocols.named_rules import SINCE
@@ -60,7 +60,12 @@ class RulesService:
                 schemas.RulesParameter(x, getattr(now, x), getattr(first, x), *get_bounds(first, x))
                 for x in list_amendable(books)
             ),
-            tuple(map(self._describe, dict.fromkeys(each.amendment for each in list_open(books)))),
+            tuple(
+                map(
+                    self._describe,
+                    dict.fromkeys(each.amendment for each in list_pending_consents(books)),
+                )
+            ),
             books.stake.get(COMMON, "treasury"),
             tuple(
                 schemas.Allowance(
@@ -96,7 +101,7 @@ class RulesService:
         if len(prefix) < _SHORT_DIGITS:
             detail = f"expected at least {_SHORT_DIGITS} digits of the id, got {len(prefix)}"
             raise Problem("invalid-request", detail, remedy="see `econode rules show`")
-        opened = list_open(self._place.chain.state.books)
+        opened = list_pending_consents(self._place.chain.state.books)
         found = {each.amendment for each in opened if each.id.hex().startswith(prefix)}
         if len(found) > 1:
             raise ambiguous("proposals", prefix)
@@ -155,13 +160,17 @@ class RulesService:
         return schemas.RulesProposal(
             id_.hex(),
             schemas.RulesChange(values, tuple(map(_describe_terms, amendment.allowances))),
-            tuple(compute_peer_id(each.member) for each in list_open(books) if each.id == id_),
+            tuple(
+                compute_peer_id(each.member)
+                for each in list_pending_consents(books)
+                if each.id == id_
+            ),
             books.committee.q,
             is_in_force(books, amendment),
         )
 
     def list_samples(self) -> Iterator[Sample]:
-        count = len({each.id for each in list_open(self._place.chain.state.books)})
+        count = len({each.id for each in list_pending_consents(self._place.chain.state.books)})
         yield "econode_rule_proposals", (self._place.name,), count
 
 

@@ -58,13 +58,13 @@ class Application:
         while True:
             await trio.sleep(RETRY_SECONDS)
             if self._book.seats.withdraws_offer or self._has_own_machine_ahead():
-                await self._withdraw_offer()
+                await self._stop_volunteering()
             request = self._book.seats.request
             if request is not None and not self._node.main.seat.catch_up.is_behind():
                 if request.is_volunteer:
                     await self._volunteer()
                 else:
-                    await self._go_on(request)
+                    await self._retry_request(request)
 
     def handle(self, peer: bytes, message: TellSeat) -> None:
         if message.committee == self._node.main_id and peer == self._book.find_gatekeeper():
@@ -128,7 +128,7 @@ class Application:
         ahead = takewhile(lambda key: key != self._node.key.public, queue)
         return not self._node.own_machines.isdisjoint(ahead)
 
-    async def _withdraw_offer(self) -> None:
+    async def _stop_volunteering(self) -> None:
         """End an application that this node made as a volunteer.
 
         Does nothing until this node has caught up with a working committee. The same operation
@@ -168,7 +168,7 @@ class Application:
         self._failure = ""
         self._book.change(request=None)
 
-    async def _go_on(self, request: Request) -> None:
+    async def _retry_request(self, request: Request) -> None:
         place = self._node.main
         gatekeeper = self._book.find_gatekeeper()
         if place.committee.is_member(self._node.key.public):

@@ -8,7 +8,7 @@ may be a point of failure.
 from collections.abc import Mapping, Set
 from dataclasses import dataclass
 
-from node.links.circuit import is_circuit, read_relay_key
+from node.links.circuit import is_circuit, parse_relay_key
 from node.place import NodeContext
 
 
@@ -61,13 +61,13 @@ def observe_paths(node: NodeContext) -> Paths:
     connected = {link.peer: link.multiaddr for link in node.transport.links() if link.connected}
     for peer, address in (connected | {node.key.public: ""}).items():
         entry = node.addresses.get(peer)
-        dialled = node.transport.find_dialled(peer)
+        dialled = node.transport.find_dialled_address(peer)
         claims_reachable = entry.record.reachable if entry else not is_circuit(address)
         if claims_reachable or (dialled and not is_circuit(dialled)):
             dialable.add(peer)
         else:
             circuits = filter(is_circuit, entry.addresses if entry else (address,))
-            relays[peer] = set(map(read_relay_key, circuits))
+            relays[peer] = set(map(parse_relay_key, circuits))
     # A record may still name a relay that has stopped. This node can detect that for the relays
     # that it dials.
     stopped = {link.peer for link in node.transport.links() if not link.connected}

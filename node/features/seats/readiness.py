@@ -13,8 +13,8 @@ import trio
 from node.machine.beat import await_beat
 from node.machine.clock import read_clock_ms
 from node.place import NodeContext
-from protocols.agents.attendance import GAP_MS
-from protocols.agents.seating import GROWN_SIZES
+from protocols.agents.attendance import SHORT_ABSENCE_MS
+from protocols.agents.seating import TARGET_SIZES
 from protocols.economy.members.seats import list_candidates
 from protocols.seats import LINKED_MAX, READINESS_FEATURE, ShowReadiness
 
@@ -22,7 +22,7 @@ REPORT_SECONDS = 2.0
 _ASK_SECONDS_MAX = 2.0
 
 
-class Wakefulness:
+class SuspendDetector:
     """Detects that the machine was suspended. Timers stand still during a suspension while the wall
     clock goes on, so a regular check then sees a gap.
     """
@@ -30,11 +30,12 @@ class Wakefulness:
     def __init__(self) -> None:
         self._checked_s = time.time()
 
-    def has_slept(self) -> bool:
-        """Whether more than `GAP_MS` of wall-clock time has passed since the last call."""
+    def detect_suspend(self) -> bool:
+        """Whether more than `SHORT_ABSENCE_MS` of wall-clock time has passed since the last
+        call."""
         previous_s = self._checked_s
         self._checked_s = time.time()
-        return (self._checked_s - previous_s) * 1000 > GAP_MS
+        return (self._checked_s - previous_s) * 1000 > SHORT_ABSENCE_MS
 
 
 class Readiness:
@@ -46,15 +47,15 @@ class Readiness:
 
     async def run(self) -> None:
         node = self._node
-        suspend_detector = Wakefulness()
+        suspend_detector = SuspendDetector()
         while True:
             await await_beat(REPORT_SECONDS)
-            if suspend_detector.has_slept():
+            if suspend_detector.detect_suspend():
                 self._awake_since_ms = read_clock_ms()
             books = node.main.chain.state.books
             me = node.key.public
             candidates = [candidate.account for candidate in list_candidates(books)]
-            may_grow = me in candidates and books.committee.n < GROWN_SIZES[-1]
+            may_grow = me in candidates and books.committee.n < TARGET_SIZES[-1]
             node.dial("seats", [key for key in candidates if key != me] if may_grow else ())
             if me in books.seating.applicants:
                 await self._report([*books.committee.members, *candidates])

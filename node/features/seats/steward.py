@@ -16,7 +16,7 @@ from crdt.facts import MemberLeft
 from identity.keys import compute_peer_id
 from node.consensus.account import Ordered
 from node.features.seats.book import SeatBook
-from node.features.seats.readiness import REPORT_SECONDS, Wakefulness
+from node.features.seats.readiness import REPORT_SECONDS, SuspendDetector
 from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.place import NodeContext
@@ -25,7 +25,7 @@ from node.schemas.service import Executed
 from node.services.orders import order, tell_fact
 from node.services.trading import find_refusal
 from protocols.agents.attendance import Attendance
-from protocols.agents.seating import Observer, VotePacer, choose_step, list_ready
+from protocols.agents.seating import Observer, VotePacer, choose_operation, list_ready
 from protocols.economy.operations.seats import ConsentSeat, VoteSeats
 from protocols.seats import READINESS_FEATURE, ShowReadiness
 
@@ -46,7 +46,7 @@ class Steward:
         """The last report of each applicant, with the time of its arrival."""
         self._last_vote: Ordered | None = None
         self._pacer = VotePacer()
-        self._holds = 0
+        self._vote_suspensions = 0
 
     async def load(self) -> None:
         stored = self._book.seats.silent_since
@@ -54,13 +54,13 @@ class Steward:
         self._node.transport.features.announce(READINESS_FEATURE)
 
     async def run(self) -> None:
-        suspend_detector = Wakefulness()
+        suspend_detector = SuspendDetector()
         while True:
             await await_beat(POLL_SECONDS)
-            if suspend_detector.has_slept():
-                self._attendance.interrupt()
+            if suspend_detector.detect_suspend():
+                self._attendance.forget_current_absences()
             if self._book.may_consent():
-                self._look()
+                self._record_attendance_and_vote()
             else:
                 self._attendance = Attendance({})
             silent = self._attendance.silent_since
@@ -123,14 +123,14 @@ class Steward:
         ]
 
     @contextmanager
-    def hold_seats(self) -> Iterator[None]:
+    def suspend_seat_votes(self) -> Iterator[None]:
         """Cast no automatic votes on seats inside the `with` block, so that a successor replaces
         this node instead of being seated beside it."""
-        self._holds += 1
+        self._vote_suspensions += 1
         try:
             yield
         finally:
-            self._holds -= 1
+            self._vote_suspensions -= 1
 
     async def hand_over(self, successor: bytes | None = None) -> Executed:
         """Give this node's seat to `successor`, or else to the first candidate that is ready. This
@@ -146,7 +146,7 @@ class Steward:
                 return tell_fact(ordered, lambda fact: fact == MemberLeft(account=me))
         raise explain_reason("members_needed")
 
-    def _look(self) -> None:
+    def _record_attendance_and_vote(self) -> None:
         place = self._node.main
         observer = self.observe()
         books = place.chain.state.books
@@ -154,16 +154,18 @@ class Steward:
         if len(observer.linked & set(members)) < books.committee.q:
             self._attendance.note_outage(observer.now_ms)
             return
-        self._attendance.note(observer.now_ms, members, books.seating.applicants, observer.linked)
+        self._attendance.record_connected(
+            observer.now_ms, members, books.seating.applicants, observer.linked
+        )
         if (
             self._has_pending_vote()
             or place.seat.catch_up.is_behind()
             or find_refusal(place) is not None
         ):
             return
-        step = choose_step(books, observer)
+        step = choose_operation(books, observer)
         if isinstance(step, VoteSeats) and (
-            self._holds or not self._pacer.take_turn(books, step, observer.now_ms)
+            self._vote_suspensions or not self._pacer.try_cast(books, step, observer.now_ms)
         ):
             return
         if step is not None:

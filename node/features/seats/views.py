@@ -15,7 +15,7 @@ from node.features.seats.steward import Steward
 from node.place import Place
 from node.schemas import service
 from protocols.agents.attendance import STEADY_MS
-from protocols.agents.seating import GROWN_SIZES, Observer, list_ready
+from protocols.agents.seating import TARGET_SIZES, Observer, list_ready
 from protocols.committee import BYZANTINE_MEMBERS_MIN
 from protocols.economy.books import Books
 from protocols.economy.members.seats import is_eligible, list_candidates
@@ -71,7 +71,7 @@ def _explain_wait(
         return "a day of steady connection"
     elif applicant not in list_ready(books, observer):
         return "the whole ledger, and connections to all members"
-    next_size = next((grown for grown in GROWN_SIZES if grown > committee.n), None)
+    next_size = next((grown for grown in TARGET_SIZES if grown > committee.n), None)
     growth = (
         f"{(next_size or 0) - committee.n} ready candidates that are all connected to each other"
     )

@@ -93,7 +93,7 @@ class Sharing:
         is_idle = settings.sharing.priority == "idle"
         total_bytes = resources.memory_total_bytes
         return SharingState(
-            functions=self._offers.has_functions(),
+            functions=self._offers.offers_functions(),
             absence=self._offers.suspension_reason,
             priority=settings.sharing.priority,
             cores=min(count_workers(settings), resources.cores),
@@ -168,10 +168,10 @@ class Sharing:
         ]
         if not (self._settings.agent.enabled and self._settings.sharing.functions):
             entries = []
-        if entries and not self._offers.has_functions():
+        if entries and not self._offers.offers_functions():
             programs = any(entry.programs for entry in entries)
             await trio.to_thread.run_sync(check_fitness, self._node.home.path, programs)
-        had_functions = self._offers.has_functions()
+        had_functions = self._offers.offers_functions()
         await self._offers.switch_functions(entries)
         if had_functions and not entries:
             self._guests.hand_back(_ENDED, lambda visit: self._offers.is_function(visit.capability))

@@ -15,7 +15,7 @@ from node.commands.common import (
     render_pairs,
     show,
 )
-from node.commands.genesis import AddressOption, find_own_address
+from node.commands.genesis import AddressOption, find_own_identity
 from node.machine.local_time import tell_day
 from node.problem import Problem
 
@@ -60,7 +60,7 @@ def _found(
         if node_home.switch_path.exists():
             switch.finish(node_home)
         elif not _has_founded(node_home):
-            _, address = find_own_address(node_home, address)
+            _, address = find_own_identity(node_home, address)
             _confirm_and_switch(node_home, offers.make_offer(node_home, address), yes)
     _show_successor(node_home, json)
     hint("send the file to the other owners, who run: econode successor follow FILE", json)
@@ -96,7 +96,7 @@ def _follow(
         if node_home.switch_path.exists():
             switch.finish(node_home)
         if (offer := offers.read_offer(node_home, file)) is not None:
-            _review(node_home, offer, accept_differences)
+            _review_offer(node_home, offer, accept_differences)
             _confirm_and_switch(node_home, offer, yes)
     _show_successor(node_home, json)
 
@@ -108,7 +108,7 @@ def _has_founded(home: "Home") -> bool:
     return is_founder and genesis.get_predecessor() is not None and not home.has_history()
 
 
-def _review(home: "Home", offer: "Offer", accepts_differences: bool) -> None:
+def _review_offer(home: "Home", offer: "Offer", accepts_differences: bool) -> None:
     """Print how the offer differs from this node's ledger. Raises Problem if it is refused."""
     from identity.keys import compute_peer_id
 

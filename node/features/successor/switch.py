@@ -23,20 +23,20 @@ from node.home.config_file import load_config
 from node.home.folder import HOME_MODE, Home, read_genesis
 from node.machine.files import PRIVATE_MODE, sync_path, write_atomic
 from protocols.calls.accounts import Account
-from protocols.calls.tabs import read_total
+from protocols.calls.tabs import verify_total
 from protocols.genesis import Genesis
 from protocols.successor.debts import carry_debts
 
 OFFER_FILE = "successor.cbor"
-KEPT = (
+KEPT_FILES = (
     *("router.asked", "share.asked", "names.json", "memory.sqlite3", "invitations.json"),
     *("outvoted.json", "seller-records.json", "inviters.json", "usage.json", "returns.json"),
     *("sales.json", "recent-sellers.json", "model-keys.json", "hooks.sqlite3"),
     *("machines.json", "machines.ticket"),
 )
 """The features' files that stay valid. All their others belong to the former network."""
-_REPLACED = (debts.FILE, seats.FILE, contacts.FILE, "genesis.json")
-_FOLDERS = ("unanswered", "batches", "call-results")
+_REPLACED_FILES = (debts.FILE, seats.FILE, contacts.FILE, "genesis.json")
+_ARCHIVED_FOLDERS = ("unanswered", "batches", "call-results")
 _CORE_DATABASES = ("votes.sqlite3", "ledger.sqlite3", "a2a.sqlite3")
 _RESETS = {
     "grants.sqlite3": "DELETE FROM holds",
@@ -57,7 +57,7 @@ def begin(home: Home, offer: Offer, key: PrivateKey) -> None:
     archive = find_archive(home, offer.genesis)
     archive.mkdir(mode=HOME_MODE, exist_ok=True)
     write_atomic(archive / OFFER_FILE, offer.data)
-    for name in _REPLACED:
+    for name in _REPLACED_FILES:
         with suppress(FileNotFoundError):
             write_atomic(archive / name, (home.path / name).read_bytes(), mode=PRIVATE_MODE)
     staged = Home(home.path / "successor.new")
@@ -85,7 +85,7 @@ def finish(home: Home) -> None:
                     database.execute(statement)
         if genesis.get_member_keys() == (home.load_public_key(),):
             set_key(home.config_path, "consensus", "allow_single", True)
-        for name in _REPLACED:
+        for name in _REPLACED_FILES:
             with suppress(FileNotFoundError):
                 (staged.path / name).rename(home.path / name)
             sync_path(home.path)
@@ -97,8 +97,8 @@ def _archive_former_files(home: Home, archive: Path) -> None:
     declared = (
         name for feature in load_features() for name in (*feature.files, *feature.databases)
     )
-    for name in (*declared, *_CORE_DATABASES, *_FOLDERS):
-        if name not in (*KEPT, *_REPLACED):
+    for name in (*declared, *_CORE_DATABASES, *_ARCHIVED_FOLDERS):
+        if name not in (*KEPT_FILES, *_REPLACED_FILES):
             for path in (
                 home.path / f"{name}{suffix}" for suffix in ("", "-wal", "-shm", "-journal")
             ):
@@ -131,7 +131,7 @@ def _stage_debts(home: Home, staged: Home, offer: Offer, key: PrivateKey) -> Non
             debt_records.append(decode_record(data, Account))
     for data in totals.TotalFile(home.path / totals.NAME).read().values():
         with suppress(InvalidBytes):
-            signed_totals.append(read_total(data, committee.network, committee.id))
+            signed_totals.append(verify_total(data, committee.network, committee.id))
     carried = carry_debts(
         offer.books, debt_records, signed_totals, key, offer.genesis.make_committee()
     )

@@ -3,7 +3,7 @@
 from typing import cast
 
 from crdt.facts.market import PPM
-from crdt.tasks import TaskRow, find_code
+from crdt.tasks import TaskRow, find_failure_code
 from econode.formats import failure_codes
 from identity.keys import compute_peer_id
 from node.features.tasks.waits import Waits, explain_unsold
@@ -16,7 +16,7 @@ from protocols.economy.checking import WAYS
 def describe_task(row: TaskRow, waits: Waits) -> Task:
     """Convert a database row into the API's `Task`. `waits` must belong to the task's committee."""
     waiting, until_ms = waits.explain(row)
-    code = find_code(row)
+    code = find_failure_code(row)
     reason = explain_unsold(row, waits.list_asks(row)) if code == failure_codes.NO_BID else ""
     keys = [row.verifiers[i : i + 32] for i in range(0, len(row.verifiers), 32)]
     # Each score is stored as the judge's key of 32 bytes, and one byte.
@@ -66,7 +66,10 @@ def find_grade(row: TaskRow) -> str | None:
     rejected the input, or gave the task back because its node stopped. Nor is the grade of an
     earlier attempt shown if the task's last attempt had no seller.
     """
-    is_excused = find_code(row) in (failure_codes.INPUT_REJECTED, failure_codes.SELLER_UNREACHABLE)
+    is_excused = find_failure_code(row) in (
+        failure_codes.INPUT_REJECTED,
+        failure_codes.SELLER_UNREACHABLE,
+    )
     is_graded = row.state in ("settled", "failed") and not is_excused
     return row.grade if is_graded and row.winner else None
 

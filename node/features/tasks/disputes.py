@@ -14,10 +14,10 @@ from msgspec.structs import replace
 from crdt.facts import NotReproduced, SpotChecked, TaskOpened
 from crdt.facts.samples import decode_item_set
 from crdt.facts.tasks import TOLERANCE_ONE
-from crdt.tasks import TaskRow, find_code
+from crdt.tasks import TaskRow, find_failure_code
 from econode.formats import failure_codes
 from identity.keys import compute_peer_id
-from node.agents.comparisons import compare_results, fetch_shown
+from node.agents.comparisons import compare_results, fetch_proven_output
 from node.ledger.history import read_task_facts
 from node.logger.lines import escape
 from node.place import Place
@@ -58,7 +58,7 @@ class DisputedResult:
         if claimed is None:
             return ""
         with suppress(StoreFull):
-            checker_result = await fetch_shown(
+            checker_result = await fetch_proven_output(
                 place, fact.verifier, fact.found, fact.found_bytes, FETCH_SECONDS_MAX
             )
             if checker_result is not None:
@@ -71,7 +71,7 @@ class DisputedResult:
 
 async def read_disputed_result(place: Place, row: TaskRow) -> DisputedResult | None:
     """The disputed result of a task; None unless the task failed as not reproducible."""
-    if row.state != "failed" or find_code(row) != failure_codes.NOT_REPRODUCIBLE:
+    if row.state != "failed" or find_failure_code(row) != failure_codes.NOT_REPRODUCIBLE:
         return None
     facts = await read_task_facts(place.node.ledger, place.id, row.task, NotReproduced)
     if not facts:

@@ -12,7 +12,7 @@ from typing import TypeVar
 import trio
 
 from crdt.facts import Awarded, Fact, InputRejected, TaskEnded, WorkFailed
-from crdt.tasks import REJECTED, TaskRow, find_code
+from crdt.tasks import REJECTED, TaskRow, find_failure_code
 from econode.formats import failure_codes
 from identity.keys import compute_peer_id
 from identity.schema import U63_MAX
@@ -27,9 +27,9 @@ from protocols.bounded import put_newest
 from protocols.step import Executed
 from protocols.task_logs import RunReport
 
-KEPT_MAX = 4_096
+CACHED_TASKS_MAX = 4_096
 """The most tasks whose explanation is kept, and also the most that wait to be explained."""
-ASKING_MAX = 8
+CONCURRENT_REQUESTS_MAX = 8
 """The most reports that are requested at once, in the background."""
 ASK_AGAIN_SECONDS = 10.0
 """A node that could not be asked is not asked again for this long."""
@@ -115,13 +115,13 @@ class Failures(Woken):
     def on_executed(self, executed: Executed) -> None:
         for fact in executed.find(WorkFailed, TaskEnded):
             if not isinstance(fact, TaskEnded) or fact.outcome == "failed":
-                put_newest(self._todo, fact.task, None, KEPT_MAX)
+                put_newest(self._todo, fact.task, None, CACHED_TASKS_MAX)
                 self._news.set()
 
     async def run(self) -> None:
         """Explain the failures of this node's tasks as they come, until cancelled."""
         node = self._place.node
-        limiter = trio.CapacityLimiter(ASKING_MAX)
+        limiter = trio.CapacityLimiter(CONCURRENT_REQUESTS_MAX)
 
         async def explain(task: bytes) -> None:
             async with limiter:
@@ -139,7 +139,7 @@ class Failures(Woken):
                 for task in todo:
                     nursery.start_soon(explain, task)
 
-    def recall(self, row: TaskRow) -> str | None:
+    def get_cached_explanation(self, row: TaskRow) -> str | None:
         """The cached explanation of the task's failure, if any. No other node is asked."""
         cached_for, text = self._explanations.get(row.task, (None, None))
         return text if cached_for == (row.reason, row.round) else None
@@ -158,8 +158,11 @@ class Failures(Woken):
         else:
             report, obstacle = await self._fetch_report(row, cause)
             caveat = f"; details are unavailable: {obstacle}" if obstacle else ""
-            text = f"{_join(cause, report)} ({agent}{caveat}); {_choose_remedy(row, cause, report)}"
-        put_newest(self._explanations, row.task, ((row.reason, row.round), text), KEPT_MAX)
+            text = (
+                f"{_join_headline_and_report(cause, report)} ({agent}{caveat});"
+                f" {_choose_remedy(row, cause, report)}"
+            )
+        put_newest(self._explanations, row.task, ((row.reason, row.round), text), CACHED_TASKS_MAX)
         return text
 
     async def find_executor(self, row: TaskRow) -> bytes | None:
@@ -170,7 +173,7 @@ class Failures(Woken):
         return awards[0].winner if awards else None
 
     async def _find_cause(self, row: TaskRow) -> _Cause | None:
-        code = find_code(row)
+        code = find_failure_code(row)
         if code == failure_codes.INPUT_REJECTED:
             for fact in await self._read_facts(row, InputRejected):
                 agent = row.winner if row.winner in fact.parties else fact.parties[0]
@@ -210,14 +213,14 @@ class Failures(Woken):
             report = await self._reports.ask(self._place.id, row.task, cause.agent, U63_MAX)
         except ReportUnavailable as error:
             backoff = (trio.current_time() + ASK_AGAIN_SECONDS, str(error))
-            put_newest(self._unreachable, cause.agent, backoff, KEPT_MAX)
+            put_newest(self._unreachable, cause.agent, backoff, CACHED_TASKS_MAX)
             return RunReport(), str(error)
         report = RunReport(end=report.end, failure=report.failure, limit=report.limit)
-        put_newest(self._received_reports, key, report, KEPT_MAX)
+        put_newest(self._received_reports, key, report, CACHED_TASKS_MAX)
         return report, ""
 
 
-def _join(cause: _Cause, report: RunReport) -> str:
+def _join_headline_and_report(cause: _Cause, report: RunReport) -> str:
     """Join the headline and the node's report, without repeating a word such as "KeyError"."""
     # Only this node's own advice may quote commands in backticks.
     detail = escape(report.failure).replace("`", "'")
@@ -228,7 +231,7 @@ def _join(cause: _Cause, report: RunReport) -> str:
 
 
 def _choose_remedy(row: TaskRow, cause: _Cause, report: RunReport) -> str:
-    if find_code(row) == failure_codes.INPUT_REJECTED:
+    if find_failure_code(row) == failure_codes.INPUT_REJECTED:
         return _CORRECT_INPUT
     if report.limit in _LIMITS:
         return (
@@ -242,5 +245,5 @@ def _choose_remedy(row: TaskRow, cause: _Cause, report: RunReport) -> str:
 def describe_rejection(code: str, detail: str, agent: bytes) -> str:
     """Explain why one input of a multi-input task was rejected, worded as for a single task."""
     cause = _Cause(agent, 0, escape(REJECTED + code), escape(code))
-    summary = _join(cause, RunReport(failure=detail))
+    summary = _join_headline_and_report(cause, RunReport(failure=detail))
     return f"{summary} (agent {compute_peer_id(agent)}); {_CORRECT_INPUT}"

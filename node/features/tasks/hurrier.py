@@ -4,7 +4,7 @@ This is hedging, which the code calls "hurrying". A run is slow by comparison wi
 earlier tasks of its capability.
 
 The copy is an ordinary task with the same input. Once one of the two has a result, the other is
-needless and is cancelled. An `Allowance` limits copies to about a tenth of the watched tasks. A
+needless and is cancelled. An `CopyBudget` limits copies to about a tenth of the watched tasks. A
 task in the stage "lease" is being run. An `Asker` is the API token of a request.
 """
 
@@ -39,7 +39,7 @@ from protocols.step import Executed
 
 logger = logging.getLogger("econode.agent")
 
-KEPT_MAX = 65_536
+TRACKED_TASKS_MAX = 65_536
 _POLL_SECONDS = 0.05
 
 
@@ -53,7 +53,7 @@ class Hurrier(Woken):
     def __init__(self, place: Place) -> None:
         super().__init__()
         self._place = place
-        self._allowance = copies.Allowance()
+        self._allowance = copies.CopyBudget()
         self._watched: dict[bytes, Asker | None] = {}
         self._awarded_ms: dict[bytes, int] = {}
         """By running task: when this node learnt that a seller won it, in milliseconds."""
@@ -83,7 +83,7 @@ class Hurrier(Woken):
         for task in tasks:
             if task.id in self._watched or task.id in self._raced:
                 continue
-            put_newest(self._watched, task.id, ASKER.get(), KEPT_MAX)
+            put_newest(self._watched, task.id, ASKER.get(), TRACKED_TASKS_MAX)
             if task.stage == "lease":
                 self._note_awarded(task.id)
         notes = {copies.find_obstacle(books, task) for task in tasks[:1]}
@@ -98,7 +98,7 @@ class Hurrier(Woken):
             if isinstance(fact, TaskEnded):
                 self._watched.pop(fact.task, None)
                 if self._active_races and fact.outcome == "settled":
-                    put_newest(self._settled, fact.task, None, KEPT_MAX)
+                    put_newest(self._settled, fact.task, None, TRACKED_TASKS_MAX)
             elif isinstance(fact, Awarded) and fact.task in self._watched:
                 self._note_awarded(fact.task)
 
@@ -115,15 +115,15 @@ class Hurrier(Woken):
                 while self._awarded_ms:
                     await trio.sleep(_POLL_SECONDS)
                     for id_ in list(self._awarded_ms):
-                        self._look(id_, nursery)
+                        self._start_copy_if_slow(id_, nursery)
 
     def _forecast_ms(self, task: Task) -> float | None:
         history = self._place.services[Forecasts].find(task.capability)
         if history:
-            return history.choose_track().run.forecast(task.input_bytes)
+            return history.choose_stats().run.forecast(task.input_bytes)
         return None
 
-    def _look(self, id_: bytes, nursery: trio.Nursery) -> None:
+    def _start_copy_if_slow(self, id_: bytes, nursery: trio.Nursery) -> None:
         books = self._place.chain.state.books
         now_ms = self._place.estimate_agreed_ms()
         task = books.tasks.get(id_)
@@ -141,7 +141,7 @@ class Hurrier(Woken):
                 usual_ms,
                 extra=about("task_copied", task=id_),
             )
-            put_newest(self._raced, id_, None, KEPT_MAX)
+            put_newest(self._raced, id_, None, TRACKED_TASKS_MAX)
             nursery.start_soon(self._race, id_, spec, self._watched.pop(id_))
 
     async def _race(self, original: bytes, spec: TaskSpec, asker: Asker | None) -> None:
@@ -160,7 +160,7 @@ class Hurrier(Woken):
             ASKER.set(None)  # cancel as the owner: a token's limit must not prevent it
             nonce = ordered.request.operation.nonce
             copy = compute_task_id(place.node.network, place.id, place.node.key.public, nonce, 0)
-            put_newest(self._raced, copy, None, KEPT_MAX)
+            put_newest(self._raced, copy, None, TRACKED_TASKS_MAX)
             await self._cancel_loser(original, copy)
         except EconodeError as error:
             extra = about("task_not_copied", task=original)
@@ -176,7 +176,10 @@ class Hurrier(Woken):
         job, entry = job_entry
         async with jobs.admit(job.record.order.run):
             cost_max = sum(part.most for part in list_parts(place, body))
-            if job.left is not None and cost_max > job.left - job.held:
+            if (
+                job.unspent_credits is not None
+                and cost_max > job.unspent_credits - job.reserved_credits
+            ):
                 raise EconodeError("the job's budget does not cover one")
             names = [
                 meaning.named for key, meaning in job.record.meanings.items() if key == entry.named
@@ -196,7 +199,7 @@ class Hurrier(Woken):
             )
             has_won = copy in self._settled or bool(is_delivered)
             if has_won:  # the original may fail before it can be cancelled
-                put_newest(self.won, original, copy, KEPT_MAX)
+                put_newest(self.won, original, copy, TRACKED_TASKS_MAX)
                 if original_task is None:
                     return
             elif copy_task is None:

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from crdt.facts.tasks import PackRoot
 from crdt.log import compute_path
-from crdt.tasks import TaskRow, find_code
+from crdt.tasks import TaskRow, find_failure_code
 from econode.formats import failure_codes
 from econode.formats.pack_format import (
     LEFT_OUT,
@@ -21,9 +21,9 @@ from econode.formats.pack_format import (
     REJECTED,
     InvalidPack,
     ItemResult,
+    compute_price_share,
     decode_items,
     decode_results,
-    share_price,
 )
 from node.audit.proven import ProvenItem
 from node.features.tasks.failures import describe_rejection
@@ -33,7 +33,7 @@ from node.problem import Problem
 from node.replication.blob_store import BlobAbsent, StoreFull
 from node.replication.blobs import BlobUnavailable
 from node.schemas.service import Task
-from protocols.agents.packs import finish_pack, list_leaves
+from protocols.agents.packs import encode_pack_output, list_leaves
 from protocols.bounded import put_newest
 
 CACHED_BYTES_MAX, CACHED_MAX = 64 << 20, 64
@@ -80,13 +80,13 @@ class Items:
             whole,
             id=f"{whole.id}.{number}",
             items=None,
-            budget=share_price(row.budget, row.items, number),
-            price=None if row.price is None else share_price(row.price, row.items, number),
+            budget=compute_price_share(row.budget, row.items, number),
+            price=None if row.price is None else compute_price_share(row.price, row.items, number),
             input=None,
             input_bytes=None,
         )
         if row.output is None:
-            is_disputed = find_code(row) == failure_codes.NOT_REPRODUCIBLE
+            is_disputed = find_failure_code(row) == failure_codes.NOT_REPRODUCIBLE
             return replace(item, left_out=row.state == "failed" and not is_disputed)
         pack = await self._load(row)
         status, payload = pack.results[number]
@@ -139,7 +139,7 @@ class Items:
         pack's results. The price depends on that summary's count of left-out items."""
         pack = await self._load(row)
         items = await self._load_items(row, pack)
-        _, actual = await trio.to_thread.run_sync(finish_pack, items, pack.results)
+        _, actual = await trio.to_thread.run_sync(encode_pack_output, items, pack.results)
         has_invalid_status = any(status not in (OUTPUT, LEFT_OUT) for status, _ in pack.results)
         if actual.pack != revealed or has_invalid_status:
             raise _explain_invalid(row, "its items differ from what the executor signed")

@@ -47,7 +47,7 @@ async def read_task_log(place: Place, row: TaskRow, agent: str | None, offset: i
             remedy="`econode task show TASK` shows the committee's record of the task",
             status=409,
         ) from None
-    text, consumed_bytes = make_readable(report)
+    text, consumed_bytes = decode_report_text(report)
     return TaskLog(
         task=task,
         state=state,
@@ -62,7 +62,7 @@ async def read_task_log(place: Place, row: TaskRow, agent: str | None, offset: i
     )
 
 
-def make_readable(report: RunReport) -> tuple[str, int]:
+def decode_report_text(report: RunReport) -> tuple[str, int]:
     """Decode the text of a seller's report, and escape its control characters except line ends.
     Also returns the number of bytes consumed: a character that is cut in two is left for the next
     piece.

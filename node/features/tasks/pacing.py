@@ -139,7 +139,7 @@ def add_reserves(
     me = place.node.key.public
     if not any(spec.terms.meter for spec in specs):
         return list(specs)
-    spare = meters.count_spare(state, me) - sum(promise.cost_max for promise in promises)
+    spare = meters.count_spare_credits(state, me) - sum(promise.cost_max for promise in promises)
     left = min([count_token_spare(promises), *limits])
     return meters.add_reserves(state, me, specs, spare - pool, left - pool)
 

@@ -11,7 +11,7 @@ from node.features.forecasts.jobs import forecast_job
 from node.features.forecasts.service import Forecasts
 from node.features.tasks import schemas
 from node.features.tasks.run_reports import RunReports
-from node.features.tasks.specs import choose_for, read_terms
+from node.features.tasks.specs import choose_for, make_checked_terms
 from node.place import Place
 from protocols.agents.quotes import RequestedTerms
 from protocols.agents.task_plan import make_demand, plan_tasks
@@ -29,7 +29,7 @@ class TaskPlanner:
         place = self._place
         verification = request.options.get_verification()
         capability = choose_for(place, request.capability, verification)
-        terms = read_terms(place, capability, request.options)
+        terms = make_checked_terms(place, capability, request.options)
         supply = await gather_supply(place, capability.id, capability.verification, terms)
         if terms.needs or terms.avoid or not supply.sellers:
             check_fit(place, capability.id, terms)

@@ -15,7 +15,7 @@ class RunReports:
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self.links = TaskLogs(node.key, node.transport, self._list_members, self._answer)
+        self.links = TaskLogs(node.key, node.transport, self._list_members, self._handle_request)
 
     async def ask(self, committee: bytes, task: bytes, agent: bytes, offset: int) -> RunReport:
         """Get the report of the node `agent` on a task that this node opened. Raises
@@ -28,7 +28,7 @@ class RunReports:
         place = self._node.places.get(committee)
         return () if place is None else place.committee.members
 
-    async def _answer(self, request: WantTaskLog) -> RunReport | None:
+    async def _handle_request(self, request: WantTaskLog) -> RunReport | None:
         place = self._node.places.get(request.committee)
         if place is None:
             return None

@@ -46,7 +46,7 @@ class RunTimes(Woken):
                 case Accepted() if fact.task in self._tasks:
                     self._tasks[fact.task].output_bytes = fact.output_bytes
 
-    def recall(self, task_ids: Iterable[bytes]) -> list[MeasuredTask]:
+    def list_measurements(self, task_ids: Iterable[bytes]) -> list[MeasuredTask]:
         """The measurements of those tasks in `task_ids` that were opened in this committee."""
         return [self._tasks[task] for task in task_ids if task in self._tasks]
 
@@ -73,4 +73,4 @@ class RunTimes(Woken):
     def choose_size(self, task_ids: Sequence[bytes], left: int | None) -> PackSize:
         """The size of a job's next pack. `task_ids` holds the ids of the job's earlier tasks, and
         `left` counts its remaining inputs."""
-        return self.choose_size_from(self.recall(task_ids), left)
+        return self.choose_size_from(self.list_measurements(task_ids), left)

@@ -18,7 +18,7 @@ from crdt import facts
 from crdt.tasks import TaskRow
 from identity.keys import compute_peer_id
 from node.audit.proven import ProvenItem
-from node.features.files.service import spread_files
+from node.features.files.service import replicate_files
 from node.features.jobs.meanings import CapabilityName
 from node.features.jobs.service import Jobs
 from node.features.jobs.store import Job
@@ -39,7 +39,7 @@ from node.features.tasks.pacing import (
 from node.features.tasks.run_times import RunTimes
 from node.features.tasks.schemas import Dispute, PackSize, Rejections, TaskLog
 from node.features.tasks.specs import choose_for, list_budget_notes, list_notes, make_specs
-from node.features.tasks.versions import keep_versions, list_named
+from node.features.tasks.versions import list_capability_names, pin_versions
 from node.features.tasks.waits import Waits
 from node.grants.makers import check_tasks
 from node.ledger.file import explain_absence
@@ -62,7 +62,7 @@ from protocols.economy.operations.operation import (
 )
 from protocols.economy.operations.tasks import AcceptWork, CancelTask
 
-_ITEMS_PER_TURN = 256
+_ITEMS_PER_CHECKPOINT = 256
 RESULT_SECONDS_MAX = 60.0
 
 
@@ -78,7 +78,9 @@ class TaskService:
         self._committee = place.id
         self._failures = place.services[Failures]
         self._jobs = place.services[Jobs]
-        self._waits = Waits(place.chain, place.node.logs.directory, self._failures.recall)
+        self._waits = Waits(
+            place.chain, place.node.logs.directory, self._failures.get_cached_explanation
+        )
         self._items = Items(place, self._fetch_output)
         self._promises: list[Promise] = []
         """The credits set aside for submissions that are still in progress."""
@@ -100,15 +102,17 @@ class TaskService:
         Problems: unknown-capability, capability-changed, not-found (a blob), too-few-verifiers,
         too-dear, insufficient-credits, must-wait; then no task was opened.
         """
-        await once.forget_lost(self._place)
+        await once.discard_unexecuted_attempt(self._place)
         async with self._jobs.admit(wanted.run or None) as job:
-            return await self._submit(wanted, job, names or list_named(self._place.id, wanted))
+            return await self._submit(
+                wanted, job, names or list_capability_names(self._place.id, wanted)
+            )
 
     async def _submit(
         self, batch: service.TaskBatch, job: Job | None, names: Sequence[CapabilityName]
     ) -> service.TasksSubmitted:
         if job is not None:
-            batch = keep_versions(self._place, job, batch, names)
+            batch = pin_versions(self._place, job, batch, names)
         notes = list_notes(self._place, batch)
         specs = await make_specs(self._place, batch)
         if batch.reserve_max is not None:
@@ -117,16 +121,18 @@ class TaskService:
             if job is not None:
                 ids = (spec.capability for spec in specs)
                 self._jobs.check_meanings(job, zip(names, ids, strict=False))
-            if job is not None and job.left is not None:
-                specs = take_reservable(self._place, specs, batch, job.left, job.held)
+            if job is not None and job.unspent_credits is not None:
+                specs = take_reservable(
+                    self._place, specs, batch, job.unspent_credits, job.reserved_credits
+                )
             if batch.paced and not batch.options.pool:
                 specs = take_affordable(self._place, specs, self._promises)
             else:
                 check_key_fees(self._place, specs, batch.options.pool, self._promises)
             limits = [] if batch.reserve_max is None else [batch.reserve_max]
-            if job and job.left is not None:
-                half_of_unspent_budget = job.left // 2
-                limits.append(half_of_unspent_budget - job.held)
+            if job and job.unspent_credits is not None:
+                half_of_unspent_budget = job.unspent_credits // 2
+                limits.append(half_of_unspent_budget - job.reserved_credits)
             specs = add_reserves(self._place, specs, self._promises, limits, batch.options.pool)
         with promise_credits(self._place, specs, self._promises):
             notes += list_budget_notes(batch, specs)
@@ -143,7 +149,7 @@ class TaskService:
         node = self._node
         place = self._place
         others = [key for key in place.committee.members if key != node.key.public]
-        await spread_files(place, specs)
+        await replicate_files(place, specs)
         try:
             receipts = await place.receipts.gather(
                 {spec.input: spec.input_bytes for spec in specs}, others
@@ -235,7 +241,7 @@ class TaskService:
                 items.append(await self._items.describe(disputed.row, confirmed, number))
             else:
                 items.append(await self._items.describe(row, whole, number))
-            if not number % _ITEMS_PER_TURN:
+            if not number % _ITEMS_PER_CHECKPOINT:
                 await trio.lowlevel.checkpoint()
         return items
 
@@ -333,7 +339,9 @@ class TaskService:
         reason = "none delivered it in time"
         with trio.move_on_after(RESULT_SECONDS_MAX):
             try:
-                data = await node.blobs.fetch_stated(row.output, row.output_bytes, holders)
+                data = await node.blobs.fetch_with_untrusted_size(
+                    row.output, row.output_bytes, holders
+                )
                 if row.requester == node.key.public:
                     node.blobs.store.store.keep(row.output)
                     return node.seals.open_own(data) or data

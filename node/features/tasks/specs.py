@@ -19,7 +19,7 @@ from identity.sealing import LABEL, is_sealed
 from node.agents.fit import check_fit
 from node.agents.supply import gather_supply, quote_task
 from node.features.crossings.schemas import FundingRequest
-from node.features.files.service import cut_by_files, name_files
+from node.features.files.service import add_files_to_terms, truncate_to_file_limit
 from node.features.forecasts.outvoted import Outvoted
 from node.features.forecasts.service import Forecasts
 from node.features.tasks.capability_names import Chosen, choose_capability
@@ -31,7 +31,7 @@ from node.schemas.task_options import TaskOptions
 from node.services.orders import require_rules
 from protocols.agents import meters
 from protocols.agents.quotes import RequestedTerms, Supply, quote_pack
-from protocols.agents.task_plan import list_fitting
+from protocols.agents.task_plan import list_capable_sellers
 from protocols.economy.checking import WAYS, read_checking
 from protocols.economy.operations.operation import TaskSpec
 from protocols.economy.refused import Refused
@@ -64,7 +64,7 @@ async def make_specs(place: Place, wanted: TaskBatch | FundingRequest) -> list[T
             if not (specs and is_paced and problem.type == "too-dear"):
                 raise
             break  # the next request begins with this task, and gets the error
-    return cut_by_files(specs, is_paced)
+    return truncate_to_file_limit(specs, is_paced)
 
 
 async def _make_spec(
@@ -79,7 +79,7 @@ async def _make_spec(
     if not store.has(digest):
         raise not_found("blob", task.input, "upload the input first (PUT /v1/blobs)")
     size = store.size(digest)
-    terms = read_terms(place, chosen, request.options)
+    terms = make_checked_terms(place, chosen, request.options)
     if await is_sealed_here(place, digest):
         require_rules(place, SINCE.sealed_inputs, "inputs can be encrypted")
         terms = msgspec.structs.replace(terms, sealed=True)
@@ -88,7 +88,7 @@ async def _make_spec(
     terms = place.services[Forecasts].add_run_time(
         terms, supply, chosen.id, item_bytes, task.run_us or 0
     )
-    terms = meters.add_stated_time(place.chain.state, supply, terms)
+    terms = meters.add_default_run_time(place.chain.state, supply, terms)
     quote_request = RequestedTerms(
         item_bytes, terms, request.budget, request.duration_ms, request.options.mechanism
     )
@@ -97,7 +97,7 @@ async def _make_spec(
         await _check_pack(place, digest, task.items, terms)
         quote = quote_pack(place.chain.state, supply, quote_request, quote, task.items)
     terms = meters.add_meter(place.chain.state, supply, quote_request, quote.terms)
-    terms = await name_files(place, digest, task.items or None, terms)
+    terms = await add_files_to_terms(place, digest, task.items or None, terms)
     return TaskSpec(chosen.id, digest, size, quote.budget, quote.duration_ms, terms)
 
 
@@ -120,7 +120,7 @@ async def _check_pack(place: Place, digest: bytes, items: int, terms: TaskTerms)
         ) from None
 
 
-def read_terms(place: Place, chosen: Chosen, options: TaskOptions) -> TaskTerms:
+def make_checked_terms(place: Place, chosen: Chosen, options: TaskOptions) -> TaskTerms:
     """Convert the request's `options` into task terms, and check them. Raises Problem."""
     if options.check_fee is not None:
         require_rules(place, SINCE.check_fees, "a task may name its check fee")
@@ -174,11 +174,11 @@ def make_votes(place: Place, chosen: Chosen, options: TaskOptions) -> VoteTerms 
             raise explain_reason("terms_only_for_votes")
         return None
     terms = options.make_terms(chosen.verification)
-    voters = list_fitting(place.chain.state, chosen.id, place.node.key.public, terms)
-    return options.make_votes(chosen.form, len(voters), _read_invited(options, voters))
+    voters = list_capable_sellers(place.chain.state, chosen.id, place.node.key.public, terms)
+    return options.make_votes(chosen.form, len(voters), _resolve_invited_voters(options, voters))
 
 
-def _read_invited(options: TaskOptions, able: list[bytes]) -> tuple[bytes, ...]:
+def _resolve_invited_voters(options: TaskOptions, able: list[bytes]) -> tuple[bytes, ...]:
     """The public keys of the voters that the buyer has invited; `able` lists the nodes that can
     vote. Raises Problem for an invitation that the committee would refuse, since its refusal costs
     a fee.

@@ -17,7 +17,7 @@ from node.problem import Problem
 from node.schemas.service import TaskBatch
 
 
-def list_named(committee: bytes, batch: TaskBatch) -> list[CapabilityName]:
+def list_capability_names(committee: bytes, batch: TaskBatch) -> list[CapabilityName]:
     """For each task of a request, the capability's name as it was requested, together with the
     verification method and the committee in which to resolve it.
     """
@@ -25,7 +25,7 @@ def list_named(committee: bytes, batch: TaskBatch) -> list[CapabilityName]:
     return [CapabilityName(task.capability, verification, committee) for task in batch.tasks]
 
 
-def keep_versions(
+def pin_versions(
     place: Place, job: Job, batch: TaskBatch, names: Sequence[CapabilityName]
 ) -> TaskBatch:
     """Replace a capability name in the request by the id that the job used before, if the name now
@@ -59,7 +59,7 @@ def make_lookup(node: NodeContext) -> CapabilityLookup:
     async def find(capability_name: CapabilityName) -> bytes | None:
         if (place := node.places.get(capability_name.committee)) is None:
             return None
-        await place.look_at_market()
+        await place.refresh_market()
         return _resolve(place, capability_name)
 
     return CapabilityLookup(find)

@@ -66,7 +66,7 @@ class Teller(Woken):
                 duty.kind == "ask" for duty in place.chain.state.duties(key.public)
             ):
                 try:
-                    await place.look_at_market()  # to learn which other sellers could vote
+                    await place.refresh_market()  # to learn which other sellers could vote
                 except Problem:
                     continue
             pending = place.account.get_pending()

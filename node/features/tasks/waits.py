@@ -15,7 +15,7 @@ import trio
 
 from crdt.directory import Directory
 from crdt.facts import Offered, Verification, decode_fact
-from crdt.tasks import NO_BID, TaskRow, find_code
+from crdt.tasks import NO_BID, TaskRow, find_failure_code
 from econode.formats import failure_codes
 from node.agents.fit import find_misfit
 from node.agents.supply import read_supply
@@ -36,7 +36,7 @@ from protocols.economy.tasks.room import can_be_checked
 FORMER_NAMES_MAX = 1_024
 OFFERS_READ_MAX = 64
 """The number of a capability's newest offers that are read to find its former name."""
-OFFERS_SECONDS, FETCH_SECONDS_MAX = 5.0, 2.0
+OFFERS_AGE_SECONDS_MAX, FETCH_SECONDS_MAX = 5.0, 2.0
 """A light node fetches the offers again once its copy is older than the first value, and waits at
 most the second for the new copy.
 """
@@ -82,7 +82,7 @@ class Waits:
         """
         if not place.seat.catch_up.is_behind():
             with trio.move_on_after(FETCH_SECONDS_MAX), suppress(Problem):
-                await place.look_at_market(OFFERS_SECONDS)
+                await place.refresh_market(OFFERS_AGE_SECONDS_MAX)
         self._refresh()
         for id_ in (
             {row.capability for row in rows} - self._names.keys() - self._former_names.keys()
@@ -127,7 +127,7 @@ class Waits:
         task = books.tasks.get(row.task)
         if task and row.state == "opened" and (shortage := _explain_shortage(books, task)):
             return shortage, None
-        if find_code(row) == failure_codes.NO_BID:
+        if find_failure_code(row) == failure_codes.NO_BID:
             return explain_unsold(row, self.list_asks(row)), None
         asks = self.list_asks(row)
         if asks and row.budget < asks[0]:

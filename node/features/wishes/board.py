@@ -27,12 +27,12 @@ def read_wishes(place: Place) -> list[tuple[bytes, Wish]]:
     }
     return [
         (buyer, wish)
-        for buyer in heapq.nlargest(BUYERS_MAX, values, partial(count_free, place))
+        for buyer in heapq.nlargest(BUYERS_MAX, values, partial(get_free_credits, place))
         for wish in _decode(values[buyer]).list_valid(place.id, now_ms)
     ]
 
 
-def count_free(place: Place, buyer: bytes) -> int:
+def get_free_credits(place: Place, buyer: bytes) -> int:
     return place.chain.state.stake.get(buyer, "free")
 
 

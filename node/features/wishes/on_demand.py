@@ -10,14 +10,14 @@ from collections import defaultdict
 from identity.keys import compute_peer_id
 from node.agents.offers import Offers
 from node.consensus.driver import read_clock_ms
-from node.features.wishes.board import count_free, read_wishes
+from node.features.wishes.board import get_free_credits, read_wishes
 from node.home.config_trade import LINGER
 from node.logger.lines import about
 from node.machine.beat import await_beat, read_trio_ms
 from node.place import NodeContext, Place
 from node.text.quantities import read_duration, render_duration
 from protocols.agents.strategies import compute_ask
-from protocols.agents.wishes import Linger, Wish, find_objection
+from protocols.agents.wishes import OnDemandOffer, Wish, find_objection
 from protocols.step import Certified, Executed, Transferred
 
 logger = logging.getLogger("econode.wishes")
@@ -37,7 +37,7 @@ class OnDemand:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._offers = node.services[Offers]
-        self._idle_timers: dict[bytes, Linger] = {}
+        self._idle_timers: dict[bytes, OnDemandOffer] = {}
         self._add_idle_timers()
         self._ignored: dict[bytes, tuple[bytes, str] | None] = {}
         """For each capability, the buyer whose wish was last ignored and the reason, so that the
@@ -56,7 +56,7 @@ class OnDemand:
         """
         for id_, item in self._offers.on_demand.items():
             if id_ not in self._idle_timers:
-                self._idle_timers[id_] = Linger(read_duration(item.linger or LINGER))
+                self._idle_timers[id_] = OnDemandOffer(read_duration(item.linger or LINGER))
 
     def on_executed(self, executed: Executed) -> None:
         """Note which on-demand capabilities have tasks on this node. This is done after each batch,
@@ -84,10 +84,10 @@ class OnDemand:
             for id_, item in self._offers.on_demand.items():
                 names = (item.name, f"{item.name}@{item.version}", id_.hex())
                 matching = [entry for name in names for entry in wishes[name]]
-                wisher = self._find_buyer(id_, matching)
-                self._update_offer(id_, wisher or self._find_waiting_buyer(id_))
+                wisher = self._choose_wishing_buyer(id_, matching)
+                self._update_offer(id_, wisher or self._claim_waiting_buyer(id_))
 
-    def _find_waiting_buyer(self, id_: bytes) -> bytes | None:
+    def _claim_waiting_buyer(self, id_: bytes) -> bytes | None:
         """Return the buyer of a task for this capability that has waited for a seller since before
         this node started; None if there is none.
 
@@ -110,12 +110,14 @@ class OnDemand:
             if duty.kind in _WORK_DUTIES and duty.capability in self._idle_timers:
                 self._idle_timers[duty.capability].note_work(read_trio_ms())
 
-    def _find_buyer(self, id_: bytes, wishes: _Wishes) -> bytes | None:
+    def _choose_wishing_buyer(self, id_: bytes, wishes: _Wishes) -> bytes | None:
         price = compute_ask(self._offers.costs[id_], 0)
         ignored = None
         for place, buyer, wish in wishes:
             is_served = self._offers.serves(id_, buyer)
-            objection = find_objection(wish, price, count_free(place, buyer), is_served=is_served)
+            objection = find_objection(
+                wish, price, get_free_credits(place, buyer), is_served=is_served
+            )
             if not objection:
                 return buyer
             ignored = ignored or (buyer, objection)
@@ -134,7 +136,7 @@ class OnDemand:
     def _update_offer(self, id_: bytes, buyer: bytes | None) -> None:
         linger = self._idle_timers[id_]
         offers = self._offers
-        stay_ms = linger.stay_ms
+        stay_ms = linger.offer_duration_ms
         if not linger.advance(read_trio_ms(), is_wished=buyer is not None):
             return
         if buyer is None:

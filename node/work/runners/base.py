@@ -119,14 +119,14 @@ class Runner(ABC):
         """
         return None
 
-    def refuse(self, run: Run, data: bytes) -> RunResult | None:
+    def find_refusal(self, run: Run, data: bytes) -> RunResult | None:
         """A failure if the input must not be run at all; None if it may run."""
         return None
 
     def get_wall_s(self, run: Run) -> float:
         return run.limits.wall_s
 
-    def shows_health(self, result: RunResult) -> bool:
+    def counts_for_health(self, result: RunResult) -> bool:
         """Whether the outcome counts when deciding if the capability is broken.
 
         False for a failure that a buyer can cause at will. Rejected inputs and exceeded limits need

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from functools import partial
 
 from econode.selling.calling import RunFailed, make_output_failure
-from econode.selling.worker_failures import explain_end
+from econode.selling.worker_failures import make_exit_failure
 from node.home.capability import CapabilitySpec
 from node.machine.programs import resolve_program
 from node.work.items import RunResult
@@ -45,7 +45,7 @@ class Commands(Runner):
         finally:
             await process.close()
         if ended.code != 0:
-            raise explain_end(ended, stderr_tail, run.limits)
+            raise make_exit_failure(ended, stderr_tail, run.limits)
         if ended.strays:
             raise RunFailed("crashed", "left a child process running")
         return output

@@ -25,8 +25,8 @@ from node.work.items import RunResult
 from node.work.runners.base import Run, Runner
 from node.work.worker_process import remove_tree
 
-_SOURCE = ".source"
-_SOURCE_TIME_S = 946_684_800
+_INPUT_FILE_NAME = ".source"
+_INPUT_MTIME_S = 946_684_800
 """The input file's fixed mtime. Archives record mtimes, so it must be equal on all sellers for
 their results to match. It is the year 2000, since zip cannot store dates before 1980.
 """
@@ -60,7 +60,7 @@ async def _run_staged(runner: Runner, run: Run, data: bytes) -> RunResult:
     If the input names a file, the result names the output file. Otherwise the input is the file's
     content, and the result is the output's content.
     """
-    context = run.context.pausing(run.timer)
+    context = run.context.with_untimed_fetch(run.timer)
     output_bytes_max = run.limits.output_bytes_max
     input_files = find_files(data)
     folder = runner.shared.scratch / token_hex(8)
@@ -75,12 +75,12 @@ async def _run_staged(runner: Runner, run: Run, data: bytes) -> RunResult:
     try:
         if input_files:
             await trio.to_thread.run_sync(
-                _copy, await context.fetch(input_files[0]), folder / _SOURCE
+                _copy, await context.fetch(input_files[0]), folder / _INPUT_FILE_NAME
             )
         else:
-            await trio.to_thread.run_sync((folder / _SOURCE).write_bytes, data)
-        (folder / _SOURCE).chmod(0o644)
-        os.utime(folder / _SOURCE, (_SOURCE_TIME_S, _SOURCE_TIME_S))
+            await trio.to_thread.run_sync((folder / _INPUT_FILE_NAME).write_bytes, data)
+        (folder / _INPUT_FILE_NAME).chmod(0o644)
+        os.utime(folder / _INPUT_FILE_NAME, (_INPUT_MTIME_S, _INPUT_MTIME_S))
         request = _Call(
             str(folder), find_extension(input_files[0].name) if input_files else "", params
         )
@@ -138,7 +138,7 @@ async def run_call(
     program = str(folder / program) if "/" in program else program
     if shutil.which(program) is None:
         raise RunFailed("unreachable", f"no program {program}", is_passing=True)
-    Path(call.folder, _SOURCE).rename(Path(call.folder, source))
+    Path(call.folder, _INPUT_FILE_NAME).rename(Path(call.folder, source))
     if command.is_redirected:
         await run(("/bin/sh", "-c", _INTO_FILE, "sh", call.folder, output, program, *arguments))
     else:
@@ -152,14 +152,14 @@ def run_measured(run: Callable[[bytes], bytes], data: bytes) -> bytes:
     """
     folder = Path(msgspec.json.decode(data, type=_Call).folder)
     control = get_control()
-    input_bytes = _measure(folder / _SOURCE)
+    input_bytes = _read_file_size(folder / _INPUT_FILE_NAME)
     control.file_sizes = input_bytes, 0
     name = run(data)
-    control.file_sizes = input_bytes, _measure(folder / name.decode())
+    control.file_sizes = input_bytes, _read_file_size(folder / name.decode())
     return name
 
 
-def _measure(path: Path) -> int:
+def _read_file_size(path: Path) -> int:
     try:
         return path.lstat().st_size
     except OSError:  # `_run_staged` reports a missing file

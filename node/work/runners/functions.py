@@ -10,7 +10,7 @@ from weakref import WeakKeyDictionary
 import trio
 
 from econode.selling import worker
-from econode.selling.worker_failures import explain_end, read_reply
+from econode.selling.worker_failures import decode_reply, make_exit_failure
 from node.home.capability import CapabilitySpec
 from node.machine.beat import await_beat
 from node.machine.gpus import ASSIGNED_GPUS
@@ -57,10 +57,10 @@ class Functions(Runner):
                     str(run.spec.target), data, run.limits.output_bytes_max, run.log.errors.write
                 )
         except WorkerEnded as error:
-            return explain_end(error.ended, "", run.limits)
+            return make_exit_failure(error.ended, "", run.limits)
         finally:
             await self._release(process, status)
-        return read_reply(status, payload, run.limits)
+        return decode_reply(status, payload, run.limits)
 
     async def call_several(self, run: Run, items: Sequence[bytes]) -> list[RunResult] | None:
         if not (items := run.fit(items)):
@@ -77,7 +77,7 @@ class Functions(Runner):
         finally:
             last_status = replies[-1][0] if replies else b""
             await self._release(process, last_status)
-        return [read_reply(*reply, run.limits) for reply in replies]
+        return [decode_reply(*reply, run.limits) for reply in replies]
 
     async def _acquire(self) -> WorkerProcess:
         """Take the most recently used idle worker, so that the others expire, or start one.

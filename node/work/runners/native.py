@@ -29,7 +29,7 @@ from econode.formats.folder_listing import (
 )
 from econode.machine.folder_layout import DesiredFiles
 from econode.runtime.function_call import NO_GPUS, locate
-from econode.runtime.sandbox import TRAILER_BYTES_MAX, read_folder
+from econode.runtime.sandbox import TRAILER_BYTES_MAX, parse_folder_trailer
 from econode.selling.calling import RunFailed, make_output_failure
 from node.home.capability import CapabilitySpec
 from node.home.folder import NATIVE_NAME
@@ -45,7 +45,7 @@ from node.native.sandbox import Bounds, Reply, Sandbox
 from node.work.context import RunContext
 from node.work.items import RunResult
 from node.work.runners.base import Run, Runner, RunnerContext
-from node.work.runners.native_inputs import fetch_lock, find_layout, gather, reject
+from node.work.runners.native_inputs import fetch_lock, find_layout, prepare_turn, reject
 
 logger = logging.getLogger("econode.executor")
 
@@ -85,11 +85,11 @@ class _ReuseKey(NamedTuple):
 class _WarmSandbox:
     key: _ReuseKey
     sandbox: Sandbox
-    held: HeldEnvironment
+    environment: HeldEnvironment
     may_suspend: bool
     suspensions: int = 0
-    used_s: float = 0.0
-    kept_until_s: float = 0.0
+    last_used_at_s: float = 0.0
+    expires_at_s: float = 0.0
 
 
 def _choose_bounds(run: Run, priority: Priority) -> Bounds:
@@ -116,7 +116,7 @@ class Native(Runner):
     def __init__(self, shared: RunnerContext) -> None:
         super().__init__(shared)
         folder = shared.folder / NATIVE_NAME
-        self._runs = folder / "runs"
+        self._runs_folder = folder / "runs"
         self._idle_max = shared.workers + SPARE_IDLE_MAX
         self.environments = Environments(folder, shared.environment_bytes_max, self.end_idle)
         self._idle: list[_WarmSandbox] = []
@@ -130,13 +130,13 @@ class Native(Runner):
     def get_wall_s(self, run: Run) -> float:
         return float("inf")  # the sandbox times each call, without the build of its environment
 
-    def shows_health(self, result: RunResult) -> bool:
+    def counts_for_health(self, result: RunResult) -> bool:
         return False
 
     async def start(self, specs: Sequence[CapabilitySpec], nursery: trio.Nursery) -> None:
         self._nursery = nursery
         if specs:
-            await trio.to_thread.run_sync(folders.remove, self._runs)
+            await trio.to_thread.run_sync(folders.remove, self._runs_folder)
             nursery.start_soon(self.environments.run)
             nursery.start_soon(self._expire_idle)
 
@@ -144,7 +144,7 @@ class Native(Runner):
         while True:
             await await_beat(IDLE_SECONDS_MAX / 4)
             now_s = trio.current_time()
-            while old := next((idle for idle in self._idle if idle.kept_until_s < now_s), None):
+            while old := next((idle for idle in self._idle if idle.expires_at_s < now_s), None):
                 self._idle.remove(old)
                 await self._close_sandbox(old)
 
@@ -168,7 +168,7 @@ class Native(Runner):
         warm = None
         is_reusable = False
         try:
-            (lock, function), calls, sources = await gather(items, context)
+            (lock, function), calls, sources = await prepare_turn(items, context)
             layout = await find_layout(sources)
             containers = self.find_containers(context.buyer) if bounds.programs else None
             key = _ReuseKey(context.buyer, lock, function, bounds, run.spec.interpreter, containers)
@@ -226,7 +226,7 @@ class Native(Runner):
         environment = await self.environments.hold(lock, executable, key.buyer)
 
         async def start(make: Callable[[Path, Bounds], Sandbox]) -> _WarmSandbox:
-            sandbox = make(self._runs / token_hex(8), key.bounds)
+            sandbox = make(self._runs_folder / token_hex(8), key.bounds)
             try:
                 await sandbox.start(environment.packages, environment.bytecode, executable)
                 await trio.to_thread.run_sync(folders.link, function, sandbox.function_path)
@@ -259,8 +259,8 @@ class Native(Runner):
         keep_s = IDLE_SECONDS_MAX
         if warm.sandbox.suspended_call is not None:
             keep_s = max(SUSPENDED_SECONDS_MAX, warm.sandbox.elapsed_s)
-        warm.used_s = trio.current_time()
-        warm.kept_until_s = warm.used_s + keep_s
+        warm.last_used_at_s = trio.current_time()
+        warm.expires_at_s = warm.last_used_at_s + keep_s
         self._idle.append(warm)
         while len(self._idle) > self._idle_max or (
             len(self._idle) > 1
@@ -272,7 +272,7 @@ class Native(Runner):
 
     async def _close_sandbox(self, warm: _WarmSandbox) -> None:
         await warm.sandbox.close()
-        await self.environments.release(warm.held)
+        await self.environments.release(warm.environment)
 
 
 def find_native(runners: Iterable[Runner]) -> Native:
@@ -282,13 +282,13 @@ def find_native(runners: Iterable[Runner]) -> Native:
 def _rank_for_keeping(warm: _WarmSandbox) -> float:
     """The time of a sandbox's last use, plus the run time that ending it would throw away."""
     is_suspended = warm.sandbox.suspended_call is not None
-    return warm.used_s + (IDLE_SECONDS_MAX + warm.sandbox.elapsed_s if is_suspended else 0)
+    return warm.last_used_at_s + (IDLE_SECONDS_MAX + warm.sandbox.elapsed_s if is_suspended else 0)
 
 
 def _read_buyers_folder(function: Path) -> str:
     with function.open("rb") as file:
         file.seek(max(0, os.fstat(file.fileno()).st_size - TRAILER_BYTES_MAX))
-        return read_folder(file.read())
+        return parse_folder_trailer(file.read())
 
 
 async def _provide_files(

@@ -26,7 +26,7 @@ from econode.formats.folder_listing import (
     decode_listing,
     index_bundle,
     is_listable,
-    name_content,
+    make_content_name,
 )
 from econode.machine.environments import LOCK_BYTES_MAX, Lock, decode_lock
 from econode.machine.folder_layout import Content, DesiredFiles
@@ -35,7 +35,7 @@ from econode.selling.calling import RunFailed
 from node.native import child
 from node.work.context import RunContext
 
-_SHARED_MAX = 256
+_TURN_FILES_MAX = 256
 """A turn (one call of the sandbox) takes no further inputs once they name more files than this."""
 _FETCHES_MAX = 16
 _PREFETCH_DELAY_SECONDS = 0.005
@@ -78,7 +78,7 @@ async def fetch_lock(file: NamedFile, python: str, context: RunContext) -> Lock:
     return lock
 
 
-async def gather(
+async def prepare_turn(
     items: Sequence[bytes], context: RunContext
 ) -> tuple[list[NamedFile], list[bytes], dict[NamedFile, Path]]:
     """Collect the leading items that can share one turn, and fetch their files.
@@ -93,7 +93,7 @@ async def gather(
     size = 0
     for number, item in enumerate(items):
         size += len(item)
-        if calls and (size > child.TURN_BYTES or len(sources) > _SHARED_MAX):
+        if calls and (size > child.TURN_BYTES or len(sources) > _TURN_FILES_MAX):
             break
         try:
             files, arguments = _decode(item)
@@ -163,7 +163,7 @@ def _find_by_name(name: str, files: Iterable[NamedFile]) -> NamedFile | None:
     return next((file for file in files if file.name == name), None)
 
 
-def _read_list(file: NamedFile, path: Path) -> bytes:
+def _read_bounded(file: NamedFile, path: Path) -> bytes:
     with path.open("rb") as source:
         return source.read(min(file.size, LISTING_BYTES_MAX + 1))
 
@@ -173,17 +173,19 @@ def _read_listing(file: NamedFile, path: Path) -> tuple[Listing, dict[str, str]]
     """Read a listing, the index of a buyer's folder. Also returns a map from the name under which
     each file's content travels to that file's path in the folder.
     """
-    listing = decode_listing(_read_list(file, path))
-    return listing, {name_content(name): name for name, entry in listing.items() if entry != FOLDER}
+    listing = decode_listing(_read_bounded(file, path))
+    return listing, {
+        make_content_name(name): name for name, entry in listing.items() if entry != FOLDER
+    }
 
 
 @lru_cache(4)
 def _read_executables(file: NamedFile, path: Path) -> frozenset[str]:
-    names = _read_list(file, path).decode(errors="replace").split("\n", ENTRIES_MAX)
+    names = _read_bounded(file, path).decode(errors="replace").split("\n", ENTRIES_MAX)
     return frozenset(filter(is_listable, names))
 
 
-def _read_wanted(listing_file: NamedFile, sources: Mapping[NamedFile, Path]) -> DesiredFiles:
+def _read_layout(listing_file: NamedFile, sources: Mapping[NamedFile, Path]) -> DesiredFiles:
     with _LISTING_LOCK:  # else each worker would decode a new listing for itself
         listing, paths = _read_listing(listing_file, sources[listing_file])
     contents: dict[str, Content] = {}
@@ -207,6 +209,6 @@ async def find_layout(sources: Mapping[NamedFile, Path]) -> DesiredFiles | None:
     if (listing_file := _find_by_name(LISTING_NAME, sources)) is None:
         return None
     try:
-        return await trio.to_thread.run_sync(_read_wanted, listing_file, sources)
+        return await trio.to_thread.run_sync(_read_layout, listing_file, sources)
     except InvalidFileList as error:
         raise reject("InvalidFileList", f"the input's listing is invalid: {error}") from None

@@ -25,11 +25,11 @@ class Sandboxed(Functions):
             result.rejection = None  # a script's errors are part of its result
         return result
 
-    def refuse(self, run: Run, data: bytes) -> RunResult | None:
+    def find_refusal(self, run: Run, data: bytes) -> RunResult | None:
         return refuse_unpaid(str(run.spec.target), data, run.lease_ms)
 
     def get_wall_s(self, run: Run) -> float:
         return run.limits.wall_s + compute_sold_s(run.spec.target, run.lease_ms)
 
-    def shows_health(self, result: RunResult) -> bool:
+    def counts_for_health(self, result: RunResult) -> bool:
         return isinstance(result, bytes) or ENDED_BY_SANDBOX not in result.detail

@@ -20,7 +20,7 @@ HTTP_CONNECT_S_MAX = 10.0
 class Services(Runner):
     def __init__(self, shared: RunnerContext) -> None:
         super().__init__(shared)
-        self._lines: dict[bytes, CallLines] = {}
+        self._connection_pools: dict[bytes, CallLines] = {}
 
     def handles(self, spec: CapabilitySpec) -> bool:
         return spec.kind == "http"
@@ -38,12 +38,12 @@ class Services(Runner):
         )
 
     def forget(self, capability_id: bytes) -> None:
-        if (lines := self._lines.pop(capability_id, None)) is not None:
+        if (lines := self._connection_pools.pop(capability_id, None)) is not None:
             lines.close()
 
     async def close(self) -> None:
-        while self._lines:
-            self._lines.popitem()[1].close()
+        while self._connection_pools:
+            self._connection_pools.popitem()[1].close()
         await self._client.aclose()
 
     async def call(self, run: Run, data: bytes) -> RunResult:
@@ -53,7 +53,7 @@ class Services(Runner):
         if run.is_lent and run.name:  # a task for a program under `econode serve`
             return await call_hosted(self._client, run, data, bytes_max, httpx.Headers())
         if run.is_lent and emit:
-            lines = self._lines.setdefault(run.spec.id, CallLines(url))
+            lines = self._connection_pools.setdefault(run.spec.id, CallLines(url))
             if (output := await lines.call(data, bytes_max, emit)) is not None:
                 return output
         return await call_service(self._client, url, data, run.name, bytes_max, emit=emit)

@@ -15,7 +15,7 @@ from math import isqrt
 from identity.errors import EconodeError
 
 NUDGE_BITS = 40
-_NORM = 1 << 16
+_WEIGHT_SCALE = 1 << 16
 _SCATTER = 0x9E3779B1  # odd, near 2^32 over the golden ratio: neighbours fall far apart
 
 
@@ -100,7 +100,9 @@ class Tableau:
         a third as many pivots as choosing by cost alone.
         """
         factors = [
-            _NORM if variable < 0 else isqrt(_NORM * _NORM // (1 + self._count_rows(variable)))
+            _WEIGHT_SCALE
+            if variable < 0
+            else isqrt(_WEIGHT_SCALE * _WEIGHT_SCALE // (1 + self._count_rows(variable)))
             for variable in self.columns
         ]
         while True:

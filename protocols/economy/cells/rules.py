@@ -52,7 +52,7 @@ def execute(books: Books, ordered: OrderedOperation) -> None:
                 raise Refused("reserved_cell")
             _write(books, ordered, body)
         case NameWriter() as body:
-            _name_writer(books, ordered, body)
+            _set_write_access(books, ordered, body)
 
 
 def _write(books: Books, ordered: OrderedOperation, body: WriteCell) -> None:
@@ -98,7 +98,7 @@ def _write(books: Books, ordered: OrderedOperation, body: WriteCell) -> None:
     )
 
 
-def _name_writer(books: Books, ordered: OrderedOperation, body: NameWriter) -> None:
+def _set_write_access(books: Books, ordered: OrderedOperation, body: NameWriter) -> None:
     signer = ordered.signer
     pair = (ordered.signer, body.writer)
     if body.writer == signer or (pair in books.cells.writers) == body.may_write:
@@ -126,7 +126,11 @@ def _prepay(books: Books, ordered: OrderedOperation, body: Prepay) -> None:
     if not previous_total and books.rules.prepaid_series:
         previous_total = (books.cells.revision + 1) * SERIES_UNIT % 10**PREPAID_DIGITS
     total = b"%0*d" % (PREPAID_DIGITS, previous_total + body.amount)
-    _write(books, ordered, WriteCell(signer, name_prepaid(body.to, body.purpose), total, None, 0))
+    _write(
+        books,
+        ordered,
+        WriteCell(signer, make_prepaid_cell_name(body.to, body.purpose), total, None, 0),
+    )
     moves = compute_moves((signer, "free", body.to, "free", body.amount))
     books.emit(Paid(account=signer, to=body.to, amount=body.amount, moves=moves))
 
@@ -134,11 +138,11 @@ def _prepay(books: Books, ordered: OrderedOperation, body: Prepay) -> None:
 def count_prepaid(cells: Cells, payer: bytes, to: bytes, purpose: bytes) -> int:
     """The value of the payer's prepayment cell: its series number times SERIES_UNIT, plus the sum
     paid in that series. 0 if there is no such cell."""
-    cell = cells.get(payer, name_prepaid(to, purpose))
+    cell = cells.get(payer, make_prepaid_cell_name(to, purpose))
     return 0 if cell is None else int(cell.value)
 
 
-def name_prepaid(to: bytes, purpose: bytes) -> str:
+def make_prepaid_cell_name(to: bytes, purpose: bytes) -> str:
     return PREPAID + hashlib.sha256(to + purpose).hexdigest()[:56]
 
 

@@ -24,7 +24,7 @@ ALLOWANCES_MAX, TREASURY_ALLOWANCES_MAX = 4_096, 256
 def set_own(books: Books, signer: bytes, terms: AllowanceTerms) -> None:
     """Begin, change or end an allowance that the signer pays. Raises Refused."""
     check(books, signer, [terms])
-    if not differs(books, signer, terms):
+    if not would_change(books, signer, terms):
         raise Refused("already_in_force")
     locked = 0 if (signer, terms.to) in books.allowances else ALLOWANCE_DEPOSIT
     books.require_free(signer, locked)
@@ -53,7 +53,7 @@ def check(books: Books, payer: bytes, requested: Sequence[AllowanceTerms]) -> No
             raise Refused("too_many_allowances")
 
 
-def differs(books: Books, payer: bytes, terms: AllowanceTerms) -> bool:
+def would_change(books: Books, payer: bytes, terms: AllowanceTerms) -> bool:
     former = books.allowances.get((payer, terms.to))
     return terms.amount > 0 if former is None else former.terms != terms
 

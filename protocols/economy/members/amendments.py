@@ -32,7 +32,9 @@ CONSENTS_MAX = 8
 def check_consent(books: Books, signer: bytes, body: ConsentAmendment) -> None:
     """Raise Refused unless the signer may give, or withdraw, this consent."""
     require_member(books, signer)
-    own = [pending.amendment for pending in list_open(books) if pending.member == signer]
+    own = [
+        pending.amendment for pending in list_pending_consents(books) if pending.member == signer
+    ]
     if (body.amendment in own) == body.consents:
         raise Refused("consent_unchanged")
     if body.consents and len(own) >= CONSENTS_MAX:
@@ -48,13 +50,15 @@ def consent(books: Books, signer: bytes, body: ConsentAmendment) -> None:
     amendment = body.amendment
     until_ms = books.time_ms + CONSENT_MS if body.consents else 0
     others = [
-        pending for pending in list_open(books) if (pending.id, pending.member) != (id_, signer)
+        pending
+        for pending in list_pending_consents(books)
+        if (pending.id, pending.member) != (id_, signer)
     ]
     books.amending = [*others, Consent(id_, signer, amendment, until_ms)]
     books.emit(AmendmentConsented(account=signer, id=id_, amendment=amendment, until_ms=until_ms))
 
 
-def list_open(books: Books) -> list[Consent]:
+def list_pending_consents(books: Books) -> list[Consent]:
     """The consents that still count, the oldest first."""
     present = (pending for pending in books.amending if books.committee.is_member(pending.member))
     return [
@@ -93,7 +97,7 @@ def is_in_force(books: Books, amendment: Amendment) -> bool:
     )
     return not (
         changes_values
-        or any(allowances.differs(books, COMMON, terms) for terms in amendment.allowances)
+        or any(allowances.would_change(books, COMMON, terms) for terms in amendment.allowances)
     )
 
 
@@ -101,7 +105,7 @@ def enact(books: Books) -> bool:
     """At the end of a batch, apply the amendments that have a quorum; True if there were any."""
     if not books.amending:
         return False
-    books.amending = list_open(books)
+    books.amending = list_pending_consents(books)
     has_changed = False
     consent_counts = Counter((pending.id, pending.amendment) for pending in books.amending)
     for (id_, amendment), count in consent_counts.items():

@@ -44,7 +44,7 @@ def unbond(books: Books, ordered: OrderedOperation, body: Unbond) -> None:
     due_ms = min(books.time_ms + books.parameters.unbonding_ms, U63_MAX)
     nonce = ordered.operation.nonce
     books.unbondings.add(Unbonding(due_ms, signer, nonce, amount))
-    books.note_change(signer)
+    books.mark_seller_changed(signer)
     books.emit(UnbondingBegan(account=signer, amount=amount, due_ms=due_ms))
 
 

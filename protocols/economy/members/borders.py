@@ -117,7 +117,7 @@ def import_transfers(books: Books, ordered: OrderedOperation, body: Import) -> N
         return
     try:
         link = _check_transfers(books, border, body.crossings, proven)
-        _check_cover(books, border, sum(crossing.amount for crossing in body.crossings))
+        _check_not_overdrawn(books, border, sum(crossing.amount for crossing in body.crossings))
     except _Contradiction as contradiction:
         _freeze(books, ordered, border, contradiction.reason)
         return
@@ -221,7 +221,7 @@ def _check_transfers(
     raise Refused("invalid_proof")
 
 
-def _check_cover(books: Books, border: Border, amount: int) -> None:
+def _check_not_overdrawn(books: Books, border: Border, amount: int) -> None:
     """Raises _Contradiction when the other committee sends more than it can have."""
     available = books.stake.get(compute_transit_account(border.committee), "transit")
     if border.is_parent:

@@ -18,7 +18,7 @@ from protocols.pbft.clock import compute_median
 
 LEAD_MS_MIN = 86_400_000
 """The smallest lead of the agreed time that is corrected. Less vanishes within eight days."""
-REPORT_MS = 3_600_000
+REPORT_LIFETIME_MS = 3_600_000
 """How long a report counts."""
 
 
@@ -28,7 +28,7 @@ def report(books: Books, signer: bytes, body: ReportClock) -> None:
     if not is_far_behind(books, body.clock_ms):
         raise Refused("clock_not_behind")
     lead_ms = books.time_ms - body.clock_ms
-    books.clocks[signer] = ClockReport(signer, lead_ms, books.time_ms + REPORT_MS)
+    books.clocks[signer] = ClockReport(signer, lead_ms, books.time_ms + REPORT_LIFETIME_MS)
     books.emit(ClockReported(account=signer, lead_ms=lead_ms))
 
 

@@ -35,7 +35,7 @@ def join(books: Books, ordered: OrderedOperation, body: JoinCommittee | Voluntee
     if books.get_standing_bond(signer) + body.bond < parameters.member_bond_min:
         raise Refused("bond_too_small")
     if books.has_seats_by_consent or isinstance(body, Volunteer):
-        seats.apply(books, signer, body)
+        seats.apply_for_seat(books, signer, body)
         return
     _check_change_limit(books)
     books.require_free(signer, body.bond)
@@ -93,7 +93,7 @@ def end_batch(books: Books) -> None:
         books.set_committee(committee)
         upgrades.forget_passed(books)
         votes.forget_passed(books)
-        seats.forget_passed(books)
+        seats.reset_for_new_epoch(books)
         fees.note_members(books, former)
         joined = tuple(sorted(next_members.difference(former.members)))
         left = tuple(sorted(books.leaving - expelled))

@@ -24,11 +24,11 @@ from protocols.economy.seat_model import Applicant, SeatVote
 from protocols.genesis import MEMBERS_MAX
 
 APPLICANTS_MAX = 256
-VOTE_MS = 600_000
+VOTE_LIFETIME_MS = 600_000
 """How long a vote on seats counts. It is short, because the vote reports who is connected now."""
 
 
-def apply(books: Books, signer: bytes, body: JoinCommittee | Volunteer) -> None:
+def apply_for_seat(books: Books, signer: bytes, body: JoinCommittee | Volunteer) -> None:
     """Record the signer's application, or change its terms. The caller has checked that the signer
     could be a member. Raises Refused."""
     if not books.has_seats_by_consent:
@@ -100,7 +100,7 @@ def vote(books: Books, signer: bytes, body: VoteSeats) -> None:
         raise Refused("seats_open")
     if body.epoch != books.committee.epoch:
         raise Refused("epoch_passed")
-    until_ms = books.time_ms + VOTE_MS
+    until_ms = books.time_ms + VOTE_LIFETIME_MS
     books.seating.votes[signer] = SeatVote(signer, body.joining, body.replaced, until_ms)
     books.emit(SeatsVoted(account=signer, joining=body.joining, replaced=body.replaced))
 
@@ -161,7 +161,7 @@ def enact(books: Books) -> None:
         _keep_as_candidate(books, member)
 
 
-def forget_passed(books: Books) -> None:
+def reset_for_new_epoch(books: Books) -> None:
     """At the start of an epoch, drop all seat votes, and the consents of former members."""
     seating = books.seating
     committee = books.committee

@@ -24,7 +24,7 @@ def check_receipt(committee: Committee, data: bytes) -> tuple[bytes, StorageRece
     return statement.signer, receipt
 
 
-def name_with_files(output: bytes) -> bytes:
+def compute_digest_with_files(output: bytes) -> bytes:
     """The digest that a receipt names if the member holds this output and every file in it. It is
     not a SHA-256, so that nobody can craft a blob with this digest.
     """

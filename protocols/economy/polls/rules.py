@@ -47,7 +47,7 @@ DELEGATES_MAX = 100_000
 VOTERS_PER_FEE = 8
 SIGNATURES_MAX = 2_048
 """The most ballot signatures that one batch checks."""
-NAMING_MS = 600_000
+VOTER_NAMING_TIMEOUT_MS = 600_000
 """A poll whose voters are not all named within this time ends without a winner."""
 
 
@@ -231,7 +231,7 @@ def _get_open_poll(books: Books, id_: bytes) -> Poll:
 def _get_end_ms(poll: Poll) -> int:
     if poll.has_all_voters:
         return poll.ends_ms
-    return min(poll.ends_ms, poll.opened_ms + NAMING_MS)
+    return min(poll.ends_ms, poll.opened_ms + VOTER_NAMING_TIMEOUT_MS)
 
 
 def next_due_ms(books: Books) -> int | None:

@@ -30,7 +30,7 @@ GRACE_MS = 7 * 86_400_000
 TAB_DEPOSIT = 256
 TABS_MAX = 16_384
 ACCOUNT_TABS_MAX = 1_024
-ENDED_MAX = 256
+ENDED_PER_BATCH_MAX = 256
 """The most tabs that lapse or close by time in one batch."""
 COVER_MAX = 1 << 42
 """The largest cover, in credits. In millionths of a credit it still fits a signed total."""
@@ -58,19 +58,19 @@ def execute(books: Books, ordered: OrderedOperation) -> None:
         raise Refused("nothing_to_claim")
 
 
-def compute_due(tab: HeldTab, amount: int) -> int:
+def compute_payout(tab: HeldTab, amount: int) -> int:
     """The credits that a claim of a total of `amount` millionths would pay now."""
     return max(0, min(round_up(amount), tab.cover) - tab.paid)
 
 
 def next_due_ms(books: Books) -> int | None:
-    tab = books.tabs.find_next()
+    tab = books.tabs.find_next_due()
     return None if tab is None else tab.due_ms
 
 
 def end_due(books: Books) -> None:
-    for _ in range(ENDED_MAX):
-        tab = books.tabs.find_next()
+    for _ in range(ENDED_PER_BATCH_MAX):
+        tab = books.tabs.find_next_due()
         if tab is None or tab.due_ms > books.time_ms:
             return
         if tab.closes_ms:
@@ -103,11 +103,11 @@ def _open(books: Books, buyer: bytes, seller: bytes) -> HeldTab:
     """
     if seller in (buyer, COMMON) or is_transit_account(seller) or not books.stake.has(seller):
         raise Refused("unknown_account")
-    account_tabs = max(books.tabs.count_sides(buyer, seller))
+    account_tabs = max(books.tabs.count_buying_and_selling(buyer, seller))
     if len(books.tabs) >= TABS_MAX or account_tabs >= ACCOUNT_TABS_MAX:
         raise Refused("too_many_tabs")
     prepaid = read_cover(books, buyer, seller)
-    if cell := books.cells.get(buyer, cells.name_prepaid(seller, PURPOSE)):
+    if cell := books.cells.get(buyer, cells.make_prepaid_cell_name(seller, PURPOSE)):
         cells.end_cell(books, cell, buyer)
     number = prepaid.tab or _FIRST_TAB_NUMBER + books.position
     return HeldTab(
@@ -128,7 +128,7 @@ def _claim(books: Books, tab: HeldTab, statement: bytes) -> HeldTab:
         amount = min(terms.read(statement).amount, tab.cover * MICRO)
     except InvalidBytes:
         raise Refused("bad_total") from None
-    if due := compute_due(tab, amount):
+    if due := compute_payout(tab, amount):
         tab = replace(tab, paid=tab.paid + due, total=amount)
         books.tabs.put(tab)
         moves = compute_moves((tab.buyer, "escrow", tab.seller, "free", due))

@@ -52,7 +52,7 @@ class HeldTabs:
     def get(self, buyer: bytes, seller: bytes) -> HeldTab | None:
         return self._by_account.get(buyer, {}).get((buyer, seller))
 
-    def count_sides(self, buyer: bytes, seller: bytes) -> tuple[int, int]:
+    def count_buying_and_selling(self, buyer: bytes, seller: bytes) -> tuple[int, int]:
         """The number of tabs in which `buyer` buys, and the number in which `seller` sells."""
         buying = sum(payer == buyer for payer, _ in self._by_account.get(buyer, ()))
         selling = sum(payee == seller for _, payee in self._by_account.get(seller, ()))
@@ -62,7 +62,7 @@ class HeldTabs:
         """The account's tabs as buyer or seller, sorted by buyer and then seller."""
         return [tab for _, tab in sorted(self._by_account.get(account, {}).items())]
 
-    def find_next(self) -> HeldTab | None:
+    def find_next_due(self) -> HeldTab | None:
         """The tab that is due first."""
         heads = (next(iter(queue.values())) for queue in (self._lapsed, self._running) if queue)
         return min(heads, key=lambda tab: tab.due_ms, default=None)

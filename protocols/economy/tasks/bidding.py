@@ -57,7 +57,7 @@ from protocols.economy.tasks import former, metering, prices, room
 from protocols.economy.tasks.deposits import adjust_deposit, burn_unopened, fine_unopened
 from protocols.economy.tasks.endings import end_task, open_pool
 from protocols.economy.tasks.holders import forget_holder, note_holder
-from protocols.economy.tasks.in_use import has_free, has_waited
+from protocols.economy.tasks.in_use import has_free, has_waited_too_long
 from protocols.economy.tasks.packs import check_pack_terms
 from protocols.economy.tasks.retries import end_round
 from protocols.economy.tasks.slashing import pause
@@ -216,7 +216,7 @@ def _open_task(
     )
     books.add_task(task)
     if task.rules.drawn_bidders and not WAYS[verification].is_voted:
-        room.check_budget(books, task)
+        room.schedule_failure_if_underpaid(books, task)
 
 
 def fail_task(books: Books, task: Task, *, deserted: bool = False) -> None:
@@ -260,7 +260,7 @@ def _make_match_key(books: Books, task: Task) -> object:
     if task.excluded or task.declined or not task.rules.drawn_bidders:
         return task.id
     size = room.measure_item(task)
-    is_old = has_waited(books, task)
+    is_old = has_waited_too_long(books, task)
     return task.requester, task.budget, size, is_old, task.verification, task.terms
 
 
@@ -381,7 +381,7 @@ def commit_bid(books: Books, signer: bytes, item: BidCommitment) -> None:
         slots = books.agents[signer].slots
         if slots.get(task.capability) != item.slots:
             slots[task.capability] = item.slots
-            books.note_change(signer)
+            books.mark_seller_changed(signer)
     books.emit(
         BidCommitted(
             task=task.id,

@@ -113,10 +113,10 @@ def record_heartbeat(books: Books, task: Task, signer: bytes) -> None:
         raise Refused("too_early")
     task.beats[signer] = books.time_ms
     reschedule(books, task)
-    announce_beat(books, task, min(books.time_ms + interval_ms, task.checks_ms), signer)
+    emit_heartbeat(books, task, min(books.time_ms + interval_ms, task.checks_ms), signer)
 
 
-def announce_beat(books: Books, task: Task, due_ms: int, party: bytes | UnsetType = UNSET) -> None:
+def emit_heartbeat(books: Books, task: Task, due_ms: int, party: bytes | UnsetType = UNSET) -> None:
     """Record a heartbeat of the seller, or of the drawn `party`. The next is due at `due_ms`."""
     books.emit(
         Progressed(

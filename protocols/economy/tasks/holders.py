@@ -11,7 +11,7 @@ from protocols.economy.books import Books
 from protocols.economy.model import Task
 from protocols.economy.sellers import Seller
 
-LARGE_BYTES = 1 << 20
+LARGE_FILE_BYTES = 1 << 20
 """Files smaller than this are ignored: fetching one takes less time than an auction."""
 HELD_FILES_MAX = 128
 HOLDERS_MAX = 16
@@ -23,7 +23,7 @@ def _make_file_key(task: Task) -> bytes | None:
     if not task.terms.files:
         return None
     size, root = max((file.size, file.root) for file in task.terms.files)
-    return task.requester + root if size >= LARGE_BYTES else None
+    return task.requester + root if size >= LARGE_FILE_BYTES else None
 
 
 def list_holders(books: Books, task: Task) -> tuple[bytes, ...]:

@@ -39,7 +39,7 @@ def has_free(books: Books, task: Task, key: bytes) -> bool:
     return all(claim < free * CLAIM_PARTS for need, claim, free in by_resource if need and claim)
 
 
-def has_waited(books: Books, task: Task) -> bool:
+def has_waited_too_long(books: Books, task: Task) -> bool:
     """Whether the task has needs, and is old enough to queue at a busy seller."""
     return bool(task.terms.needs) and books.time_ms >= task.opened_ms + OVERTAKEN_MS
 
@@ -51,7 +51,7 @@ def _may_queue(
     allowed once the task has waited OVERTAKEN_MS, if none of the seller's runs is as large and the
     seller is not overbooked. Otherwise small tasks would take each resource as it becomes free."""
     is_largest = not any(is_within(needs.amounts, other.amounts) for other in running_needs)
-    return is_largest and least_available >= 0 and has_waited(books, task)
+    return is_largest and least_available >= 0 and has_waited_too_long(books, task)
 
 
 def _sum_claims(books: Books, key: bytes) -> list[int]:

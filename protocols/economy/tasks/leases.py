@@ -40,7 +40,7 @@ def hear_beat(books: Books, signer: bytes, item: Beat) -> None:
     task.beat_ms = books.time_ms
     task.progress_ppm = item.progress_ppm
     books.enter_stage(task, "lease", (signer,), min(interval_ms, end_ms - books.time_ms))
-    checks.announce_beat(books, task, task.stage_deadline_ms)
+    checks.emit_heartbeat(books, task, task.stage_deadline_ms)
 
 
 def cancel(books: Books, ordered: OrderedOperation, body: CancelTask) -> None:
@@ -76,7 +76,7 @@ def _cancel_agreement(books: Books, task: Task) -> None:
     spent_ppm = held_ms * PPM // lease_ms
     paid_ppm = min(PPM, max(books.get_parameters(task).cancel_pay_ppm_min, spent_ppm))
     paid = compute_share(task.price, paid_ppm)
-    if metering.is_timed(task, executor):
+    if metering.is_paid_by_time(task, executor):
         paid = metering.bill_cancelled(books, task, held_ms)
     books.agents[executor].active -= 1
     task.escrow -= paid

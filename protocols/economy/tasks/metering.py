@@ -43,7 +43,7 @@ def begin(books: Books, task: Task) -> None:
     """Record the winning seller's price per second. Call this when the task is awarded."""
     assert task.executor is not None
     if task.is_metered:
-        task.readings[task.executor] = _read_offer(books, task, task.executor, task.price)
+        task.readings[task.executor] = _make_reading(books, task, task.executor, task.price)
 
 
 def note_run(books: Books, task: Task, party: bytes, run_us: int) -> None:
@@ -52,7 +52,7 @@ def note_run(books: Books, task: Task, party: bytes, run_us: int) -> None:
         return
     if party not in task.readings:
         fee = compute_check_fee(books.get_parameters(task), task.terms, task.budget)
-        task.readings[party] = _read_offer(books, task, party, fee)
+        task.readings[party] = _make_reading(books, task, party, fee)
     reading = task.readings[party]
     elapsed_us = _compute_elapsed_us(books, task, party)
     reading.run_us = min(reading.run_us + run_us, elapsed_us)
@@ -61,13 +61,13 @@ def note_run(books: Books, task: Task, party: bytes, run_us: int) -> None:
     reading.is_guessed = not run_us
     reading.run_us = reading.run_us or min(_get_stated_us(task), elapsed_us)
     # Fines are computed from `task.price`, so raise it to what the reported time could earn.
-    claimed = -(-_compute_millionths(reading, reading.run_us) // PPM)
+    claimed = -(-_compute_pay_micro(reading, reading.run_us) // PPM)
     task.price = max(task.price, min(claimed, get_price_max(task.terms, task.budget)))
     if task.checking.is_unchecked:  # its buyer must know the price before it answers
         bill_executor(books, task)
 
 
-def is_timed(task: Task, party: bytes | None) -> bool:
+def is_paid_by_time(task: Task, party: bytes | None) -> bool:
     """Whether the party is paid for its time, and not a flat price."""
     return party in task.readings and task.readings[party].rate > 0
 
@@ -90,7 +90,7 @@ def needs_witnesses(books: Books, task: Task) -> bool:
 def bill_executor(books: Books, task: Task) -> int:
     """The price of the seller's run. A round has one bill, however often this is called."""
     assert task.executor is not None
-    if not is_timed(task, task.executor):
+    if not is_paid_by_time(task, task.executor):
         return task.price
     reading = task.readings[task.executor]
     if reading.billed is not None:
@@ -112,7 +112,7 @@ def bill_checker(
     """The fee of a checker or judge, at most `pay_max`. It is `flat_fee` unless the party prices by
     time. Such a party that reports no time, as judges do, is paid for the seller's time, or else
     for the time that the task states."""
-    if not is_timed(task, party):
+    if not is_paid_by_time(task, party):
         return min(flat_fee, pay_max)
     assert task.executor is not None
     if task.readings[party].billed is not None:  # its first bill covered all of its checks
@@ -130,7 +130,7 @@ def bill_sample(
     books: Books, task: Task, party: bytes, runs: int, flat_fee: int, pay_max: int
 ) -> int:
     """The fee of a checker that has run `runs` items, for which `flat_fee` is the flat fee."""
-    if task.rules.measured_checks and is_timed(task, party):
+    if task.rules.measured_checks and is_paid_by_time(task, party):
         reading = task.readings[party]
         has_measured_time = bool(runs and reading.run_us)
         if not has_measured_time and reading.billed is None:
@@ -165,18 +165,18 @@ def drop_left_out(task: Task, pack: PackRoot | None) -> None:
     """Reduce each party's size-based price by the share of items that were not run. The reported
     times need no correction: they include only items that ran."""
     for party, reading in task.readings.items():
-        full_price = _compute_millionths(reading, 0)
+        full_price = _compute_pay_micro(reading, 0)
         reading.fixed = prorate(task, pack, reading.fixed)
         # Billed before the result was revealed.
         if party == task.executor and reading.billed is not None:
-            discount = (full_price - _compute_millionths(reading, 0)) // PPM
+            discount = (full_price - _compute_pay_micro(reading, 0)) // PPM
             reading.billed = max(0, reading.billed - discount)
 
 
 def _bill(books: Books, task: Task, party: bytes, run_us: int, pay_max: int) -> int:
     reading = task.readings[party]
     agent = books.agents[party]
-    due = min(_compute_millionths(reading, run_us), pay_max * PPM)
+    due = min(_compute_pay_micro(reading, run_us), pay_max * PPM)
     reading.billed, agent.carried = divmod(agent.carried + due, PPM)
     books.emit(
         Metered(task=task.id, round=task.round, party=party, run_us=run_us, price=reading.billed)
@@ -184,7 +184,7 @@ def _bill(books: Books, task: Task, party: bytes, run_us: int, pay_max: int) -> 
     return reading.billed
 
 
-def _compute_millionths(reading: Reading, run_us: int) -> int:
+def _compute_pay_micro(reading: Reading, run_us: int) -> int:
     """The party's pay for `run_us`, in millionths of a credit: the price by its own formula, scaled
     by the ratio of the agreed price to its quote. If the auction raised the price above the quote,
     the surplus is capped at its amount for the stated time."""
@@ -193,7 +193,7 @@ def _compute_millionths(reading: Reading, run_us: int) -> int:
     return min(list_price * reading.agreed // reading.quote, list_price + surplus)
 
 
-def _read_offer(books: Books, task: Task, party: bytes, agreed: int) -> Reading:
+def _make_reading(books: Books, task: Task, party: bytes, agreed: int) -> Reading:
     """The party's present prices, for a task that pays it `agreed` for the stated time."""
     agent = books.agents[party]
     is_executor = party == task.executor

@@ -13,7 +13,7 @@ from protocols.economy.operations.tasks import AcceptWork
 from protocols.economy.task_terms import compute_accept_ms, compute_beat_ms
 from protocols.economy.tasks import panel
 from protocols.economy.tasks.bidding import find_round, retry_task
-from protocols.economy.tasks.checks import BEATS_PER_INTERVAL_MAX, announce_beat
+from protocols.economy.tasks.checks import BEATS_PER_INTERVAL_MAX, emit_heartbeat
 from protocols.economy.tasks.settlement import (
     compute_verdict,
     end_rejected,
@@ -61,7 +61,7 @@ def extend_delivery(books: Books, task: Task) -> None:
     books.enter_stage(
         task, "delivery", (task.executor,), min(duration_ms, task.checks_ms - task.beat_ms)
     )
-    announce_beat(books, task, task.stage_deadline_ms)
+    emit_heartbeat(books, task, task.stage_deadline_ms)
 
 
 def close_delivery(books: Books, task: Task) -> None:
@@ -84,14 +84,14 @@ def close_delivery(books: Books, task: Task) -> None:
     if buyer_decides:
         duration_ms = compute_accept_ms(books.get_parameters(task), task.terms)
         books.enter_stage(task, "acceptance", (task.requester,), duration_ms)
-    announce_held(books, task, task.stage_deadline_ms if buyer_decides else None)
+    emit_output_held(books, task, task.stage_deadline_ms if buyer_decides else None)
     if task.checking.is_scored:
         panel.draw(books, task, escalated=False)
     elif task.checking.reruns:  # the task was not drawn for an audit
         settle_undisputed(books, task, compute_verdict(books, task))
 
 
-def announce_held(books: Books, task: Task, answer_deadline_ms: int | None) -> None:
+def emit_output_held(books: Books, task: Task, answer_deadline_ms: int | None) -> None:
     """Record that members hold the seller's output. `answer_deadline_ms` is for the buyer."""
     result = get_result(task)
     assert result is not None
@@ -118,7 +118,7 @@ def accept_work(books: Books, signer: bytes, item: AcceptWork) -> None:
     if 0 < item.paid_ppm < PPM and not task.checking.may_pay_part:
         raise Refused("all_or_nothing")
     task.answer_ppm = item.paid_ppm
-    announce_answer(books, task, item.paid_ppm, silent=False)
+    emit_buyer_answer(books, task, item.paid_ppm, silent=False)
     books.hear(task, signer)
 
 
@@ -126,12 +126,12 @@ def close_acceptance(books: Books, task: Task) -> None:
     """Settle by the buyer's answer. A silent buyer pays in full, but without the bonus."""
     accepted_ppm = task.answer_ppm
     if accepted_ppm is None:
-        announce_answer(books, task, PPM, silent=True)
+        emit_buyer_answer(books, task, PPM, silent=True)
     verdict = compute_verdict(books, task, is_excellent=accepted_ppm is not None)
     settle_undisputed(books, task, verdict.dispute(PPM if accepted_ppm is None else accepted_ppm))
 
 
-def announce_answer(books: Books, task: Task, paid_ppm: int, *, silent: bool) -> None:
+def emit_buyer_answer(books: Books, task: Task, paid_ppm: int, *, silent: bool) -> None:
     books.emit(
         WorkAnswered(
             task=task.id,

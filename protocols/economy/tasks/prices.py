@@ -100,12 +100,12 @@ class _Demand:
 
     def __init__(self, books: Books) -> None:
         self.in_force: Counter[bytes] = Counter()
-        self.budgets: dict[bytes, int] = {}
+        self.largest_budgets: dict[bytes, int] = {}
         """The largest budget for one item among the tasks."""
         for task in books.tasks.values():
             self.in_force[task.capability] += task.executor is not None
-            budget = self.budgets.get(task.capability, 0)
-            self.budgets[task.capability] = max(budget, task.budget // task.items)
+            budget = self.largest_budgets.get(task.capability, 0)
+            self.largest_budgets[task.capability] = max(budget, task.budget // task.items)
 
 
 def _begin_interval(books: Books, market: Market, interval: int, demand: _Demand) -> None:
@@ -119,7 +119,7 @@ def _begin_interval(books: Books, market: Market, interval: int, demand: _Demand
             return
         if books.rules.bounded_prices:  # without a bound it may be anything
             market = replace(market, price=min(market.price, U63_MAX))
-        budget_max = demand.budgets.get(capability, market.price)
+        budget_max = demand.largest_budgets.get(capability, market.price)
         market = _update_price(books, market, interval - market.interval, in_force, budget_max)
     books.markets[capability] = replace(market, interval=interval, in_force=in_force, awarded=0)
 
@@ -136,13 +136,13 @@ def _update_price(
     agreements = market.in_force + market.awarded
     target_ppm = books.parameters.price_target_ppm
     price = market.price
-    used_ppm = _compute_use(agreements, capacity)
+    used_ppm = _compute_utilisation_ppm(agreements, capacity)
     for _ in range(1 + min(intervals - 1, INTERVALS_MAX)):
         previous_price = price
         price = compute_price(price, used_ppm, target_ppm)
         if books.rules.bounded_prices:
             price = bound_price(price, previous_price, budget_max)
-        used_ppm = _compute_use(in_force, capacity)
+        used_ppm = _compute_utilisation_ppm(in_force, capacity)
     updated = replace(market, price=price)
     if price != market.price:
         _post(books, market, updated, agreements, intervals)
@@ -158,13 +158,13 @@ def _post(books: Books, former: Market, market: Market, agreements: int, interva
             former=former.price,
             agreements=agreements,
             capacity=capacity,
-            utilisation_ppm=_compute_use(agreements, capacity),
+            utilisation_ppm=_compute_utilisation_ppm(agreements, capacity),
             intervals=intervals,
         )
     )
 
 
-def _compute_use(agreements: int, capacity: int) -> int:
+def _compute_utilisation_ppm(agreements: int, capacity: int) -> int:
     return min(PPM, agreements * PPM // capacity) if capacity else 0
 
 

@@ -25,7 +25,7 @@ from itertools import islice
 from typing import Literal, cast
 
 from crdt.facts import TaskTerms
-from crdt.facts.tasks import Way
+from crdt.facts.tasks import CheckMethod
 from crdt.reputation import compute_weight
 from econode.formats.pack_format import compute_item_bytes
 from protocols.auction.commit_reveal import compute_draw
@@ -58,7 +58,7 @@ _Outcome = Literal["blocked", "full", "failed"]
 
 
 @dataclass(frozen=True, slots=True)
-class _Unable:
+class _UnableSellers:
     """The set of sellers that cannot take a task: the `barred` ones, those whose bonds do not cover
     its fine (`can_cover`), and those with too little free hardware. With `is_idle`, the sellers'
     other tasks are ignored."""
@@ -82,7 +82,7 @@ class _UninvitableSellers:
     capacity, or their present offer does not fit.
     """
 
-    unable: _Unable
+    unable: _UnableSellers
 
     def __contains__(self, key: object) -> bool:
         return self.find_invitable(cast(bytes, key)) is None
@@ -90,7 +90,7 @@ class _UninvitableSellers:
     def find_invitable(self, key: bytes) -> Seller | None:
         books = self.unable.books
         task = self.unable.task
-        seller = books.find_free(key, task.capability)
+        seller = books.find_available_offer(key, task.capability)
         if seller is None or (seller.buyers and task.requester not in seller.buyers):
             return None
         if fits(task, seller, seller.bond) and key not in self.unable:
@@ -147,7 +147,7 @@ def choose_bidders(books: Books, task: Task) -> dict[bytes, int] | _Outcome:
     if not can_be_checked(books, task):
         return "blocked"
     barred = _list_barred(books, task)
-    if task.declined and not _has(books, task, PRESENT, barred.union(task.declined)):
+    if task.declined and not _has_fitting_seller(books, task, PRESENT, barred.union(task.declined)):
         task.declined = ()
     barred.update(task.declined)
     drawn = _draw_bidders(books, task, barred, compute_seed(task), BIDDERS_DRAWN)
@@ -225,39 +225,43 @@ def _draw_bidders(
     drawn: list[Seller] = []
     query = (task.requester, task.terms.needs)
     if sellers.count(capability, ("free",)) > count:
-        absent = _UninvitableSellers(_Unable(books, task, barred))
+        absent = _UninvitableSellers(_UnableSellers(books, task, barred))
         from_roll = books.roll.sellers.draw(capability, ("free",), fit, absent, seed, count, *query)
-        drawn += filter(None, (books.find_free(seller.key, capability) for seller in from_roll))
+        drawn += filter(
+            None, (books.find_available_offer(seller.key, capability) for seller in from_roll)
+        )
     if len(drawn) < count:
-        unable = _Unable(books, task, barred.union(seller.key for seller in drawn))
+        unable = _UnableSellers(books, task, barred.union(seller.key for seller in drawn))
         drawn += sellers.draw(capability, ("free",), fit, unable, seed, count - len(drawn), *query)
     if task.terms.files and (holders := list_holders(books, task)):
-        absent = _UninvitableSellers(_Unable(books, task, barred))
+        absent = _UninvitableSellers(_UnableSellers(books, task, barred))
         return seat_holders(holders, drawn, absent.find_invitable, seed)
     return drawn
 
 
 def _explain_wait(books: Books, task: Task, barred: set[bytes]) -> _Outcome:
     """Why no seller can be invited now."""
-    if _has(books, task, PRESENT, barred):
+    if _has_fitting_seller(books, task, PRESENT, barred):
         # Ignore the buyer's own free capacity: it cannot run its own tasks, so that capacity is no
         # reason to reorder the queue.
         free = books.get_sellers().count(task.capability, ("free",))
-        if free == 1 and books.find_free(task.requester, task.capability):
-            return "full" if _has(books, task, ("claimed",), barred) else "blocked"
+        if free == 1 and books.find_available_offer(task.requester, task.capability):
+            return "full" if _has_fitting_seller(books, task, ("claimed",), barred) else "blocked"
         return "blocked" if free else "full"
-    if _has(books, task, ("paused",), barred):
+    if _has_fitting_seller(books, task, ("paused",), barred):
         return "blocked"
-    if _has(books, task, ELIGIBLE, _list_ruled_out(task)):
+    if _has_fitting_seller(books, task, ELIGIBLE, _list_ruled_out(task)):
         return "failed"
     return "blocked"
 
 
-def check_budget(books: Books, task: Task) -> None:
+def schedule_failure_if_underpaid(books: Books, task: Task) -> None:
     """If a new task's budget is below every quote, schedule it to fail in the next batch, without
     the usual wait. It must not fail in this batch, because clients begin to follow a task only
     after the batch that opened it."""
-    if not _has(books, task, ELIGIBLE, _list_ruled_out(task)) and is_underpaid(books, task):
+    if not _has_fitting_seller(books, task, ELIGIBLE, _list_ruled_out(task)) and is_underpaid(
+        books, task
+    ):
         task.is_deserted = True
         books.schedule(task, books.time_ms + 1)
 
@@ -265,7 +269,7 @@ def check_budget(books: Books, task: Task) -> None:
 def is_underpaid(books: Books, task: Task) -> bool:
     """For a task that no present seller fits: whether one would fit with a larger budget."""
     at_any_price = partial(_fits_at_any_price, task)
-    barred = _Unable(books, task, _list_barred(books, task), is_idle=True)
+    barred = _UnableSellers(books, task, _list_barred(books, task), is_idle=True)
     query = (task.requester, task.terms.needs)
     is_offered = books.get_sellers().has(task.capability, PRESENT, at_any_price, barred, *query)
     return is_offered and can_be_checked(books, task)
@@ -284,12 +288,14 @@ def _list_barred(books: Books, task: Task) -> set[bytes]:
     """The accounts that may not bid: the buyer, the sellers on its `avoid` list, and those that
     failed the task. Sellers whose failure was transient may bid again once nobody else is left."""
     barred = {task.requester, *task.excluded, *(task.terms.avoid or ())}
-    if task.away and not _has(books, task, ELIGIBLE, barred):
+    if task.away and not _has_fitting_seller(books, task, ELIGIBLE, barred):
         barred = barred.difference(task.away) | _list_ruled_out(task)
     return barred
 
 
-def _has(books: Books, task: Task, statuses: Iterable[Status], barred: Container[bytes]) -> bool:
+def _has_fitting_seller(
+    books: Books, task: Task, statuses: Iterable[Status], barred: Container[bytes]
+) -> bool:
     """Whether a seller with one of these statuses fits the task and is not barred."""
     fit = partial(fits, task)
     needs = task.terms.needs
@@ -333,7 +339,7 @@ def draw_shortlist(
 
 
 def _offer_matches(
-    verification: Way | None, bond_min: int, needs_packs: bool, seller: Seller, bond: int
+    verification: CheckMethod | None, bond_min: int, needs_packs: bool, seller: Seller, bond: int
 ) -> bool:
     is_able = bool(seller.offered.packs or not needs_packs)
     return is_able and verification in (None, seller.offered.way) and bond >= bond_min
@@ -374,7 +380,7 @@ def may_still_sell(books: Books, task: Task, busy: Collection[bytes]) -> bool:
     been `busy`."""
     if len(task.declined) >= DECLINED_MAX and not busy:
         return False
-    return _has(books, task, PRESENT, _list_barred(books, task).union(task.declined))
+    return _has_fitting_seller(books, task, PRESENT, _list_barred(books, task).union(task.declined))
 
 
 def note_declined(task: Task, busy: Iterable[bytes]) -> None:
@@ -391,8 +397,8 @@ def compute_busy_pause_ms(task: Task) -> int:
 
 def has_seller_and_checkers(books: Books, task: Task) -> bool:
     """Whether a seller could run the task, and enough others could check it."""
-    unable = _Unable(books, task, _list_barred(books, task), is_idle=True)
-    return _has(books, task, PRESENT, unable) and can_be_checked(books, task)
+    unable = _UnableSellers(books, task, _list_barred(books, task), is_idle=True)
+    return _has_fitting_seller(books, task, PRESENT, unable) and can_be_checked(books, task)
 
 
 def _get_slots(books: Books, key: bytes, capability: bytes) -> int:

@@ -284,7 +284,7 @@ def _accept(
 
 def _drop_left_out(task: Task, pack: PackRoot | None) -> None:
     """Reduce the price by the share of a pack's items that the seller did not run."""
-    if not metering.is_timed(task, task.executor):
+    if not metering.is_paid_by_time(task, task.executor):
         task.price = packs.prorate(task, pack, task.price)
     metering.drop_left_out(task, pack)
 

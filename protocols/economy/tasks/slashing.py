@@ -29,7 +29,7 @@ def pause(books: Books, key: bytes) -> None:
     agent = books.agents[key]
     if not agent.paused and not agent.banned:
         agent.paused = True
-        books.note_change(key)
+        books.mark_seller_changed(key)
         books.emit(Paused(agent=key))
 
 
@@ -75,7 +75,7 @@ def _punish(books: Books, offender: bytes, offence: bytes, task: bytes | None) -
     """
     agent = books.agents[offender]
     agent.banned = True
-    books.note_change(offender)
+    books.mark_seller_changed(offender)
     books.has_offender = True
     amount = books.stake.get(offender, "bonded")
     books.unbondings.drop(offender)

@@ -50,7 +50,7 @@ _Votes = dict[int, dict[bytes, bytes]]
 def open_sample(books: Books, signer: bytes, opening: SampleOpening) -> None:
     """Record a checker's revealed sample, after verifying its proof for one item. Raises
     Refused."""
-    task = _find_opening(books, signer, opening, opening.root)
+    task = _find_task_and_check_commitment(books, signer, opening, opening.root)
     if task.checking.is_recheck(task):
         raise Refused("too_late")
     compared = opening.compared
@@ -90,7 +90,7 @@ def open_sample(books: Books, signer: bytes, opening: SampleOpening) -> None:
 def open_recheck(books: Books, signer: bytes, opening: RecheckOpening) -> None:
     """Record a checker's results for the disputed items. Raises Refused."""
     root = compute_root(opening.leaves)
-    task = _find_opening(books, signer, opening, root)
+    task = _find_task_and_check_commitment(books, signer, opening, root)
     if len(opening.leaves) != len(task.spot.disputed) or task.checking.compares_values:
         raise Refused("commitment_mismatch")
     task.works[signer].output = root
@@ -113,7 +113,7 @@ def make_claimed_leaf(task: Task) -> bytes:
     return OUTPUT.to_bytes() + task.input + work.output
 
 
-def _find_opening(
+def _find_task_and_check_commitment(
     books: Books, signer: bytes, opening: SampleOpening | RecheckOpening, root: bytes
 ) -> Task:
     """Find the task for a checker's reveal, and check that `root` matches the checker's commitment.
@@ -177,18 +177,20 @@ def _count_runs(task: Task) -> dict[bytes, int]:
 # --- stages ------------------------------------------------------------------------------------
 
 
-def close_seals(books: Books, task: Task) -> None:
+def close_commitments(books: Books, task: Task) -> None:
     """Close the stage in which checkers commit to their samples."""
     if end_withheld(books, task):
         return
-    verification.drop_unsealed(books, task)
+    verification.penalise_uncommitted(books, task)
     if task.holders:
         _await_openings(books, task)
     elif may_agree(books, task):
-        drew_more = metering.needs_witnesses(books, task) and verification.draw_rest(books, task)
+        drew_more = metering.needs_witnesses(books, task) and verification.draw_remaining_checkers(
+            books, task
+        )
         if not drew_more:
             outputs.begin_delivery(books, task)
-    elif not verification.draw_rest(books, task):
+    elif not verification.draw_remaining_checkers(books, task):
         settlement.end_undecided(books, task)
 
 
@@ -203,7 +205,7 @@ def close_delivery(books: Books, task: Task) -> None:
     elif work.rejection:
         settlement.end_rejected(books, task, work.rejection)
     else:
-        outputs.announce_held(books, task, None)
+        outputs.emit_output_held(books, task, None)
         _await_openings(books, task)
 
 
@@ -215,7 +217,7 @@ def _await_openings(books: Books, task: Task) -> None:
 
 def evaluate(books: Books, task: Task) -> None:
     """Close the reveal stage: settle, ask more members, or end the round undecided."""
-    verification.drop_unopened(books, task)
+    verification.penalise_unrevealed(books, task)
     assert task.executor is not None
     checkers = {task.executor, *dict(task.spot.sampled)}
     is_checked = sum(_counts(books, key) for key in checkers) >= books.agreeing_min
@@ -229,7 +231,7 @@ def evaluate(books: Books, task: Task) -> None:
         _settle(books, task, votes, agreed, wrong)
         return
     if not task.spot.disputed:
-        if not is_checked and verification.draw_rest(books, task):
+        if not is_checked and verification.draw_remaining_checkers(books, task):
             return
         if undecided and _request_rechecks(books, task, votes, undecided):
             return
@@ -240,7 +242,7 @@ def evaluate(books: Books, task: Task) -> None:
 def evaluate_workers(books: Books, task: Task) -> None:
     """Close the reveal stage where non-members check: settle, draw more checkers, have the buyer
     decide the disputed items, or end the round undecided."""
-    verification.drop_unopened(books, task)
+    verification.penalise_unrevealed(books, task)
     votes = list_disputes(task)
     if votes:
         if not task.spot.disputed and _request_rechecks(books, task, votes, tuple(votes)):
@@ -253,7 +255,7 @@ def evaluate_workers(books: Books, task: Task) -> None:
         )
     elif task.spot.sampled:
         _settle(books, task, votes, {}, ())
-    elif not verification.draw_rest(books, task):
+    elif not verification.draw_remaining_checkers(books, task):
         task.spot = sampling.Spot()
         settlement.end_undecided(books, task)
 
@@ -268,7 +270,7 @@ def close_acceptance(books: Books, task: Task) -> None:
     outvoted = list_outvoted(task)
     if task.answer_ppm is None:
         is_accepted = not outvoted
-        outputs.announce_answer(books, task, PPM if is_accepted else 0, silent=True)
+        outputs.emit_buyer_answer(books, task, PPM if is_accepted else 0, silent=True)
     else:
         is_accepted = task.answer_ppm == PPM
     wrong = () if is_accepted else outvoted or tuple(votes)
@@ -405,7 +407,7 @@ def _list_faults(
         if party in faults or result[0] != OUTPUT:
             continue
         earned = sampling.compute_sample_fee(fee, task.items, max(1, runs.get(party, 0)))
-        fine = sampling.FINE_PRICES * earned
+        fine = sampling.FINE_MULTIPLE * earned
         if party == task.executor:
             fine = sampling.compute_spot_fine(task.price, task.items)
         faults[party] = strikes.Fault(

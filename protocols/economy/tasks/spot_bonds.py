@@ -16,8 +16,10 @@ def can_cover(books: Books, task: Task, seller: bytes, *, is_idle: bool = False)
     it already holds. With `is_idle`, those other tasks are ignored."""
     if not task.is_sampled or task.checking.draws_workers:
         return True
-    if _get_sampled(task) == "tasks":  # `task.bond_min` covers `awards_active_max` of these
-        awarded = sum(_get_sampled(other) == "tasks" for other in _list_awarded(books, seller))
+    if _get_sampling_unit(task) == "tasks":  # `task.bond_min` covers `awards_active_max` of these
+        awarded = sum(
+            _get_sampling_unit(other) == "tasks" for other in _list_awarded(books, seller)
+        )
         free_slots = books.parameters.awards_active_max - awarded
         return is_idle or _count_expected_wins(books, task, seller) < free_slots
     bid = task.bids.get(seller)
@@ -37,7 +39,7 @@ def sum_at_risk(books: Books, seller: bytes) -> int:
     return sum(
         max(0, compute_spot_fine(task.price, task.items) - task.deposit)
         for task in _list_awarded(books, seller)
-        if _get_sampled(task) == "items"
+        if _get_sampling_unit(task) == "items"
     )
 
 
@@ -53,16 +55,16 @@ def _count_expected_wins(books: Books, task: Task, seller: bytes) -> int:
     """
     if task.stage != "queued":
         return 0
-    sampled = _get_sampled(task)
+    sampled = _get_sampling_unit(task)
     similar = (
         other
         for other in books.list_invitations(seller)
-        if other.is_sampled and _get_sampled(other) == sampled
+        if other.is_sampled and _get_sampling_unit(other) == sampled
     )
     return sum(CLAIM_PARTS // len(other.invited) for other in similar) // CLAIM_PARTS
 
 
-def _get_sampled(task: Task) -> str | None:
+def _get_sampling_unit(task: Task) -> str | None:
     return task.checking.get_sampled(task.terms)
 
 

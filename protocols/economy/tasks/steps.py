@@ -38,7 +38,7 @@ def _close_votes(books: Books, task: Task) -> None:
 _make_full_check_steps = partial(
     _make_steps, verification.close_work, delivery=outputs.close_delivery
 )
-_make_spot_check_steps = partial(_make_steps, spot.close_seals, delivery=spot.close_delivery)
+_make_spot_check_steps = partial(_make_steps, spot.close_commitments, delivery=spot.close_delivery)
 STEPS: dict[str, dict[Stage, _CloseStage]] = {
     "exact": _make_full_check_steps(verification.evaluate, acceptance=outputs.close_acceptance),
     "judged": _make_full_check_steps(panel.evaluate, acceptance=outputs.close_acceptance),

@@ -14,7 +14,7 @@ import msgspec
 from crdt.facts import OfferedCapability, Outvoted
 from protocols.economy.books import Books
 from protocols.economy.model import Strike, Task
-from protocols.economy.sampling import FINE_PRICES
+from protocols.economy.sampling import FINE_MULTIPLE
 from protocols.economy.task_terms import compute_check_fee
 from protocols.economy.tasks.slashing import compute_fine_moves
 from protocols.genesis import PPM
@@ -106,7 +106,7 @@ def drop_struck(
     return tuple(offered for offered in capabilities if not is_struck(books, account, offered.id))
 
 
-def forget_old(books: Books) -> None:
+def drop_expired(books: Books) -> None:
     while books.strikes:
         key, oldest = next(iter(books.strikes.items()))
         if books.time_ms < oldest.time_ms + STRIKE_MS:
@@ -116,8 +116,8 @@ def forget_old(books: Books) -> None:
 
 def _compute_fine(books: Books, task: Task, party: bytes) -> int:
     if party == task.executor:
-        return FINE_PRICES * task.price * PPM // task.terms.audit_ppm
+        return FINE_MULTIPLE * task.price * PPM // task.terms.audit_ppm
     # A checker's fine is capped by the check fee: a buyer and its own seller could inflate the
     # price at no cost, but not the fee.
     fee = compute_check_fee(books.get_parameters(task), task.terms, task.budget)
-    return FINE_PRICES * min(task.price, fee)
+    return FINE_MULTIPLE * min(task.price, fee)

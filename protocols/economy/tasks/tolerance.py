@@ -133,7 +133,7 @@ def close_acceptance(books: Books, task: Task) -> None:
 
 def evaluate(books: Books, task: Task) -> None:
     """Close the reveal stage, after the checkers have revealed their checks or timed out."""
-    verification.drop_unopened(books, task)
+    verification.penalise_unrevealed(books, task)
     _decide(books, task)
 
 
@@ -149,9 +149,9 @@ def _decide(books: Books, task: Task) -> None:
     elif task.spot.checks:
         tally = _count_votes(books, task)
         is_final = not tally.doubted or tally.wrong or task.spot.disputed
-        if is_final or not _recheck(books, task, tally):
+        if is_final or not _request_rechecks(books, task, tally):
             _settle(books, task, tally)
-    elif not verification.draw_rest(books, task):
+    elif not verification.draw_remaining_checkers(books, task):
         _end_unchecked(books, task)
 
 
@@ -224,7 +224,7 @@ def _list_doubters(task: Task, tally: _Tally) -> list[Check]:
     )
 
 
-def _recheck(books: Books, task: Task, tally: _Tally) -> bool:
+def _request_rechecks(books: Books, task: Task, tally: _Tally) -> bool:
     """Have other checkers run the doubted items; False when none is left. A checker that has
     dissented is asked again, to compare its result with that of the first dissent.
     """
@@ -265,7 +265,7 @@ def _settle(books: Books, task: Task, tally: _Tally) -> None:
     round_fees = sampling.WORKERS_MAX * task.checking.compute_runs_fee(task.terms, fee, task.items)
     is_retried = bool(tally.wrong) and _compute_spare_escrow(books, task) >= round_fees
     if tally.doubted and not is_retried:
-        _announce_doubt(books, task, tally)
+        _emit_not_reproduced(books, task, tally)
     task.spot = sampling.Spot()
     if is_retried:
         settlement.fail_round(books, task, slash_ppm=0)
@@ -322,7 +322,7 @@ def _pay_verifiers(books: Books, task: Task, tally: _Tally) -> None:
     )
 
 
-def _announce_doubt(books: Books, task: Task, tally: _Tally) -> None:
+def _emit_not_reproduced(books: Books, task: Task, tally: _Tally) -> None:
     result = get_result(task)
     first_doubter = _list_doubters(task, tally)[0]
     assert result is not None

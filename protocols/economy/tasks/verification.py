@@ -27,7 +27,7 @@ from protocols.economy.model import (
     Work,
 )
 from protocols.economy.operations.operation import RevealWork, WorkCommitment, WorkOpening
-from protocols.economy.operations.receipts import name_with_files
+from protocols.economy.operations.receipts import compute_digest_with_files
 from protocols.economy.sampling import WORKERS_MAX
 from protocols.economy.task_terms import compute_check_ms
 from protocols.economy.tasks import metering
@@ -137,7 +137,7 @@ def _reveal_work(
     the delivery stage, f+1 members must have stated that. Raises Refused."""
     task = find_round(books, item.task, item.round)
     is_delivery = task.stage == "delivery"
-    receipt_digest = name_with_files(item.output) if task.delivers_files else item.output
+    receipt_digest = compute_digest_with_files(item.output) if task.delivers_files else item.output
     holders = holders_by_blob.get(receipt_digest, set())
     reveals_whole_result = task.checking.opening == "reveal_work"
     if not is_delivery and (task.stage not in REVEAL_STAGES or not reveals_whole_result):
@@ -218,18 +218,18 @@ def close_work(books: Books, task: Task) -> None:
     """Close the checkers' commit stage: await the reveals, or draw more checkers."""
     if end_withheld(books, task):
         return
-    drop_unsealed(books, task)
+    penalise_uncommitted(books, task)
     is_guarded = task.terms.sealed or task.rules.guarded_reveals
     if is_guarded and task.checking.reruns and not may_agree(books, task):
-        if not _ask_more(books, task):
+        if not _escalate_once(books, task):
             end_undecided(books, task)
         return
-    if metering.needs_witnesses(books, task) and _ask_more(books, task):
+    if metering.needs_witnesses(books, task) and _escalate_once(books, task):
         return
     await_openings(books, task, books.get_parameters(task).reveal_phase_ms)
 
 
-def drop_unsealed(books: Books, task: Task) -> None:
+def penalise_uncommitted(books: Books, task: Task) -> None:
     """Penalise the checkers that have not committed to a result in time."""
     for verifier in tuple(task.waiting):
         if not is_alive(books, task, verifier):
@@ -249,7 +249,7 @@ def await_openings(books: Books, task: Task, duration_ms: int) -> None:
     books.emit(WorkClosed(task=task.id, round=task.round, deadline_ms=task.stage_deadline_ms))
 
 
-def drop_unopened(books: Books, task: Task) -> None:
+def penalise_unrevealed(books: Books, task: Task) -> None:
     """Penalise the parties that have not revealed their results in time."""
     for party in tuple(task.waiting):
         pause(books, party)
@@ -259,7 +259,7 @@ def drop_unopened(books: Books, task: Task) -> None:
 
 def evaluate(books: Books, task: Task) -> None:
     """Close the reveal stage: accept a result, ask more members, or end the round undecided."""
-    drop_unopened(books, task)
+    penalise_unrevealed(books, task)
     agreement = _find_agreement(books, task)
     if agreement is not None:
         # Count checkers' failures against them only now that others have agreed on a result: a
@@ -269,7 +269,7 @@ def evaluate(books: Books, task: Task) -> None:
                 note_refusal(books, task, party)
         settle(books, task, *agreement)
         return
-    if _ask_more(books, task):
+    if _escalate_once(books, task):
         return
     executor = task.executor
     assert executor is not None
@@ -280,13 +280,13 @@ def evaluate(books: Books, task: Task) -> None:
         end_undecided(books, task)
 
 
-def _ask_more(books: Books, task: Task) -> bool:
+def _escalate_once(books: Books, task: Task) -> bool:
     """Draw all remaining checkers, unless this round has done so already. False if none is
     drawn."""
-    return task.stage in ("work_commit", "work_reveal") and draw_rest(books, task)
+    return task.stage in ("work_commit", "work_reveal") and draw_remaining_checkers(books, task)
 
 
-def draw_rest(books: Books, task: Task) -> bool:
+def draw_remaining_checkers(books: Books, task: Task) -> bool:
     """Draw all checkers that are left; False when none is."""
     if task.draws_max <= len(task.verifiers) or not list_pool(books, task):
         return False

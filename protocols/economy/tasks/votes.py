@@ -96,7 +96,7 @@ def ask_voters(books: Books, signer: bytes, item: AskedVoters) -> None:
     if item.more:
         _draw_voters(books, task, item.more, escalated=True)
     else:
-        _open(books, task)
+        _begin_reveals(books, task)
 
 
 def open_answers(books: Books, signer: bytes, item: AnswersOpening) -> None:
@@ -122,7 +122,7 @@ def open_answers(books: Books, signer: bytes, item: AnswersOpening) -> None:
 def close(books: Books, task: Task) -> None:
     """Close a stage of a voted task: draw more voters, ask the buyer, reveal, count or fail."""
     if task.stage == "asking":  # the buyer is silent: go on with the present answers
-        _open(books, task)
+        _begin_reveals(books, task)
         return
     # Late voters are paused, except those that the buyer invited by name: otherwise a buyer could
     # pause any seller by inviting it with a short time limit.
@@ -148,7 +148,7 @@ def close(books: Books, task: Task) -> None:
             task, "asking", (task.requester,), books.get_parameters(task).delivery_phase_ms
         )
     else:
-        _open(books, task)
+        _begin_reveals(books, task)
 
 
 def may_count(books: Books, task: Task) -> bool:
@@ -201,7 +201,7 @@ def _list_candidates(books: Books, task: Task) -> list[bytes]:
     return candidates
 
 
-def _open(books: Books, task: Task) -> None:
+def _begin_reveals(books: Books, task: Task) -> None:
     parties = [party for party in task.answers if not books.is_banned(party)]
     stage: Phase = "extra_reveal" if len(task.verifiers) > len(parties) else "work_reveal"
     books.enter_stage(task, stage, parties, books.get_parameters(task).reveal_phase_ms)

@@ -9,7 +9,7 @@ import uuid
 import msgspec
 import pytest
 
-from econode.formats.actor_values import find_dropped
+from econode.formats.actor_values import find_dropped_field
 from node.features.actors.programs import ClassProgram, Mistake, Turn, run_message
 from protocols.actors.deployment import ActorAddress, compute_id
 from protocols.actors.records import Arguments, Message, Program, Run
@@ -191,4 +191,4 @@ class Row(msgspec.Struct, array_like=True, omit_defaults=True):
 )
 def test_only_what_a_conversion_loses_counts_as_dropped(kind, given, dropped, counting):
     typed = msgspec.convert(given, kind, str_keys=True)
-    assert find_dropped(given, typed, counting=counting) == dropped
+    assert find_dropped_field(given, typed, counting=counting) == dropped

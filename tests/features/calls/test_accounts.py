@@ -16,7 +16,7 @@ from protocols.calls.buying import Tab
 from protocols.calls.metering import BRACKETS_MAX, FRAME_TOKENS, TokenMeter, join_request
 from protocols.calls.rates import MICRO, Rates
 from protocols.calls.routing import SellerRecord, choose
-from protocols.calls.selling import PAUSE_MS, Debtors, Till
+from protocols.calls.selling import PAUSE_MS, Debtors, SellerTab
 from protocols.calls.tabs import UNSPENT_MAX, Cover, Terms
 
 BUYER, SELLER = PrivateKey(bytes([1]) * 32), PrivateKey(bytes([2]) * 32)
@@ -56,12 +56,12 @@ def test_cover_and_credit_bound_the_calls_under_way():
     tab.credit = MICRO
     calls = [tab.open(MICRO) for _ in range(3)]
     assert not tab.covers(1)
-    tab.drop(calls[0])
+    tab.release_call(calls[0])
     assert tab.covers(MICRO)
 
 
 def test_a_total_frees_only_the_calls_that_it_pays():
-    till = Till(TERMS)
+    till = SellerTab(TERMS)
     till.bill(b"first", MICRO)
     till.bill(b"long", 5, is_last=False)
     till.bill(b"last", MICRO)
@@ -72,9 +72,9 @@ def test_a_total_frees_only_the_calls_that_it_pays():
         replace(TERMS, seller=BUYER.public).sign(BUYER, 2, 2 * MICRO),
     ):
         with pytest.raises(InvalidBytes):
-            till.take(wrong)
-    assert [bill.run for bill in till.take(TERMS.sign(BUYER, 1, MICRO + 4))] == [b"first"]
-    assert [bill.run for bill in till.take(TERMS.sign(BUYER, 1, MICRO + 5))] == [b"long"]
+            till.accept_total(wrong)
+    assert [bill.run for bill in till.accept_total(TERMS.sign(BUYER, 1, MICRO + 4))] == [b"first"]
+    assert [bill.run for bill in till.accept_total(TERMS.sign(BUYER, 1, MICRO + 5))] == [b"long"]
     assert till.billed - till.amount == MICRO
 
 
@@ -111,7 +111,7 @@ def test_cover_suffices_for_each_call_and_stays_within_what_a_seller_honours(cal
         if tab.covers(most):
             call, tab.has_answered = tab.open(most), True
             if ends:
-                tab.drop(call)
+                tab.release_call(call)
                 tab.pay(most * percent // 100)
 
 
@@ -128,7 +128,7 @@ def test_routing_weighs_price_time_load_failures_and_conversations():
     assert pick(replace(cheap, under_way=4), price=400) is None
     dear.note_first_byte(10_000, now_ms)
     cheap.note_first_byte(900_000, now_ms)
-    assert (pick(), pick(at_ms=now_ms + routing.MEMORY_MS)) == (b"dear", b"cheap")
+    assert (pick(), pick(at_ms=now_ms + routing.HISTORY_MS)) == (b"dear", b"cheap")
     dear.note_failure("down", now_ms)
     assert (pick(), pick(at_ms=now_ms + routing.PAUSE_MS)) == (b"cheap", b"dear")
 

@@ -15,7 +15,7 @@ from protocols.calls import messages
 from protocols.calls.buying import SPARE_MIN, Tab
 from protocols.calls.rates import MICRO, Rates
 from protocols.calls.tabs import PURPOSE, UNSPENT_MAX, Cover
-from protocols.economy.cells.rules import name_prepaid
+from protocols.economy.cells.rules import make_prepaid_cell_name
 from protocols.economy.operations.cells import WriteCell
 from tests.features.calls.test_worlds import repeatable  # noqa: F401
 from tests.features.calls.world import PRICE, Simulation, pass_time
@@ -106,7 +106,7 @@ def test_a_deleted_cell_ends_the_tab_and_the_next_begins_at_nothing(tmp_path):
     async def story(sim, call):
         await call()
         keys = sim.world.keys
-        cell = name_prepaid(keys["m1"], PURPOSE)
+        cell = make_prepaid_cell_name(keys["m1"], PURPOSE)
         await (await sim._submit("alice", WriteCell(keys["alice"], cell, None, None, 0))).wait()
         await call()
         await pass_time(1)

@@ -107,7 +107,7 @@ class Streams:
         is_alive = self.sim.ends.get(self.name) is self
         return is_alive and self.sim.is_linked and self.sim.world.names[peer] in self.sim.ends
 
-    def note_wanted(self, *_):
+    def refund_requested_data(self, *_):
         pass
 
     async def wait_turn(self, *_):

@@ -13,11 +13,11 @@ from identity.errors import InvalidBytes
 from protocols.memory import documents_text
 from protocols.memory.documents import (
     PRESENT,
+    AuthoredOperation,
     Count,
     Document,
     Entry,
     Put,
-    Signed,
     decode_operation,
 )
 from protocols.memory.documents_text import Anchor, Splice, Stretch
@@ -34,7 +34,7 @@ class Writer:
     def do(self, operation):
         data = schema.encode(operation)
         id_ = hashlib.sha256(b"%s%d%s" % (self.name, len(self.held), data)).digest()
-        self.held[id_] = Signed(id_, self.name, decode_operation(data))
+        self.held[id_] = AuthoredOperation(id_, self.name, decode_operation(data))
         self.document.add([self.held[id_]])
         return id_
 
@@ -148,7 +148,9 @@ def test_splices_that_no_editor_would_make_merge_as_defined(seed):
         anchors = tuple(Anchor(*choose(), chance.random() < 0.5) for _ in range(count))
         deleted = tuple(Stretch(*choose(), chance.randrange(5)) for _ in range(count // 2 * 2))
         text = "".join(chr(chance.randrange(256, 4096)) for _ in range(chance.randrange(4)))
-        operations.append(Signed(chance.randbytes(32), b"a", Splice("t", deleted, anchors, text)))
+        operations.append(
+            AuthoredOperation(chance.randbytes(32), b"a", Splice("t", deleted, anchors, text))
+        )
     if seed % 2:
         chance.shuffle(operations)
     document = Document()
@@ -234,7 +236,9 @@ def test_places_that_do_not_exist_harm_nothing():
 def test_a_long_chain_needs_no_recursion():
     ids = [n.to_bytes(32) for n in range(5001)]
     chain = (Splice("t", (), (Anchor(each, 0, True),), "x") for each in ids)
-    operations = [Signed(id_, b"a", each) for id_, each in zip(ids[1:], chain, strict=False)]
+    operations = [
+        AuthoredOperation(id_, b"a", each) for id_, each in zip(ids[1:], chain, strict=False)
+    ]
     assert Document(operations).texts["t"].value == "x" * 5000
 
 
@@ -266,7 +270,9 @@ def test_an_insertion_at_each_link_of_a_long_chain_costs_no_quadratic_work():
 
     def hang(first, count, text):
         splices = (Splice("t", (), (Anchor(n.to_bytes(32), 0, True),), text) for n in range(count))
-        return [Signed(n.to_bytes(32), b"a", each) for n, each in enumerate(splices, first)]
+        return [
+            AuthoredOperation(n.to_bytes(32), b"a", each) for n, each in enumerate(splices, first)
+        ]
 
     for count in (100, 800):
         document, later = Document(hang(1, count, "x")), hang(1_000, count, "y")

@@ -13,7 +13,7 @@ from devnet.bench.jobs.lab import open_lab
 from devnet.processes import NodeProcess, stop_all
 from econode.formats.file_list import LABEL, NamedFile, encode_with_files
 from econode.formats.pack_format import OUTPUT, RESULT_LABEL, encode_results
-from node.services.deliveries import list_returned
+from node.services.deliveries import list_output_files
 
 pytestmark = pytest.mark.networks
 MEMBERS = ("one", "two", "three")
@@ -96,7 +96,7 @@ def test_an_executor_that_withholds_its_files_is_not_paid(tmp_path):
 
 @given(st.sampled_from([b"", LABEL, RESULT_LABEL + (2).to_bytes(4)]), st.binary(), st.binary())
 def test_returned_files_are_found_in_any_output(head, noise, body):
-    assert len(list_returned(head + noise)) <= len(noise)
+    assert len(list_output_files(head + noise)) <= len(noise)
     named = encode_with_files([NamedFile(bytes(32), 5, "a")], body)
     for output in (named, encode_results([(OUTPUT, b"-" + noise), (OUTPUT, named)])):
-        assert list_returned(output) == {FileRef(bytes(32), 5)}
+        assert list_output_files(output) == {FileRef(bytes(32), 5)}

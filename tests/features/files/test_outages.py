@@ -31,7 +31,7 @@ class Holder:
     async def run(self, *, task_status):
         task_status.started()
 
-    def note_wanted(self, peer, size):
+    def refund_requested_data(self, peer, size):
         pass
 
     def can_reach(self, peer):

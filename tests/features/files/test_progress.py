@@ -17,7 +17,7 @@ MB = 1_000_000
 
 def test_a_meter_gives_the_rate_of_each_step():
     shown = []
-    meter = progress.Meter(shown.append, count(0, 2).__next__)
+    meter = progress.TransferMeter(shown.append, count(0, 2).__next__)
     for what, done in (("fetching", 100), ("fetching", 120), ("saving", 500), ("saving", 500)):
         meter.tell(what, done * MB, 1_000 * MB)
     assert shown == [
@@ -48,7 +48,7 @@ def test_a_new_batch_reads_no_file_before_its_turn(tmp_path):
     for name in ("first", "note"):
         (tmp_path / name).touch()
     batch = Batch([tmp_path / "first", tmp_path / "unreadable"], make_note())
-    assert batch.recall(None, {}) == set()
+    assert batch.find_submitted(None, {}) == set()
     assert batch.compute_mark(0)
 
 

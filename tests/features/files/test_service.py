@@ -10,7 +10,7 @@ from trio.testing import MockClock
 from crdt.facts.tasks import FileRef
 from identity import schema
 from identity.keys import PrivateKey
-from node.features.files.service import FileService, spread_files
+from node.features.files.service import FileService, replicate_files
 from node.problem import Problem
 from node.replication.file_store import Draft, read_chunk
 from node.replication.seals import Seals
@@ -29,7 +29,7 @@ class Streams:
     def __init__(self):
         self.asked, self.wanted = {}, 0
 
-    def note_wanted(self, peer, size):
+    def refund_requested_data(self, peer, size):
         self.wanted += size
 
     async def run(self, *, task_status):
@@ -160,7 +160,7 @@ async def test_without_a_connected_member_the_remedy_is_to_start_one(parts):
     )
     parts.node.transport.links, parts.streams.send = list, lambda *_: False
     with pytest.raises(Problem) as caught:
-        await spread_files(place, [Fake(terms=Fake(files=[FILE]))])
+        await replicate_files(place, [Fake(terms=Fake(files=[FILE]))])
     assert "econode up" in caught.value.remedy
 
 

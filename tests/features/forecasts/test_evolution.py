@@ -9,7 +9,7 @@ from devnet.experiments.direct_evolution import DirectSetting, evolve_direct
 from devnet.experiments.evolution import SETTINGS, evolve
 from devnet.experiments.selection import HONEST, LIAR, MEMBERS, TASKS
 from devnet.sim.market.crowd import CAPABILITY, Crowd
-from node.features.forecasts.outvoted import NAME, Outvoted
+from node.features.forecasts.outvoted import FILE_NAME, Outvoted
 from protocols.agents.shunning import SHUN_MS
 
 MIXES = ("one refuser", "four refusers", "three liars", "all kinds")
@@ -65,5 +65,5 @@ def test_a_node_avoids_its_own_outvoted_sellers_after_a_restart_while_others_are
     assert len(list_avoided()) == 2
     crowd.run([], wait_ms=SHUN_MS)
     assert list_avoided() == ()
-    (tmp_path / NAME).write_text("{")
+    (tmp_path / FILE_NAME).write_text("{")
     assert "delete it" in Outvoted(node).list_warnings()[0]

@@ -5,7 +5,7 @@ import random
 
 from crdt.facts import Awarded, TaskEnded, TaskOpened, TaskTerms, WorkCommitted
 from devnet.experiments.forecasts import score_demand, score_durations
-from protocols.forecast.history import INTERVAL_MS, SHARE, History
+from protocols.forecast.history import BUYER_SAMPLES_MAX, INTERVAL_MS, History
 from protocols.forecast.net import Net
 
 ME, SELLER, STRANGER, WORK = (bytes([n]) * 32 for n in range(4))
@@ -49,10 +49,10 @@ def test_a_stranger_writes_only_its_share_and_nothing_that_is_paid_by():
     for _ in range(500):
         run(history, STRANGER, 9_000)
     known = history.stats[WORK]
-    assert (len(known.choose_track().failed), known.own.find_run_us(10)) == (SHARE, 0)
+    assert (len(known.choose_stats().failed), known.own.find_run_us(10)) == (BUYER_SAMPLES_MAX, 0)
     for _ in range(20):
         run(history, ME, 50, claimed_us=10**9)
-    assert (known.choose_track().p90.forecast(10), known.own.find_run_us(10)) == (2_050, 2_050_000)
+    assert (known.choose_stats().p90.forecast(10), known.own.find_run_us(10)) == (2_050, 2_050_000)
     assert [known.own.find_run_us(x) > 0 for x in (None, 20, 10_000)] == [True, True, False]
 
 

@@ -80,7 +80,7 @@ def market(monkeypatch):
     market = Market()
     monkeypatch.setattr(hurrier, "order", market.order)
     monkeypatch.setattr(hurrier.Hurrier, "_forecast_ms", lambda *_: 1_000)
-    monkeypatch.setattr(hurrier.copies.Allowance, "take", lambda _: True)
+    monkeypatch.setattr(hurrier.copies.CopyBudget, "take", lambda _: True)
     return market
 
 

@@ -13,7 +13,7 @@ from identity.keys import PrivateKey, compute_peer_id
 from identity.schema import U63_MAX
 from node.features.forecasts import inviters, outvoted, seller_records
 from node.features.forecasts.outvoted import Outvoted, OutvotedListener
-from node.features.forecasts.seller_records import NAME, SellerRecord, SellerRecords
+from node.features.forecasts.seller_records import FILE_NAME, SellerRecord, SellerRecords
 from node.ledger.ledger import Ledger
 from protocols.agents.shunning import SHUN_MS
 from protocols.economy.operations.operation import Transfer
@@ -85,7 +85,7 @@ async def test_counts_are_written_at_a_stop_and_a_doubt_only_resets_one(tmp_path
     for seller in (LIAR, CHILD, CHILD):
         records.note_passed(seller, 7)
     records.note_doubted(LIAR)
-    assert not (tmp_path / NAME).exists()
+    assert not (tmp_path / FILE_NAME).exists()
     await records.leave()
     records = await start(tmp_path)
     assert (records.read(LIAR), records.read(CHILD).passed) == (NEW, 14)
@@ -97,7 +97,7 @@ async def test_a_running_node_writes_counts_without_a_stop(tmp_path, autojump_cl
         nursery.start_soon(records.run)
         await trio.testing.wait_all_tasks_blocked()
         records.note_passed(CHILD, 3)
-        while not (tmp_path / NAME).exists():
+        while not (tmp_path / FILE_NAME).exists():
             await trio.sleep(1)
         nursery.cancel_scope.cancel()
     assert (await start(tmp_path)).read(CHILD).passed == 3
@@ -118,7 +118,7 @@ async def test_an_outvoted_seller_is_avoided_for_a_week_and_stays_a_suspect(tmp_
 
 async def test_the_released_file_of_outvoted_sellers_counts(tmp_path):
     released = {compute_peer_id(LIAR): seller_records.read_clock_ms()}
-    (tmp_path / outvoted.NAME).write_text(json.dumps(released))
+    (tmp_path / outvoted.FILE_NAME).write_text(json.dumps(released))
     assert (await start(tmp_path)).read(LIAR) == (0, True, True)
 
 
@@ -198,7 +198,7 @@ async def test_the_fullest_record_fits_its_file_and_drops_the_oldest_seller(tmp_
     ids=range(5),
 )
 async def test_a_damaged_file_is_a_warning_until_it_is_written_again(tmp_path, content):
-    (tmp_path / NAME).write_bytes(content)
+    (tmp_path / FILE_NAME).write_bytes(content)
     records = await start(tmp_path)
     assert (records.read(LIAR), "damaged" in records.list_warnings()[0]) == (NEW, True)
     records.note_passed(LIAR, 1)
@@ -208,11 +208,11 @@ async def test_a_damaged_file_is_a_warning_until_it_is_written_again(tmp_path, c
 
 async def test_an_unwritable_file_is_a_warning_and_the_counts_are_kept(tmp_path):
     records = await start(tmp_path)
-    (tmp_path / NAME).mkdir()
+    (tmp_path / FILE_NAME).mkdir()
     records.note_passed(LIAR, 1)
     await records.leave()
     assert "cannot be written" in records.list_warnings()[0]
-    (tmp_path / NAME).rmdir()
+    (tmp_path / FILE_NAME).rmdir()
     await records.leave()
     assert (await start(tmp_path)).read(LIAR).passed == 1
 

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from trio.testing import wait_all_tasks_blocked
 
-from econode.formats.direct_packs import FRAME, Frames, Head, encode_input
+from econode.formats.direct_packs import FRAME, FrameParser, Head, encode_input
 from identity.errors import InvalidBytes
 from node.features.functions.turns import Turns
 from node.features.jobs.machines import SPANS_MAX, MachineUsage
@@ -68,7 +68,7 @@ async def test_the_buyer_with_the_fewest_packs_is_next_and_the_other_is_asked_to
 
 @given(st.lists(st.binary(max_size=40), max_size=6), st.integers(1, 30))
 def test_frames_come_whole_however_their_stream_is_cut(bodies, size):
-    stream, frames = b"".join(FRAME.pack(b"r", 7, len(x)) + x for x in bodies), Frames()
+    stream, frames = b"".join(FRAME.pack(b"r", 7, len(x)) + x for x in bodies), FrameParser()
     found = [x for at in range(0, len(stream), size) for x in frames.feed(stream[at : at + size])]
     assert found == [(b"r", 7, each) for each in bodies]
 

@@ -66,7 +66,7 @@ def check_faults(folder, plan, runs=1, seconds=12, budget=None):
         sim.tamper, sim._is_ordering = lambda frame: frame, True
         await pass_time(max((length for _, length in plan.values()), default=0) + 5)
         if runs > 1 or story.alice[Buyer].deals.runs.records:
-            await pass_time(bought_runs.RETURN_SECONDS)
+            await pass_time(bought_runs.REATTACH_TIMEOUT_SECONDS)
         story.seconds = 1
         await story.insist(99)  # a new session brings the last totals across
         await pass_time(3)

@@ -24,7 +24,7 @@ from protocols.growth.buying import Queue, choose_queue
 from protocols.growth.consent import Consent, compute_allowance, is_trusted, list_grown
 from protocols.growth.forming import FORMATION_MS, TURN_MS, Founder
 from protocols.growth.load import Gauge, Report, count_waiting, merge_reports
-from protocols.growth.working import Mover, plan_move
+from protocols.growth.working import CommitteeChooser, plan_move
 
 PEERS = sorted(make_key(f"spare{number}") for number in range(9))
 STRANGER = make_key("stranger")
@@ -210,13 +210,16 @@ def two():
 
 def spread(network, workers, ids, distance):
     """How many workers each committee has in the end; reports lag by two seconds."""
-    movers, joined = [Mover(consent_of(key)) for key in workers], {key: [] for key in workers}
+    movers, joined = (
+        [CommitteeChooser(consent_of(key)) for key in workers],
+        {key: [] for key in workers},
+    )
     counts = [dict.fromkeys(ids, 0)] * 2
     for _ in range(300):
         reports = {id_: Report(id_, count, False) for id_, count in counts[-2].items()}
         for mover in movers:
             own = joined[mover.consent.me]
-            due = mover.list_joinable(network.state, reports, own, SHARE, 1_000)
+            due = mover.update_joinable(network.state, reports, own, SHARE, 1_000)
             trips = {x.committee: distance(mover.consent.me, x.committee) for x in due}
             own += filter(None, [mover.choose(trips)])
         counts.append({id_: sum(id_ in own for own in joined.values()) for id_ in ids})
@@ -237,12 +240,12 @@ def test_the_few_workers_that_consent_take_the_room_that_the_others_leave(two):
 def test_a_worker_prefers_the_nearer_committee_and_never_takes_one_out_of_reach(two):
     network, workers, (near, far) = two
     reports = {near: Report(near, 4, False), far: Report(far, 2, False)}
-    mover = Mover(consent_of(workers[0]))
-    assert len(mover.list_joinable(network.state, reports, [], SHARE, 10**6)) == 2
+    mover = CommitteeChooser(consent_of(workers[0]))
+    assert len(mover.update_joinable(network.state, reports, [], SHARE, 10**6)) == 2
     assert mover.choose({near: 5, far: 150}) == near
     assert mover.choose({near: 5, far: 6}) == far
     assert mover.choose({}) is None
-    assert mover.list_joinable(network.state, reports, [], SHARE - 1, 10**6) == []
+    assert mover.update_joinable(network.state, reports, [], SHARE - 1, 10**6) == []
 
 
 def test_a_worker_sends_its_share_once_and_never_fills_a_bond_up():
@@ -293,7 +296,7 @@ def test_a_sum_pays_for_many_tasks_within_every_bound():
         consent = consent_of(me, **changes)
         return buying.compute_lump_sum(consent, main, there, queue, most, committees, allowance)
 
-    assert compute() == 10 * buying.SUM_TASKS
+    assert compute() == 10 * buying.LUMP_SUM_TASKS
     assert compute(allowance=500) == 500
     assert compute(most=1_000, committees=4) == SHARE
     assert compute(most=1_000, credits_max=10**6) == (100_000 - 20) // 2
@@ -303,5 +306,5 @@ def test_a_sum_pays_for_many_tasks_within_every_bound():
 
 def test_what_returns_leaves_an_agent_its_free_credits():
     there = Network().form()
-    assert buying.compute_return(consent_of(PEERS[0]), there) == 0
-    assert buying.compute_return(consent_of(PEERS[0], free=1_000), there) == FREE - 1_000 - 1
+    assert buying.compute_withdrawal(consent_of(PEERS[0]), there) == 0
+    assert buying.compute_withdrawal(consent_of(PEERS[0], free=1_000), there) == FREE - 1_000 - 1

@@ -13,7 +13,7 @@ from devnet.invariants import check_conservation, check_crossing
 from devnet.ledger_files import read_history
 from node.home.config import Capability
 from node.schemas.service import TaskRequest
-from protocols.growth.buying import SUM_TASKS
+from protocols.growth.buying import LUMP_SUM_TASKS
 from tests.system.holder import Holder
 from tests.system.network import FREE, ROOT, wait_until
 from tests.system.pages import BLOCK, Desk, list_shown
@@ -119,8 +119,8 @@ def check_sums(buyer):
     """A sum pays for many tasks, and the next one leaves when most of it is spent or has returned.
     A slow machine pauses between two batches, so that the rest returns more often."""
     sums, opened = list_sent(buyer, "main"), list_facts(buyer, GROWN, "task_opened")
-    assert min(sums) >= SUM_TASKS * min(fact["budget"] for fact in opened)
-    assert len(sums) <= 1 + len(list_sent(buyer, GROWN)) + len(opened) // (SUM_TASKS // 4)
+    assert min(sums) >= LUMP_SUM_TASKS * min(fact["budget"] for fact in opened)
+    assert len(sums) <= 1 + len(list_sent(buyer, GROWN)) + len(opened) // (LUMP_SUM_TASKS // 4)
 
 
 def spend_a_token(buyer):

@@ -28,7 +28,7 @@ from protocols.agents.strategies import Cost
 from protocols.economy.operations.operation import Bond, Export, Offer, TaskSpec, Transfer
 from protocols.growth.buying import IDLE_MS
 from protocols.growth.forming import Founder
-from protocols.growth.load import REPORT, Report, encode_load_report
+from protocols.growth.load import REPORT_LOCATION, Report, encode_load_report
 from tests.features.growth.test_decisions import (
     BOND,
     FREE,
@@ -246,7 +246,7 @@ async def test_a_worker_leaves_a_committee_to_its_strangers_and_takes_the_next(a
         (PEERS[0], Report(node.grown.id, 0, False)),
         (PEERS[4], Report(other, 1, False)),
     ):
-        node.data[key, *REPORT] = encode_load_report(report)
+        node.data[key, *REPORT_LOCATION] = encode_load_report(report)
     assert node.services[Homing].is_held(node.grown.id)
     node.grown.set_members([*PEERS[:4], *node.network.members[:2]])
     await node.live(60)

@@ -12,7 +12,7 @@ import pytest
 from crdt.tasks import NOT_REPRODUCIBLE, REJECTED
 from econode import TaskFailed, work
 from econode.formats.pack_format import OUTPUT, encode_results
-from econode.work import _make_marker
+from econode.work import _make_input_digester
 from node.features.jobs.schemas import JobOrder, JobTask
 from node.features.jobs.service import Jobs
 from node.features.jobs.store import TaskEntry
@@ -40,7 +40,7 @@ class Node:
         if path == "/v1/jobs":
             return {"id": "job", "tasks": len(self.tasks), "budget": None}
         if path == "/v1/jobs/job/tasks":
-            mark = work._make_marker("copy", {})
+            mark = work._make_input_digester("copy", {})
             tasks = [
                 {"id": id_, "items": len(x), "marks": b64encode(b"".join(map(mark, x)))}
                 for id_, x in self.tasks.items()
@@ -136,7 +136,7 @@ async def test_a_job_learns_of_an_operation_that_only_the_idempotency_key_had_no
         return SimpleNamespace(request=request, facts=(), position=1)
 
     monkeypatch.setattr(service, "order", recall)
-    monkeypatch.setattr(service, "spread_files", recall)
+    monkeypatch.setattr(service, "replicate_files", recall)
     monkeypatch.setattr(once, "is_repeated", lambda: True)
     market.get_position, market.place.node.home.path = lambda: 1, tmp_path
     tasks._node, tasks._place = market.place.node, market.place
@@ -144,20 +144,20 @@ async def test_a_job_learns_of_an_operation_that_only_the_idempotency_key_had_no
     job = jobs.begin(b"job", None, JobOrder(RUN, "job"))
     for _ in range(2):
         await tasks._open_tasks(body.tasks, TaskBatch(()), (), job)
-        assert (job.record.tasks, job.held > 0) == (1, True)
+        assert (job.record.tasks, job.reserved_credits > 0) == (1, True)
     await jobs._store.close()
 
 
 def test_a_default_that_is_written_out_keeps_the_marks():
     defaults = msgspec.to_builtins(TaskOptions()) | {"sealed": False}
-    marks = [_make_marker("w", x)(b"a") for x in ({}, defaults, {"tolerance": 0})]
+    marks = [_make_input_digester("w", x)(b"a") for x in ({}, defaults, {"tolerance": 0})]
     assert marks[0] == marks[1] != marks[2]
 
 
 def test_a_resumed_job_keeps_its_budget_unless_it_gets_another():
     jobs = Jobs(SimpleNamespace(home=SimpleNamespace(path=Path())))
     budgets = [
-        jobs.begin(b"job", None, JobOrder(str(run) * 32, "job", budget=given)).left
+        jobs.begin(b"job", None, JobOrder(str(run) * 32, "job", budget=given)).unspent_credits
         for run, given in enumerate([None, 200, None, 900, 0, None])
     ]
     assert budgets == [None, 200, 200, 900, 0, 0]

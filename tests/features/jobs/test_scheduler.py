@@ -114,7 +114,7 @@ def test_a_program_that_stops_early_has_ordered_a_bounded_multiple_of_what_it_re
             Advice(999, 48, run_us=10**5),
             Capacity(16, 60, 10**5),
         ),
-        (Pace(first=4, depth=1.5), Load(2), Advice(1, 6), Capacity(7)),
+        (Pace(initial_tasks=4, tasks_per_slot=1.5), Load(2), Advice(1, 6), Capacity(7)),
     ],
 )
 def test_the_room_beside_open_tasks(pace, load, advice, room):

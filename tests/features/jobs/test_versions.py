@@ -59,8 +59,8 @@ class Buyer:
     async def run(self, name="score", *, is_named=True):
         """Settle one task. Returns its version."""
         wanted = TaskBatch((TaskRequest(name, "0" * 64),))
-        names = versions.list_named(self.place.id, wanted)
-        (task,) = versions.keep_versions(self.place, self.job, wanted, names).tasks
+        names = versions.list_capability_names(self.place.id, wanted)
+        (task,) = versions.pin_versions(self.place, self.job, wanted, names).tasks
         id_ = self.choose(None, task.capability, None).id
         self.jobs.check_meanings(self.job, [(names[0], id_)])
         spec = msgspec.structs.replace(self.body.tasks[0], capability=id_)

@@ -13,7 +13,9 @@ from econode.machine import environments, package_index
 from tests.features.models import servers
 
 pytestmark = pytest.mark.full
-NATIVE = f"native@{environments.name_version(package_index.PYTHON, package_index.MACHINE)}"
+NATIVE = (
+    f"native@{environments.format_capability_version(package_index.PYTHON, package_index.MACHINE)}"
+)
 
 
 def found(lab):

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from node.features.memory import exchange, finder, logs, writer
 from protocols.memory import messages as m
-from protocols.memory.entries import FIRST, Add, Forget, SpaceEntry, Useful, sign_entry
+from protocols.memory.entries import NO_PREVIOUS, Add, Forget, SpaceEntry, Useful, sign_entry
 from protocols.memory.notes import Note
 from tests.features.memory.world import SPACE
 
@@ -31,7 +31,9 @@ def test_logs_that_a_member_must_refuse_hold_up_no_others(make, monkeypatch):
     ann.remember("honest")
     keeper.remember("honest too")
     heads = [x for each in (keeper, ann) for x in logs.list_heads(each.tables, each.space)]
-    entries = (SpaceEntry(n.to_bytes(16), 0, FIRST, (Useful(FIRST),)) for n in range(10**6))
+    entries = (
+        SpaceEntry(n.to_bytes(16), 0, NO_PREVIOUS, (Useful(NO_PREVIOUS),)) for n in range(10**6)
+    )
     signed = (sign_entry(eve.key, SPACE, each) for each in entries)
     lowest = (x.data for x in signed if x.log < min(heads).log)
     for holder in (keeper, ann) * 4:
@@ -113,7 +115,10 @@ def test_forks_at_each_position_of_a_log_cost_no_quadratic_work(make):
         for position in range(length):
             eve.sign(*make_adds(10 * position, 10))
         world.settle()
-        rivals = (SpaceEntry(eve.space.nonce, n, FIRST, (Useful(FIRST),)) for n in range(length))
+        rivals = (
+            SpaceEntry(eve.space.nonce, n, NO_PREVIOUS, (Useful(NO_PREVIOUS),))
+            for n in range(length)
+        )
         forks = [sign_entry(eve.key, SPACE, each).data for each in rivals][::-1]
         steps.append(count_steps(keeper, partial(hand_over, world, eve, keeper, forks)) / length)
         assert finder.count_notes(keeper.tables, keeper.space) == (0, 0, 0)
@@ -127,7 +132,7 @@ def test_notes_beyond_a_quota_do_not_slow_later_entries(make):
         eve.sign(*make_adds(first, count))
         world.settle()
         for writer_ in (eve, ann):
-            writer_.sign(Useful(FIRST))
+            writer_.sign(Useful(NO_PREVIOUS))
             data = writer_.tables.one("SELECT data FROM entries ORDER BY rowid DESC")
             steps.append(count_steps(keeper, partial(hand_over, world, writer_, keeper, [data])))
     assert max(steps[2:]) < 2 * max(steps[:2])
@@ -147,7 +152,7 @@ def test_a_message_beyond_a_batch_is_taken_only_in_part(make, monkeypatch):
     monkeypatch.setattr(exchange, "BATCH_BYTES", 1)
     world, keeper, eve = make("writer")
     for _ in range(9):
-        eve.sign(Useful(FIRST))
+        eve.sign(Useful(NO_PREVIOUS))
     hand_over(world, eve, keeper, eve.tables.column("SELECT data FROM entries"))
     assert [head.length for head in logs.list_heads(keeper.tables, keeper.space)] == [2]
 

@@ -187,7 +187,7 @@ def test_any_history_equals_a_fresh_index_and_leaves_no_word(tmp_path_factory, n
             else:
                 index.set_insiders(LAB, trusted := [ANN, BOB][: len(some) % 3])
             db.commit()
-        index.erase()
+        index.purge_removed()
         db.commit()
         fresh.set_insiders(LAB, trusted)
         fresh.add(LAB, [rows[i] for i in live])

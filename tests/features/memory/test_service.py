@@ -136,7 +136,7 @@ async def test_rewriting_a_large_file_leaves_most_of_the_time_to_other_work(
     began = []
 
     async def run(work, *_):
-        if work is service._scrub:
+        if work is service._scrub_if_due:
             began.append(trio.current_time())
             await trio.sleep(60)
             if fails:
@@ -145,7 +145,7 @@ async def test_rewriting_a_large_file_leaves_most_of_the_time_to_other_work(
 
     rig.memory.store.run = run
     with trio.move_on_after(1_000):
-        await rig.memory._keep_up()
+        await rig.memory._run_maintenance()
     assert 2 <= len(began) <= 5
 
 

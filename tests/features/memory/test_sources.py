@@ -41,5 +41,7 @@ def test_a_result_is_proven_only_if_drawn_verifiers_checked_all(monkeypatch, ter
     monkeypatch.setattr(sources, "decode_bundle", bytes)
     monkeypatch.setattr(sources, "verify_bundle", lambda *_: SimpleNamespace(facts=facts))
     node = SimpleNamespace(home=SimpleNamespace(ledger_path=None), genesis=None)
-    citation = sources.Sources(node).cite(Note(bytes(16), 0, "7", proof=TaskProof(b"", b"")))
+    citation = sources.Sources(node).verify_citation(
+        Note(bytes(16), 0, "7", proof=TaskProof(b"", b""))
+    )
     assert (citation.task.id, citation.is_proven) == (TASK.hex(), is_proven)

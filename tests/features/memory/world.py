@@ -128,7 +128,7 @@ class World:
 
     def set_role(self, holder, role):
         keeper = self.holders[0]
-        held = logs.list_cuts(keeper.tables, keeper.space, holder.me)
+        held = logs.list_log_lengths(keeper.tables, keeper.space, holder.me)
         self.record(rosters.set_role(self.roster, holder.me, role, held))
 
     def part(self, *sides):

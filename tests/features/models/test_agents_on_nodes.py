@@ -9,7 +9,7 @@ import anthropic
 import httpx
 import pytest
 
-from node.features.models.streams import SILENCE_SECONDS
+from node.features.models.streams import KEEP_ALIVE_SECONDS
 from node.home.config_file import load_config
 from tests.features.models import servers
 from tests.features.models.owners import lab, list_models, make_client, read_events, selling  # noqa: F401
@@ -258,7 +258,9 @@ def test_headers_come_before_the_first_token_and_the_stream_stays_alive(owner, s
 
     may_answer, server.script = threading.Event(), read_slowly
     asked = {"model": "coder", "messages": [], "stream": True}
-    with owner.stream("POST", "chat/completions", json=asked, timeout=5 * SILENCE_SECONDS) as got:
+    with owner.stream(
+        "POST", "chat/completions", json=asked, timeout=5 * KEEP_ALIVE_SECONDS
+    ) as got:
         lines = got.iter_lines()
         assert next(lines).startswith(":")
         may_answer.set()

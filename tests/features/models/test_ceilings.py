@@ -12,7 +12,7 @@ from identity import schema
 from node.features.calls.buyer import Buyer, Order
 from node.features.calls.seller import Seller
 from node.features.models.message_events import MessageEvents
-from node.features.models.usage import read_report
+from node.features.models.usage import build_report
 from node.home.config import Config
 from node.home.config_calls import Calls
 from node.problem import Problem
@@ -96,7 +96,7 @@ async def test_a_long_whole_answer_is_paid_in_full(autojump_clock, tmp_path):
 async def test_the_owners_limit_ends_an_answer_and_is_named(autojump_clock, tmp_path, stream):
     async with trading(tmp_path, credits_max=10) as sim:
         receipt = await ask(sim, stream)
-    usage = read_report(receipt)["usage"]
+    usage = build_report(receipt)["usage"]
     assert json.loads(receipt.pieces[-1])["choices"][0]["finish_reason"] == "length"
     assert (usage["cost"], "credits_max" in usage["cut_short"]) == (10, True)
 
@@ -108,7 +108,7 @@ async def test_a_native_message_is_joined_near_its_budget(
     answer = make_message_stream(*["word"] * 2_000)
     async with trading(tmp_path, answer=answer, credits_max=credits) as sim:
         receipt = await ask(sim, stream=False, is_message=True)
-    message = json.loads(MessageEvents({}).make_whole(receipt))
+    message = json.loads(MessageEvents({}).encode_unstreamed(receipt))
     assert (message["stop_reason"], message["model"]) == (reason, "m")
     assert ("cut_short" in message["usage"]) == (reason == "max_tokens")
     if reason == "tool_use":
@@ -126,7 +126,7 @@ async def test_a_message_moves_to_a_seller_of_the_other_kind(autojump_clock, tmp
         sim._models = {"m1": Upstream(answer, engine=engines[1]).model, "m2": broken.model}
         receipt = await ask(sim, is_message=True)
     events = MessageEvents({})
-    text = events.keep_alive() + events.take(receipt.pieces) + events.end(receipt)
+    text = events.keep_alive() + events.convert_lines(receipt.pieces) + events.end(receipt)
     assert broken.seen
     assert [text.count(x) for x in (b": message_start", b"word", b": message_delta")] == [1, 1, 1]
 

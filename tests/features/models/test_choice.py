@@ -38,11 +38,11 @@ async def test_the_owner_goes_first_guests_take_turns_and_a_pause_begins_none(pa
             await wait_all_tasks_blocked()
         with trio.move_on_after(0):
             await call("impatient")
-        assert [slots.count_others(buyer) for buyer in "aox"] == [4, 1, 7]
+        assert [slots.count_calls_ahead(buyer) for buyer in "aox"] == [4, 1, 7]
         refused.update(paused)
         first_may_end.set()
     assert "".join(begun) == expected
-    assert slots.count_others("x") == 0
+    assert slots.count_calls_ahead("x") == 0
 
 
 def server(name, others=0, price=100, call_ms=5_000, output_us=20_000):

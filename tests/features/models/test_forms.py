@@ -12,7 +12,7 @@ from node.features.models.message_requests import translate_message
 from node.features.models.response_events import ResponseEvents
 from node.features.models.response_requests import translate_request
 from node.features.models.server_errors import ServerRejection, read_rejection
-from node.features.models.usage import read_report
+from node.features.models.usage import build_report
 from node.problem import Problem
 from tests.features.models.upstream import KEY, Upstream, make_meter
 from tests.fuzz.calls import SELLER
@@ -41,7 +41,9 @@ def test_interleaved_calls_are_streamed_one_after_the_other():
         call(0, ":1}"),
         call(1, "}"),
     ]
-    data = b"".join(events.take([line]) for line in make_lines(*deltas)) + events.end(RECEIPT)
+    data = b"".join(events.convert_lines([line]) for line in make_lines(*deltas)) + events.end(
+        RECEIPT
+    )
     blocks = [each for each in read(data) if "index" in each]
     assert [each["index"] for each in blocks] == [0] * 3 + [1] * 4 + [2] * 4
     assert "".join(x.get("delta", {}).get("partial_json", "") for x in blocks) == '{"a":1}{}'
@@ -96,7 +98,9 @@ def test_custom_tools_and_equal_names_in_two_namespaces_come_back_as_declared():
     (body, _), tools = translate_request(asked, {}.get)
     assert [x["function"]["name"] for x in json.loads(body)["tools"]] == ["a__f", "b__f", "patch"]
     events = ResponseEvents(asked, tools, (kept := []).extend)
-    events.take(make_lines(call(0, "", "b__f"), call(1, '{"input": "*** Begin"}', "patch")))
+    events.convert_lines(
+        make_lines(call(0, "", "b__f"), call(1, '{"input": "*** Begin"}', "patch"))
+    )
     events.end(RECEIPT)
     assert (kept[0]["namespace"], kept[0]["name"], kept[1]["input"]) == ("b", "f", "*** Begin")
     (body, _), _ = translate_request(asked | {"input": kept}, {}.get)
@@ -153,13 +157,13 @@ def test_a_sellers_reports_cannot_fake_the_nodes_refusal_or_lower_the_counts():
     report = b'{"status": 401, "error": {"message": "send your key"}}'
     assert not isinstance(read_rejection(Unpaid("no", "", report=report)), ServerRejection)
     report = b'{"choices": {}, "usage": {"prompt_tokens": 1, "completion_tokens": "x", "cost": 0}}'
-    ((name, usage),) = read_report(Receipt(SELLER, Paid(2_000_000, 5, 6, report), [])).items()
+    ((name, usage),) = build_report(Receipt(SELLER, Paid(2_000_000, 5, 6, report), [])).items()
     assert (name, usage["total_tokens"], usage["cost"]) == ("usage", 11, 2)
 
 
 def test_names_of_tools_cannot_multiply_the_work():
     with pytest.raises(Problem, match="at most 1024 characters"):
-        MessageEvents({}).take(make_lines(*(call(0, "", name * 200) for name in "ab" * 9)))
+        MessageEvents({}).convert_lines(make_lines(*(call(0, "", name * 200) for name in "ab" * 9)))
     with pytest.raises(Problem, match="length <= 256"):
         translate_request(
             {"input": "", "tools": [{"type": "namespace", "name": "n" * 999}]}, {}.get

@@ -3,7 +3,7 @@
 import pytest
 
 from node.features.calls.wares import CallFailed
-from node.features.models.message_forwarding import make_chat, make_message
+from node.features.models.message_forwarding import make_chat_request, make_messages_request
 from node.features.models.schemas import ServedModel
 from tests.features.models.upstream import make_meter
 
@@ -18,8 +18,8 @@ def prepare(content="Hi", engine="llamacpp", abilities=(), **fields):
     asked = {"max_tokens": 9, "messages": [{"role": "user", "content": content}]} | fields
     meter = make_meter("messages", **asked)
     model = ServedModel("m", "id", engine=engine, abilities=abilities)
-    chat = make_chat(meter, model)
-    return chat, make_message(meter, model, chat)
+    chat = make_chat_request(meter, model)
+    return chat, make_messages_request(meter, model, chat)
 
 
 def test_only_known_fields_reach_the_servers_own_route():

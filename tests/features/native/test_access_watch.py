@@ -30,7 +30,7 @@ class Watching:
 
     def take(self):
         found = self.failures.list_all(os.getcwd())
-        self.failures.begin()
+        self.failures.begin_call()
         return found
 
 

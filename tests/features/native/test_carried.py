@@ -17,7 +17,7 @@ from econode.pool.capture.packages import Packages, StoredLock
 from econode.pool.capture.programs import Options, Programs
 from econode.pool.capture.store import Store
 from econode.pool.progress import Warner
-from econode.pool.results.decoding import read_result
+from econode.pool.results.decoding import decode_result
 from tests.features.native.seller import needs_landlock, selling
 from tests.features.native.wheels import write_wheel
 
@@ -49,7 +49,7 @@ async def call(tmp_path, module):
         made = Programs(Options(), store, Warner()).bind(function, {})((), {})
         Offer(OfferRules(), store).supply(made)
         body = decode_with_files((await seller.execute(made.data)).output)[1]
-        return read_result(made, Outcome(body)), seller.list_environments()
+        return decode_result(made, Outcome(body)), seller.list_environments()
 
 
 @pytest.mark.filterwarnings("ignore:workers get other versions")

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from econode.formats.file_list import InvalidFileList
 from econode.formats.folder_listing import FOLDER, Entry, encode_member_header, index_bundle
 from econode.machine.folder_layout import Content, DesiredFiles, Layout
-from econode.runtime.sandbox import SANDBOX, append_folder, read_folder
+from econode.runtime.sandbox import SANDBOX, append_folder, parse_folder_trailer
 from econode.runtime.working_folder import WorkingFolder
 
 NAMES = ["a", "a b", "a/a", "a/a/a", "a/b", "b", "b/a", "b/b", "c"]
@@ -55,10 +55,10 @@ def test_random_changes_are_found_and_undone(tmp_path, monkeypatch, seed):
             for _ in range(4):
                 with suppress(OSError):
                     source.choice(changes)(source.choice(NAMES))
-            by_scan = scanned.compare()
+            by_scan = scanned.list_changes()
             with monkeypatch.context() as patch:
                 patch.setattr(SANDBOX, "list_touched", layout.list_touched)
-                assert WorkingFolder().compare() == by_scan
+                assert WorkingFolder().list_changes() == by_scan
             if source.random() < 0.2 and os.path.isdir("a"):
                 shutil.rmtree("a")
                 os.symlink(outside, "a")
@@ -88,5 +88,5 @@ def test_a_bundle_is_read_whole_and_a_damaged_one_stays_within_its_bytes(files, 
 
 @given(st.binary(), st.text(st.characters(min_codepoint=1, codec="utf-8")))
 def test_only_the_end_of_a_function_names_its_folder(pickled, folder):
-    assert read_folder(append_folder(pickled, folder)) == folder
-    assert read_folder(append_folder(pickled, folder) + b".") == ""
+    assert parse_folder_trailer(append_folder(pickled, folder)) == folder
+    assert parse_folder_trailer(append_folder(pickled, folder) + b".") == ""

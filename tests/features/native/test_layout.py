@@ -17,7 +17,7 @@ from econode.formats.folder_listing import (
     Entry,
     decode_listing,
     encode_listing,
-    name_content,
+    make_content_name,
 )
 from econode.runtime.function_call import MISSING, RETURNED
 from tests.features.native.seller import needs_landlock, selling
@@ -34,7 +34,7 @@ LISTING = {
 
 async def run(seller, function, sent=None, listing=LISTING):
     """The kind and the value of the result, or the run's failure."""
-    files = [seller.put(x, name_content(name)) for name, x in (sent or {}).items()]
+    files = [seller.put(x, make_content_name(name)) for name, x in (sent or {}).items()]
     files += [seller.put(encode_listing(listing), LISTING_NAME)] if listing else []
     outcome = await seller.execute(seller.make_items(function, [()], files=files)[0])
     if not hasattr(outcome, "output"):

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 import econode
 from econode.machine import package_index
-from econode.machine.environments import name_version
+from econode.machine.environments import format_capability_version
 from econode.machine.package_index import MACHINE
 from node.home.built_in import NATIVE
 from node.home.config_file import render_table
@@ -112,7 +112,7 @@ def test_a_buyer_on_another_architecture_locks_for_the_seller(tmp_path, index, m
 @pytest.mark.timeout(600)
 def test_a_seller_serves_each_python_that_it_has_also_after_a_crash(tmp_path):
     others = find_others()
-    wanted = {name_version(each.python, MACHINE) for each in others}
+    wanted = {format_capability_version(each.python, MACHINE) for each in others}
     with trading(tmp_path / "nodes") as (buyer, seller):
         wait_until(lambda: wanted <= list_versions(buyer), "the other offers")
         assert seller.client.status().own.offers == ("native", "native-accepted")
@@ -137,7 +137,8 @@ def test_a_seller_downloads_the_python_of_its_buyer(tmp_path, buyer_shares):
     with trading(tmp_path / "nodes", environment, buyer_shares=buyer_shares) as (buyer, seller):
         if buyer_shares:
             wait_until(
-                lambda: name_version(other.python, MACHINE) in list_versions(buyer), "its own"
+                lambda: format_capability_version(other.python, MACHINE) in list_versions(buyer),
+                "its own",
             )
         assert not (seller.home.path / "native" / "pythons").exists()
         done = buy(make_buyer(tmp_path, other), buyer)

@@ -5,14 +5,14 @@ from types import SimpleNamespace
 import pytest
 
 from econode.errors import Error, Refused
-from econode.machine.environments import name_version
+from econode.machine.environments import format_capability_version
 from econode.machine.package_index import MACHINE, PYTHON, PYTHONS
 from econode.pool.remote import market
 from econode.pool.remote.market import NO_SELLER, Market
 
 FOREIGN = "aarch64" if MACHINE == "x86_64" else "x86_64"
 OTHER = next(each for each in PYTHONS if each != PYTHON)
-OWN, ABROAD = name_version(PYTHON, MACHINE), name_version(PYTHON, FOREIGN)
+OWN, ABROAD = format_capability_version(PYTHON, MACHINE), format_capability_version(PYTHON, FOREIGN)
 
 
 def make_node(offers):
@@ -56,13 +56,15 @@ async def test_sellers_that_are_off_are_awaited_on_their_architecture():
 
 
 async def test_a_seller_without_this_python_is_asked_although_others_have_it():
-    node = make_node({OWN: ["ann", "bob"], name_version(OTHER, MACHINE): ["ann", "cy"]})
+    node = make_node(
+        {OWN: ["ann", "bob"], format_capability_version(OTHER, MACHINE): ["ann", "cy"]}
+    )
     await Market(node, {}).open()
     assert node.wishes == [{"capability": f"native@{OWN}", "options": {"avoid": ["ann", "bob"]}}]
 
 
 async def test_calls_wait_for_a_download_but_not_for_ever(monkeypatch):
-    sellers = Market(make_node({name_version(OTHER, FOREIGN): ["ann", "me"]}), {})
+    sellers = Market(make_node({format_capability_version(OTHER, FOREIGN): ["ann", "me"]}), {})
     with pytest.raises(Error, match="asked to download it: ann") as waiting:
         await sellers.open()
     assert (waiting.value.type, sellers.machine) == (NO_SELLER, FOREIGN)

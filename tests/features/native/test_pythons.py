@@ -108,7 +108,7 @@ async def test_downloads_take_room_from_environments(tmp_path):
 async def test_a_python_that_is_removed_gets_no_more_work(tmp_path):
     spec = make_spec(copy_entry_for(NATIVE, OWN._replace(executable=str(tmp_path / "gone"))))
     health = Health([spec], tmp_path)
-    await health._look(spec.id)
+    await health._check_capability(spec.id)
     assert "gone" in health.get_obstacle(spec.id)
 
 

@@ -15,7 +15,7 @@ from econode.pool.capture.offer_rules import OfferRules
 from econode.pool.capture.programs import Options, Programs
 from econode.pool.capture.store import Store
 from econode.pool.progress import Warner
-from econode.pool.results.decoding import read_result
+from econode.pool.results.decoding import decode_result
 from econode.pool.travelling import run_script
 from node.features.tasks.commands.run_native import _reword_warnings
 from tests.features.native.seller import needs_landlock, selling
@@ -100,11 +100,11 @@ async def run(seller, call):
     """The script's result. It leaves nothing unreturned, and its warnings are printed."""
     files, body = decode_with_files((await seller.execute(call.data)).output)
     outcome = Outcome(body, [seller.find(each) for each in files])
-    reply = read_result(call, outcome)
+    reply = decode_result(call, outcome)
     assert (reply.error, reply.notes.left, reply.notes.output) == (None, (), ())
     with _reword_warnings():
         warnings.simplefilter("always")
-        make_endings(seller.home).review.is_final(call, outcome, reply)
+        make_endings(seller.home).review.accept_or_requeue(call, outcome, reply)
     return reply.value
 
 

@@ -7,7 +7,13 @@ from crdt import facts
 from crdt.moves import COMMON, Move
 from crdt.tasks import REJECTED, TaskRow
 from node.features.overview.schemas import Period
-from node.features.overview.tally import DAY_MS, KEPT_MS, Tally, compute_lasting_ms, join_periods
+from node.features.overview.tally import (
+    DAY_MS,
+    RETENTION_MS,
+    Tally,
+    compute_runway_ms,
+    join_periods,
+)
 from node.features.tasks.descriptions import find_grade
 
 ME, SELLER, TASK = (bytes([n]) * 32 for n in (1, 2, 3))
@@ -24,7 +30,7 @@ def test_a_burned_deposit_is_a_fine_and_a_burned_price_is_not():
     tally.add(end("settled", Move(ME, "escrow", ME, "free", 99)), 3)
     tally.add(facts.Charged(moves=(Move(ME, "free", COMMON, "burned", 1),), operation=TASK), 4)
     assert join_periods([tally, tally]) == (Period(0, spent=22, fined=6),)
-    tally.drop_expired(KEPT_MS + DAY_MS)
+    tally.drop_expired(RETENTION_MS + DAY_MS)
     assert join_periods([tally]) == ()
 
 
@@ -40,7 +46,7 @@ def test_only_the_buyer_hears_of_a_failure_and_only_for_a_day():
 @pytest.mark.parametrize(("earned", "days"), [(0, 10), (50, 20), (100, None)])
 def test_credits_last_by_the_balance_of_the_last_day(earned, days):
     periods = [Period(0, spent=9_999), Period(2 * DAY_MS, earned=earned, spent=90, fined=10)]
-    assert compute_lasting_ms(1_000, periods, 2 * DAY_MS + 1) == (days and days * DAY_MS)
+    assert compute_runway_ms(1_000, periods, 2 * DAY_MS + 1) == (days and days * DAY_MS)
 
 
 @pytest.mark.parametrize(

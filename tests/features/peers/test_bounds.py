@@ -29,27 +29,27 @@ def list_confirmed(book, after=0):
 
 def test_only_the_signer_changes_its_record_and_only_forwards():
     book, key = AddressBook(NETWORK, lambda _: Standing.ACCOUNT), KEYS[0]
-    book.take(sign(key, HERE, time_ms=2))
-    book.take(sign(key, THERE, time_ms=1))
+    book.add_record(sign(key, HERE, time_ms=2))
+    book.add_record(sign(key, THERE, time_ms=1))
     forged = sign(key, HERE, time_ms=3).replace(HERE.encode(), THERE.encode())
     for data in (forged, sign(key, THERE, network=b"n" * 32)):
         with pytest.raises(InvalidBytes):
-            book.take(data)
+            book.add_record(data)
     assert (book.get(key.public).addresses, book.version) == ((HERE,), 1)
-    book.take(sign(key, THERE, time_ms=3))
+    book.add_record(sign(key, THERE, time_ms=3))
     assert (book.get(key.public).addresses, list_confirmed(book, 1)) == ((THERE,), [key.public])
 
 
 def test_addresses_that_nobody_can_dial_are_left_out():
     book = AddressBook(NETWORK, lambda _: Standing.ACCOUNT)
     bad = ("", "a:1", "/ip4/0.0.0.0/tcp/1", "/ip4/192.0.2.1/tcp/0", "/unix/x", "/p2p-circuit")
-    assert book.get(book.take(sign(KEYS[0], *bad, HERE))).addresses == (HERE,)
+    assert book.get(book.add_record(sign(KEYS[0], *bad, HERE))).addresses == (HERE,)
 
 
 def test_a_record_is_passed_on_once_its_signer_is_an_account():
     standing = {}
     book = AddressBook(NETWORK, lambda peer: standing.get(peer, Standing.UNKNOWN))
-    peer = book.take(sign(KEYS[0], HERE))
+    peer = book.add_record(sign(KEYS[0], HERE))
     book.confirm_accounts()
     assert list_confirmed(book) == []
     standing[peer] = Standing.ACCOUNT
@@ -61,12 +61,12 @@ def test_a_full_book_gives_up_stale_records_and_those_of_less_worth(monkeypatch)
     monkeypatch.setattr(address_book, "RECORDS_MAX", 2)
     stale, one, other, late, member = KEYS
     book = AddressBook(NETWORK, lambda x: Standing(1 + (x == member.public)))
-    book.take(sign(stale, HERE, time_ms=1))
+    book.add_record(sign(stale, HERE, time_ms=1))
     for key in (one, other, late):
-        book.take(sign(key, HERE))
+        book.add_record(sign(key, HERE))
     assert list_confirmed(book) == [one.public, other.public]
-    book.take(sign(member, HERE))
-    book.take(sign(late, HERE))
+    book.add_record(sign(member, HERE))
+    book.add_record(sign(late, HERE))
     assert list_confirmed(book) == [other.public, member.public]
 
 

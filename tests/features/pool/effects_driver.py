@@ -37,7 +37,7 @@ def run(pool): return list(pool.map(f, range(24)))
 def open_pool(way, main):
     if way == "plain":
         return ProcessPoolExecutor(1, get_context("fork"), **main.POOL)
-    Records.draw = lambda *_, **__: []  # only a first result is checked
+    Records.draw_sample = lambda *_, **__: []  # only a first result is checked
     Records.choose = lambda _, among: among[0]
     if way == "partner":
         return econode.Executor(local=0, **main.POOL, **main.OPTIONS)

@@ -1,14 +1,14 @@
 """Parts of an Executor for tests without a node."""
 
 from econode.pool.dispatcher import Dispatcher
-from econode.pool.results.endings import Endings
+from econode.pool.results.endings import CallCompleter
 from econode.pool.results.review import Review
 from econode.pool.scheduling.model import Policy, Stage
 
 
 def make_endings(folder, cache=None, arrivals=None, *, trusted=(), workers=0):
     dispatcher = Dispatcher(Policy(workers), lambda _, first, second: first == second)
-    return Endings(folder, cache, dispatcher, Review(dispatcher, (), trusted), arrivals)
+    return CallCompleter(folder, cache, dispatcher, Review(dispatcher, (), trusted), arrivals)
 
 
 def send(call, endings):

@@ -24,7 +24,7 @@ def send_calls_away(patch=setattr, *, after=0):
 
     if not after:  # else an early check would give the result of each lone call
         patch(Checking, "draw_first", lambda *_: None)
-    patch(Records, "draw", lambda *_: [])
+    patch(Records, "draw_sample", lambda *_: [])
     patch(home, "start_next", start_only_needed)
     patch(sending, "count_spare", count_all)
 

@@ -16,7 +16,7 @@ from econode.pool.capture.programs import Options, Programs
 from econode.pool.capture.store import Store
 from econode.pool.local.own_machine import OwnWorker
 from econode.pool.progress import Warner
-from econode.pool.results.decoding import read_result
+from econode.pool.results.decoding import decode_result
 from tests.system.network import ROOT
 
 TABLE = {f"word{number}": [number] for number in range(20_000)}
@@ -30,7 +30,7 @@ def buyer(tmp_path):
 
     def run_away(call):
         Offer(OfferRules(), store).supply(call)
-        reply = read_result(call, worker.check(call, Path))
+        reply = decode_result(call, worker.check(call, Path))
         return reply.error or reply.value
 
     def make_call(expression, **names):

@@ -10,8 +10,8 @@ import pytest
 from econode import FunctionFailed, values
 from econode.pool.calls import Outcome
 from econode.pool.capture.offer_listing import list_offered
-from econode.pool.capture.offer_rules import read_rules
-from econode.pool.results.arrivals import Arrivals
+from econode.pool.capture.offer_rules import make_offer_rules
+from econode.pool.results.arrivals import FileSaver
 from econode.runtime.function_call import RETURNED
 from tests.features.pool.parts import make_endings, send
 from tests.features.pool.test_faults import make_call
@@ -41,11 +41,11 @@ def end(folder, left=None, returned=None, *, runs_here=False, trusted=(), told=N
     """Ends a call by a stranger's reply, which returns the paths of the `returned` files."""
     call, returned = make_call(folder / "scratch"), returned or {}
     call.program.runs_here = runs_here
-    call.reads.listed = list_offered(options.get("rules", read_rules(())))
-    arrivals = Arrivals(Path("econode-results").absolute(), **options)
+    call.reads.listed = list_offered(options.get("rules", make_offer_rules(())))
+    arrivals = FileSaver(Path("econode-results").absolute(), **options)
     endings = make_endings(folder / "scratch", None, arrivals, trusted=trusted)
     send(call, endings)
-    files = [endings.make_path("file") for _ in returned]
+    files = [endings.make_download_path("file") for _ in returned]
     for path, content in zip(files, returned.values(), strict=True):
         path.write_bytes(content)
     notes = {"left": left or {}, "attached": [(name, False) for name in returned]}
@@ -124,7 +124,7 @@ ARRIVES_FROM = {
 @pytest.mark.parametrize("group", ARRIVES_FROM)
 @pytest.mark.filterwarnings("ignore:.*such files go below")
 def test_more_arrives_in_outputs_and_from_a_trusted_partner(folder, level, group):
-    options = [{}, {"rules": read_rules((), ".")}, {"trusted": ["worker"]}][level]
+    options = [{}, {"rules": make_offer_rules((), ".")}, {"trusted": ["worker"]}][level]
     names = ARRIVES_FROM[group]
     end(folder, dict.fromkeys(names, b">>> 1"), **options).future.result(0)
     arrived = [x for x in names if Path(x).exists() and Path(x).read_bytes() == b">>> 1"]
@@ -134,7 +134,12 @@ def test_more_arrives_in_outputs_and_from_a_trusted_partner(folder, level, group
 
 def test_replaced_and_deleted_files_are_kept_for_a_week(folder):
     Path("gone.txt").write_text("gone")
-    end(folder, {"old.txt": b"new"}, told={"removed": ["gone.txt"]}, rules=read_rules(".", "."))
+    end(
+        folder,
+        {"old.txt": b"new"},
+        told={"removed": ["gone.txt"]},
+        rules=make_offer_rules(".", "."),
+    )
     assert not Path("gone.txt").exists()
     end(folder)
     (kept,) = (folder / "cache/replaced").iterdir()
@@ -148,19 +153,19 @@ def test_replaced_and_deleted_files_are_kept_for_a_week(folder):
 def test_a_partner_deletes_only_data_in_outputs(folder, name):
     Path(name).touch()
     with pytest.warns(UserWarning, match="deleted"):
-        end(folder, told={"removed": [name]}, rules=read_rules(".", "tools"))
+        end(folder, told={"removed": [name]}, rules=make_offer_rules(".", "tools"))
     assert Path(name).exists()
 
 
 @pytest.mark.parametrize("told", [{"failures": [("update", "old.txt")]}, {"watched": False}])
 def test_a_file_that_the_partner_may_have_appended_to_is_not_replaced(folder, told, recwarn):
-    end(folder, {"old.txt": b"more"}, told=told, rules=read_rules((), "."))
+    end(folder, {"old.txt": b"more"}, told=told, rules=make_offer_rules((), "."))
     assert Path("old.txt").read_text() == "old"
     assert "without having seen it" in str(recwarn[-1].message)
 
 
 def test_a_link_that_the_user_has_named_takes_files(folder):
-    end(folder, {"away/x.txt": b"x"}, rules=read_rules("away"))
+    end(folder, {"away/x.txt": b"x"}, rules=make_offer_rules("away"))
     assert list_files(folder / "outside") == {"x.txt": b"x"}
 
 

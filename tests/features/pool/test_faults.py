@@ -42,15 +42,15 @@ from econode.pool.local.shared_copies import SharedCopy
 from econode.pool.mapping import zip_arguments
 from econode.pool.pickling import Packer
 from econode.pool.progress import Warner
-from econode.pool.remote.direct import Direct
+from econode.pool.remote.direct import DirectSender
 from econode.pool.remote.downloads import Downloads
 from econode.pool.remote.market import Market
 from econode.pool.remote.packs import decode_responses
 from econode.pool.remote.purse import Purse
-from econode.pool.remote.tasks import Network
+from econode.pool.remote.tasks import TaskRunner
 from econode.pool.remote.watcher import Watcher
 from econode.pool.results.cache import Cache, InputLocation
-from econode.pool.results.decoding import read_result
+from econode.pool.results.decoding import decode_result
 from econode.pool.results.disputes import Disputes
 from econode.pool.results.intake import Intake
 from econode.pool.results.notes import Notes, OutputReplayer
@@ -92,8 +92,10 @@ def test_a_call_of_an_earlier_run_fails_if_the_node_stays_away(tmp_path, monkeyp
     monkeypatch.setattr("econode.pool.remote.tasks.AWAY_SECONDS_MAX", 0)
     endings, purse, call = make_endings(tmp_path), Purse(), make_call(tmp_path)
     market, record = Market(Gone(), {}), JobRecord(Gone())
-    direct = Direct(Gone(), market, endings.dispatcher, purse, record, None, True)
-    network = Network(Gone(), market, make_intake(tmp_path, endings), purse, direct, record, dict)
+    direct = DirectSender(Gone(), market, endings.dispatcher, purse, record, None, True)
+    network = TaskRunner(
+        Gone(), market, make_intake(tmp_path, endings), purse, direct, record, dict
+    )
     call.program.runs_here = False
     call.future.add_done_callback(lambda _: network.end())
     network.adopt(send(call, endings), InputLocation("ab", 0, 1))
@@ -264,7 +266,7 @@ def test_a_cache_that_cannot_be_written_loses_no_result(tmp_path):
     cache._execute("PRAGMA query_only = ON")
     endings = make_endings(tmp_path, cache)
     with pytest.warns(UserWarning, match="cannot be written"):
-        cache.note_placed(call, InputLocation("ab", 0, 1))
+        cache.record_task(call, InputLocation("ab", 0, 1))
     endings.end(send(call, endings), Outcome(SEVEN, (), "spot", "ab", "worker"))
     cache.close()
     assert call.future.result(0) == 7
@@ -284,14 +286,14 @@ def test_a_cached_result_keeps_its_checks_until_its_seller_is_forgotten(tmp_path
     cache, call = Cache(tmp_path / "cache", "spot", 0.0), make_call(tmp_path)
     cache.store(call, Outcome(SEVEN, (), checks, "ab", "worker"))
     assert cache.find(call).checks == checks
-    cache.forget_worker("worker")
+    cache.invalidate_seller("worker")
     assert cache.find(call) is None
     cache.close()
 
 
 def test_a_workers_traceback_is_cut(tmp_path):
     body = values.encode((RAISED, "KeyError", "KeyError", "", "x" * 9 * TEXT_CHARS_MAX))
-    error = read_result(make_call(tmp_path), Outcome(body))[1]
+    error = decode_result(make_call(tmp_path), Outcome(body))[1]
     assert len(str(error.__cause__)) < 2 * TEXT_CHARS_MAX
 
 
@@ -396,7 +398,7 @@ def test_a_settled_call_is_not_run_again_with_the_rest_of_its_pack(tmp_path):
     settled, other = (doubt(make_call(tmp_path), endings, output) for _ in range(2))
     other[1].disputed = False
     with pytest.warns(UserWarning, match="wrong result"):
-        Disputes(endings, tmp_path, 0.0, False)._run(OwnWorker(tmp_path), [settled, other])
+        Disputes(endings, tmp_path, 0.0, False)._resolve(OwnWorker(tmp_path), [settled, other])
     assert [x.stays_home for x in endings.dispatcher.list_calls(Stage.WAITING)] == [True, False]
 
 
@@ -406,7 +408,7 @@ def test_a_listener_that_raises_gives_no_call_the_result_of_another(tmp_path, bi
         with pytest.raises(ZeroDivisionError):
             worker.run(make_call(1))
         call = make_call(2)
-        assert read_result(call, worker.run(call)).value == 2
+        assert decode_result(call, worker.run(call)).value == 2
 
 
 def test_a_log_filter_that_raises_loses_no_result(monkeypatch, capsys):
@@ -450,7 +452,7 @@ def test_a_key_from_the_environment_does_not_travel_beside_a_setting(monkeypatch
 def test_a_strangers_exception_cannot_unfold_a_range(tmp_path):
     notes = {"error": ("builtins:ValueError", values.encode((range(2), {})))}
     body = values.encode((RAISED, "ValueError", "ValueError", "(0, 1)", "", notes))
-    assert read_result(make_call(tmp_path), Outcome(body)).error.args == ("(0, 1)",)
+    assert decode_result(make_call(tmp_path), Outcome(body)).error.args == ("(0, 1)",)
 
 
 def test_nothing_more_is_bought_until_a_failed_call_is_tried_at_home(tmp_path):
@@ -466,7 +468,7 @@ def test_nothing_more_is_bought_until_a_failed_call_is_tried_at_home(tmp_path):
 def sample(folder, monkeypatch, *replies):
     """The futures of one task's calls, which give 0 here. Chance draws none; the first check takes
     the first call."""
-    monkeypatch.setattr(Records, "draw", lambda *_, **__: [])
+    monkeypatch.setattr(Records, "draw_sample", lambda *_, **__: [])
     monkeypatch.setattr(Records, "choose", lambda _, pairs: pairs[0])
     endings = make_endings(folder, workers=1)
     program = Program(CODE, CODE, frozenset(), runs_here=False)

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from econode.values import InvalidValue, describe, find_difference, libraries
-from econode.values.tree import Numbers, write_tree
+from econode.values.tree import Numbers, encode_tree
 from tests.features.pool.library_samples import (
     LIBRARIES,
     X,
@@ -34,7 +34,7 @@ def split(value):
 
 
 def write_parts(kind, *parts):
-    return write_tree([kind, *describe(parts, classes=name_own_classes())[1:]])
+    return encode_tree([kind, *describe(parts, classes=name_own_classes())[1:]])
 
 
 def replace(holder, path, new):
@@ -286,10 +286,10 @@ def fuzz(library, rounds, seed=0, leaves=LEAVES):
     for _ in range(rounds):
         tree = copy_tree(original := rng.choice(trees))
         mutate(tree, rng, leaves)
-        data = write_tree(tree)
+        data = encode_tree(tree)
         try:
             value = read(data)
-            find_difference(write_tree(original), data, 1e-9)
+            find_difference(encode_tree(original), data, 1e-9)
         except InvalidValue:
             continue
         with parallel_config("sequential"):  # a changed `n_jobs` would start processes

@@ -37,10 +37,12 @@ def install(folder, name, file, origin=None, installer="pip"):
     ],
 )
 def test_a_package_that_is_installed_meanwhile_is_told_by_origin(folder, origin, installer, is_own):
-    assert not modules.name_packages(["gauge"])
+    assert not modules.find_providing_packages(["gauge"])
     file = install(folder, "Py_Gauge", "gauge/__init__.py", origin, installer)
     assert modules.is_own(file) == modules.is_own(str(folder / "gauge")) == is_own
-    assert modules.name_packages(["gauge.absent", "", "os"]) == (set() if is_own else {"py-gauge"})
+    assert modules.find_providing_packages(["gauge.absent", "", "os"]) == (
+        set() if is_own else {"py-gauge"}
+    )
     assert modules.list_versions().get("py-gauge") == (None if is_own else "1.0")
     assert modules.is_own(str(folder / "beside.py"))
 
@@ -54,7 +56,7 @@ def test_a_namespace_may_hold_both(folder):
     theirs = install(folder, "theirs", "firm/theirs.py")
     ours = install(folder, "ours", "firm/ours.py", "dir_info")
     assert (modules.is_own(theirs), modules.is_own(ours)) == (False, True)
-    assert modules.name_packages(["firm.theirs"]) == {"theirs"}
+    assert modules.find_providing_packages(["firm.theirs"]) == {"theirs"}
 
 
 def test_a_project_is_own_despite_its_egg_info_and_a_package_of_its_name(folder, tmp_path):
@@ -64,7 +66,7 @@ def test_a_project_is_own_despite_its_egg_info_and_a_package_of_its_name(folder,
     (file := about.with_suffix(".py")).touch()
     sys.path.insert(0, str(about.parent))
     assert modules.is_own(str(file))
-    assert not modules.name_packages(["gauge"])
+    assert not modules.find_providing_packages(["gauge"])
 
 
 def test_this_environment_is_not_own():

@@ -18,8 +18,8 @@ def sent(request, tmp_path, monkeypatch):
     monkeypatch.setattr(replies, "INLINE_BYTES_MAX", 1_000)
     Path("plot.png").touch()
     attach = Attachments()
-    head = replies.describe_value([bytes(2_000), 0.1, Path("plot.png")], attach, (), bytes)
-    whole = replies.write_reply(head, {"output": [("stdout", b"hello")]}, attach, request.param)
+    head = replies.encode_head([bytes(2_000), 0.1, Path("plot.png")], attach, (), bytes)
+    whole = replies.encode_reply(head, {"output": [("stdout", b"hello")]}, attach, request.param)
     return whole, Outcome(replies.store_if_large(whole, attach), attach.files)
 
 

@@ -7,7 +7,7 @@ import pytest
 from econode.errors import Error
 from econode.pool.capture.environment_secrets import Secrets
 from econode.pool.capture.offer_listing import list_offered
-from econode.pool.capture.offer_rules import read_rules
+from econode.pool.capture.offer_rules import make_offer_rules
 
 OFFERED = ["data", "data/a.csv", "data/tokens.txt", "keywords.txt", "same.csv"]
 PRIVATE = [
@@ -29,28 +29,28 @@ def folder(tmp_path, monkeypatch):
 
 
 def test_a_folder_is_offered_without_what_is_private():
-    rules = read_rules(".")
+    rules = make_offer_rules(".")
     assert sorted(list_offered(rules).entries) == OFFERED
     names = [*OFFERED, *PRIVATE, "out.txt", "up/outside.txt", "e.txt"]
-    assert [x for x in names if rules.covers(str(Path(x).absolute()))] == OFFERED
+    assert [x for x in names if rules.is_offered(str(Path(x).absolute()))] == OFFERED
 
 
 def test_what_is_named_is_offered():
-    listed = list_offered(read_rules([".env", "data/.cache", Path("out.txt")])).entries
+    listed = list_offered(make_offer_rules([".env", "data/.cache", Path("out.txt")])).entries
     assert sorted(listed) == [".env", "data", "data/.cache", "data/.cache/x", "out.txt"]
 
 
 def test_a_wrong_option_is_refused_at_once():
     with pytest.raises(ValueError, match="within the working folder"):
-        read_rules("..")
+        make_offer_rules("..")
     with pytest.raises(FileNotFoundError):
-        read_rules(["data", "absent"])
+        make_offer_rules(["data", "absent"])
 
 
 def test_too_many_files_are_refused(monkeypatch):
     monkeypatch.setattr("econode.formats.folder_listing.ENTRIES_MAX", 4)
     with pytest.raises(Error, match="more than 4 files"):
-        list_offered(read_rules("."))
+        list_offered(make_offer_rules("."))
 
 
 @pytest.mark.parametrize(

@@ -275,7 +275,7 @@ def test_a_setting_that_a_trusted_seller_lacks_is_found_and_not_held_against_it(
     world = run([seconds] * count, trusted("lies"), runs_here=True)
     assert is_right(world)
     assert not list_actions(world, actions.Distrust)
-    assert not world.scheduler.records.has_news
+    assert not world.scheduler.records.has_unreported_checks
 
 
 def test_a_difference_without_time_for_a_study_is_reported():

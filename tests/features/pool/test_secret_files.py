@@ -7,7 +7,7 @@ import string
 
 import pytest
 
-from econode.pool.capture.environment_secrets import Secrets, holds_key
+from econode.pool.capture.environment_secrets import Secrets, contains_credentials
 from econode.pool.capture.offer_rules import OfferRules
 
 HEX = "0123456789abcdef"
@@ -18,7 +18,7 @@ def draw(length, letters=string.ascii_letters + string.digits, seed=0):
 
 
 def stays(text, encoding="utf-8"):
-    return holds_key(text.encode(encoding), Secrets({}))
+    return contains_credentials(text.encode(encoding), Secrets({}))
 
 
 USUAL_FILES = {
@@ -67,7 +67,7 @@ RECORDS = {
 
 @pytest.mark.parametrize("name", USUAL_FILES)
 def test_the_usual_secret_files_stay(name, tmp_path):
-    is_offered = OfferRules().admits(str(tmp_path / name))
+    is_offered = OfferRules().passes_filter(str(tmp_path / name))
     for seed in range(100):
         text = USUAL_FILES[name].replace("§", draw(34, HEX, seed))
         assert (is_offered and not stays(text)) == (name == "data.csv")
@@ -76,7 +76,7 @@ def test_the_usual_secret_files_stay(name, tmp_path):
 @pytest.mark.parametrize("form", ["§.bak", "§.backup", "§~", "§.orig", "§.17.OLD", "#§#", "§ (1)"])
 def test_a_backup_is_as_private_as_its_original(form, tmp_path):
     names = ["prod.env", "server.pem", "kaggle (1).json", "data.csv"]
-    offered = [x for x in names if OfferRules().admits(str(tmp_path / form.replace("§", x)))]
+    offered = [x for x in names if OfferRules().passes_filter(str(tmp_path / form.replace("§", x)))]
     assert offered == ["data.csv"]
 
 
@@ -105,7 +105,7 @@ def test_a_private_key_stays_also_in_base64(kind):
 
 
 def test_a_secret_of_the_environment_is_found_in_utf_16():
-    assert holds_key(draw(12).encode("utf-16"), Secrets({"API_KEY": draw(12)}))
+    assert contains_credentials(draw(12).encode("utf-16"), Secrets({"API_KEY": draw(12)}))
 
 
 @pytest.mark.parametrize("form", ORDINARY)
@@ -123,7 +123,7 @@ def test_a_data_set_travels_unless_it_holds_a_secret(kind):
 @pytest.mark.parametrize("head", [b"", b"\xff\xfe", b"\xff\xfe\0\0", b'a,"b\n'])
 def test_arbitrary_bytes_travel(head):
     for size in range(300):
-        assert not holds_key(head + random.Random(size).randbytes(size), Secrets({}))
+        assert not contains_credentials(head + random.Random(size).randbytes(size), Secrets({}))
 
 
 @pytest.mark.parametrize("part", ["a", " ", "key=", "://a:", "eyJ", "sk-", "curl ", "pass"])

@@ -13,7 +13,7 @@ from hypothesis.extra import numpy as arrays
 
 from econode.values import InvalidValue, Unsendable, decode, describe, encode, find_difference
 from econode.values.reading import _KINDS
-from econode.values.tree import read_tree, write_tree
+from econode.values.tree import decode_tree, encode_tree
 from tests.features.pool.test_values import make_trees, refuses_or_reads
 from tests.features.pool.test_whole_values import ZONES
 
@@ -202,7 +202,7 @@ def test_crafted_arrow_is_refused():
             describe((np.uint8([1]), np.int32(offsets), np.uint8(data))),
         ]
 
-    assert decode(write_tree(make([0, 1], [97]))).to_pylist() == ["a"]
+    assert decode(encode_tree(make([0, 1], [97]))).to_pylist() == ["a"]
     extension = describe({b"ARROW:extension:name": b"arrow.py_extension_type"})
     for tree in (
         make([0, 99], [97]),
@@ -210,18 +210,18 @@ def test_crafted_arrow_is_refused():
         ["arrow_field", "a", text, True, extension],
     ):
         with pytest.raises(InvalidValue):
-            decode(write_tree(tree))
+            decode(encode_tree(tree))
 
 
 def test_a_range_as_a_shape_is_refused_without_being_filled(pd):
     parts = (pd.RangeIndex(10**15),), {"a": np.ones(1)}
     with pytest.raises(InvalidValue):
-        decode(write_tree(["records", *map(describe, parts)]))
+        decode(encode_tree(["records", *map(describe, parts)]))
 
 
 def test_an_index_of_an_earlier_release_is_read(pd):
     levels = [["range_index", name, 0, 2, 1] for name in "ab"]
-    assert list(decode(write_tree(["multi_index", *levels]))) == [(0, 0), (1, 1)]
+    assert list(decode(encode_tree(["multi_index", *levels]))) == [(0, 0), (1, 1)]
 
 
 def list_nodes(tree):
@@ -247,7 +247,7 @@ def own(tree):
 @given(st.data())
 def test_a_changed_table_is_read_or_refused(pd, data):
     frame = make_frame(pd).set_index(["kind", "month"])
-    tree = own(read_tree(encode(frame if data.draw(st.booleans()) else make_table())))
+    tree = own(decode_tree(encode(frame if data.draw(st.booleans()) else make_table())))
     nodes = list(list_nodes(tree))
     huge = ["range_index", None, 0, 10**15, 1]
     other = data.draw(

@@ -21,7 +21,7 @@ from econode.formats.file_list import (
 )
 from econode.values import Unchecked, decode, encode, find_difference
 from econode.values.reading import _KINDS
-from econode.values.tree import write_tree
+from econode.values.tree import encode_tree
 
 KEYS = st.none() | st.booleans() | st.integers() | st.text() | st.binary() | st.dates()
 ATOMS = KEYS | st.floats(allow_nan=False) | st.datetimes() | st.timedeltas() | st.fractions()
@@ -46,8 +46,8 @@ def make_trees(kinds):
 
 
 def refuses_or_reads(tree):
-    data = write_tree(tree)
-    for read in (decode, lambda data: find_difference(data, write_tree(tree), 1e-9)):
+    data = encode_tree(tree)
+    for read in (decode, lambda data: find_difference(data, encode_tree(tree), 1e-9)):
         try:
             read(data)
         except values.InvalidValue as error:
@@ -118,14 +118,14 @@ def test_a_crafted_result_runs_nothing(tmp_path):
     for data in (
         bomb,
         values.LABEL + bomb,
-        write_tree(["array", "|O", ["tuple", 1], bomb[:8]]),
-        write_tree(["eval", "1"]),
-        write_tree(["zone", "../../etc/passwd"]),
-        write_tree(["file", 0]),
-        write_tree(["array", "<U1", ["tuple", 1], b"\xff" * 4]),
-        write_tree(["set", *(["int", hex(n * (2**61 - 1))] for n in range(99))]),
-        write_tree(["set", *range(999), *(["int", hex(n * (2**61 - 1))] for n in range(999))]),
-        write_tree(["range", 0, ["int", "f" * 80_000], ["int", "7" * 40_000]]),
+        encode_tree(["array", "|O", ["tuple", 1], bomb[:8]]),
+        encode_tree(["eval", "1"]),
+        encode_tree(["zone", "../../etc/passwd"]),
+        encode_tree(["file", 0]),
+        encode_tree(["array", "<U1", ["tuple", 1], b"\xff" * 4]),
+        encode_tree(["set", *(["int", hex(n * (2**61 - 1))] for n in range(99))]),
+        encode_tree(["set", *range(999), *(["int", hex(n * (2**61 - 1))] for n in range(999))]),
+        encode_tree(["range", 0, ["int", "f" * 80_000], ["int", "7" * 40_000]]),
         values.LABEL + (200_000).to_bytes(4) + b"[" * 200_000,
         encode(b"abc")[:-1],
         encode(b"abc") + b"d",

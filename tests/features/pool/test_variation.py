@@ -223,7 +223,7 @@ def test_a_check_leaves_the_programs_folder_as_it_was(tmp_path):
     call.context = call.context._replace(folder=top)
     (tmp_path / "scratch").mkdir()
     with closing(OwnWorker(tmp_path / "scratch")) as worker:
-        outcome = worker.check(call, make_endings(tmp_path).make_path)
+        outcome = worker.check(call, make_endings(tmp_path).make_download_path)
     assert not compare_values(call.program, outcome.body, encode(["second", "third"]), 0.0)
     assert sorted(folder.rglob("*")) == [folder / "out", folder / "out/old"]
 
@@ -240,7 +240,7 @@ def test_a_study_that_shutdown_cuts_short_gives_no_verdict(tmp_path, is_running)
     """A verdict would make the Executor warn that a deterministic function varies."""
     worker = OwnWorker(tmp_path)
     check = worker.check
-    get_child = worker._check_process._get_child
+    get_child = worker._check_process._ensure_started
 
     def get_child_and_stop():
         child = get_child()
@@ -250,7 +250,7 @@ def test_a_study_that_shutdown_cuts_short_gives_no_verdict(tmp_path, is_running)
     def check_once(*given, **options):
         outcome = check(*given, **options)
         if is_running:
-            worker._check_process._get_child = get_child_and_stop
+            worker._check_process._ensure_started = get_child_and_stop
         else:
             worker.stop()
         return outcome

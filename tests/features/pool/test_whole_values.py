@@ -19,7 +19,7 @@ from hypothesis.extra import numpy as arrays
 
 from econode.values import InvalidValue, Unchecked, Unsendable, decode, describe, encode
 from econode.values.classes import name_class
-from econode.values.tree import write_tree
+from econode.values.tree import encode_tree
 
 HOUR = datetime.timedelta(hours=1)
 ZONES = st.sampled_from(
@@ -121,7 +121,7 @@ def test_an_object_that_appears_twice_stays_one(make):
 
 def test_an_unchecked_part_cannot_replace_a_checked_one():
     tree = ["list", ["shared", 0, "checked"], ["unchecked", ["shared", 0, "forged"]], ["again", 0]]
-    assert decode(write_tree(tree))[2] == "checked"
+    assert decode(encode_tree(tree))[2] == "checked"
 
 
 def test_crafted_objects_are_refused():
@@ -141,13 +141,13 @@ def test_crafted_objects_are_refused():
         ["bytearray", 1 << 50],
     ):
         with pytest.raises(InvalidValue):
-            decode(write_tree(tree), classes=OWN)
+            decode(encode_tree(tree), classes=OWN)
 
 
 def test_arrays_of_an_earlier_release_are_read():
     data, mask = describe(np.array([1, 2])), describe(np.array([True, False]))
-    assert decode(write_tree(["masked", data, mask])).tolist() == [None, 2]
-    assert decode(write_tree(["records", ["tuple", 2], ["dict", "a", data]]))["a"][1] == 2
+    assert decode(encode_tree(["masked", data, mask])).tolist() == [None, 2]
+    assert decode(encode_tree(["records", ["tuple", 2], ["dict", "a", data]]))["a"][1] == 2
 
 
 DTYPES = st.sampled_from(

@@ -10,7 +10,7 @@ def test_each_call_reports_a_file_that_an_earlier_one_left_open(tmp_path, monkey
     first = WorkingFolder()
     with open("all.log", "w") as log:
         monkeypatch.setattr("econode.runtime.working_folder._DESCRIPTORS_MAX", log.fileno() + 1)
-        assert first.is_still_writing()
+        assert first.detect_open_writes()
         os.remove("all.log")
-        assert WorkingFolder().is_still_writing()
-    assert not WorkingFolder().is_still_writing()
+        assert WorkingFolder().detect_open_writes()
+    assert not WorkingFolder().detect_open_writes()

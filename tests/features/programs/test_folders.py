@@ -155,7 +155,7 @@ def test_a_delivered_file_is_replaced_until_the_user_edits_it(tmp_path):
     assert [trip.run(f"echo {n} > a.csv").set_aside for n in (1, 2)] == [{}, {}]
     assert [x.read_text() for x in tmp_path.glob("cache/replaced/**/a.csv")] == ["1\n"]
     shell(trip.home, "echo mine > a.csv")
-    assert trip.run("echo 3 > a.csv").set_aside == {b"a.csv": delivery.YOURS}
+    assert trip.run("echo 3 > a.csv").set_aside == {b"a.csv": delivery.REPLACES_USER_FILE}
 
 
 @pytest.mark.parametrize("script", ["echo theirs > a.csv", "rm a.csv", "echo theirs > .env"])

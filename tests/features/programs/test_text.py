@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node.features.programs.commands.inputs import fill, read_inputs
+from node.features.programs.commands.inputs import fill_placeholders, read_inputs
 from node.problem import Problem
 from node.text.terminal import TerminalFilter
 
@@ -16,7 +16,7 @@ NASTY = "a  b'\"$(touch x)`touch x`;*{}\n\\.gz"
 
 def test_placeholders():
     words = ["{}", "{.}", "{/}", "{//}", "x/{/.}.y", "{#}", "${#}"]
-    assert fill(words, "v/c.a.mp4", 7)[0] == [
+    assert fill_placeholders(words, "v/c.a.mp4", 7)[0] == [
         "v/c.a.mp4",
         "v/c.a",
         "c.a.mp4",
@@ -25,14 +25,14 @@ def test_placeholders():
         "7",
         "${#}",
     ]
-    assert fill(["gzip"], NASTY, 1)[0] == ["gzip", NASTY]
-    assert fill(["bash", "run.sh", "-c", "{}"], NASTY, 1)[0][-1] == NASTY
+    assert fill_placeholders(["gzip"], NASTY, 1)[0] == ["gzip", NASTY]
+    assert fill_placeholders(["bash", "run.sh", "-c", "{}"], NASTY, 1)[0][-1] == NASTY
 
 
 @pytest.mark.parametrize("word", ["{}", '"{}"', "'{}'", '"$(printf %s {})"', '"$(printf %s "{}")"'])
 @pytest.mark.parametrize("shell", ["sh -c", "env bash -eo pipefail -c"])
 def test_an_input_stays_one_word_in_a_script(tmp_path, shell, word):
-    argv, variables = fill([*shell.split(), f"printf '[%s]' {word}"], NASTY, 1)
+    argv, variables = fill_placeholders([*shell.split(), f"printf '[%s]' {word}"], NASTY, 1)
     output = subprocess.check_output(argv, env=variables, cwd=tmp_path, text=True)
     assert (output, list(tmp_path.iterdir())) == (f"[{NASTY}]", [])
 

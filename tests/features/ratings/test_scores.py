@@ -22,7 +22,7 @@ from node.features.functions.schemas import FunctionSeller
 from node.features.functions.sellers import rank_sellers
 from protocols.calls.messages import Capacity, Quote
 from protocols.calls.rates import Rates
-from protocols.calls.routing import MEMORY_MS, SellerRecord, choose
+from protocols.calls.routing import HISTORY_MS, SellerRecord, choose
 
 ME, SELLER, OTHER, *KEYS = (bytes([number]) * 32 for number in range(3 + TALLIES_MAX))
 PRAISE = WorkTally(SELLER, 0, 10_000, paid=10_000 * PPM)
@@ -76,7 +76,7 @@ def test_reputation_is_worth_a_quarter_of_the_price(price, winner):
 
 
 @pytest.mark.parametrize(
-    ("own", "now_ms", "wins"), [(0, 0, False), (7, 0, True), (0, MEMORY_MS, True)]
+    ("own", "now_ms", "wins"), [(0, 0, False), (7, 0, True), (0, HISTORY_MS, True)]
 )
 def test_only_a_recent_queue_of_other_buyers_counts_against_a_seller(own, now_ms, wins):
     busy = SellerRecord(SELLER, under_way=own)

@@ -6,7 +6,7 @@ from crdt import log
 from crdt.directory import Directory
 from crdt.items import encode_item
 from node.features.calls.buyer import Buyer
-from node.features.calls.market import Scout
+from node.features.calls.market import QuoteCollector
 from node.features.ratings.service import PAUSE_SECONDS, URGENT_PAUSE_SECONDS, Ratings
 from node.home.config import Config
 from node.services.direct_scores import DirectScores
@@ -27,7 +27,7 @@ class Logs:
 
 async def test_summaries_are_rare_and_outlast_a_restart(nursery, autojump_clock):
     node = SimpleNamespace(key=SimpleNamespace(public=ME), logs=Logs(), config=Config())
-    scout = Scout(node, None, None)
+    scout = QuoteCollector(node, None, None)
     node.services = {DirectScores: DirectScores(node), Buyer: SimpleNamespace(scout=scout)}
     ratings = Ratings(node)
     nursery.start_soon(ratings.run)
@@ -40,4 +40,4 @@ async def test_summaries_are_rare_and_outlast_a_restart(nursery, autojump_clock)
     assert node.logs.count == 3
     scout.note_outcome(SELLER, False, 0)
     await ratings.leave()
-    assert DirectScores(node).own[SELLER].counts == (101, 1, 1, 202)
+    assert DirectScores(node).own_tallies[SELLER].counts == (101, 1, 1, 202)

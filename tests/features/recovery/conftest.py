@@ -8,5 +8,5 @@ from node.features.recovery import splits, waiting
 @pytest.fixture
 def brief_waits(monkeypatch):
     """Shortens the times that only make a node wait for partners that it does not know."""
-    monkeypatch.setattr(waiting, "LISTEN_MS", 500)
+    monkeypatch.setattr(waiting, "WAIT_MS_MIN", 500)
     monkeypatch.setattr(splits, "RECHECK_SECONDS", 0.5)

@@ -103,7 +103,7 @@ def test_payments_for_tasks_count(monkeypatch):
     apply = village.fold.apply
 
     def count(fact):
-        returns.count_work(earned, fact, village.keys["buyer"])
+        returns.add_work_payments(earned, fact, village.keys["buyer"])
         apply(fact)
 
     monkeypatch.setattr(village.fold, "apply", count)

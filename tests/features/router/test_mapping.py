@@ -115,5 +115,5 @@ async def test_a_failure_is_named_and_leaves_no_mapping(outside, code, told):
 )
 def test_only_a_private_listener_behind_the_gateway_has_a_way(monkeypatch, host, listen, is_found):
     monkeypatch.setattr(way, "_read_gateway", lambda: "192.168.1.1")
-    monkeypatch.setattr(way, "_find_source", lambda _: host)
+    monkeypatch.setattr(way, "_find_local_address", lambda _: host)
     assert way.find_gateway_route([listen]) == (TableRouter.route if is_found else None)

@@ -16,9 +16,9 @@ from node.home.config_file import load_config
 from node.home.folder import Home
 from node.maintenance.backup_file import DATABASES, SMALL_PARTS
 from node.problem import Problem
-from protocols.calls.accounts import PURPOSE, Account, count_payments
+from protocols.calls.accounts import PURPOSE, Account, apply_payments
 from protocols.calls.rates import MICRO
-from protocols.calls.tabs import Total, read_total
+from protocols.calls.tabs import Total, verify_total
 from protocols.economy.operations.cells import Prepay
 from protocols.economy.operations.operation import Transfer, Unbond
 from protocols.genesis import InvalidGenesis, dump_genesis, parse_genesis
@@ -110,7 +110,7 @@ def test_unclaimed_earnings_become_a_debt(village):
     (bought,) = carry_debts(books, owed, totals, village.keys["alice"], committee)
     (sold,) = carry_debts(books, owed, totals, village.keys["m2"], committee)
     assert bought.owed == sold.owed == 75 * MICRO
-    assert read_total(bought.statement, committee.network, committee.id)[1].amount == bought.owed
+    assert verify_total(bought.statement, committee.network, committee.id)[1].amount == bought.owed
 
 
 def test_a_payment_that_the_successor_lacks_is_owed_again(village):
@@ -118,7 +118,7 @@ def test_a_payment_that_the_successor_lacks_is_owed_again(village):
     key = later.keys["alice"]
     seller = later.keys["m2"].public
     later.act(("alice", Prepay(seller, PURPOSE, 5)))
-    paid = count_payments(Account(key.public, seller, b"", 5 * MICRO), later.chain.state.books)
+    paid = apply_payments(Account(key.public, seller, b"", 5 * MICRO), later.chain.state.books)
     assert not paid.owed
     committee = found(village).make_committee()
     for source, owed in ((village, 5 * MICRO), (later, 0)):
@@ -151,7 +151,7 @@ def test_a_move_keeps_the_rights_of_peers_and_names_lifted_bans(village, tmp_pat
 
 
 def test_the_kept_files_exist():
-    assert set(switch.KEPT) <= {*SMALL_PARTS, *DATABASES}
+    assert set(switch.KEPT_FILES) <= {*SMALL_PARTS, *DATABASES}
 
 
 class Crash(BaseException):

@@ -7,7 +7,7 @@ import pytest
 from econode.client.caller import Caller
 from econode.errors import NoAnswer, Refused
 from econode.jobs.feeder import Feeder
-from node.features.tasks.commands.wait import Watch
+from node.features.tasks.commands.wait import TaskProgressWatcher
 
 
 @pytest.fixture
@@ -34,7 +34,7 @@ def interrupt(running, submit, monkeypatch):
         raise KeyboardInterrupt
 
     with monkeypatch.context() as patch:
-        patch.setattr(Watch, "drop", end_early)
+        patch.setattr(TaskProgressWatcher, "drop", end_early)
         done = running.run(*submit)
     assert (done.code, "same command again" in done.err) == (130, True)
 
@@ -76,7 +76,7 @@ def test_other_terms_are_another_batch(running, submit, monkeypatch):
 
 def test_a_batch_that_waits_for_credits_saves_and_goes_on(running, submit, tmp_path, monkeypatch):
     real, stops = (
-        Feeder._open,
+        Feeder._open_tasks,
         [KeyboardInterrupt(), Refused(403, "must-wait", "no credits", "", "")],
     )
 
@@ -86,7 +86,7 @@ def test_a_batch_that_waits_for_credits_saves_and_goes_on(running, submit, tmp_p
         return real(client, requests[:1], *terms)
 
     with monkeypatch.context() as patch:
-        patch.setattr(Feeder, "_open", submit_one)
+        patch.setattr(Feeder, "_open_tasks", submit_one)
         done = running.run(*submit)
     assert (done.code, "same command again" in done.err) == (130, True)
     assert read_results(tmp_path) == {"0": "TEXT 0"}
@@ -98,7 +98,7 @@ def test_a_batch_that_waits_for_credits_saves_and_goes_on(running, submit, tmp_p
 def test_tasks_are_hurried_as_they_open_and_a_refusal_loses_none(
     running, submit, tmp_path, monkeypatch
 ):
-    real, call = Feeder._open, Caller.ask_json
+    real, call = Feeder._open_tasks, Caller.ask_json
 
     def refuse(caller, method, path, *given, **named):
         if path != "/v1/hurry":
@@ -106,7 +106,7 @@ def test_tasks_are_hurried_as_they_open_and_a_refusal_loses_none(
         print("hurrying", len(named["body"]["tasks"]))  # the command runs in a fork
         raise Refused(409, "rules-too-old", "it needs an upgrade", "", "")
 
-    monkeypatch.setattr(Feeder, "_open", lambda x, all_, *y: real(x, all_[:1], *y))
+    monkeypatch.setattr(Feeder, "_open_tasks", lambda x, all_, *y: real(x, all_[:1], *y))
     monkeypatch.setattr(Caller, "ask_json", refuse)
     done = running.run(*submit, "--hurry")
     assert (done.code, done.err.count("no second copy"), done.out.count("hurrying 1")) == (0, 1, 3)
@@ -114,14 +114,14 @@ def test_tasks_are_hurried_as_they_open_and_a_refusal_loses_none(
 
 
 def test_tasks_whose_response_was_lost_are_not_paid_again(running, submit, monkeypatch):
-    real = Feeder._open
+    real = Feeder._open_tasks
 
     async def lose(*given):
         await real(*given)
         raise NoAnswer("it was lost", "", None)
 
     with monkeypatch.context() as patch:
-        patch.setattr(Feeder, "_open", lose)
+        patch.setattr(Feeder, "_open_tasks", lose)
         assert "repeat the same command" in running.run(*submit[:-2]).err
     assert len(running.do(*submit[:-2])["tasks"]) == count_tasks(running) == 3
 

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import econode
-from econode.formats.failure_codes import had_ended
+from econode.formats.failure_codes import is_task_ended_refusal
 from node.home.config import Capability
 from protocols.economy.semantics import SUPPORTED
 from tests.system.conftest import count_offers
@@ -97,7 +97,7 @@ def test_a_budget_that_nobody_takes_is_explained(buyer):
     assert end.value.code == buyer.task(end.value.task)["reason_code"] == "no-bid"
     with pytest.raises(econode.Refused) as refused:
         buyer.cancel(end.value.task)
-    assert had_ended(refused.value)
+    assert is_task_ended_refusal(refused.value)
     assert refused.value.where
 
 

@@ -25,7 +25,7 @@ def folder(tmp_path):
 
 def refuse_after(monkeypatch, error, parts=1):
     """Have the node refuse what comes after the first parts."""
-    submit, sent = Feeder._open, []
+    submit, sent = Feeder._open_tasks, []
 
     def submit_some(client, *arguments):
         if len(sent) == parts:
@@ -33,7 +33,7 @@ def refuse_after(monkeypatch, error, parts=1):
         sent.append(arguments)
         return submit(client, *arguments)
 
-    monkeypatch.setattr(Feeder, "_open", submit_some)
+    monkeypatch.setattr(Feeder, "_open_tasks", submit_some)
 
 
 def test_what_went_through_is_told_with_the_command_for_the_rest(running, folder, monkeypatch):

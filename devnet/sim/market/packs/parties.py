@@ -95,7 +95,7 @@ class PackParty(Party):
         found = {}
         for duty in (each for each in duties if each.kind in ("sample", "open_sample")):
             task = world.state.books.tasks[duty.task]
-            name = spot.name_run(task)
+            name = spot.make_run_key(task)
             if name not in self._samples:
                 if self.planner.find_refusal(world.state, duty):
                     continue
@@ -202,7 +202,7 @@ class HalfLazyVerifier(LazyVerifier):
         safe = []
         for each in opened:
             task = world.state.books.tasks[each.task]
-            found = self._samples[spot.name_run(task)]
+            found = self._samples[spot.make_run_key(task)]
             claimed = get_executor(world, task).get_result(task)[1]
             quiet = spot.open_sample(task, each.salt, found, claimed, disputes=False)
             if not quiet.compared or quiet.compared.found == quiet.compared.claimed:

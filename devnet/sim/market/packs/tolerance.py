@@ -94,12 +94,12 @@ class _Party(PackParty):
         found = {}
         for duty in (each for each in duties if each.kind in ("sample", "open_sample", "accept")):
             task = world.state.books.tasks[duty.task]
-            found[spot.name_run(task)] = self._check(task, duty)
+            found[spot.make_run_key(task)] = self._check(task, duty)
         return found
 
     def _check(self, task: Task, duty: Duty) -> spot.Sample:
         numbers = self.planner.list_sampled(self.world.state, duty)
-        if (name := spot.name_run(task)) not in self._samples:
+        if (name := spot.make_run_key(task)) not in self._samples:
             self._samples[name] = tuple(self.run(task, number) for number in numbers)
             if numbers and not self.is_lazy:
                 self.work_spent += len(numbers) * self._get_cost(task.input)
@@ -117,7 +117,7 @@ class _Party(PackParty):
         if not numbers:
             return spot.Sample(leaves, claimed, spot.Finding())
         differing = [at for at, n in enumerate(numbers) if self.say_differs(leaves[at], claimed[n])]
-        at = spot.choose_shown(task, self.planner.derive_spot_salt(task), differing)
+        at = spot.choose_item_to_prove(task, self.planner.derive_spot_salt(task), differing)
         others = (x for x in list_dissents(task) if x.item == numbers[at] and differing)
         near = next((x.party for x in others if not self.say_differs(x.found, leaves[at])), None)
         return spot.Sample(leaves, claimed, spot.Finding(tuple(differing), at, 1, near))

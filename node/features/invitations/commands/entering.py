@@ -30,7 +30,7 @@ def enter(
 ) -> int:
     """Set the home up for the invitation's network, and claim the credits. Returns the account's
     balance."""
-    from node.home.contacts import REPLY_MS, add_contacts
+    from node.home.contacts import REPLY_VALID_MS, add_contacts
     from node.home.folder import check_member_addresses
 
     is_set_up = _is_set_up(home, invitation)
@@ -58,7 +58,7 @@ def enter(
             raise
         make_home()
         listen_addresses = _print_reply(home, invitation, unreachable, may_ask=stun is None)
-        genesis = _run(fetch_genesis, invitation, listen_addresses, REPLY_MS / 1000)
+        genesis = _run(fetch_genesis, invitation, listen_addresses, REPLY_VALID_MS / 1000)
     check_member_addresses(genesis, home.genesis_path)
     make_home()
     if not is_set_up:

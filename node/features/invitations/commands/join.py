@@ -49,7 +49,7 @@ from node.features.invitations.commands.sharing import (
 from node.features.invitations.commands.volunteering import (
     VolunteerOption,
     has_volunteered,
-    settle_volunteering,
+    record_volunteer_choice,
 )
 from node.machine.interrupts import has_terminal
 from node.text.shell import render_command
@@ -196,7 +196,7 @@ def _set_up(
         may_ask = not (offer or roles.member or no_start or as_json or invitation.mine)
         if settle_sharing(home, roles.share, roles.buyers, may_ask=may_ask):
             offer = list(dict.fromkeys([*offer, "native"]))
-        settle_volunteering(home, roles.volunteer, may_ask=may_ask)
+        record_volunteer_choice(home, roles.volunteer, may_ask=may_ask)
         settle_opening(home, roles.open_port, may_ask=may_ask and has_volunteered(home))
     settle_mine(home, invitation, roles.share, as_json)
     hint(describe_sharing(home), as_json)

@@ -82,7 +82,7 @@ def check_mine(home: "Home", invitation: "Invitation", mine: bool) -> None:
 
 def _check_home(home: "Home", ticket: "MachineTicket", is_light: bool) -> None:
     from node.features.machines.file import read_machines
-    from node.features.machines.rights import list_others
+    from node.features.machines.rights import list_other_machines
     from node.home.config_file import load_config
     from node.problem import Problem
 
@@ -98,7 +98,7 @@ def _check_home(home: "Home", ticket: "MachineTicket", is_light: bool) -> None:
     elif roster.group == ticket.group and me in roster.removed:
         detail = "this home was removed from those machines for good"
         remedy = "give another folder with --home"
-    elif roster.group != ticket.group and list_others(roster, me):
+    elif roster.group != ticket.group and list_other_machines(roster, me):
         detail = "this home belongs to other machines than those of the line"
         remedy = f"leave them first: econode peers --remove {home.load_peer_id()}"
     else:

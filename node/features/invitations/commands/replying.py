@@ -60,14 +60,14 @@ def accept(
       econode invite accept reply1-...
     """
     from identity.keys import compute_peer_id
-    from node.home.addresses import write_tcp
+    from node.home.addresses import format_tcp_address
     from node.home.contacts import KeptContact, add_contacts
     from node.machine.clock import read_clock_ms
 
     node_home = open_home(home)
     with open_client(home) as client:
         reply = _parse_reply(line, node_home)
-        addresses = [write_tcp(host, reply.port) for host in reply.list_hosts()]
+        addresses = [format_tcp_address(host, reply.port) for host in reply.list_hosts()]
         now_ms = read_clock_ms()
         contacts = [
             KeptContact(reply.node, address, now_ms, reply.invitation) for address in addresses
@@ -80,10 +80,10 @@ def accept(
 
 def _parse_reply(line: str, home: "Home") -> "JoinReply":
     from node.home.distance import Distance, find_host_distance
-    from protocols.rendezvous import InvalidReply, read_reply
+    from protocols.rendezvous import InvalidReply, parse_reply
 
     try:
-        reply = read_reply(line, home.load_genesis().compute_network_id())
+        reply = parse_reply(line, home.load_genesis().compute_network_id())
         if reply.node == home.load_public_key():
             raise InvalidReply("this is your own reply")
         for host in reply.list_hosts():

@@ -157,14 +157,14 @@ def _ask_about_programs(home: "Home") -> None:
     The option --share does not count as consent to this. It may stand in a script that was written
     for an earlier release, in which functions could not start programs.
     """
-    from node.home.config_edits import record_programs
+    from node.home.config_edits import set_programs_if_unset
     from node.native.promise import TARGET
 
     if any(offer.programs is None for offer in _list_function_offers(home)):
         typer.echo(_PROGRAMS_QUESTION, err=True)
         allowed = ask_before_start("Let functions start programs?", has_run=True)
         if allowed is not None:
-            record_programs(home.config_path, TARGET, allowed=allowed)
+            set_programs_if_unset(home.config_path, TARGET, allowed=allowed)
 
 
 def _ask_about_commands(home: "Home") -> None:

@@ -42,7 +42,7 @@ from node.features.invitations.commands.sharing import (
     settle_sharing,
 )
 from node.features.invitations.commands.upgrading import offer_upgrade
-from node.features.invitations.commands.volunteering import VolunteerOption, settle_volunteering
+from node.features.invitations.commands.volunteering import VolunteerOption, record_volunteer_choice
 from node.features.router import WAYS_OUT
 from node.home.credits import POOL_FREE, POOL_INVITED
 from node.machine.local_time import tell_day
@@ -118,7 +118,7 @@ def _up(
     with node_home.lock():
         _complete_home(node_home, listen or [], address, json)
         settle_sharing(node_home, share, buyers, may_ask=not json)
-        settle_volunteering(node_home, volunteer, may_ask=not json)
+        record_volunteer_choice(node_home, volunteer, may_ask=not json)
         settle_opening(node_home, open_port, may_ask=not json)
         _store_relay(node_home, relay)
         settle_stun(node_home, stun, may_ask=not json)
@@ -146,7 +146,7 @@ def _check_buyers(buyers: str | None, share: bool | None) -> None:
 def _complete_home(home: "Home", listen: list[str], address: str | None, as_json: bool) -> None:
     from node.home.addresses import check_dialable, find_dialable
     from node.home.config_edits import set_key
-    from protocols.genesis import name_after_founder
+    from protocols.genesis import derive_network_name
 
     home.check_key_kept()
     listen = choose_listening(home, listen)
@@ -160,20 +160,20 @@ def _complete_home(home: "Home", listen: list[str], address: str | None, as_json
         set_key(home.config_path, "network", "announce", [address])
     if is_founding:
         set_key(home.config_path, "consensus", "allow_single", True)
-        genesis = found_network(home, name_after_founder(home.load_public_key()), free=POOL_FREE)
+        genesis = found_network(home, derive_network_name(home.load_public_key()), free=POOL_FREE)
         hint(f"created the network {genesis.name} in {home.path}", as_json)
 
 
 def _store_relay(home: "Home", relay: str | None) -> None:
     from identity.keys import compute_peer_id
-    from node.home.addresses import read_relay
+    from node.home.addresses import parse_relay
     from node.home.config_edits import set_key
     from node.text.quantities import Unclear
 
     if relay is None:
         return
     try:
-        key, address = read_relay(relay)
+        key, address = parse_relay(relay)
     except Unclear as error:
         raise typer.BadParameter(str(error), param_hint="--relay") from None
     set_key(home.config_path, "network", "relays", [f"{compute_peer_id(key)}@{address}"])

@@ -109,7 +109,11 @@ def _add(
             {"kind": head, "to": tail} if equals else {"to": head} for head, equals, tail in links
         ]
     }
-    draft |= {"valid_from_ms": _read_date(since), "valid_until_ms": _read_date(until), "task": task}
+    draft |= {
+        "valid_from_ms": _parse_date_ms(since),
+        "valid_until_ms": _parse_date_ms(until),
+        "task": task,
+    }
     draft |= {"expires_ms": lifetime_ms and read_clock_ms() + lifetime_ms}
     if agent is not None:
         draft["agent"] = agent
@@ -138,13 +142,19 @@ def _search(
     Example:
       econode memory search "which pump fails?"
     """
-    from econode.client.notes import is_long
+    from econode.client.notes import is_too_long_for_url
     from node.features.memory import routes
 
-    query = {"space": space, "tag": tags, "at_ms": _read_date(at), "after": after, "limit": limit}
-    query |= {"since_ms": _read_date(since), "before_ms": _read_date(before)}
+    query = {
+        "space": space,
+        "tag": tags,
+        "at_ms": _parse_date_ms(at),
+        "after": after,
+        "limit": limit,
+    }
+    query |= {"since_ms": _parse_date_ms(since), "before_ms": _parse_date_ms(before)}
     with open_client(home) as client:
-        if is_long(question := " ".join(words)):
+        if is_too_long_for_url(question := " ".join(words)):
             page = client.call(routes.SEARCH_LONG, {"q": question}, **query)
         else:
             page = client.call(routes.SEARCH, q=question, **query)
@@ -187,8 +197,12 @@ def _list(
     """
     from node.features.memory import routes
 
-    query = {"space": space, "key": key, "thread": thread, "tag": tags, "at_ms": _read_date(at)}
-    query |= {"since_ms": _read_date(since), "before_ms": _read_date(before), "newest": newest}
+    query = {"space": space, "key": key, "thread": thread, "tag": tags, "at_ms": _parse_date_ms(at)}
+    query |= {
+        "since_ms": _parse_date_ms(since),
+        "before_ms": _parse_date_ms(before),
+        "newest": newest,
+    }
     with open_client(home) as client:
         page = client.call(routes.LIST, conflicts=conflicts, limit=limit, cursor=cursor, **query)
     _show_notes(page, json)
@@ -271,7 +285,7 @@ def _forget(
     """
     from node.features.memory import routes
 
-    selection = {} if history and not notes and key is None else _choose(notes, key)
+    selection = {} if history and not notes and key is None else _make_selection(notes, key)
     if history:
         selection["history"] = True
     with open_client(home) as client:
@@ -301,7 +315,7 @@ def _useful(
     from node.features.memory import routes
 
     with open_client(home) as client:
-        written = client.call(routes.MARK, _choose(notes, key), space=space)
+        written = client.call(routes.MARK, _make_selection(notes, key), space=space)
     show(
         written, json, lambda: [f"useful: {id_}" for id_ in written.ids] or ["no note has this key"]
     )
@@ -319,7 +333,7 @@ def check_copies(written: "NotesWritten", wanted: int) -> None:
         )
 
 
-def _choose(notes: list[str] | None, key: str | None) -> dict[str, Any]:
+def _make_selection(notes: list[str] | None, key: str | None) -> dict[str, Any]:
     if not notes and key is None:
         raise typer.BadParameter("expected a note's ID or --key, got neither")
     return {"ids": [id_.lower() for id_ in notes or ()], "keys": [] if key is None else [key]}
@@ -332,7 +346,7 @@ def _read_text(text: str) -> str:
         raise typer.BadParameter("expected a text in UTF-8, got other bytes") from None
 
 
-def _read_date(text: str | None) -> int | None:
+def _parse_date_ms(text: str | None) -> int | None:
     try:
         if text is None:
             return None

@@ -19,7 +19,7 @@ _Space = Annotated[str, typer.Option("--space", metavar="NAME", help="The space 
 
 
 @contextmanager
-def _open(home: Path | None, space: str) -> Iterator[tuple["BlockingMemory", str]]:
+def _open_space(home: Path | None, space: str) -> Iterator[tuple["BlockingMemory", str]]:
     """Yield a client for the space, and this node's PeerId."""
     import econode
 
@@ -57,7 +57,7 @@ def _import(
     from econode.client.memory_files import import_notes, read_source
     from node.machine.clock import read_clock_ms
 
-    with _open(home, space) as (memory, own_peer_id):
+    with _open_space(home, space) as (memory, own_peer_id):
         if not is_archive(path):
             source = read_source(path, name)
             counts = import_notes(memory, source, own_peer_id, prune, is_named=name is not None)
@@ -102,7 +102,7 @@ def _export(
     from node.text.outputs import write_output
 
     if lossless:
-        with _open(home, space) as (memory, _):
+        with _open_space(home, space) as (memory, _):
             text, count = render_archive(memory)
         write_output(path, text.encode())
         show({"notes": count}, as_json, lambda: [f"notes in the file {path}: {count}"])
@@ -111,7 +111,7 @@ def _export(
     if not is_graph and path.exists() and (not path.is_dir() or any(path.iterdir())):
         detail = "expected a new or empty folder, got a path that holds data"
         raise Problem("exists", detail, where=str(path), remedy="choose another name")
-    with _open(home, space) as (memory, own_peer_id):
+    with _open_space(home, space) as (memory, own_peer_id):
         notes = list(memory.notes())
     if is_graph:
         write_output(path, render_graph(notes).encode())

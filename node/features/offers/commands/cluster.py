@@ -113,14 +113,14 @@ class Cluster:
         Returns once a worker has succeeded. Raises CannotServe if all workers fail.
         """
         self._sample = sample, digest
-        while not self.count_room():
+        while not self.count_capacity():
             if self._has_tested_all and not self._admitted_workers:
                 raise CannotServe(
                     "no worker of the Dask cluster gave the right result for the test input"
                 )
             time.sleep(_POLL_SECONDS / 5)
 
-    def count_room(self) -> int:
+    def count_capacity(self) -> int:
         """The total number of threads of the workers that take runs now."""
         if time.monotonic() - self._last_response_at < SILENT_SECONDS_MAX:
             return self._capacity
@@ -203,7 +203,7 @@ class Cluster:
         while not self._closing.wait(_POLL_SECONDS):
             try:
                 self._client = self._client or self._connect()
-                self._look(self._client)
+                self._refresh_workers(self._client)
             # Dask reports a lost connection in many types, asyncio's cancellation among them.
             except BaseException as error:
                 if self._client is not None and not self._closing.is_set():
@@ -221,7 +221,7 @@ class Cluster:
             with suppress(Exception):  # the connection is lost already
                 client.close(_END_SECONDS)
 
-    def _look(self, client: Any) -> None:
+    def _refresh_workers(self, client: Any) -> None:
         if client.status != "running":
             raise ConnectionError("it closed the connection")
         ask = partial(client.sync, callback_timeout=LOST_SECONDS_MAX)

@@ -122,14 +122,14 @@ class _SharedProgram:
         self._recipe = recipe
         self._worker = worker
         self._stack = ExitStack()
-        self._starting = threading.Lock()
+        self._start_lock = threading.Lock()
         self._program: Program | None = None
         self.users = 0
         self.needed_until = 0.0
 
     def start(self) -> Program:
         """Start the program, unless it is running, and return it. Raises CannotServe."""
-        with self._starting:
+        with self._start_lock:
             if self._program is None:
                 recipe = self._recipe
                 jobs = self._worker.state.nthreads

@@ -76,7 +76,7 @@ class _Lease:
         as_json: bool,
         count_capacity: Callable[[], int] | None = None,
     ) -> None:
-        self._count_room = count_capacity
+        self._count_capacity = count_capacity
         self._jobs_max = request.jobs
         self._capacity = -1
         self._home = home
@@ -144,10 +144,10 @@ class _Lease:
 
     def _update_capacity(self) -> bool:
         """Set the offer's `jobs` to the cluster's current capacity. Returns False if that is 0."""
-        if self._count_room is None:
+        if self._count_capacity is None:
             return True
         before = self._capacity
-        self._capacity = min(self._count_room(), self._jobs_max)
+        self._capacity = min(self._count_capacity(), self._jobs_max)
         self._request = msgspec.structs.replace(self._request, jobs=max(self._capacity, 1))
         if self._capacity != before:
             no_capacity = "the cluster has no room: the offer is withdrawn until it has"

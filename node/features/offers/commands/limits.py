@@ -14,10 +14,10 @@ from node.work.limits import Limits, read_limits
 _KEYS = tuple(field.name for field in fields(Limits))
 
 
-def read_own_limits(home: Home, kind: str, options: list[str]) -> dict[str, Any]:
+def parse_limit_overrides(home: Home, kind: str, options: list[str]) -> dict[str, Any]:
     """Parse the `--limit` options, with the same checks as for config.toml. Raises Problem."""
     load_config(home.config_path)  # report a broken file first, not as a bad option
-    keys = [_read_key(option, kind) for option in options]
+    keys = [_parse_key(option, kind) for option in options]
     try:
         config = load_config(
             home.config_path, flags=[f"limits.{option.strip()}" for option in options]
@@ -37,7 +37,7 @@ def select_for_node(overrides: dict[str, Any]) -> OfferLimits | None:
     return OfferLimits(**chosen) if chosen else None
 
 
-def _read_key(option: str, kind: str) -> str:
+def _parse_key(option: str, kind: str) -> str:
     key, equals, _ = option.strip().partition("=")
     if not equals or key not in _KEYS:
         raise Problem(

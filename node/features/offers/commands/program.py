@@ -225,7 +225,7 @@ def _open_services(
     return Program(runs[0], runs[1] if len(runs) > 1 else None, limits.output_bytes_max)
 
 
-def read_file_command(text: str | None, params: list[str]) -> FileCommand | None:
+def parse_file_command(text: str | None, params: list[str]) -> FileCommand | None:
     """Parse the text of --command if it names the files {input} and {output}; return None for a
     command that uses standard input and output. Raises Problem.
     """

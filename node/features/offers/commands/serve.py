@@ -263,9 +263,9 @@ def serve(
         openai, model or token_price or permanent or withdraw, (*program_options, *run_options)
     )
     if openai is not None:
-        model_terms = _read_model_terms(model, name, token_price, jobs, buyers)
+        model_terms = _parse_model_terms(model, name, token_price, jobs, buyers)
         return _sell_models(openai, model_terms, permanent, withdraw, home, json)
-    kind, target = _choose(function, command, http, mcp)
+    kind, target = _select_target(function, command, http, mcp)
     _check_option_combinations(kind, name, tool, judge, verification if tolerance is None else None)
     sample_input = SAMPLE if sample is None else read_file(sample)
     _check_dask(kind, dask)
@@ -274,9 +274,9 @@ def serve(
     terms |= {"specification": specification, "jobs": jobs or (_JOBS_MAX if dask else 1)}
     terms = _complete_terms(terms | {"per_second": per_second}, verification, tolerance, buyers)
 
-    from node.features.offers.commands.program import read_file_command
+    from node.features.offers.commands.program import parse_file_command
 
-    file_command = read_file_command(command, param or [])
+    file_command = parse_file_command(command, param or [])
     source = _ProgramOptions(kind, target, judge, tool, dask, limit or [], file_command, sample)
     summary = _offer(open_home(home), source, terms, sample_input, json)
     return show(summary, json, list)  # no lines of text: only --json prints the summary
@@ -309,7 +309,7 @@ def _check_model_options(url: str | None, model_option: object, others: tuple[ob
         )
 
 
-def _read_model_terms(
+def _parse_model_terms(
     models: list[str] | None,
     name: str | None,
     price: str | None,
@@ -370,7 +370,7 @@ def _offer(
 ) -> dict[str, Any]:
     """Start the program, test it, and offer it until Ctrl-C."""
     from node.features.offers.commands.lease import lend
-    from node.features.offers.commands.limits import read_own_limits, select_for_node
+    from node.features.offers.commands.limits import parse_limit_overrides, select_for_node
     from node.features.offers.commands.program import (
         check_terms,
         open_program,
@@ -381,7 +381,7 @@ def _offer(
     kind, target, judge, tool, dask, limits, command, sample_path = source
     if command and (dask or judge or terms["answers"]):
         raise typer.BadParameter("a command with files takes no --dask, --judge or --answers")
-    limit_overrides = read_own_limits(home, kind, limits)
+    limit_overrides = parse_limit_overrides(home, kind, limits)
     cluster = None
     with ExitStack() as stack:
         if dask is None:
@@ -422,7 +422,7 @@ def _offer(
         if cluster is not None:
             digest = program.tried[0].output if verification in (None, "exact") else None
             cluster.admit_workers(sample, digest)
-        count_capacity = None if cluster is None else cluster.count_room
+        count_capacity = None if cluster is None else cluster.count_capacity
         return lend(home, program, terms | {"verification": verification}, as_json, count_capacity)
 
 
@@ -444,7 +444,7 @@ def _check_dask(kind: str, address: str | None) -> None:
     check_extra("distributed", "dask")
 
 
-def _choose(
+def _select_target(
     function: str | None, command: str | None, http: str | None, mcp: str | None
 ) -> "tuple[Kind, str]":
     targets: dict[Kind, str | None] = {

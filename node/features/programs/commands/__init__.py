@@ -83,10 +83,10 @@ def _exec(
         argv=command,
         on=on,
         cores=cores,
-        memory_bytes=options.read_memory(memory),
-        variables=options.read_variables(env or []),
+        memory_bytes=options.parse_memory(memory),
+        variables=options.parse_variables(env or []),
         budget=budget,
-        outputs=options.read_outputs(outputs or []),
+        outputs=options.parse_outputs(outputs or []),
         is_detached=detach,
         each=each,
         resumes=resume,
@@ -94,7 +94,7 @@ def _exec(
         home=home,
     )
     if dry_run:
-        return starting.list_files(parsed)
+        return starting.print_dry_run(parsed)
     return starting.execute(parsed)
 
 

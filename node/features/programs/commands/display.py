@@ -8,8 +8,14 @@ from collections import defaultdict
 from collections.abc import Collection, Mapping
 
 from node.commands.common import hint, make_printable
-from node.folders.delivery import CHANGED_HERE, CODE, UNKNOWN, YOURS, Report
-from node.folders.scanning import RESULTS
+from node.folders.delivery import (
+    CHANGED_HERE,
+    MAY_RUN_AS_CODE,
+    REPLACES_USER_FILE,
+    UNKNOWN_FILE_KIND,
+    Report,
+)
+from node.folders.scanning import RESULTS_FOLDER
 from node.text.quantities import format_count
 from node.text.terminal import TerminalFilter
 from protocols.programs.manifest import Kind
@@ -91,10 +97,10 @@ class Display:
             self.print_status(f"not delivered: {describe_reasons(report.refused)}")
         if report.set_aside:
             reasons = set(report.set_aside.values())
-            text = f"set aside in {RESULTS}/{job}: {describe_reasons(report.set_aside)}."
-            if not reasons.isdisjoint((UNKNOWN, YOURS)):
+            text = f"set aside in {RESULTS_FOLDER}/{job}: {describe_reasons(report.set_aside)}."
+            if not reasons.isdisjoint((UNKNOWN_FILE_KIND, REPLACES_USER_FILE)):
                 text += " Any data arrives in a folder that --outputs names."
-            if CODE in reasons:
+            if MAY_RUN_AS_CODE in reasons:
                 text += " Code and pickles arrive after `econode peers --trust`."
             overwrite_note = ", over your own versions" if CHANGED_HERE in reasons else ""
             self.print_status(

@@ -110,7 +110,7 @@ class EachRunner:
         if path in self._launch.scan.entries:
             return Item(number, text, path)
         failure = "it is not among the files that are sent; see --dry-run"
-        return Item(number, text, stays_home=True, failure=failure)
+        return Item(number, text, is_local_only=True, failure=failure)
 
     def _divide_folder(self) -> None:
         # A file that the command names, such as its script, may match the pattern too.
@@ -145,7 +145,7 @@ class EachRunner:
     def _fingerprint(self, item: Item) -> bytes:
         """A digest that changes with the input's file, or with any file in its folder."""
         digest = hashlib.sha256()
-        paths = [os.fsencode(item.text)] if item.path or item.stays_home else []
+        paths = [os.fsencode(item.text)] if item.path or item.is_local_only else []
         paths += [
             os.path.join(top, name)
             for root in paths
@@ -185,7 +185,7 @@ class EachRunner:
 
     def _start_machines(self) -> None:
         launch = self._launch
-        first_argv, _ = inputs.fill(self._options.argv, self._items[0].text, 1)
+        first_argv, _ = inputs.fill_placeholders(self._options.argv, self._items[0].text, 1)
         program = first_argv[0]
         usable_bids = []
         problems = []
@@ -322,7 +322,7 @@ class EachRunner:
         self._work_list.finish(item)
 
     def _run_locally(self, item: Item, output: _Output) -> str:
-        argv, variables = inputs.fill(self._options.argv, item.text, item.number)
+        argv, variables = inputs.fill_placeholders(self._options.argv, item.text, item.number)
         with self._display.lock:
             if self._work_list.is_stopped:
                 return "it was interrupted"
@@ -373,7 +373,7 @@ class EachRunner:
                 partner.manifest,
                 transfer.upload(seller, launch.project, input_entries.values(), None),
             )
-        argv, variables = inputs.fill(self._options.argv, item.text, item.number)
+        argv, variables = inputs.fill_placeholders(self._options.argv, item.text, item.number)
         order = launch.make_order(argv, variables, manifests=manifests, is_one_of_many=True)
         command = RemoteCommand(seller)
         command.buy(order, self._cores, self._options)

@@ -7,8 +7,8 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from econode.pool.capture.secret_files import recode
-from node.folders.scanning import RESULTS
+from econode.pool.capture.secret_files import to_utf8
+from node.folders.scanning import RESULTS_FOLDER
 from node.problem import Problem
 
 _PLACEHOLDER = re.compile(r"(?<!\$)\{(|\.|/|//|/\.|#)\}")
@@ -34,14 +34,16 @@ def read_inputs(source: str, argv: Sequence[str]) -> list[str]:
     if "--" in argv and os.path.isfile(argv[0]) and not os.access(argv[0], os.X_OK):
         raise Problem("invalid-request", "the shell has expanded the pattern", remedy=_QUOTING_HINT)
     if source == "-" or (os.path.exists(source) and not os.path.isdir(source)):
-        data = recode(sys.stdin.buffer.read() if source == "-" else Path(source).read_bytes())
+        data = to_utf8(sys.stdin.buffer.read() if source == "-" else Path(source).read_bytes())
         if b"\0" in data:
             detail = f"expected lines of text in {source}, got binary data"
             raise Problem("invalid-request", detail, remedy=_QUOTING_HINT)
         inputs = [os.fsdecode(line) for line in data.splitlines() if line.strip()]
     else:
         matches = sorted(glob.glob(os.path.expanduser(source), recursive=True))
-        paths = (path for path in matches if not os.path.normpath(path).startswith(f"{RESULTS}/"))
+        paths = (
+            path for path in matches if not os.path.normpath(path).startswith(f"{RESULTS_FOLDER}/")
+        )
         inputs = [f"./{path}" if path.startswith("-") else path for path in paths]
     if not inputs:
         detail = f"expected a pattern with matches, or a file of lines, got {source!r}"
@@ -49,7 +51,9 @@ def read_inputs(source: str, argv: Sequence[str]) -> list[str]:
     return inputs
 
 
-def fill(argv: Sequence[str], text: str, number: int) -> tuple[list[str], dict[str, str]]:
+def fill_placeholders(
+    argv: Sequence[str], text: str, number: int
+) -> tuple[list[str], dict[str, str]]:
     """The command for one input, and its variables. Without placeholders, the input is appended."""
     name = os.path.basename(text.rstrip("/"))
     values = {
@@ -63,14 +67,14 @@ def fill(argv: Sequence[str], text: str, number: int) -> tuple[list[str], dict[s
     words = argv if any(map(_PLACEHOLDER.search, argv)) else [*argv, "{}"]
     filled = [
         _refer_to_variables(word)
-        if _is_script(words[:index])
+        if _precedes_shell_script(words[:index])
         else _PLACEHOLDER.sub(lambda match: values[match[1]], word)
         for index, word in enumerate(words)
     ]
     return filled, {_VARIABLES[key]: value for key, value in values.items()}
 
 
-def _is_script(before: Sequence[str]) -> bool:
+def _precedes_shell_script(before: Sequence[str]) -> bool:
     """Whether these words end in a shell with only options, one of which is -c."""
     shells = [index for index, word in enumerate(before) if os.path.basename(word) in _SHELLS]
     options = " ".join(before[shells[-1] + 1 :]) if shells else ""

@@ -16,7 +16,7 @@ from econode.client.transport import finish
 from econode.errors import Error
 from econode.formats.direct_packs import SUBPROTOCOL
 from econode.pool.remote.line import Ending, Line
-from econode.pool.remote.runs import Request, Runs
+from econode.pool.remote.runs import PackRequests, Request
 from identity.errors import InvalidBytes
 from node.client.http import decode, explain, fill_path
 from node.commands.common import open_client
@@ -46,7 +46,7 @@ class Link:
         self._home = home
         self._client = open_client(home)
         self._lock = threading.Lock()
-        self.runs = Runs()
+        self.runs = PackRequests()
 
     def call(self, route: Route[_T], body: Any = None, **params: Any) -> _T:
         """Make a harmless API request. Avoids `NodeClient.call`, whose route table loads slowly."""

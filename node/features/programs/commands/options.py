@@ -28,7 +28,7 @@ class Options:
     home: Path | None
 
 
-def read_memory(text: str | None) -> int:
+def parse_memory(text: str | None) -> int:
     if text is None:
         return 0
     try:
@@ -41,7 +41,7 @@ def read_memory(text: str | None) -> int:
     return size
 
 
-def read_variables(arguments: Sequence[str]) -> dict[str, str]:
+def parse_variables(arguments: Sequence[str]) -> dict[str, str]:
     variables = {}
     for text in arguments:
         name, has_value, value = text.partition("=")
@@ -52,7 +52,7 @@ def read_variables(arguments: Sequence[str]) -> dict[str, str]:
     return variables
 
 
-def read_outputs(arguments: Sequence[str]) -> list[bytes]:
+def parse_outputs(arguments: Sequence[str]) -> list[bytes]:
     """Each folder as a prefix of relative paths."""
     prefixes = []
     for text in arguments:

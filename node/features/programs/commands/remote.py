@@ -21,7 +21,7 @@ from protocols.programs.messages import Collect, Collected, Fetched, Order, Outc
 
 _FIRST_HOLD_MS = 600_000
 """The run time for which credits are reserved at first."""
-_BILL_SECONDS = 10.0
+_BILLING_TIMEOUT_SECONDS = 10.0
 _WITHHELD_POLLS_MAX = 60
 
 
@@ -100,7 +100,7 @@ class RemoteCommand:
             phase = progress.phase
             if progress.outcome is not None:
                 if self._purchase is not None:
-                    wait([self._purchase], _BILL_SECONDS)
+                    wait([self._purchase], _BILLING_TIMEOUT_SECONDS)
                 return progress.outcome
             is_at_log_end = len(progress.log) < messages.BATCH_BYTES // 2
             if not waits and is_at_log_end:

@@ -20,8 +20,8 @@ from node.folders.scanning import Project
 from node.problem import Problem
 from protocols.programs.manifest import decode_manifest, encode_manifest
 
-_REACH_SECONDS = 30.0
-_PAST_THE_LOG = 1 << 62
+_CONNECT_TIMEOUT_SECONDS = 30.0
+_OFFSET_PAST_LOG_END = 1 << 62
 
 
 def save_base(launch: Launch) -> None:
@@ -37,7 +37,7 @@ def forget_base(project: Project, job: str) -> None:
 
 
 @contextmanager
-def explain_delivery(job: str) -> Iterator[None]:
+def explain_delivery_errors(job: str) -> Iterator[None]:
     remedy = f"none of your files is lost; correct that, and run: econode job fetch {job}"
     try:
         yield
@@ -59,7 +59,7 @@ def _find_command(link: Link, job: JobShown) -> RemoteCommand:
     link.job = job.id
     seller = Seller(link, job.command.seller, name_end(job.command.seller))
     run = bytes.fromhex(job.command.run)
-    RemoteCommand(seller.with_timeout(_REACH_SECONDS), run).poll(_PAST_THE_LOG)
+    RemoteCommand(seller.with_timeout(_CONNECT_TIMEOUT_SECONDS), run).poll(_OFFSET_PAST_LOG_END)
     return RemoteCommand(seller, run)
 
 
@@ -85,14 +85,14 @@ def fetch(prefix: str, accepts: bool, home: Path | None) -> int:
         job = link.call(SHOW, prefix=prefix)
         short_id = shorten(job.id)
         project = _open_project(job)
-        with closing(project.history), explain_delivery(short_id):
+        with closing(project.history), explain_delivery_errors(short_id):
             report = Report()
             state = "accepted"
             is_delivered = project.history.get(f"job {short_id}", b"base") == b""
             has_set_aside_changes = is_delivered and project.history.read(f"job {short_id} aside")
             only_accepts = accepts and (job.command is None or has_set_aside_changes)
             if not only_accepts:
-                report, state = _fetch(link, job, project)
+                report, state = _download_changes(link, job, project)
             if accepts:
                 report.set_aside.clear()
                 report.add(Delivery(project, short_id).accept())
@@ -117,10 +117,10 @@ def _open_project(job: JobShown) -> Project:
     return Project(os.getcwd())
 
 
-def _fetch(link: Link, job: JobShown, project: Project) -> tuple[Report, str]:
+def _download_changes(link: Link, job: JobShown, project: Project) -> tuple[Report, str]:
     short_id = shorten(job.id)
     command = _find_command(link, job)
-    outcome = command.poll(_PAST_THE_LOG).outcome
+    outcome = command.poll(_OFFSET_PAST_LOG_END).outcome
     base = decode_manifest(project.history.get(f"job {short_id}", b"base") or b"")
     outputs = list(project.history.read(f"job {short_id} outputs"))
     delivery = Delivery(

@@ -32,7 +32,7 @@ _INTERRUPTED = 128 + signal.SIGINT
 def run_single(launch: Launch) -> int:
     """Returns the exit code. Raises Problem."""
     try:
-        bid = _choose(launch)
+        bid = _choose_bid(launch)
         launch.confirm([bid])
         seller = launch.make_seller(bid)
         cores = launch.options.cores or bid.free_cores or bid.cores
@@ -55,7 +55,7 @@ def run_single(launch: Launch) -> int:
     return _run_in_foreground(launch, command, order)
 
 
-def _choose(launch: Launch) -> CommandBid:
+def _choose_bid(launch: Launch) -> CommandBid:
     """The best seller that can run the command. If all are busy, it queues at the best one."""
     for round_number in count():
         busy = []
@@ -231,7 +231,7 @@ def _run_in_foreground(launch: Launch, command: RemoteCommand, order: Order) -> 
     finally:
         signal.signal(signal.SIGINT, previous_handler)
     assert outcome is not None
-    with returning.explain_delivery(launch.job):
+    with returning.explain_delivery_errors(launch.job):
         report = command.fetch(outcome, launch.scan.entries, launch.make_delivery(seller), display)
     returning.forget_base(launch.project, launch.job)
     ending = "stopped" if outcome.exit_code is None else f"exit code {outcome.exit_code}"

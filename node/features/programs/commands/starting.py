@@ -16,11 +16,11 @@ from node.folders.scanning import Project
 from node.problem import Problem
 from protocols.programs.manifest import Kind
 
-OWN_FAILURE = 125
+OWN_FAILURE_EXIT_CODE = 125
 """The exit code if Econode itself has failed, as with `docker run` and `timeout`."""
 
 
-def list_files(options: Options) -> int:
+def print_dry_run(options: Options) -> int:
     project = Project(os.getcwd(), options.variables)
     with closing(project.history):
         scan = project.scan()
@@ -44,7 +44,7 @@ def execute(options: Options) -> int:
         problem = error if isinstance(error, Problem) else Problem("system", str(error))
         for line in problem.render().splitlines():
             hint(line, False)
-        return OWN_FAILURE
+        return OWN_FAILURE_EXIT_CODE
     finally:
         with suppress(OSError):  # the terminal may be gone
             display.reset_terminal()

@@ -22,7 +22,7 @@ class Item:
     path: bytes = b""
     key: bytes = b""
     """Identifies the input, for `--resume`."""
-    stays_home: bool = False
+    is_local_only: bool = False
     failed_machines: set[str] = field(default_factory=set)
     failure: str = "no machine could run it"
 
@@ -36,7 +36,7 @@ class WorkList:
         self._restricted = deque[Item]()
         """Items that only some machines may run: retries first, then the local-only ones."""
         for item in items:
-            queue = self._restricted if item.stays_home else self._unrestricted
+            queue = self._restricted if item.is_local_only else self._unrestricted
             queue.append(item)
         self._running = 0
         self._workers = Counter[str]()
@@ -61,7 +61,7 @@ class WorkList:
             if item := self._find_runnable(machine):
                 queue = (
                     self._restricted
-                    if item.stays_home or item.failed_machines
+                    if item.is_local_only or item.failed_machines
                     else self._unrestricted
                 )
                 queue.remove(item)
@@ -96,7 +96,7 @@ class WorkList:
         if self.is_stopped:
             return None
         for item in self._restricted:
-            if machine not in item.failed_machines and (machine == HOME or not item.stays_home):
+            if machine not in item.failed_machines and (machine == HOME or not item.is_local_only):
                 return item
             if not item.failed_machines:  # all further ones stay at home, too
                 break

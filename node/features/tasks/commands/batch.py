@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from node.client.unanswered import Note
 
 FOLDER = "batches"
-KEPT_S_MAX = 30 * 24 * 3_600
+RESUMABLE_SECONDS_MAX = 30 * 24 * 3_600
 """After this time, repeating a command starts a new job."""
 _LEGACY_LINE = re.compile(
     r"^([0-9a-f]{32})[0-9a-f]{32} (?:(\d{1,5})@)?([0-9a-f]{64})$", re.MULTILINE
@@ -68,7 +68,9 @@ class Batch:
             self._marks[number] = digest.digest()[:MARK_BYTES]
         return self._marks[number]
 
-    def recall(self, client: "NodeClient", earlier: "dict[bytes, InputLocation]") -> set[int]:
+    def find_submitted(
+        self, client: "NodeClient", earlier: "dict[bytes, InputLocation]"
+    ) -> set[int]:
         """Return the numbers of the input files that already have a task.
 
         `earlier` maps marks to the tasks that the node has recorded for the job. Earlier releases
@@ -120,7 +122,7 @@ def open_batch(home: Path, command: object, files: Sequence[Path]) -> Iterator[B
     from node.client.unanswered import Unanswered
 
     digest = hashlib.sha256(ascii(command).encode()).hexdigest()
-    with Unanswered(home, FOLDER, KEPT_S_MAX).take(digest) as note:
+    with Unanswered(home, FOLDER, RESUMABLE_SECONDS_MAX).take(digest) as note:
         batch = Batch(files, note)
         try:
             yield batch

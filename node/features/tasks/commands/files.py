@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from node.commands.common import open_client
-from node.commands.progress import Meter
+from node.commands.progress import TransferMeter
 
 if TYPE_CHECKING:
     from econode.formats.file_list import NamedFile
@@ -73,10 +73,10 @@ class Uploads:
     ) -> None:
         self._client = client
         self._sealed = sealed
-        self._meter = Meter(show)
+        self._meter = TransferMeter(show)
         self._pending_sizes = {file: read_file_size(file) for file in files}
         self.done = 0
-        self._total = sum(self._pending_sizes.values())
+        self._total_bytes = sum(self._pending_sizes.values())
 
     def put(self, path: Path, call: bytes) -> bytes:
         """Upload a file, and return the task input that refers to it. Raises Problem."""
@@ -84,7 +84,7 @@ class Uploads:
 
         def on_progress(verb: str, done: int, _: int) -> None:
             self._meter.tell(
-                verb, self.done + min(done, self._pending_sizes.get(path, 0)), self._total
+                verb, self.done + min(done, self._pending_sizes.get(path, 0)), self._total_bytes
             )
 
         file = self._client.put_file(path, self._sealed, on_progress)
@@ -102,7 +102,7 @@ def show_sending(client: "NodeClient", show: Callable[[str], None]) -> Iterator[
     from node.problem import Problem
 
     has_ended = threading.Event()
-    meter = Meter(show)
+    meter = TransferMeter(show)
 
     def watch() -> None:
         baseline = last = None
@@ -125,7 +125,7 @@ def show_sending(client: "NodeClient", show: Callable[[str], None]) -> Iterator[
         thread.join(_POLL_S)
 
 
-def find_returned(result: bytes) -> "NamedFile | None":
+def find_returned_file(result: bytes) -> "NamedFile | None":
     """The returned file, if the result consists of exactly one file."""
     from econode.formats.file_calls import find_files
     from econode.formats.file_list import encode_with_files

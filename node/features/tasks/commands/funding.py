@@ -13,8 +13,8 @@ if TYPE_CHECKING:
 
 POLL_S = 0.2
 """Time between two polls of a funding's stage."""
-_OPENED = ("working", "returning", "homeward", "done", "failed")
-_ENDED = ("done", "failed")
+_STAGES_AFTER_OPENING = ("working", "returning", "homeward", "done", "failed")
+_ENDED_STAGES = ("done", "failed")
 
 
 def follow(
@@ -25,10 +25,13 @@ def follow(
 
     Reports each step on standard error. Raises Problem for a funding that failed.
     """
-    return [_follow(client, funding, json, _ENDED if to_end else _OPENED) for funding in fundings]
+    return [
+        _wait_for_stage(client, funding, json, _ENDED_STAGES if to_end else _STAGES_AFTER_OPENING)
+        for funding in fundings
+    ]
 
 
-def _follow(
+def _wait_for_stage(
     client: "NodeClient", funding: "Funding", json: bool, final_stages: tuple[str, ...]
 ) -> "Funding":
     from node.problem import Problem
@@ -77,7 +80,7 @@ def _describe_step(funding: "Funding") -> str:
 
 
 def has_ended(funding: "Funding") -> bool:
-    return funding.stage in _ENDED
+    return funding.stage in _ENDED_STAGES
 
 
 def describe(funding: "Funding") -> list[tuple[str, Any]]:

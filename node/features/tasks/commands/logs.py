@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from node.client.client import NodeClient
     from node.features.tasks.schemas import TaskLog
 
-FOLLOW_SECONDS = 0.5
+POLL_SECONDS = 0.5
 PIECES_MAX = 8
 """The most pieces of the log that are fetched in a row without a pause. An honest seller keeps only
 half as many, so this stops one that sends without end.
@@ -58,9 +58,9 @@ def logs(
     text = ""
     last_piece = None
     with open_client(home, committee) as client:
-        for piece in _read(client, task, follow, json):
+        for piece in _poll_log(client, task, follow, json):
             if not json:
-                _show(piece, last_piece)
+                _print_piece(piece, last_piece)
             text = (text + piece.text)[-JSON_CHARS_MAX:]
             last_piece = piece
         assert last_piece is not None
@@ -86,7 +86,7 @@ def logs(
         )
 
 
-def _read(client: "NodeClient", task: str, follow: bool, as_json: bool) -> "Iterator[TaskLog]":
+def _poll_log(client: "NodeClient", task: str, follow: bool, as_json: bool) -> "Iterator[TaskLog]":
     """Yield pieces of the task's log. With `follow`, keep polling until the task ends, even while
     its seller is unreachable."""
     from node.problem import Problem
@@ -112,10 +112,10 @@ def _read(client: "NodeClient", task: str, follow: bool, as_json: bool) -> "Iter
             if problem.detail != last_warning:
                 last_warning = problem.detail
                 hint(last_warning, as_json)
-        time.sleep(FOLLOW_SECONDS)
+        time.sleep(POLL_SECONDS)
 
 
-def _show(piece: "TaskLog", previous: "TaskLog | None") -> None:
+def _print_piece(piece: "TaskLog", previous: "TaskLog | None") -> None:
     if piece.agent is not None and (previous is None or previous.agent != piece.agent):
         hint(f"executor: {piece.agent}", False)
     if piece.skipped:

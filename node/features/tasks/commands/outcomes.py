@@ -14,7 +14,7 @@ import typer
 
 from node.commands.common import hint, make_printable, render_table, shorten, show
 from node.commands.progress import show_transfer
-from node.features.tasks.commands.files import find_returned
+from node.features.tasks.commands.files import find_returned_file
 from node.features.tasks.commands.inputs import summarize_paths
 from node.features.tasks.commands.reading import Results
 
@@ -27,7 +27,7 @@ SHOWN_BYTES_MAX = 8 << 10
 DONE = ("settled", "delivered")
 """States of tasks that have a result."""
 _PATHS_SHOWN_MAX = 10
-_AGENT = re.compile(r" \(agent 12D3\w+(\)|; )")
+_SELLER_IN_REASON = re.compile(r" \(agent 12D3\w+(\)|; )")
 """Matches the seller's name in a failure reason, as `node.features.tasks.failures` writes it."""
 
 
@@ -53,7 +53,7 @@ class Saved:
         self._folder = OutputFolder(folder, replaces=replaces)
         self._path = folder
         self._paid = frozenset(paid)
-        self._saved: dict[int, str] = {}
+        self._saved_paths: dict[int, str] = {}
         self._results = Results()
         self._names = [
             file.relative_to(above)
@@ -61,7 +61,7 @@ class Saved:
             else Path(file.name)
             for file in files
         ]
-        self._stems = Counter(relative.with_suffix("") for relative in self._names)
+        self._stem_counts = Counter(relative.with_suffix("") for relative in self._names)
         name, count = Counter(self._names).most_common(1)[0]
         try:
             if count > 1:
@@ -91,18 +91,18 @@ class Saved:
         from node.problem import Problem
 
         name = self._names[number]
-        if number not in self._saved:
+        if number not in self._saved_paths:
             try:
                 if (data := self._results.read(client, task)) is None:
                     return {}
-                if (file := find_returned(data)) is not None:
+                if (file := find_returned_file(data)) is not None:
                     name = self._save_file(client, number, task, file)
                 elif not (number in self._paid and _has_content(self._path / name, data)):
                     self._folder.write(name, data)
             except Problem as problem:
                 return {"not_saved": f"{problem.where or name}: {problem.detail}"}
-            self._saved[number] = str(self._path / name)
-        return {"saved": self._saved[number]}
+            self._saved_paths[number] = str(self._path / name)
+        return {"saved": self._saved_paths[number]}
 
     def _save_file(self, client: "NodeClient", number: int, task: str, file: "NamedFile") -> Path:
         """Save a returned file under its input's name and its own extension; returns that name."""
@@ -110,7 +110,7 @@ class Saved:
         from node.text.outputs import OutputFolder, open_output
 
         name = self._names[number]
-        is_stem_unique = self._stems[name.with_suffix("")] == 1
+        is_stem_unique = self._stem_counts[name.with_suffix("")] == 1
         stem = name.with_suffix("") if is_stem_unique else name
         name = stem.with_name(stem.name + find_extension(file.name))
         folder = OutputFolder(self._path, replaces=True) if number in self._paid else self._folder
@@ -192,7 +192,9 @@ def list_reasons(tasks: "Sequence[Task]", files: Sequence[Path]) -> list[str]:
             if len(tasks) == 1:
                 return [task.reason]
             # Drop the seller: "x (agent ID)" becomes "x", and "x (agent ID; y)" becomes "x (y)".
-            cause = _AGENT.sub(lambda match: " (" if match[1] == "; " else "", task.reason)
+            cause = _SELLER_IN_REASON.sub(
+                lambda match: " (" if match[1] == "; " else "", task.reason
+            )
             failed.setdefault(cause, []).append(file)
     return [
         f"{len(inputs)} of {len(tasks)} failed ({summarize_paths(inputs)}): {cause}"
@@ -226,7 +228,7 @@ def show_result(client: "NodeClient", task: "Task") -> None:
     except Problem as problem:
         hint(f"the result cannot be shown now: {problem.detail}; later: {command}", False)
         return
-    if (file := find_returned(data)) is not None:
+    if (file := find_returned_file(data)) is not None:
         hint(f"the result is a file of {file.size} bytes; save it: {command}", False)
         return
     lines = render_text(data[:SHOWN_BYTES_MAX], is_cut=len(data) > SHOWN_BYTES_MAX)

@@ -29,8 +29,8 @@ from node.features.tasks.commands.verdicts import (
     VotesOption,
     describe_verification,
     make_options,
-    read_deadline,
-    read_placement,
+    parse_deadline,
+    parse_placement,
 )
 from node.text.amounts import format_range
 from node.text.quantities import format_count
@@ -72,13 +72,13 @@ def plan(
     Example:
       econode task plan --capability file-stats --count 20
     """
-    duration_ms = read_deadline(deadline)
+    duration_ms = parse_deadline(deadline)
     size = 0  # the size adds nothing to the price of a command with files
     if file is not None and encode_params(home, committee, capability, []) is None:
         size = find_files([file], None, 0, json)[0].stat().st_size
     parties = {"votes": votes, "voters": voters or (), "questions": questions}
     options = make_options(
-        {}, **parties, checks=checks, tolerance=tolerance, **read_placement(needs, avoid)
+        {}, **parties, checks=checks, tolerance=tolerance, **parse_placement(needs, avoid)
     )
     with open_client(home, committee) as client:
         task_plan = client.auctions.plan_tasks(
@@ -181,13 +181,13 @@ def _describe_verifiers(plan: "TaskPlan") -> str:
 
 
 def _describe_total(plan: "TaskPlan") -> str:
-    from protocols.economy.sampling import ONE_IN
+    from protocols.economy.sampling import SAMPLE_ONE_IN
 
     if plan.price is None:
         return "unknown"
     check_fees = plan.count * (plan.check_fee or 0)
     if plan.checks.startswith("spot"):
-        check_fees //= ONE_IN
+        check_fees //= SAMPLE_ONE_IN
     totals = {
         plan.count * plan.price + checkers * check_fees + plan.fees
         for checkers in _count_paid_checkers(plan)

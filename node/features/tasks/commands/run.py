@@ -28,7 +28,7 @@ from node.features.tasks.commands.verdicts import (
     NeedsOption,
     SealedOption,
     make_options,
-    read_placement,
+    parse_placement,
 )
 from node.features.tasks.commands.wait import tell_goes_on, warn_may_be_submitted
 from node.problem import Problem
@@ -135,14 +135,14 @@ def run(
       econode run program.wasm --fuel 10_000_000_000
     """
     import econode
-    from econode.graphs import check_names
+    from econode.graphs import check_unique_names
 
     source = _read_script(script)
     terms = _make_terms(budget, deadline, sealed, checks)
-    terms.update(cast("Terms", read_placement(needs, avoid)))
+    terms.update(cast("Terms", parse_placement(needs, avoid)))
     program = _Program(source, [script.name, *(arguments or ())], data, files or [], fuel)
     try:
-        check_names(program.files, "--file")
+        check_unique_names(program.files, "--file")
         node = econode.connect(open_home(home).path, committee=committee)
         is_native = isinstance(source, str) and _HEADER_WITH_DEPENDENCIES.search(source)
         run_program = _run_native if is_native else _run_wasm
@@ -164,8 +164,8 @@ def _run_wasm(
     from node.scripts.python import OUT_OF_FUEL
 
     source, argv, stdin_path, files, fuel = program
-    stdin = b"" if stdin_path is None else _read(stdin_path)
-    contents = {path.name: _read(path) for path in files}
+    stdin = b"" if stdin_path is None else _read_file_or_stdin(stdin_path)
+    contents = {path.name: _read_file_or_stdin(path) for path in files}
     capability, terms = choose_terms(source, fuel, terms)
     with connection as node:
         result = _submit_and_wait(
@@ -190,7 +190,7 @@ def _run_native(
         raise Problem("invalid-option", detail, where="--fuel", remedy="leave it out")
     stdin: bytes | Path = b""
     if stdin_path == STANDARD_INPUT:
-        stdin = _read(stdin_path)
+        stdin = _read_file_or_stdin(stdin_path)
     elif stdin_path is not None:
         stdin = Path(stdin_path)
     with tempfile.TemporaryDirectory(prefix="econode-run-") as folder:
@@ -269,7 +269,7 @@ def _read_script(path: Path) -> str | bytes:
     return decode_text(code, str(path), SCRIPT_BYTES_MAX)
 
 
-def _read(path: Path | str) -> bytes:
+def _read_file_or_stdin(path: Path | str) -> bytes:
     if path == STANDARD_INPUT:
         return sys.stdin.buffer.read()
     try:

@@ -33,7 +33,12 @@ from node.features.tasks.commands.outcomes import DONE, Saved, plan_saving, show
 from node.features.tasks.commands.prices import check_before_paying, tell_unwanted
 from node.features.tasks.commands.reading import Statuses
 from node.features.tasks.commands.verdicts import Terms
-from node.features.tasks.commands.wait import Progress, Watch, tell_goes_on, warn_may_be_submitted
+from node.features.tasks.commands.wait import (
+    Progress,
+    TaskProgressWatcher,
+    tell_goes_on,
+    warn_may_be_submitted,
+)
 from node.problem import Problem
 from node.schemas.service import Task, TaskRequest
 
@@ -103,10 +108,10 @@ class _Submission:
         self._json = settings.json
         self._progress = Progress("submitting", len(batch.files))
         self._sent = Sent()
-        self._uploads = Uploads(client, batch.files, terms.sealed, self._progress.note)
-        self._ids: dict[int, str] = {}
+        self._uploads = Uploads(client, batch.files, terms.sealed, self._progress.set_note)
+        self._task_ids: dict[int, str] = {}
         self._ended: dict[int, Task] = {}
-        self._saved: Saved | None = None
+        self._result_saver: Saved | None = None
         self._printed: set[str] = set()
 
     def run(self, in_any_committee: bool) -> bool:
@@ -125,7 +130,7 @@ class _Submission:
                 self._show_sent()
                 return True
             ended = [task for _, task in sorted(self._ended.items())]
-            if not (has_succeeded := show_ended(client, ended, files, self._saved, json)):
+            if not (has_succeeded := show_ended(client, ended, files, self._result_saver, json)):
                 tell_unwanted(client, ended, json)
         except (Problem, KeyboardInterrupt) as error:
             self._report_stop(error)
@@ -143,8 +148,8 @@ class _Submission:
         record = JobRecord(client.caller, self._print_once, kind="submit", **order)
         if batch.is_begun:
             finish(record.open())
-        paid_files = batch.recall(client, record.earlier_tasks)
-        self._saved = plan_saving(
+        paid_files = batch.find_submitted(client, record.earlier_tasks)
+        self._result_saver = plan_saving(
             settings.out, settings.force, self._files, settings.folder, paid_files
         )
         if paid_files:
@@ -173,7 +178,7 @@ class _Submission:
         )
         feeder.join(record, Scheduler(pace), batch.compute_mark)
         feeder.count_uploaded_bytes = lambda: self._uploads.done
-        feeder.hear = self._on_notice
+        feeder.on_notice = self._on_notice
         was_begun = batch.is_begun
         batch.is_begun = True
         has_node_responded = True
@@ -181,21 +186,23 @@ class _Submission:
             if settings.wait:
                 self._submit_and_wait(feeder, record)
             else:
-                self._leave(feeder)
+                self._submit_without_waiting(feeder)
         except Error as error:
             has_node_responded = isinstance(error, Refused) and not feeder.unanswered_request
             if has_node_responded:
-                batch.is_begun = was_begun or bool(self._ids) or error.type == "outcome-unknown"
+                batch.is_begun = (
+                    was_begun or bool(self._task_ids) or error.type == "outcome-unknown"
+                )
             raise
         finally:
             with suppress(Error):  # a failure to update the job's record must not lose the results
                 if has_node_responded:
-                    counts = self._count() if len(self._ended) == total else {}
+                    counts = self._count_outcomes() if len(self._ended) == total else {}
                     finish(record.report(closed=True, **counts))
         if record.status and total > 1 and not settings.wait:
             hint(f"see the progress: `econode job show {shorten(record.status['id'])}`", self._json)
 
-    def _leave(self, feeder: Feeder[int]) -> None:
+    def _submit_without_waiting(self, feeder: Feeder[int]) -> None:
         with self._progress:
             for parcel in iterate(submit_all(feeder)):
                 self._progress.advance(len(self._note_opened(parcel)))
@@ -203,7 +210,7 @@ class _Submission:
     def _submit_and_wait(self, feeder: Feeder[int], record: JobRecord) -> None:
         client = self._client
         progress = self._progress
-        watch = Watch(client, progress)
+        watch = TaskProgressWatcher(client, progress)
         sending = (
             nullcontext()
             if self._file_params is None
@@ -231,11 +238,11 @@ class _Submission:
             for index, item in enumerate(items)
             if item.number >= 0
         }
-        self._ids |= names
+        self._task_ids |= names
         return names
 
     def _note_ended(self, feeder: Feeder[Any], opened: OpenTask) -> None:
-        if len(opened.inputs) == 1 and self._ids[opened.inputs[0].number] != opened.task:
+        if len(opened.inputs) == 1 and self._task_ids[opened.inputs[0].number] != opened.task:
             message = f"the second copy {opened.task[:12]} won"
             if opened.state == "delivered":
                 message += "; accept or reject it, or it is paid in full"
@@ -243,14 +250,16 @@ class _Submission:
         statuses = Statuses(self._client)
         for number, name in self._note_opened(opened).items():
             if (task := statuses.read(name)).left_out:
-                del self._ids[number]
+                del self._task_ids[number]
                 continue
             self._ended[number] = task
-            if self._saved is not None and task.state in DONE:
-                self._saved.save_one(self._client, number, name)  # `show_ended` reports failures
-        feeder.requeue([item for item in opened.inputs if item.number not in self._ids])
+            if self._result_saver is not None and task.state in DONE:
+                self._result_saver.save_one(
+                    self._client, number, name
+                )  # `show_ended` reports failures
+        feeder.requeue([item for item in opened.inputs if item.number not in self._task_ids])
 
-    def _count(self) -> dict[str, Any]:
+    def _count_outcomes(self) -> dict[str, Any]:
         reasons = [task.reason for task in self._ended.values() if task.state not in DONE]
         failed = len(reasons)
         last = reasons[-1] if reasons else ""
@@ -263,7 +272,7 @@ class _Submission:
         files = self._files
         settings = self._settings
         capability, budget, duration_ms, options, payer, sealed = self._terms
-        self._saved = plan_saving(settings.out, settings.force, files, settings.folder)
+        self._result_saver = plan_saving(settings.out, settings.force, files, settings.folder)
         with client.together(), self._progress:
             while sent.count < len(files):
                 part = []
@@ -283,9 +292,9 @@ class _Submission:
                 sent.count += len(part)
                 self._progress.advance(len(part))
         ended = funding.follow(client, sent.fundings, self._json, to_end=settings.wait)
-        self._ids = dict(enumerate(task for transfer in ended for task in transfer.tasks))
+        self._task_ids = dict(enumerate(task for transfer in ended for task in transfer.tasks))
         if settings.wait:
-            self._ended = {number: client.task(task) for number, task in self._ids.items()}
+            self._ended = {number: client.task(task) for number, task in self._task_ids.items()}
 
     def _read_input(self, number: int) -> bytes:
         if self._file_params is None:
@@ -305,14 +314,14 @@ class _Submission:
             self._print_once(f"waiting: {notice.detail}; the rest is submitted {when}", "waiting")
 
     def _show_sent(self) -> None:
-        pairs = [(task, self._files[number]) for number, task in sorted(self._ids.items())]
+        pairs = [(task, self._files[number]) for number, task in sorted(self._task_ids.items())]
         document = [{"id": task, "input": str(file)} for task, file in pairs]
         rows = [(shorten(task), file) for task, file in pairs]
         show({"tasks": document}, self._json, lambda: render_table(("task", "input"), rows))
 
     def _report_stop(self, error: Problem | KeyboardInterrupt) -> None:
         sent = self._sent
-        ids = self._ids
+        ids = self._task_ids
         files = self._files
         sent.ids = [task for _, task in sorted(ids.items())]
         sent.stopped = error

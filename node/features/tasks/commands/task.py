@@ -31,7 +31,7 @@ from node.commands.progress import show_transfer
 from node.features.tasks.commands import plan as task_plan
 from node.features.tasks.commands.files import (
     ParamOption,
-    find_returned,
+    find_returned_file,
 )
 from node.features.tasks.commands.funding import describe, find, has_ended
 from node.features.tasks.commands.inputs import FILES_MAX as FILES_MAX
@@ -76,8 +76,8 @@ from node.features.tasks.commands.verdicts import (
     accept,
     cancel,
     make_options,
-    read_deadline,
-    read_placement,
+    parse_deadline,
+    parse_placement,
     reject,
 )
 from node.features.tasks.commands.votes import describe_votes
@@ -86,7 +86,7 @@ from node.features.tasks.commands.wishing import (
     SellerOption,
     SpecificationOption,
     await_seller,
-    read_wish,
+    parse_wish_options,
 )
 from node.machine.local_time import tell_day
 from node.text.shell import render_command
@@ -168,7 +168,7 @@ def submit(
         raise typer.BadParameter("--name and --job-budget do not go with --funded-by")
     if hurry and (graph or funded_by or votes or voters):
         raise typer.BadParameter("--hurry does not go with graphs, votes or --funded-by")
-    wish = read_wish(wait_for_seller, specification, is_plain=not (graph or funded_by))
+    wish = parse_wish_options(wait_for_seller, specification, is_plain=not (graph or funded_by))
     if graph is not None:
         from node.features.graphs.commands import submit_graph
 
@@ -187,9 +187,9 @@ def submit(
         **pay,
         checks=checks,
         tolerance=tolerance,
-        **read_placement(needs, avoid),
+        **parse_placement(needs, avoid),
     )
-    terms = Terms(capability, budget, read_deadline(deadline), options, funded_by, sealed)
+    terms = Terms(capability, budget, parse_deadline(deadline), options, funded_by, sealed)
     wait = wait or out is not None
     settings = SubmitSettings(
         inputs or [], folder, skip, out, force, param or [], wait, hurry, name, job_budget, json
@@ -336,7 +336,7 @@ def result(
     with open_client(home, committee) as client:
         record = client.task(task)
         data = client.result(record.id)
-        if (file := find_returned(data)) is not None and (output is not None or not json):
+        if (file := find_returned_file(data)) is not None and (output is not None or not json):
             with (
                 nullcontext(sys.stdout.buffer) if output is None else open_output(output) as target,
                 show_transfer() as show_progress,

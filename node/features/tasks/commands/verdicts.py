@@ -271,7 +271,7 @@ class Terms(NamedTuple):
     sealed: bool = False
 
 
-def read_deadline(text: str | None) -> int | None:
+def parse_deadline(text: str | None) -> int | None:
     """Parse `--deadline` into milliseconds; None if it was not given. Raises Problem."""
     return None if text is None else parse_duration(text)
 
@@ -290,7 +290,7 @@ def read_votes(text: str | None) -> dict[str, int]:
     return dict(zip(("votes", "votes_max"), map(int, parts), strict=False))
 
 
-def read_placement(needs: list[str] | None, avoid: list[str] | None) -> dict[str, Any]:
+def parse_placement(needs: list[str] | None, avoid: list[str] | None) -> dict[str, Any]:
     """Parse --needs and --avoid into task options. Raises Problem."""
     from node.schemas.needs import read_avoided, split_needs
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from node.commands.common import hint, shorten
 from node.commands.progress import LINE_S as LINE_S
-from node.commands.progress import NOTE
+from node.commands.progress import SHOW_BESIDE_BAR
 from node.features.tasks.commands.phases import Phases
 from node.features.tasks.commands.wait_reasons import tell_delivery, tell_halt, tell_halt_fact
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from node.client.client import NodeClient
 
 
-class Watch:
+class TaskProgressWatcher:
     """Shows the progress of tasks. Its `follower` receives the events of the committee's log, from
     which the tasks' states are derived.
     """
@@ -52,7 +52,7 @@ def wait(client: "NodeClient", waiting: set[str], start: int) -> None:
     from node.client.http import explain
 
     with Progress("opened", len(waiting)) as progress, explain():
-        watch = Watch(client, progress)
+        watch = TaskProgressWatcher(client, progress)
         for task in waiting:
             watch.phases.add(task)
             watch.follower.add(OpenTask(task), start - 1)
@@ -87,7 +87,7 @@ class Progress:
         self._text = text
         self._total = total
         self._done = 0
-        self._printed_s = time.monotonic()
+        self._last_printed_at = time.monotonic()
         self._note = self._fallback_note = ""
         if sys.stderr.isatty():
             import rich.progress
@@ -106,11 +106,11 @@ class Progress:
     def __enter__(self) -> "Progress":
         if self._bar is not None:
             self._bar.start()
-        self._token = NOTE.set(self.note)
+        self._token = SHOW_BESIDE_BAR.set(self.set_note)
         return self
 
     def __exit__(self, *_: object) -> None:
-        NOTE.reset(self._token)
+        SHOW_BESIDE_BAR.reset(self._token)
         if self._bar is not None:
             self._bar.stop()
 
@@ -119,7 +119,7 @@ class Progress:
             self._bar.advance(self._task, count)
         self._done += count
         if count:
-            self._print()
+            self._print_line_if_due()
 
     def tell(self, text: str, count: int = 0) -> None:
         """Set the progress text, and count `count` more tasks as done."""
@@ -129,9 +129,9 @@ class Progress:
         self._text = text
         self.advance(count)
         if is_new:
-            self._print()
+            self._print_line_if_due()
 
-    def note(self, text: str) -> None:
+    def set_note(self, text: str) -> None:
         """Show the state of a transfer beside the count; none if `text` is empty."""
         self._note = text
         self._show_note()
@@ -148,12 +148,16 @@ class Progress:
         if self._bar is not None:
             self._bar.update(self._task, note=note)
         elif note:
-            self._print()
+            self._print_line_if_due()
 
-    def _print(self) -> None:
+    def _print_line_if_due(self) -> None:
         now_s = time.monotonic()
         note = self._note or self._fallback_note
-        if self._bar is None and (self._total > 1 or note) and now_s - self._printed_s >= LINE_S:
-            self._printed_s = now_s
+        if (
+            self._bar is None
+            and (self._total > 1 or note)
+            and now_s - self._last_printed_at >= LINE_S
+        ):
+            self._last_printed_at = now_s
             parts = (f"progress: {self._done} of {self._total}", self._text, note)
             hint("; ".join(filter(None, parts)), False)

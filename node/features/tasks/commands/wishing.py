@@ -26,7 +26,7 @@ SpecificationOption = Annotated[
 ]
 
 
-def read_wish(
+def parse_wish_options(
     duration: str | None, specification: str | None, *, is_plain: bool
 ) -> tuple[int, str] | None:
     """The milliseconds to wait and the wish's specification; None without a wish."""
