@@ -78,9 +78,9 @@ class _Download:
     """The download of one file.
 
     `written` has the indexes of the chunks on disk; it is None until those left by an earlier
-    attempt have been verified. `is_needed_here`: this node needs the file, and does not merely
+    attempt have been verified. `is_patient`: this node needs the file, and does not merely
     hold it for another. `outage_waiters` are those of the `waiters` that wait for unreachable
-    holders, and `outage_s` is the time that the download was granted for that. `buyer` is the
+    holders, and `away_s` is the time that the download was granted for that. `buyer` is the
     holder that may name co-sellers (other sellers fetching this file), to swap chunks with.
     """
 
