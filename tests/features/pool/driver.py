@@ -42,7 +42,7 @@ def run_script(way, folder):
     with open_pool(way) as pool:
         found = main.run(pool) if hasattr(main, "run") else list(pool.map(main.f, [1, 2]))
     assert way == "plain" or (pool.spent > 0) == (way != "home")
-    assert way != "direct" or pool._network._record.shown["tasks"] == 0
+    assert way != "direct" or pool._network._record.status["tasks"] == 0
     sys.stdout.write(repr(found))
 
 
