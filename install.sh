@@ -45,11 +45,12 @@ remove_services() {
 uninstall() {
     remove_services
     if [ -f "${ECONODE_HOME:-$HOME/.econode}/node.json" ]; then
-        "$top/current/bin/econode" down || : # the next check reports a node that has not stopped
+        # This fails in a broken installation. The next check reports a node that has not stopped.
+        "$top/current/bin/econode" down 2>/dev/null || :
     fi
     if is_running; then
-        fail "a node or a command of Econode still runs: end it with Ctrl-C or \
-\`econode down --home HOME\`, and uninstall again. To find it: pgrep -af '$top/releases/'"
+        fail "a node or a command of Econode still runs: end it with Ctrl-C or kill, \
+and uninstall again. To find it: pgrep -af '$top/releases/'"
     fi
     if is_our_command; then
         rm "$command"

@@ -98,7 +98,7 @@ def confirm_account(text: str, peer: str, name: str) -> None:
     hint(match, False)
     if not ask_yes("Is that the id that its owner sees with `econode id`?"):
         raise Problem("not-confirmed", "nothing was changed", status=409)
-    hint(f"a nickname needs no confirmation: {naming}", False)
+    hint(f"a nickname needs no confirmation: econode name set NAME {peer}", False)
 
 
 def _describe(peer: str, name: str) -> str:

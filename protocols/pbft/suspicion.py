@@ -30,7 +30,7 @@ LINK_GRACE_MS = 100
 """A broken connection that is restored within this time does not count as lost."""
 EARLY_PAUSE_MS = 4_000
 STANDSTILL_MS_MAX = 3_000
-"""How long a primary may go on with batches whose time stays before a deadline that has come. By
+"""How long a primary may keep dating its batches earlier than a deadline that has expired. With
 old clock readings it could otherwise fake an outage (`protocols/economy/outages.py`)."""
 LAG_MS_MAX = 1_000
 """The most by which the next deadline may be overdue for a standstill to count as ended."""

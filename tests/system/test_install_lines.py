@@ -17,7 +17,7 @@ from tests.system.network import ROOT
 from tests.system.pages import BLOCK, list_shown
 from tests.system.test_from_the_wheel import PYTHON, Owner
 
-TOOLS = "sh bash git env uname basename dirname sed grep mkdir mktemp rm cp mv ln readlink ps"
+TOOLS = "sh bash git env uname basename dirname sed grep mkdir mktemp rm cp mv ln readlink ps bwrap"
 
 
 def list_blocks(page):
@@ -79,6 +79,8 @@ def test_two_owners_paste_the_lines_and_run_the_readmes_program():
         versions = {
             paste(x, "uv pip freeze | grep ^cloudpickle", x.home).strip() for x in (ann, bob)
         }
+        frozen = paste(ann, "uv pip freeze", ann.home).split()  # `exec` takes all of these along
+        versions |= {line for line in frozen if "==" in line}
         for version in versions:
             download = [sys.executable, "-m", "pip", "download", "-q", "-d", folder / "index"]
             subprocess.run([*download, version], check=True)
@@ -92,6 +94,12 @@ def test_two_owners_paste_the_lines_and_run_the_readmes_program():
         for owner in (ann, bob):
             assert re.match(r"20540 \{'own': \d+, 'spot_by_buyer'", owner.type(program))
             assert "libp2p" not in paste(owner, "uv pip freeze", owner.home)
+        (ann.home / "study").mkdir()
+        os.chown(ann.home / "study", ann.user, ann.user)
+        (ann.home / "study/train.py").write_text("open('scores.csv', 'w').write('0.41')")
+        (command,) = (x for x in list_shown(ROOT / "README.md") if x.startswith("econode exec"))
+        ann.type(f"cd study && {command.replace(' -- ', ' --yes -- ')}")  # there is no terminal
+        assert (ann.home / "study/scores.csv").read_text() == "0.41"
         bob.type(uninstall)
         assert not list((bob.home / ".local").rglob("econode"))
         assert not (bob.home / ".econode" / "node.json").exists()

@@ -19,7 +19,7 @@ class Use(Answer, frozen=True):
     seconds: float
     credits: float
     name: str | None = None
-    """As for a partner in the node's status."""
+    """The owner's nickname for the machine, or else `~` and the name that it claims."""
 
 
 class Usage(Answer, frozen=True):
@@ -55,7 +55,8 @@ class PoolMachine(Answer, frozen=True):
 
 
 class Pool(Answer, frozen=True):
-    """The first of `count` machines: this one, then those online, sellers before buyers."""
+    """A list of machines: this one, then those online, sellers before buyers. The list may be cut
+    short; `count` is the total."""
 
     machines: tuple[PoolMachine, ...]
     count: int

@@ -79,6 +79,8 @@ def _exec(
         raise typer.BadParameter(
             "--each needs this machine; to detach, run `xargs -P` or `make -j`"
         )
+    if on is not None and command[0].startswith("…"):  # `~bob …3kD9fQ`, as printed but unquoted
+        raise typer.BadParameter(f"expected one word after --on, got two: give --on {command[0]}")
     parsed = options.Options(
         argv=command,
         on=on,

@@ -12,7 +12,7 @@ from typing import Any
 from econode.pool.termination import start_thread
 from node.commands.accounts import match_accounts
 from node.commands.common import make_printable, shorten
-from node.commands.naming import find_peer
+from node.commands.naming import find_peer, get_noted_home
 from node.commands.sharing_words import format_peer_name
 from node.environments.capturing import capture
 from node.features.jobs import routes as job_routes
@@ -118,7 +118,10 @@ class Launch:
     def _ask_bids(self) -> list[CommandBid]:
         if (partner := self.options.on) is None:
             return list(self.link.call(routes.BIDS).bids)
-        partner = find_peer(partner)
+        nicknamed = find_peer(partner)
+        # This node's own name means a partner with the same host name.
+        if nicknamed != partner and nicknamed != get_noted_home().load_peer_id():
+            partner = nicknamed
         is_peer_id = partner.startswith("12D3KooW") and len(partner) == 52
         bids = self.link.call(routes.BIDS, seller=partner if is_peer_id else None).bids
         # A name that a peer claims will do, since the user is shown who runs the command.
