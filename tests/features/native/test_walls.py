@@ -80,7 +80,7 @@ def forge_reply(body, names=b"", is_last=True):
     frame = sys._getframe()
     while frame.f_code.co_name != "serve":
         frame = frame.f_back
-    replies = frame.f_locals["writing"]
+    replies = frame.f_locals["replies_fd"]
     os.write(replies, struct.pack(REPLY, b"o", is_last, len(names), len(body)) + names + body)
     signal.pause()
 
