@@ -43,7 +43,7 @@ class Host:
     def can_reach(self, *_, **__):
         return True
 
-    is_member = note_wanted = can_reach
+    is_member = refund_requested_data = can_reach
 
     def is_direct(self, peer):
         return not (self.is_relayed or self.hosts[peer].is_relayed)
