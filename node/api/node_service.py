@@ -104,7 +104,7 @@ class NodeService:
             )
         return self._committees[place.id]
 
-    async def look_at_market(self) -> None:
+    async def refresh_market(self) -> None:
         """On a light node, refresh other sellers' offers; see `Place.refresh_market`."""
         await self._node.main.refresh_market()
 

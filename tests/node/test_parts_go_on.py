@@ -130,12 +130,16 @@ async def test_work_that_a_failure_ended_is_begun_again(autojump_clock, kind):
     catch_up = Fake(has_heard=lambda: True, is_behind=lambda: False)
     node = Fake(
         main=Fake(
-            look_at_market=lambda _: trio.lowlevel.checkpoint(), seat=Fake(catch_up=catch_up)
+            refresh_market=lambda _: trio.lowlevel.checkpoint(), seat=Fake(catch_up=catch_up)
         ),
         executor=Fake(health=Fake(can_run=lambda _: True, on_change=[])),
         config=Fake(agent=Fake(enabled=False)),
     )
-    part = kind(node) if kind is Collector else kind(node, Fake(exact={b"a": "item"}, loans={}))
+    part = (
+        kind(node)
+        if kind is Collector
+        else kind(node, Fake(rerun_entries={b"a": "item"}, loans={}))
+    )
     part._collect = part._decide = part._run = work
     part._list_due, part._pending_inputs = lambda: {(b"a", b"b")}, {b"a": "sample"}
     part._publish = part._compare = lambda _: None

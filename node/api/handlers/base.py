@@ -68,7 +68,7 @@ class Handlers:
         async def handle(**parameters: Any) -> Any:
             if (route.light or light) == "refused":
                 raise refuse_light(f"{route.method} {route.path}")
-            await self._node.look_at_market()
+            await self._node.refresh_market()
             return await handler(**parameters)
 
         return handle

@@ -287,7 +287,7 @@ class Buyer:
         invited = [seller for market in active_markets for seller in market.invited]
         self._node.dial("calls", dict.fromkeys([*active_sellers, *invited]))
 
-    async def look_at_market(self, *, is_known: bool) -> None:
+    async def refresh_market(self, *, is_known: bool) -> None:
         """Have a light node, which holds no ledger, fetch the current offers. If the capability
         `is_known`, the fetch runs in the background, so calls go on while the members are
         unreachable.

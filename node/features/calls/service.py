@@ -52,7 +52,7 @@ class CallService:
         self._result_bytes = 0
 
     async def call(self, name: str, data: bytes, deliver: Deliver | None = None) -> Receipt:
-        await self._buyer.look_at_market(is_known=name in self._names)
+        await self._buyer.refresh_market(is_known=name in self._names)
         capability = self._resolve_capability(name)
         sellers = partial(self._list_sellers, capability)
         judge = partial(self._find_rate_refusal, capability.id)

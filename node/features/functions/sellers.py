@@ -174,7 +174,7 @@ class Sellers:
         needs = read_needs(request.needs)
         main = self._node.main
         require_tabs(main, "calls can be paid")
-        await self._buyer.look_at_market(is_known=bool(self._rates_max))
+        await self._buyer.refresh_market(is_known=bool(self._rates_max))
         amounts = (needs.cores, needs.memory_bytes) if needs else (0, 0)
         is_trading = describe_trading(main).works
         try:

@@ -144,7 +144,7 @@ class ModelService:
 
     async def _find_offered(self, name: str) -> str:
         is_known = name in self._shelf.own or name in self._shelf.list_others()
-        await self._buyer.look_at_market(is_known=is_known)
+        await self._buyer.refresh_market(is_known=is_known)
         if is_known or name in (others := self._shelf.list_others(afresh=True)):
             return name
         if (tagged := f"{name}:latest") in others or tagged in self._shelf.own:  # as in Ollama

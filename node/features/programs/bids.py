@@ -63,7 +63,7 @@ class Bids:
     async def collect(self, only_seller: bytes | None = None) -> CommandBids:
         """Get the bids of all sellers, or only of the one given. Raises Problem."""
         require_tabs(self._node.main, "commands can be paid")
-        await self._buyer.look_at_market(is_known=WARE in self._buyer.markets)
+        await self._buyer.refresh_market(is_known=WARE in self._buyer.markets)
         self._only_seller = only_seller
         connected = set(filter(self._wire.can_reach, self._list_sellers()))
         deadline = trio.current_time() + _RECONNECT_SECONDS

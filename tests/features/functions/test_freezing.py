@@ -56,7 +56,7 @@ def read_state(mark):
 async def run_turn(seller, turn, outcomes):
     context = replace(seller.make_context(), turn=turn)
     items = seller.make_items(work_in_two_processes, [()])
-    outcomes += (await seller.executor.execute_turn(SPEC.id, items, context)).ran
+    outcomes += (await seller.executor.execute_turn(SPEC.id, items, context)).results
 
 
 def list_marks(seller):

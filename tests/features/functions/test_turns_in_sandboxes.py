@@ -21,7 +21,7 @@ async def run_turn(seller, turn, seconds, fetch=None):
     context = replace(seller.make_context(), turn=turn)
     context = replace(context, fetch=fetch or context.fetch)
     items = seller.make_items(nap, [(each,) for each in seconds])
-    return (await seller.executor.execute_turn(SPEC.id, items, context)).ran
+    return (await seller.executor.execute_turn(SPEC.id, items, context)).results
 
 
 async def test_a_turn_ends_early_for_another_buyer_and_at_its_allowance(tmp_path):

@@ -247,8 +247,8 @@ async def test_a_worker_leaves_a_committee_to_its_strangers_and_takes_the_next(a
         (PEERS[4], Report(other, 1, False)),
     ):
         node.data[key, *REPORT_LOCATION] = encode_load_report(report)
-    assert node.services[Homing].is_held(node.grown.id)
+    assert node.services[Homing].are_credits_reserved(node.grown.id)
     node.grown.set_members([*PEERS[:4], *node.network.members[:2]])
     await node.live(60)
     assert node.followed[-1:] == [other]
-    assert not node.services[Homing].is_held(node.grown.id)
+    assert not node.services[Homing].are_credits_reserved(node.grown.id)

@@ -26,7 +26,7 @@ class Buyer:
         market = Market()
         self.place, self.node = market.place, market.place.node
         self.body, market.get_position = market.make_openings(1)[0][1], lambda: 1
-        self.place.look_at_market = self.place.flush = self._pass
+        self.place.refresh_market = self.place.flush = self._pass
         self.node.home.path, self.node.places = folder, {self.place.id: self.place}
         self.node.ledger = SimpleNamespace(get_task=self._get_task)
         self.node.services = {CapabilityLookup: versions.make_lookup(self.node)}
