@@ -373,10 +373,12 @@ class ReputationView:
     def list_columns(self) -> tuple[list[bytes], list[int], list[int], list[int]]:
         """`scores` as columns: agents, good masses, bad masses and scores."""
         agents = self._sorted_sellers.list_keys(self._records)
-        records = [self._records[agent] for agent in agents]
-        good = [record.good for record in records]
-        bad = [record.bad for record in records]
-        return agents, good, bad, [record.score_ppm for record in records]
+        # Each checkpoint calls this, so the loops over all agents run in C.
+        records = list(map(self._records.__getitem__, agents))
+        good = list(map(attrgetter("good"), records))
+        bad = list(map(attrgetter("bad"), records))
+        scores = list(map(attrgetter("score_ppm"), records))
+        return agents, good, bad, scores
 
     def pack_uncounted(self) -> bytes:
         """The ratings that the next snapshot will count, packed into rows of fixed size, in the

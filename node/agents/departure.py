@@ -38,7 +38,7 @@ async def depart(offers: Offers, agents: Sequence[tuple[Place, Agent]]) -> None:
     """Withdraw the node's offers, and wait until it owes no committee anything.
 
     The wait lasts at most DEPARTURE_SECONDS_MAX. With unrevealed commitments the limit is
-    REVEAL_WAIT_SECONDS_MAX, and after Ctrl-C there is no limit for them. A committee whose quorum
+    REVEAL_WAIT_SECONDS_MAX, and after Ctrl-C that wait is unlimited. A committee whose quorum
     is unreachable is sent nothing, because it would execute the operations only after the node's
     next start.
     """

@@ -380,7 +380,7 @@ class Following:
 
     def _to_transferred(self, brief: Brief) -> Transferred:
         """The event that tells listeners that the state was replaced, so that they reread it."""
-        # There is no snapshot behind this event, so the fields that describe one stay empty.
+        # A light node has no snapshot, so the event's snapshot fields stay empty.
         where = (self._follower.committee.id, brief.position, b"", brief.head)
         return Transferred(*where, b"", 0, b"", b"", (), ())
 

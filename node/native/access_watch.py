@@ -4,8 +4,8 @@ Python cannot see what compiled libraries and child programs open. So the kernel
 such system call before it runs (seccomp's user notification). If the path is missing or out of
 reach, the node writes a report into a pipe, which `econode.runtime.failures` reads.
 
-This is no security boundary: no right depends on a path that is read here. Paths are hostile. The
-node only tests whether they exist in the sandbox's view, which the sandbox may do too.
+This watcher is no security boundary: no right depends on a path that is read here. Paths are
+hostile. The node only tests whether they exist in the sandbox's view, which the sandbox may do too.
 """
 
 import os

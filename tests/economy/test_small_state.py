@@ -59,7 +59,7 @@ def test_a_checkpoint_takes_few_steps_and_bytes_for_each_agent():
     market = Market(*mix(1_000))
     rate(market, market.workers)
     market.state.dump()
-    assert count_lines(market.state.dump) < 25 * 1_000
+    assert count_lines(market.state.dump) < 20 * 1_000
     assert len(market.state.dump()) < 250 * 1_000
 
 
