@@ -46,7 +46,10 @@ def _find_repeat(state: State, workload: Workload) -> Item | None:
         next_overdue_at_s = inf
         for item in reversed(workload.out):
             expected_end_s = _estimate_end(item, local_run_s)
-            overdue_at_s = max(expected_end_s, min(expected_end_s + local_run_s, idle_deadline_s))
+            overdue_at_s = min(expected_end_s + local_run_s, idle_deadline_s)
+            # An item that has come back from a seller may do so again, whatever the estimate says.
+            if item.attempt <= 1:
+                overdue_at_s = max(overdue_at_s, expected_end_s)
             if state.now + local_run_s < expected_end_s or state.now >= overdue_at_s:
                 return item
             next_overdue_at_s = min(next_overdue_at_s, overdue_at_s)

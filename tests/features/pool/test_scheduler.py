@@ -124,6 +124,13 @@ def test_a_partners_call_is_repeated_only_once_it_is_overdue(kind, runs, seconds
     assert world.seconds < seconds
 
 
+def test_a_call_that_a_slow_partner_begins_again_does_not_hold_up_the_job():
+    """The partner stops the call at the end of its first allowance, and then gets it once more."""
+    world = run([1_000, 1_000], seller(slowness=1.9), workers=1, runs_here=True)
+    assert world.calls[1].attempt == 2
+    assert world.seconds <= 1.1 * world.plan.compute_home_seconds()
+
+
 def test_the_own_machine_keeps_a_process_pools_order_whatever_is_out():
     world = run([1] * 30, seller("stalls", slots=9), workers=1, runs_here=True, checks="none")
     assert [x.run.item for x in list_actions(world, actions.StartRun)] == world.calls
