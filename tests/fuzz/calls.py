@@ -14,8 +14,8 @@ from econode.client.call_socket import CallSocket
 from econode.client.transport import finish
 from identity import schema
 from identity.keys import PrivateKey
-from node.features.calls.buyer import Receipt
 from node.features.calls.exchanges import Paid, Unpaid
+from node.features.calls.orders import Receipt
 from node.features.calls.record_file import decode_record
 from node.features.calls.sold_ceiling import SoldCeiling
 from node.features.calls.wares import Work

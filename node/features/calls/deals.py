@@ -24,6 +24,7 @@ from node.logger.lines import about
 from node.machine.beat import read_trio_ms
 from node.machine.clock import read_clock_ms
 from node.place import NodeContext
+from node.problem import Problem
 from protocols.calls import messages
 from protocols.calls.accounts import ACCOUNT_TAB
 from protocols.calls.buying import Tab, bound_ceiling, check_answer_charge, check_bill, check_charge
@@ -67,6 +68,11 @@ class Deals:
         self.nursery: trio.Nursery | None = None
         self.on_ceiling_wanted: Callable[[Deal, Exchange], None] = lambda *_: None
         """Receives each answer whose seller has asked for a higher ceiling."""
+
+    def require_nursery(self) -> trio.Nursery:
+        if self.nursery is None:
+            raise Problem("not-ready", "the node is starting or stopping", status=503)
+        return self.nursery
 
     def get(self, seller: bytes) -> Deal:
         """Return the deal with a seller, creating it if needed. Its cover is updated from the

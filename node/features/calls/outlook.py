@@ -38,7 +38,7 @@ class Outlook:
                 self._buyer.markets.pop(ANY_WARE, None)
             elif self._buyer.deals.nursery is not None:
                 market = self._buyer.get_market(ANY_WARE, "any work", self._list_sellers)
-                self._buyer.request_quotes(market)
+                self._buyer.finder.request_quotes(market)
 
     def _list_sellers(self) -> list[bytes]:
         known = [terms.seller for terms, _ in self._node.services[Totals].list_open()]

@@ -13,8 +13,9 @@ import trio
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
 from node.features.calls import schemas
-from node.features.calls.buyer import Buyer, Deliver, Order, Receipt
+from node.features.calls.buyer import Buyer
 from node.features.calls.market import ABOVE_POSTED
+from node.features.calls.orders import Deliver, Order, Receipt
 from node.features.calls.outlook import Outlook
 from node.features.calls.seller import Seller
 from node.features.calls.totals import Totals

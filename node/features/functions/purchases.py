@@ -23,9 +23,10 @@ from econode.formats.file_calls import find_files
 from econode.formats.pack_format import LEFT_OUT, InvalidPack, read_statuses
 from identity.keys import compute_peer_id
 from node.features.calls.bought_runs import UNPAID_RUN_MS_MAX
-from node.features.calls.buyer import Buyer, Order
+from node.features.calls.buyer import Buyer
 from node.features.calls.exchanges import BoughtRun, Paid
 from node.features.calls.market import UNREACHED, Market
+from node.features.calls.orders import Order
 from node.features.calls.payer import Payer
 from node.features.calls.prepayments import Demand, Prepayments
 from node.features.calls.spending import Spending

@@ -214,7 +214,7 @@ class Sellers:
         have_all_quoted = len(quoted) >= min(QUOTED_SELLERS_MAX, len(market.list_sellers()))
         age_max_s = FRESH_SECONDS if have_all_quoted else _REQUOTE_SECONDS
         if trio.current_time() - market.asked_at > age_max_s:
-            self._buyer.request_quotes(market)
+            self._buyer.finder.request_quotes(market)
         with trio.move_on_at(market.asked_at + _QUOTES_SECONDS):
             while market.is_deciding and not quoted:
                 await market.lot.park()

@@ -11,7 +11,7 @@ from typing import Any, Protocol
 
 import msgspec
 
-from node.features.calls.buyer import Receipt
+from node.features.calls.orders import Receipt
 from node.features.models.nesting import Json, decode_object
 from node.features.models.usage import build_report
 from node.problem import Problem

@@ -5,8 +5,8 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
-from node.features.calls.buyer import Receipt
 from node.features.calls.exchanges import Paid
+from node.features.calls.orders import Receipt
 from node.features.models.answers import decode_fields
 from node.problem import Problem
 

@@ -7,7 +7,7 @@ move to another seller after its response has begun.
 import msgspec
 
 from identity.errors import InvalidBytes
-from node.features.calls.buyer import Receipt
+from node.features.calls.orders import Receipt
 from node.features.models.answers import frame_named
 from node.features.models.errors import wrap_for_anthropic
 from node.features.models.nesting import Json, decode_object

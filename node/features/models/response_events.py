@@ -5,7 +5,7 @@ from typing import Any
 
 import msgspec
 
-from node.features.calls.buyer import Receipt
+from node.features.calls.orders import Receipt
 from node.features.models.answers import frame_named
 from node.features.models.nesting import Json
 from node.features.models.parts import Part, Parts, Step, make_id

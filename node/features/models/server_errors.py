@@ -12,9 +12,9 @@ from typing import Any, Literal
 import msgspec
 
 from econode.selling.calling import REJECTING_STATUSES
-from node.features.calls.buyer import explain_rejection
 from node.features.calls.exchanges import Unpaid
 from node.features.calls.market import replace_unprintable
+from node.features.calls.orders import explain_rejection
 from node.features.calls.wares import CallFailed
 from node.problem import Problem
 from protocols.calls.messages import DETAIL_CHARS_MAX

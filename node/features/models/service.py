@@ -15,9 +15,10 @@ import trio
 
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
-from node.features.calls.buyer import Buyer, Deliver, Order, Receipt
+from node.features.calls.buyer import Buyer
 from node.features.calls.exchanges import Paid, Unpaid
 from node.features.calls.market import ABOVE_POSTED
+from node.features.calls.orders import Deliver, Order, Receipt
 from node.features.calls.wares import CallFailed, Work
 from node.features.models import schemas
 from node.features.models.aliases import add_aliases, find_model, resolve_alias
@@ -246,7 +247,7 @@ class ModelService:
                     seller_problem if seller_problem.type == "seller-failed" else problem
                 ) from None
         if choice.sellers:
-            self._buyer.note_conversation(_compute_conversation_id(meter), receipt.seller)
+            self._buyer.finder.note_conversation(_compute_conversation_id(meter), receipt.seller)
         return receipt
 
     def _list_sources(self, name: str) -> dict[bytes, Source]:

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from identity.keys import compute_peer_id
-from node.features.calls.buyer import Receipt
+from node.features.calls.orders import Receipt
 from node.features.models.nesting import Json, decode_object
 from protocols.calls.messages import REPORT_BYTES_MAX
 from protocols.calls.metering import TokenMeter

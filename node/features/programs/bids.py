@@ -85,7 +85,7 @@ class Bids:
             for seller in filter(self._wire.can_reach, market.invited):
                 market.waiting.add(seller)
                 self._wire.send(seller, Ask(WARE))
-        self._buyer.request_quotes(market)
+        self._buyer.finder.request_quotes(market)
         began = trio.current_time()
         while market.is_asking and self._should_keep_waiting(
             market, only_seller, trio.current_time() - began

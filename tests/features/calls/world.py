@@ -16,9 +16,10 @@ from identity import schema
 from identity.errors import InvalidBytes
 from identity.keys import PrivateKey
 from node.consensus.account import Ordered
-from node.features.calls.buyer import Buyer, Order
+from node.features.calls.buyer import Buyer
 from node.features.calls.claims import Claims
 from node.features.calls.debts import Debts
+from node.features.calls.orders import Order
 from node.features.calls.seller import Seller
 from node.features.calls.totals import Totals
 from node.features.calls.wares import Wares

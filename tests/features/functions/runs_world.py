@@ -91,7 +91,7 @@ class Story:
         services = {kind: self.alice[kind] for kind in (Buyer, Prepayments, Spending, Jobs)}
         keys = [self.sim.world.keys[name] for name in self.sim._models]
         market = services[Buyer].get_market(WARE, self.name, lambda: keys)
-        services[Buyer].request_quotes(market)
+        services[Buyer].finder.request_quotes(market)
         services[Files] = SimpleNamespace(store=None)
         sellers = services[Sellers] = make_sellers({})
         sellers.get_market, sellers.judge = lambda _: market, lambda *_: ""

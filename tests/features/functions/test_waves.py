@@ -73,7 +73,7 @@ class Partner:
         node.main.is_trading = self.sim._is_ordering
         services = {kind: node.services[kind] for kind in (Buyer, Prepayments, Spending)}
         market = services[Buyer].get_market(WARE, self.name, lambda: [self.key])
-        services[Buyer].request_quotes(market)
+        services[Buyer].finder.request_quotes(market)
         await pass_time(1)
         services[Files], services[Jobs] = SimpleNamespace(store=None), Jobs(node)
         sellers = services[Sellers] = make_sellers({})

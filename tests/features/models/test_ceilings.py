@@ -9,7 +9,8 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from identity import schema
-from node.features.calls.buyer import Buyer, Order
+from node.features.calls.buyer import Buyer
+from node.features.calls.orders import Order
 from node.features.calls.seller import Seller
 from node.features.models.message_events import MessageEvents
 from node.features.models.usage import build_report

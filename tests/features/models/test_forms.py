@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from node.features.calls.buyer import Receipt
 from node.features.calls.exchanges import Paid, Unpaid
+from node.features.calls.orders import Receipt
 from node.features.calls.wares import CallFailed
 from node.features.models.message_events import MessageEvents
 from node.features.models.message_requests import translate_message
