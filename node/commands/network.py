@@ -57,10 +57,13 @@ def status(
             work = short_status.fetch_work(client)
     rows = _list_trading(state.trading)
     if work and not shows_all:
+        pool, jobs = work
         rows = [
             (label, name_peers_in(text) if label == "trading" else text) for label, text in rows
         ]
-        rows += short_status.list_short_rows(state, *work)
+        if state.trading and state.trading.works and short_status.are_all_partners_offline(pool):
+            rows = [("trading", "works, but no partner is online")]
+        rows += short_status.list_short_rows(state, pool, jobs)
         # One alarm only repeats the rows on trading.
         repeated = f"{state.trading.reason}; {state.trading.remedy}" if state.trading else ""
         rows += [(label, text) for label, text in _list_troubles(state) if text != repeated]

@@ -1,13 +1,17 @@
 """Distinguishes a stopped node from one that is still starting or does not respond."""
 
+import sys
 import time
 
 from node.client.client import NodeClient, connect
+from node.commands.hints import hint
 from node.home.folder import Home
 from node.problem import Problem
 
 _START_SECONDS_MAX = 60.0
+_SILENT_SECONDS = 3.0
 _POLL_SECONDS = 0.2
+_WAITING = "waiting for the node to start; it may be asking a question in another terminal"
 
 
 def find_node(home: Home) -> NodeClient | None:
@@ -16,15 +20,19 @@ def find_node(home: Home) -> NodeClient | None:
     Returns None if no process uses the home. Raises Problem if a process does, but does not respond
     in time.
     """
-    until_s = time.monotonic() + _START_SECONDS_MAX
+    began_s = time.monotonic()
+    should_explain = sys.stderr.isatty()
     while True:
         try:
             return connect(home)
         except Problem as problem:
             if problem.type != "not-running":
                 raise
-        if is_free(home, until_s):
+        if is_free(home, began_s + _START_SECONDS_MAX):
             return None
+        if should_explain and time.monotonic() >= began_s + _SILENT_SECONDS:
+            hint(_WAITING, False)
+            should_explain = False
 
 
 def is_free(home: Home, until_s: float) -> bool:

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from node.client.client import NodeClient
 from node.commands.common import shorten
+from node.commands.naming import name_peers_in
 from node.commands.sharing_words import describe_state, format_peer_name
 from node.features.jobs import routes as job_routes
 from node.features.jobs.schemas import JobShown
@@ -32,6 +33,12 @@ def fetch_work(client: NodeClient) -> tuple[Pool, Sequence[JobShown]] | None:
             raise
         return None
     return pool, client.call(job_routes.LIST, state="running").jobs
+
+
+def are_all_partners_offline(pool: Pool) -> bool:
+    """False if there are no partners. A list that is cut short has the online machines first."""
+    others = [machine for machine in pool.machines if machine.relation != "this"]
+    return bool(others) and not any(machine.online for machine in others)
 
 
 def list_short_rows(state: Status, pool: Pool, jobs: Sequence[JobShown]) -> Rows:
@@ -131,7 +138,7 @@ def _describe_job(job: JobShown) -> str:
         text += f": {job.done}{total} done"
     if job.failed:
         text += f", {job.failed} failed"
-    return f"{text}; {job.waits}" if job.waits else text
+    return f"{text}; {name_peers_in(job.waits)}" if job.waits else text
 
 
 def _list_calls(state: Status, pool: Pool) -> Rows:

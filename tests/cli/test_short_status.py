@@ -35,7 +35,7 @@ def make(struct, **values):
 
 @pytest.fixture
 def status(monkeypatch, capsys, tmp_path):
-    def run(*, is_terminal=True, shows_all=False, is_old=False, **fields):
+    def run(*, is_terminal=True, shows_all=False, is_old=False, machines=MACHINES, **fields):
         usual = {"trading": Trading(True), "partners": PartnerList((), 49, ())}
         state = make(Status, own=OwnTrade(5_000, 0, 0, (), 0, 0, 0), **usual | fields)
         job = make(JobShown, id="3f9a", name="render", done=3, total=9)
@@ -43,7 +43,7 @@ def status(monkeypatch, capsys, tmp_path):
         def call(route, **query):
             if is_old:
                 raise Problem("not-found", "no such route", status=404)
-            return Pool(MACHINES, 50) if route is POOL else JobPage(20 * (job,))
+            return Pool(machines, len(machines)) if route is POOL else JobPage(20 * (job,))
 
         client = SimpleNamespace(status=lambda: state, call=call)
         monkeypatch.setattr(network, "open_client", lambda *_: nullcontext(client))
@@ -62,6 +62,16 @@ def test_fifty_machines_and_twenty_jobs_fit_on_a_screen(status):
     assert "jobs 3f9a render: 3 of 9 done" in lines
     assert "credits 5,000 free" in lines
     assert sum("GPU" in line for line in status(shows_all=True)) == 50
+
+
+def test_the_first_line_says_when_every_partner_is_offline(status):
+    this = MACHINES[0]
+    offline = replace(BOB, online=False)
+    assert status(machines=(this, offline))[0] == "trading works, but no partner is online"
+    assert status(machines=(this, BOB, offline))[0] == "trading works"
+    assert status(machines=(this,))[0] == "trading works"
+    stopped = Trading(False, "members-away", "it is off", "start it")
+    assert status(machines=(this, offline), trading=stopped)[0] == "trading STOPPED: it is off"
 
 
 def test_every_trouble_is_shown_once(status):

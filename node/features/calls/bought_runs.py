@@ -218,10 +218,24 @@ class BoughtRuns:
             if (run := exchange.run) and (payer := exchange.payer) and exchange.end is None:
                 self._raise_ceiling(exchange, run, payer, runs_by_job[payer.job])
                 self._cancel_if_due(exchange, run, payer, spenders)
-        busy_jobs = set(filter(None, runs_by_job))
+        self._update_jobs(running)
+
+    def _update_jobs(self, running: list[Exchange]) -> None:
+        runs_by_job: defaultdict[Job, list[Exchange]] = defaultdict(list)
+        for exchange in running:
+            if exchange.payer and exchange.payer.job:
+                runs_by_job[exchange.payer.job].append(exchange)
+        busy_jobs = set(runs_by_job)
         for job in self._busy_jobs | busy_jobs:
-            job.runs = runs_by_job[job]
+            runs = runs_by_job[job]
+            job.runs = len(runs)
+            is_stalled = runs and all(run.stalled_s >= _NOTICE_SECONDS for run in runs)
+            job.stall_reason = self._describe_stall(runs[0]) if is_stalled else ""
         self._busy_jobs = busy_jobs
+
+    def _describe_stall(self, exchange: Exchange) -> str:
+        cause = exchange.frozen if self._deals.get(exchange.seller).is_ready else None
+        return f"worker {compute_peer_id(exchange.seller)} {_STALL_MESSAGES[cause]}"
 
     def _handle_stall(self, deal: Deal, exchange: Exchange) -> None:
         if deal.is_ready and exchange.frozen is None:
@@ -231,7 +245,7 @@ class BoughtRuns:
         exchange.stalled_s += _TICK_SECONDS
         cause = exchange.frozen if deal.is_ready else None
         if exchange.stalled_s == _NOTICE_SECONDS:
-            exchange.on_notice(f"worker {compute_peer_id(deal.seller)} {_STALL_MESSAGES[cause]}")
+            exchange.on_notice(self._describe_stall(exchange))
         if exchange.cancelled_at is not None and exchange.payer and not deal.is_ready:
             exchange.payer.release()  # the seller may never return
         is_movable = cause != "ceiling" and exchange.cancelled_at is None and exchange.may_move()

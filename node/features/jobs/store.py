@@ -114,6 +114,8 @@ class Job:
     reserved: int = 0
     runs: int = 0
     """Its direct runs at sellers, as last counted."""
+    stall_reason: str = ""
+    """If all those runs are frozen or out of reach: the reason for one of them."""
 
     @property
     def reserved_credits(self) -> int:
@@ -216,7 +218,9 @@ class Job:
 
     def _explain_wait(self, now_ms: int) -> str:
         record = self.record
-        if record.order.kind != "executor" or record.report.closed:
+        if record.order.kind != "executor":  # an Executor may go on at home
+            return self.stall_reason
+        if record.report.closed:
             return ""
         if self.heard_ms and now_ms > self.heard_ms + _REPORT_TIMEOUT_MS:
             return "its program does not report: it may have been killed"
