@@ -4,8 +4,10 @@ The manifest, devnet.json in the devnet's folder, lists the nodes with their rol
 """
 
 import hashlib
+import os
 import random
 import socket
+from collections import deque
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated
@@ -38,6 +40,9 @@ PRICE_BASE_RANGE = (8, 16)
 _PORT_LOWEST = 20_000
 _PORT_TRIES_MAX = 10_000
 _EPHEMERAL_LOWEST_DEFAULT = 32_768
+_CLAIMS_KEPT = 64
+_claims: deque[int] = deque()
+"""The file descriptors that lock the ports which this process has chosen last."""
 
 
 class NodePlan(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
@@ -241,14 +246,15 @@ def choose_addresses(count: int) -> list[str]:
 
 def choose_ports(count: int) -> list[int]:
     """Free TCP ports of 127.0.0.1 outside of the range for outgoing connections, so that a killed
-    node finds its port still free when it restarts."""
+    node finds its port still free when it restarts. No other caller on this machine gets them for
+    a while, even if nothing listens there yet."""
     highest = min(_read_ephemeral_lowest(), 65_536) - 1
     if highest - _PORT_LOWEST < 1_000:
         highest = 65_535
     found: list[int] = []
     for _ in range(_PORT_TRIES_MAX):
         port = random.SystemRandom().randint(_PORT_LOWEST, highest)
-        if port not in found and _is_free(port):
+        if port not in found and _is_free(port) and _claim(port):
             found.append(port)
             if len(found) == count:
                 return found
@@ -270,6 +276,19 @@ def _is_free(port: int) -> bool:
             probe.bind(("127.0.0.1", port))
         except OSError:
             return False
+    return True
+
+
+def _claim(port: int) -> bool:
+    """Hold the UDP port of this number as a lock, which ends with the process at the latest."""
+    with socket.socket(type=socket.SOCK_DGRAM) as lock:
+        try:
+            lock.bind(("127.0.0.1", port))
+        except OSError:
+            return False
+        _claims.append(lock.detach())
+    if len(_claims) > _CLAIMS_KEPT:
+        os.close(_claims.popleft())
     return True
 
 

@@ -10,6 +10,7 @@ from contextlib import closing
 import pytest
 from typer.testing import CliRunner
 
+from devnet.manifest import choose_ports
 from node.commands.tree import choose_branch
 from tests.cli.people import ROOT, Person, make_environment
 from tests.waiting import wait_until
@@ -36,14 +37,8 @@ def _stop(process):
 
 
 def _found(person):
-    person.do("init", "--listen", f"/ip4/127.0.0.1/tcp/{_find_port()}")
+    person.do("init", "--listen", f"/ip4/127.0.0.1/tcp/{choose_ports(1)[0]}")
     person.do("genesis", "new", "solo")
-
-
-def _find_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
 
 
 def test_a_node_starts_stops_and_leaves_a_ledger_that_proves_itself(person):

@@ -1,5 +1,8 @@
 """A devnet's folder: made once, found again, and never on top of anything else."""
 
+import socket
+from itertools import chain, count
+
 import pytest
 
 from devnet import manifest
@@ -76,3 +79,11 @@ def test_ports_are_distinct_and_outside_of_what_connections_take():
     ports = manifest.choose_ports(20)
     assert len(set(ports)) == 20
     assert max(ports) < max(manifest._read_ephemeral_lowest(), 60_000)
+
+
+def test_a_chosen_port_is_not_chosen_again_before_anything_listens_there(monkeypatch):
+    (first,) = manifest.choose_ports(1)
+    draws = chain([first], count(20_000))
+    monkeypatch.setattr("random.SystemRandom.randint", lambda *_: next(draws))
+    assert manifest.choose_ports(1) != [first]
+    socket.create_server(("127.0.0.1", first)).close()

@@ -1,6 +1,5 @@
 """A tool of an MCP server as the program behind a capability."""
 
-import socket
 import subprocess
 import sys
 from contextlib import closing, contextmanager
@@ -9,6 +8,7 @@ from pathlib import Path
 import pytest
 from mcp_types import CallToolResult, TextContent
 
+from devnet.manifest import choose_ports
 from econode.gateways.mcp_tool import McpTool, _encode_result
 from econode.selling.serving import RunFailed
 from node.maintenance.doctor_network import try_connect
@@ -57,9 +57,7 @@ def serving(port):
 
 
 def test_a_server_at_a_url_may_go_and_come_back():
-    with socket.socket() as free:
-        free.bind(("127.0.0.1", 0))
-        port = free.getsockname()[1]
+    (port,) = choose_ports(1)
     with serving(port) as url:
         tool = McpTool(url, "add", HERE, 60)
         assert tool.run(b'{"a": 2, "b": 3}') == b"5"

@@ -2,17 +2,11 @@
 
 import json
 import shutil
-import socket
 
 import pytest
 
+from devnet.manifest import choose_ports
 from tests.system.network import RealNode, econode, read_place, wait_until
-
-
-def choose_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
 
 
 @pytest.fixture
@@ -33,7 +27,7 @@ def do(node: RealNode, *arguments: object):
 def test_two_people_found_a_network_by_hand(people, tmp_path):
     alice, bob = people
     for person in people:
-        do(person, "init", "--listen", f"/ip4/127.0.0.1/tcp/{choose_port()}")
+        do(person, "init", "--listen", f"/ip4/127.0.0.1/tcp/{choose_ports(1)[0]}")
     identity = do(bob, "id")["identity"]
     do(alice, "genesis", "new", "village", "--free", "1000")
     do(alice, "genesis", "add", identity, "--free", "1000")
@@ -66,7 +60,7 @@ def test_two_people_found_a_network_by_hand(people, tmp_path):
 def test_a_network_of_one(people, tmp_path):
     """Refused unless asked for; then it says f = 0, transfers work and tasks are refused."""
     alice, bob = people
-    do(alice, "init", "--listen", f"/ip4/127.0.0.1/tcp/{choose_port()}")
+    do(alice, "init", "--listen", f"/ip4/127.0.0.1/tcp/{choose_ports(1)[0]}")
     do(alice, "genesis", "new", "solo")
     refused = alice.econode("start", "--json")
     assert refused.code == 1
