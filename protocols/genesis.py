@@ -76,7 +76,8 @@ class Parameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_onl
     heartbeat_ms_min: Positive = 1_000
     """Shortest time between two heartbeats that a buyer may ask for."""
     delivery_phase_ms: Positive = 15_000
-    """Time to reveal a committed result that is not run again, and to show that members hold it."""
+    """For a task that no checker runs again: the seller's time to reveal its result, and to show
+    that members hold it."""
     accept_phase_ms: Positive = 3_600_000
     """Time for a buyer to accept or reject a result, unless its task sets another."""
     poor_pay_ppm: Ppm = 500_000
@@ -85,7 +86,8 @@ class Parameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_onl
     cancel_pay_ppm_min: Ppm = 250_000
     """The least that a seller is paid when the buyer cancels, as a share of the price."""
     score_excellent: Score = 80
-    """The least median score of a panel for the grade excellent (within half of the lease)."""
+    """The least median score of a panel for the grade excellent. The result must also arrive within
+    the first half of the lease."""
     score_satisfactory: Score = 50
     """The least median score for the grade satisfactory."""
     score_poor: Score = 20
@@ -125,7 +127,7 @@ class Parameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_onl
     by then waits for submitted solutions.
     """
     auction_solution_ms: Positive = 10_000
-    """How long accounts may submit better winners for such an unsolved auction."""
+    """How long accounts may submit better winners for an auction that members could not solve."""
     auction_phase_ms_min: Positive = 1_000
     """Shortest time for bids, for opening them, for delivering and for accepting."""
     price_interval_ms: Positive = 60_000
@@ -135,9 +137,9 @@ class Parameters(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_onl
     halt_deviation_ppm: Annotated[int, msgspec.Meta(ge=1, le=PPM)] = 100_000
     """How far awarded prices may be off their mean before the market is halted."""
     halt_window_ms: Annotated[int, msgspec.Meta(ge=1_000)] = 300_000
-    """The period over which that mean price is taken."""
+    """The period over which awarded prices are averaged, to decide on a market's halt."""
     halt_after_ms: Positive = 15_000
-    """How long all awarded prices must have deviated before a halt."""
+    """How long all awarded prices must have been too far off their mean before a halt."""
     halt_awards_min: Annotated[int, msgspec.Meta(ge=1, le=100_000)] = 32
     """The least number of awards within the window for a halt: fewer give no reliable mean."""
     halt_ms: Amount = 300_000
@@ -229,8 +231,8 @@ class Founding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         return 1
 
     def complete_parameters(self) -> Parameters:
-        """The parameters with `seats_by_consent` filled in. It is 0 for a committee that another
-        formed: any account with the bond may join."""
+        """The parameters with `seats_by_consent` set to 0, as in every committee that another
+        committee has formed. Any account with the bond may join it."""
         return msgspec.structs.replace(self.parameters, seats_by_consent=0)
 
     def get_predecessor(self) -> Predecessor | None:
@@ -255,7 +257,7 @@ class Genesis(Founding, frozen=True, forbid_unknown_fields=True):
         return None if self.predecessor is msgspec.UNSET else self.predecessor
 
     def compute_origin(self) -> bytes:
-        """The id of the first network in the line of predecessors; without any, the network's."""
+        """The id of this network's earliest predecessor, or its own id if it has none."""
         predecessor = self.get_predecessor()
         return predecessor.origin if predecessor else self.compute_network_id()
 

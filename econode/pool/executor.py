@@ -238,8 +238,8 @@ class Executor(concurrent.futures.Executor):
         arrivals = FileSaver(
             Path(_RESULTS if folder is None else folder).absolute(),
             self._rules,
-            keeps_returned=folder is not None and not self._rules.roots,
-            is_open=self._takes_files,
+            redirects_returned=folder is not None and not self._rules.roots,
+            allows_writes=self._takes_files,
         )
         self._endings = CallCompleter(self._scratch, cache, self._dispatcher, review, arrivals)
         self._dispatcher.on_fault = self._endings.fail_all

@@ -78,7 +78,7 @@ def list_members(
     summary += [
         (f"about {member.peer_id}", text)
         for member in membership.members
-        for text in _count(member, membership.q)
+        for text in _describe_votes(member, membership.q)
     ]
     if membership.gatekeeper:
         summary.append(("admits members", membership.gatekeeper))
@@ -96,9 +96,8 @@ def list_members(
 def _describe_applicant(applicant: "Applicant", membership: "Members") -> tuple[str, str]:
     is_candidate = membership.seats_by_consent and applicant.state == "admitted"
     wait = f" waits for {applicant.waits_for}" if applicant.waits_for else ""
-    return "candidate" if is_candidate else _APPLICANT_LABELS[
-        applicant.state
-    ], applicant.peer_id + wait
+    label = "candidate" if is_candidate else _APPLICANT_LABELS[applicant.state]
+    return label, applicant.peer_id + wait
 
 
 def describe_seat(client: "NodeClient", result: "Executed") -> str:
@@ -112,8 +111,7 @@ def describe_seat(client: "NodeClient", result: "Executed") -> str:
     return f"a member after position {membership.start}"
 
 
-def _count(member: "CommitteeMember", needed: int) -> list[str]:
-    """The votes about a member, in words."""
+def _describe_votes(member: "CommitteeMember", needed: int) -> list[str]:
     votes_by_successor = Counter(vote.successor for vote in member.votes)
     return [
         f"{count} of {needed} votes: " + ("remove it" if key is None else f"replace it by {key}")
@@ -229,7 +227,10 @@ def join(
             pairs = [("this node is", describe_seat(client, result))]
         elif result.fact["kind"] == "succession_began":
             pairs = [("takes effect", f"at {tell_clock(result.fact['due_ms'])}, unless vetoed")]
-    pairs += [("bonded", result.fact["bond"])] if replaces is None else [("in place of", replaces)]
+    if replaces is None:
+        pairs.append(("bonded", result.fact["bond"]))
+    else:
+        pairs.append(("in place of", replaces))
     show(result, json, lambda: render_pairs(pairs))
     hint("see `econode member list`; `econode status --all` shows the role", json)
 
@@ -360,6 +361,7 @@ def keep(
     Example:
       econode member keep 12D3KooWA…
     """
+    # Naming a member as its own successor withdraws the vote against it.
     _vote(member, member, committee, home, json)
 
 

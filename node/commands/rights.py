@@ -1,4 +1,4 @@
-"""The options of `econode peers` that trust a seller, and grant a buyer more."""
+"""The options of `econode peers` that trust a seller, or grant a buyer further rights."""
 
 import re
 from collections.abc import Collection, Iterator, Sequence
@@ -57,7 +57,8 @@ def show_rights(home: Path | None, as_json: bool, peer: str | None = None) -> No
 def grant_rights(
     peer: str, keys: Collection[str], folders: Sequence[str], home: Path | None, as_json: bool
 ) -> None:
-    """Add an account to the lists `keys`, and let it read `folders`, each given as NAME=FOLDER."""
+    """Grant `peer` the rights that `keys` name in [sharing] of config.toml, and let it read
+    `folders`, each given as NAME=FOLDER."""
     sharing = _load_sharing(home)
     check_other(peer, open_home(home))
     _, roster = read_machines(open_home(home))

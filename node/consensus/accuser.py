@@ -33,7 +33,7 @@ class Accuser:
         state = self._chain.state
         return state.stake.get(self._me, "free") >= max(1, state.parameters.operation_fee)
 
-    def is_ordered(self, offender: bytes) -> bool:
+    def is_pending(self, offender: bytes) -> bool:
         """Whether this node has submitted an accusation of `offender` that is still pending."""
         accusation = self._accusations.get(offender)
         pending = self._account.get_pending()

@@ -1,9 +1,9 @@
 """The encrypted bytes of one connection: read from its socket and written to it in one pass.
 
-py-libp2p makes a connection: TCP, Noise's handshake, the choice of yamux. From then on a
-`DirectWire` reads whatever the socket holds, decrypts all complete messages and returns them
-together; what is written goes out at once while the kernel takes it. No other task wakes up for
-that. The library's own way, `LibraryWire`, takes three turns of tasks to read a message and two to
+py-libp2p sets up a connection: TCP, Noise's handshake, the choice of yamux. From then on a
+`DirectWire` uses the socket itself, and wakes no other task. It reads all waiting bytes, decrypts
+the complete messages and returns them together. It writes at once if the kernel's buffer has room.
+`LibraryWire` goes through py-libp2p, which takes three task switches to read a message and two to
 write one.
 
 Both speak the same bytes, so each end of a connection may choose. `LIBRARY_VARIABLE` in the
@@ -35,8 +35,8 @@ _PACED_WEBSOCKET_READ_BYTES = 32 * 1024
 PLAIN_BYTES_MAX = 65_535 - 16
 """The most plaintext in one Noise message, beside its authentication tag."""
 _UNSENT_BYTES = 64 * 1024
-"""The data that may wait in the kernel, beside that in flight. No message can overtake it, and
-without a limit it is seconds' worth on a slow line."""
+"""The limit on unsent bytes in the kernel. Without it, an urgent message could wait behind seconds
+of queued data on a slow line."""
 _WRITE_AGAIN_SECONDS = 0.5
 _LENGTH_BYTES = 2
 _NONCE = struct.Struct("<4xQ")
@@ -49,9 +49,9 @@ class Wire(Protocol):
     async def read(self, pace: Pace | None = None) -> bytes:
         """Wait for data and return it decrypted. Raises the error that ended the connection.
 
-        With `pace`, reads one large message or a few small ones, and charges the decryption time to
-        `pace`. Returns at least one byte, except on a paced WebSocket, where each read of the
-        socket needs its own turn.
+        `pace` limits the peer's share of the processor. With it, a call reads only one large
+        message or a few small ones, and charges the decryption time to `pace`. The result has at
+        least one byte, except with `pace` on a WebSocket, where a call reads the socket only once.
         """
 
     def write_now(self, data: bytes) -> memoryview:

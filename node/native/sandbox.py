@@ -2,7 +2,7 @@
 
 Between calls the process is stopped. Everything that it writes is treated as hostile. The node
 sends several calls in one request over a pipe, and reads one reply for each (`child.py` has the
-format). `process.py` confines the process by Landlock, and the feature `programs` in a container.
+format). `process.py` confines the process by Landlock; the feature `programs` uses a container.
 """
 
 import json
@@ -99,7 +99,8 @@ class Reply(NamedTuple):
 
 
 class Pipes(NamedTuple):
-    """The process's ends of its pipes, and the end into which `AccessWatch` writes `failures`."""
+    """The process's ends of its pipes. `reports` is the write end of the pipe `failures`, on which
+    `AccessWatch` reports failed accesses to files."""
 
     requests: int
     replies: int
@@ -277,7 +278,7 @@ class Sandbox(ABC):
         The series may end early, but at least one call is made. Only the last outcome may name
         files or be a failure. `on_output` gets standard output and error. `turn` is this buyer's
         time slice: it limits the run time, and ends the series early when another buyer is waiting.
-        While it is frozen, all processes are stopped.
+        While `turn` is frozen, the sandbox's processes are stopped.
         """
         replies: list[Reply] = []
         self._begin_request(turn)

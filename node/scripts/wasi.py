@@ -300,10 +300,11 @@ class System(Host):
         if len(self._descriptors) >= OPEN_MAX:
             raise Denied(Errno.MFILE)
         if open_flags & TRUNCATE and not self._get_descriptor(fd).rights & PATH_SET_SIZE:
-            self._get_folder(fd)
+            self._get_folder(fd)  # its error comes first, if this is not a folder
             raise Denied(Errno.NOTCAPABLE)
         # Some libraries request all rights on anything they open, even the right to write a folder.
-        to_write = bool(rights & WRITE) and rights & FOLDER_RIGHTS != FOLDER_RIGHTS
+        asks_all_folder_rights = rights & FOLDER_RIGHTS == FOLDER_RIGHTS
+        to_write = bool(rights & WRITE) and not asks_all_folder_rights
         entry = self._disk.open(
             *self._read_base_and_path(fd, at, size), open_flags, to_write=to_write
         )
@@ -383,7 +384,8 @@ class System(Host):
         access_flags = flags & 3
         modify_flags = flags >> 2 & 3
         now = self._disk.tick()
-        if TIME_GIVEN | TIME_NOW in (access_flags, modify_flags):
+        contradiction = TIME_GIVEN | TIME_NOW
+        if contradiction in (access_flags, modify_flags):
             raise Denied(Errno.INVAL)
         if access_flags:
             entry.accessed_ns = now if access_flags == TIME_NOW else accessed

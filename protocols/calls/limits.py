@@ -45,7 +45,7 @@ def fit_limits(meter: TokenMeter, rates: Rates, context: int, budget: int) -> Li
 
 
 def count_tokens_ahead(outputs: int, outputs_max: int) -> int:
-    """How many tokens beyond the `outputs` so far an answer's price ceiling should cover."""
+    """The further tokens that an answer's price ceiling should cover, after `outputs` tokens."""
     ahead = min(max(_AHEAD_TOKENS_MIN, outputs), _AHEAD_TOKENS_MAX)
     return max(0, min(ahead, outputs_max - outputs))
 

@@ -12,7 +12,7 @@ FIRST_BYTE_US_FLOOR = 50_000
 SPREAD_FACTOR = 3
 """If the best seller is busy, a call goes to one that ranks at most this many times worse."""
 HISTORY_MS = 60_000
-"""How long a seller's measured latency counts, and its failures after its pause has ended."""
+"""How long a measured latency counts, and how long failures count after a seller's pause."""
 PAUSE_MS = 1_000
 PAUSE_MS_MAX = 600_000
 CHEAT_PAUSE_MS = 86_400_000
@@ -47,7 +47,7 @@ class SellerRecord:
     note: str = ""
     """Why the seller last declined or failed."""
     has_wide_tabs: bool = False
-    """Whether the seller honours any unspent cover that is in escrow."""
+    """Whether the seller honours any amount of the buyer's unspent prepaid credits."""
     bills_cores: bool = False
     """Whether its rate for time applies to each core that a call reserves."""
     quote: Quote | None = None

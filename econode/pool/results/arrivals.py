@@ -2,7 +2,7 @@
 
 The files' names and contents are untrusted. Only new files of known kinds of data arrive, unless
 the user has named their folder in `outputs`, or trusts the partner. Other files are set aside in a
-separate results folder. No file may leave the folder.
+separate results folder. No name may lead outside either folder.
 
 A call is one run of a function that the user's program has submitted to an Executor. Its result
 names a file by holding the file's path. The own machine is the buyer's, where the program runs.
@@ -63,9 +63,9 @@ def has_content(path: Path, content: Content) -> bool:
 class FileSaver:
     """Saves the files that calls wrote, in the program's folder or else below `results`.
 
-    If `keeps_returned` is True, the files that a result names always go below `results`, wherever
-    the call ran. If `is_open` is False, no partner may write into the program's folder, so all its
-    files go below `results`.
+    If `redirects_returned` is True, the files that a result names always go below `results`,
+    wherever the call ran. If `allows_writes` is False, no partner may write into the program's
+    folder, so all its files go below `results`.
     """
 
     def __init__(
@@ -73,14 +73,14 @@ class FileSaver:
         results: Path,
         rules: OfferRules = OfferRules(),  # noqa: B008 (a tuple)
         *,
-        keeps_returned: bool = False,
-        is_open: bool = True,
+        redirects_returned: bool = False,
+        allows_writes: bool = True,
     ) -> None:
         self._results = results
         self._rules = rules
         self._warn = Warner()
-        self._keeps_returned = keeps_returned
-        self._allows_writes = is_open
+        self._redirects_returned = redirects_returned
+        self._allows_writes = allows_writes
         self._returned: set[Path] = set()
         self._backups = ReplacedFiles()
 
@@ -89,7 +89,7 @@ class FileSaver:
         for name, content in list_written(outcome, notes).items():
             if content is None:
                 return _TOO_MANY_FILES
-            goes_to_results = self._keeps_returned and isinstance(content, Path)
+            goes_to_results = self._redirects_returned and isinstance(content, Path)
             if not goes_to_results and (
                 reason := self._find_write_refusal(call, notes, name, content, is_trusted)
             ):
@@ -115,9 +115,11 @@ class FileSaver:
         for name, content in transferred.items():
             description = f"{call.program.name} wrote {name[:200]!r}"
             try:
-                if self._keeps_returned and isinstance(content, Path):
+                if self._redirects_returned and isinstance(content, Path):
                     arrived[name] = _write(results_folder / _to_safe_path(name), content)
-                elif not (reason := self._place(call, notes, name, content, is_trusted)):
+                    continue
+                reason = self._try_write(call, notes, name, content, is_trusted)
+                if not reason:
                     arrived[name] = Path(name)
                 else:
                     arrived[name] = _set_aside(results_folder, name, content)
@@ -128,7 +130,7 @@ class FileSaver:
             except (InvalidFileList, OSError) as error:
                 raise FunctionFailed(f"{description}, which cannot be saved: {error}") from None
         for name in sorted(notes.removed, reverse=True):  # a folder's content goes first
-            if reason := self._remove(call, name, is_trusted):
+            if reason := self._try_remove(call, name, is_trusted):
                 self._warn(f"{call.program.name} deleted {name[:200]!r}, which {reason}", "deleted")
         folder = call.context.folder
         return [
@@ -146,16 +148,16 @@ class FileSaver:
                 "same name",
             )
         self._returned.update(outcome.files)
-        if self._keeps_returned:
+        if self._redirects_returned:
             results_folder = self._results / os.urandom(6).hex()
             pairs = zip(notes.attached, outcome.files, strict=True)
-            copies = {name: path for (name, _), path in pairs}
-            copies = {name: _write(results_folder / name, path) for name, path in copies.items()}
+            sources = {name: path for (name, _), path in pairs}
+            copies = {name: _write(results_folder / name, path) for name, path in sources.items()}
             return [copies[name] for name, _ in notes.attached]
         pairs = zip(notes.attached, outcome.files, strict=True)
         return [path if is_absolute else Path(name) for (name, is_absolute), path in pairs]
 
-    def _place(
+    def _try_write(
         self, call: Call, notes: Notes, name: str, content: bytes | Path, is_trusted: bool
     ) -> str:
         """Write a file into the program's folder. Returns the reason if that is not allowed or
@@ -175,8 +177,9 @@ class FileSaver:
             return f"cannot be written here ({error.strerror or error})"
         return ""
 
-    def _remove(self, call: Call, name: str, is_trusted: bool) -> str:
-        """Delete a file or an empty folder. Returns as `_place` does."""
+    def _try_remove(self, call: Call, name: str, is_trusted: bool) -> str:
+        """Delete a file or an empty folder. Returns the reason if that is not allowed or fails, and
+        an empty string on success."""
         path = Path(call.context.folder, name)
         if reason := self._find_removal_refusal(call, name, is_trusted):
             return reason
@@ -263,7 +266,8 @@ class FileSaver:
 
 
 def _has_changed(call: Call, name: str) -> bool:
-    """Whether a file has changed on this machine since the call left, or was submitted."""
+    """Whether a file differs from the listing that was sent with the call. For an unlisted file:
+    whether it has changed since the call was submitted."""
     path = os.path.join(call.context.folder, name)
     if name in call.reads.listing:
         return read_entry(path) != call.reads.listing[name]

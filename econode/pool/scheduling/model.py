@@ -49,7 +49,7 @@ class Placement(Enum):
 
     ANYWHERE = auto()
     ON_HOLD = auto()
-    """None is sent until this machine has repeated an item that failed at a seller."""
+    """No item is sent until this machine has repeated one that failed at a seller."""
     HOME = auto()
     NOWHERE = auto()
 
@@ -131,7 +131,7 @@ class Workload:
     first_task_s: float = field(default=inf, init=False)
     no_tasks_until_s: float = field(default=0.0, init=False)
     variation: Variation = field(default=Variation(), init=False)
-    """The parts of results that differ between runs. The driver updates it in each study."""
+    """The parts of results that differ between runs. The driver finds them in a `Run.is_study`."""
     timing: Timing = field(default_factory=Timing, init=False)
     burst: Burst = field(default_factory=Burst, init=False)
     waiting: "OrderedDict[Item, None]" = field(default_factory=OrderedDict, init=False)
@@ -185,7 +185,7 @@ class Seller:
     rank: int = 0
     """Its place by price, expected finish and reputation; lower is better."""
     keeps_runs: bool = False
-    """Whether its packs outlive their allowance and their connection."""
+    """Whether its packs go on after their allowed time has passed, or the connection is lost."""
     bytes_per_s: int = 0
     """The measured speed of the link to it; 0 if unknown."""
     link_free_s: float = 0.0
@@ -265,7 +265,7 @@ class Check:
     is_first: bool = False
     """Whether all the account's results wait for this check."""
     is_spare: bool = False
-    """Whether it only stands in for a first check whose item is slow to come."""
+    """Whether it only stands in for the check that all results wait for, whose item is late."""
     is_open: bool = True
     is_doubtful: bool = False
     needs_study: bool = False
@@ -284,7 +284,8 @@ class Check:
 
 @dataclass(slots=True, eq=False)
 class Run:
-    """A run on this machine. It ends its item, unless it `is_imitation` of a seller's run."""
+    """A run on this machine. Its outcome is the item's result, unless it `is_imitation`: then it
+    only repeats a seller's run as a check."""
 
     item: Item
     began_s: float

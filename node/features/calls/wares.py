@@ -60,7 +60,8 @@ class Work:
     run: bytes = b""
     """The buyer's id for the call, if the call outlives its session."""
     is_paid: Callable[[], bool] = lambda: True
-    """Whether the buyer has signed for nearly all the time so far. It stays valid after the end."""
+    """Whether the buyer's signed payments cover nearly all the run time so far. This may still be
+    asked after the call has ended."""
     limit_ms: int = 0
     """If set, this time limit replaces the allowance in the input, and the call may be frozen."""
     files: list[FileRef] = field(default_factory=list)
@@ -68,7 +69,7 @@ class Work:
     announce: Callable[[], Awaitable[None]] | None = None
     """Tells the buyer that a model's server has accepted the call."""
     ceiling: SoldCeiling | None = None
-    """If set, a model's answer may go on only while this allows its price."""
+    """If set, a model's answer goes on only while its price stays within this ceiling."""
     discount: int = 0
     """The millionths of a credit that are taken off the price."""
     report: bytes = b""
@@ -204,8 +205,8 @@ class Wares:
         millisecond.
         """
         self.derived: dict[bytes, Callable[[Ware], Ware | str]] = {}
-        """By id: makes a further ware, with the price and the buyers of one that is sold by time,
-        or says why that is not sold."""
+        """Factories by capability id. Each takes a ware that is sold by time. It returns a further
+        ware with the same price and buyers, or the reason why that is not for sale."""
         self._timed: dict[bytes, Ware] = {}
         self._capabilities: dict[bytes, _CapabilityWare] = {}
         self._cache_stamp = (-1, 0.0)

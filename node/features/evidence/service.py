@@ -133,7 +133,7 @@ class EvidenceService:
         return chosen
 
     async def _accuse(self, place: Place, claim: Claim, proof: Evidence) -> None:
-        if place.accuser.is_ordered(claim.offender):
+        if place.accuser.is_pending(claim.offender):
             raise Problem(
                 "already-ordered",
                 "this node already has an accusation of cheating pending in committee"
@@ -276,7 +276,7 @@ class EvidenceService:
         if is_punished:
             return "punished"
         places = self._node.places.values()
-        if any(place.accuser.is_ordered(claim.offender) for place in places):
+        if any(place.accuser.is_pending(claim.offender) for place in places):
             return "ordered"
         if claim.kind == "votes":
             members = self._node.services[Docket].find_committee(claim.committee, claim.epoch)

@@ -193,9 +193,11 @@ class _Results:
                     self.must_stop = True
                     return
                 outcome = make_output_failure(len(outcome), bytes_left)
-            status, body = (
-                (OUTPUT, outcome) if isinstance(outcome, bytes) else self._record_failure(outcome)
-            )
+            if isinstance(outcome, bytes):
+                status = OUTPUT
+                body = outcome
+            else:
+                status, body = self._record_failure(outcome)
             self.collected.append((status, body))
             self._output_bytes += len(body)
         is_over_limit = self._output_bytes > OUTPUT_BYTES_MAX or self._failures >= FAILURES_MAX
@@ -217,7 +219,8 @@ class _Results:
         its own, which saves copying it.
         """
         left_out = [(LEFT_OUT, b"")] * (self._call_count - len(self.collected))
-        *parts, last = filter(None, encode_result_parts(self.collected + left_out))
+        encoded = encode_result_parts(self.collected + left_out)
+        *parts, last = (part for part in encoded if part)
         if len(last) > OUTPUT_BYTES_MAX:
             return [b"".join(parts), last]
         return [b"".join([*parts, last])]
@@ -230,7 +233,8 @@ def _make_context(files: Files, work: Work, head: Head, pins: ExitStack) -> RunC
     outage_max_s = UNFOLLOWED_SECONDS_MAX if work.run else 0.0  # a worker is idle meanwhile
 
     async def fetch(named: NamedFile) -> Path:
-        pins.enter_context(files.store.pin(file := FileRef(named.root, named.size)))
+        file = FileRef(named.root, named.size)
+        pins.enter_context(files.store.pin(file))
         try:
             return await files.transfers.fetch(
                 file, [buyer], buyer, away_s=outage_max_s, is_from_buyer=True

@@ -34,7 +34,7 @@ class Listings:
         return choose_capability(state, name, None, self._node.key.public, self.list_offers())
 
     def list_offers(self) -> OffersBySeller:
-        """The ledger's offers, and the listed capabilities that those lack."""
+        """Each seller's offers in the ledger, and the capabilities that only its listing has."""
         offers = dict(self._node.main.chain.state.offers())
         for seller, listed in self._list_current().items():
             merged = {offer.id: offer for offer in offers.get(seller, ())}
@@ -57,7 +57,7 @@ class Listings:
         }
 
     def find_resources(self, seller: bytes) -> Resources | None:
-        """The machine that a seller states; None if it states none."""
+        """The cores, memory and GPUs that a seller advertises; None if it advertises none."""
         if seller in self._list_current() and (listing := self._read_listing(seller)):
             return listing.resources
         agent = self._node.main.chain.state.books.agents.get(seller)
@@ -83,8 +83,9 @@ class Listings:
     def _list_candidates(self) -> list[bytes]:
         """The accounts whose listings count now.
 
-        Listings outlast a stop. While the committee works, a seller that has neither an offer in
-        the ledger nor a connection to this node is taken to be off, and no call waits for it.
+        A listing stays published after its seller has shut down. So while the committee is
+        reachable, a seller with no offer in the ledger and no connection to this node counts as
+        offline, and no call waits for it.
         """
         node = self._node
         if is_committee_unavailable(node.main):
@@ -94,8 +95,11 @@ class Listings:
         return [key for key in connected if key in node.own_machines or not state.get_offer(key)]
 
     def _read_listing(self, seller: bytes) -> SellerListing | None:
-        """A seller's listing. It expires with the seller's card, except for the owner's machines:
-        those may be unable to renew their cards while the committee is away."""
+        """A seller's listing; None once the seller's entry in the directory (its card) has expired.
+
+        The owner's machines are exempt. They may be unable to renew their cards while the committee
+        is unreachable.
+        """
         directory = self._node.logs.directory
         published = directory.get_data(seller, *LISTING)
         card = directory.get_offer(seller)

@@ -13,7 +13,7 @@ from protocols.evidence import Evidence
 async def accuse(monkeypatch, kind, reason):
     order = AsyncMock(side_effect=explain_reason(reason))
     monkeypatch.setattr(service, "order", order)
-    place = Mock(**{"accuser.is_ordered.return_value": False})
+    place = Mock(**{"accuser.is_pending.return_value": False})
     told = Evidence(kind, bytes(16), b"one", b"other")
     await service.EvidenceService(Mock())._accuse(place, Mock(kind=kind), told)
     return order.await_count
