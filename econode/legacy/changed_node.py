@@ -20,6 +20,7 @@ from econode.legacy.adapters import (
     former_call,
     former_method,
     load,
+    rename_attribute,
     rename_parameters,
     reorder_parameters,
     serve_former_names,
@@ -141,6 +142,9 @@ def _accuser(today: Function, self: Any, place: Any) -> None:
 def _on_evidence(self: Any, evidence: Any) -> None:
     for accuse in self._account._driver._accusers.get(self._seat.core.committee.id, ()):
         accuse(evidence)
+
+
+rename_attribute("node.consensus.accuser:Accuser.is_ordered", "is_pending")
 
 
 @former_call("node.consensus.account:Ordered.settle")
