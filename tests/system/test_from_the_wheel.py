@@ -48,6 +48,7 @@ class Owner:
             "HOME": str(self.home),
             "PATH": f"{self.home}/.venv/bin:{folder}:/usr/bin:/bin",
             "UV_CONFIG_FILE": str(folder / "uv.toml"),
+            "ECONODE_SHARING_PRIORITY": "normal",  # else other tests count as the owner's load
         }
         self.type(f"uv venv --python {PYTHON}")
 
