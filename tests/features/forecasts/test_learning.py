@@ -1,13 +1,14 @@
 """Sellers that learn, and second copies, against the same market without them."""
 
 import random
+from statistics import mean
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from crdt.facts import Awarded, TaskBid, TaskTerms
-from devnet.experiments.learning import FLAT, divide, hurry, sell
+from devnet.experiments.learning import FLAT, SEEDS, divide, hurry, sell
 from protocols.forecast.learner import SPEED_MAX, Learner
 
 EQUAL, SLOW = [(1, 1, 1)], [(2, 1, 1)]
@@ -17,7 +18,13 @@ ALONE = Awarded(ME, 1, ME, 500, 500, 0, 10**6, ME, (TaskBid(ME, 500, 1),))
 
 @pytest.mark.full
 def test_a_slow_seller_loses_less_by_learning():
-    learnt, fixed = (sell([own, None, None], 300, SLOW).gain for own in (None, "rate"))
+    """One seed is not enough: the gain by learning varies severalfold between seeds."""
+
+    def measure_gain(pricing):
+        return mean(sell([pricing, None, None], 300, SLOW, seed=seed).gain for seed in SEEDS)
+
+    learnt = measure_gain(None)
+    fixed = measure_gain("rate")
     assert fixed < 0
     assert learnt > fixed + 0.1
 
