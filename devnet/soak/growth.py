@@ -14,6 +14,8 @@ WARM_SHARE = 3
 """Growth is measured after the first third of the run, when caches and pools are full."""
 MEMORY_GROWTH_MAX = 0.25
 OPEN_FILES_GROWTH_MAX = 32
+_PEAK_READINGS_MIN = 20
+"""Five minutes of readings. In less time, the node may not have started all its sandboxes."""
 VOTES_BYTES_MAX = 128 * _MIB
 OTHER_BYTES_MAX = 64 * _MIB
 """Limit for everything in a home except its ledger, votes, blobs and files: logs, temporary
@@ -48,8 +50,7 @@ class Growth:
         found = []
         if last.memory > warm.memory * (1 + MEMORY_GROWTH_MAX):
             found.append(f"memory grew from {warm.memory // _MIB} to {last.memory // _MIB} MiB")
-        if last.open_files > warm.open_files + OPEN_FILES_GROWTH_MAX:
-            found.append(f"open files grew from {warm.open_files} to {last.open_files}")
+        found += self._find_leaked_files()
         if last.votes > VOTES_BYTES_MAX:
             found.append(f"the vote log has {last.votes // _MIB} MiB")
         if last.files > FILE_STORE_BYTES * 1.25:  # hash trees and partial files add to it
@@ -57,6 +58,18 @@ class Growth:
         if last.other > OTHER_BYTES_MAX:
             found.append(f"{last.other // _MIB} MiB besides ledger, votes, blobs and files")
         return found
+
+    def _find_leaked_files(self) -> list[str]:
+        """Sandboxes come and go, each with a dozen open files. Only a leak keeps the whole last
+        third of the run above the peak of the first."""
+        count = len(self.readings) // WARM_SHARE
+        if count < _PEAK_READINGS_MIN:
+            return []
+        early_peak = max(reading.open_files for reading in self.readings[:count])
+        late_floor = min(reading.open_files for reading in self.readings[-count:])
+        if late_floor > early_peak + OPEN_FILES_GROWTH_MAX:
+            return [f"open files grew from {early_peak} to {late_floor}"]
+        return []
 
 
 def read(node: Node) -> Reading:

@@ -33,6 +33,16 @@ def test_growth_counts_from_when_caches_are_full():
     assert Growth(hoarding).list_findings() == ["the store of files has 96 MiB"]
 
 
+def test_leaked_files_are_told_from_those_of_sandboxes_that_come_and_go():
+    def judge_counts(counts):
+        return Growth([Reading(MIB, count, 0, 0, 0, 0) for count in counts]).list_findings()
+
+    swinging = [40 + 13 * (number % 7) for number in range(237)]
+    assert judge_counts(swinging) == []
+    leaking = [count + 2 * number for number, count in enumerate(swinging)]
+    assert judge_counts(leaking) == ["open files grew from 270 to 362"]
+
+
 def test_a_judge_tells_a_rhyme_from_another_text():
     def score(output):
         case = {"input": "cml2ZXI=", "output": output}  # river
