@@ -22,7 +22,7 @@ from node.ledger.states import read_checkpoint
 from protocols.economy.chain import Chain
 from tests.legacy.make_homes import FOLDER, LIGHT, MEMBERS
 
-COMMITS = ("4485652", "270ddf4", "f276da20", "55ff459b", "b6d4dc9e")
+COMMITS = ("4485652", "270ddf4", "f276da20", "55ff459b", "b6d4dc9e", "c43813e5")
 CHANGED = "a final rule has changed: give it a new version in protocols/economy/semantics.py"
 
 
