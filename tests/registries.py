@@ -76,6 +76,7 @@ REMEDIES: dict[str, dict[str, str]] = {
         "has_a_scene": 'ask "METHOD /path", written out, in tests/system/test_every_change.py'
     },
     "system/test_examples.py": {"has_a_test": "add the test to tests/system/test_examples.py"},
+    "system/test_newer.py": {"": "a patch quotes a changed line: update tests/system/newer.py"},
     "system/test_pages.py": {
         "navigation": "add the page to `nav` in mkdocs.yml",
         "still_needed": "remove it from tests/system/page_steps.py or tests/system/test_pages.py",

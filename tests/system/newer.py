@@ -32,7 +32,7 @@ PATCHES = {
         ("\n\n\nclass Bond(", "\n    note: Name | None = None\n\n\nclass Bond("),
     ],
     "protocols/economy/members/fees.py": [
-        ("fee, signer = books.parameters.operation_fee,", f"fee, signer = {TWICE},"),
+        ("    fee = books.parameters.operation_fee\n", f"    fee = {TWICE}\n"),
     ],
     "protocols/messages.py": [
         ("    complains: bool = False\n", '    complains: bool = False\n    mood: str = "well"\n'),
@@ -45,11 +45,14 @@ def make_newer(folder: Path) -> Path:
     for package in PACKAGES:
         ignore = shutil.ignore_patterns("__pycache__")
         shutil.copytree(ROOT / package, folder / package, ignore=ignore)
-    for name, changes in PATCHES.items():
-        path = folder / name
-        text = path.read_text()
-        for old, new in changes:
-            assert text.count(old) == 1, f"{name}: {old!r}"
-            text = text.replace(old, new)
-        path.write_text(text)
+    for name in PATCHES:
+        (folder / name).write_text(read_patched(name))
     return folder
+
+
+def read_patched(name: str) -> str:
+    text = (ROOT / name).read_text()
+    for old, new in PATCHES[name]:
+        assert text.count(old) == 1, f"{name}: {old!r}"
+        text = text.replace(old, new)
+    return text

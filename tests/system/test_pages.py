@@ -56,6 +56,8 @@ SHARING = (
 )
 """These restart no node and change no member, so they share one network. Only `make test-full`
 follows the others, on a network each."""
+WITH_OWN_TEST = ("README.md", "pool.md", "exec.md", "machines.md")
+"""These need a network that `up` and `join` have made; see also test_guides.py."""
 DEVNET = ROOT / "docs" / "extras" / "devnet.md"
 MOOD = Capability(
     name="mood", kind="python", target="mood:find", verification="votes", answers="glad,sad,angry"
@@ -99,7 +101,7 @@ def run_town(tmp_path):
     [
         pytest.param(page, id=page.name, marks=pytest.mark.full)
         for page in PAGES
-        if list_run(page) and page.name not in ("README.md", "pool.md", DEVNET.name, *SHARING)
+        if list_run(page) and page.name not in (*WITH_OWN_TEST, DEVNET.name, *SHARING)
     ],
 )
 def test_a_page(page, town, tmp_path):
