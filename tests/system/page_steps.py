@@ -173,6 +173,17 @@ def run_a_model(desk, _):
 def export_the_token(desk, town):
     told = re.findall("(OPENAI_[A-Z_]+)=(.*)", desk.out)
     desk.stand_ins["import openai"] = f"import openai, os\nos.environ.update({told!r})"
+    sell_the_model(desk, town)
+
+
+@before("--for codex")
+def name_a_model(desk, town):
+    run_a_model(desk, town)
+    sell_the_model(desk, town)
+    desk.stand_ins["qwen3:8b"] = town.nodes[0].client.call(LIST_MODELS).data[0].id
+
+
+def sell_the_model(desk, town):
     desk.home, me = town.nodes[1].home.path, town.nodes[0]
     desk.start(f"econode serve --openai {desk.stand_ins['http://127.0.0.1:8080/v1']}")
     desk.home = me.home.path
