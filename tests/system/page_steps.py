@@ -190,6 +190,14 @@ def sell_the_model(desk, town):
     wait_until(lambda: any(x.price_out for x in me.client.call(LIST_MODELS).data), "the model")
 
 
+@before("econode relay ")
+def relay_on_loopback(desk, town):
+    network_id = town.nodes[0].client.status().network_id
+    desk.stand_ins["NETWORK_ID"] = f"{network_id} --listen {make_address()}"
+    desk.home = desk.folder / "relay"
+    desk.until = "econode up --relay"
+
+
 @before("econode serve --http")
 def run_the_service(desk, _):
     service = desk.stack.enter_context(OwnService(EXAMPLES / "word_service.py"))

@@ -72,9 +72,10 @@ class Settling:
         body = request.operation.body
         nonce = request.operation.nonce
         assert isinstance(body, OpenTasks)
-        record.undecided[request.digest] = once.Begun(
-            place.id, place.chain.get_position(), request.data
-        )
+        # After a restart the log is searched from this position on. The operation of a repeated
+        # request may be in the log already.
+        since = operation.position - 1 if operation.position else place.chain.get_position()
+        record.undecided[request.digest] = once.Begun(place.id, since, request.data)
         self._signed_operations[request.digest] = operation
         record.paid += place.chain.state.parameters.operation_fee + body.pool
         for index, spec in enumerate(body.tasks):

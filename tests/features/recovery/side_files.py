@@ -79,6 +79,8 @@ async def jobs(owner, _):
         job = service.begin(bytes(32), None, JobOrder("0" * 32, "job"))
         id_, ordered = await open_task(owner)
         await service.settling.record(job, owner.place, [b"m" * 16], ordered)
+        # Otherwise a restart would not find the operation, and would drop its task from the job.
+        assert all(begun.position < ordered.position for begun in job.record.undecided.values())
         return id_, job
 
     ended, _ = await add_task()
