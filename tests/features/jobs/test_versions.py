@@ -66,7 +66,7 @@ class Buyer:
         spec = msgspec.structs.replace(self.body.tasks[0], capability=id_)
         operation = Operation(len(self.rows), msgspec.structs.replace(self.body, tasks=(spec,)))
         ordered = SimpleNamespace(
-            request=SimpleNamespace(operation=operation, digest=b"", data=b"")
+            request=SimpleNamespace(operation=operation, digest=b"", data=b""), position=0
         )
         await self.jobs.settling.record(self.job, self.place, [], ordered, names=names * is_named)
         (entry,) = self.job.open.values()
