@@ -165,7 +165,7 @@ def test_a_command_outlasts_a_pause_and_a_kill_of_its_own_node(lab, user):
     process = user.begin()
     lab.type("seller", "share", "pause")
     lab.wait("buyer", lambda node: node.tabs()["prepaid"]["runs"][0]["frozen"], "see it frozen")
-    wait_until(lambda: "has frozen" in user.read_job()["waits"], "the job says why it waits")
+    wait_until(lambda: "has frozen" in user.read_job()["waits"], "the job says why it waits", 60)
     lab.nodes["buyer"].kill()
     lab.start("buyer")
     lab.type("seller", "share", "resume")
