@@ -1,4 +1,4 @@
-"""What a feature gives the `Buyer` to make a direct call, and what it gets back."""
+"""The `Order` for a direct call, and the `Receipt` that the `Buyer` returns for it."""
 
 import math
 from collections.abc import Awaitable, Callable, Sequence
