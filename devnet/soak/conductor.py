@@ -311,7 +311,10 @@ class Conductor:
             }
             if count.longest_s > STALL_S_MAX or not count.done:
                 self._tally.find(f"{name}: {count.longest_s:.0f} s without a success")
-        for finding in Growth(self._readings).list_findings():
+        usage = Growth(self._readings)
+        if not usage.can_judge_open_files():
+            self._say("SKIPPED: leaks of open files: the run was shorter than 16 minutes")
+        for finding in usage.list_findings():
             self._tally.find(f"{self._town.first.name}: {finding}")
         findings = tuple(self._tally.findings)
         return Outcome(

@@ -1,6 +1,7 @@
 """Measures from outside what a running node uses: memory, open files, disk space."""
 
 import os
+import statistics
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -14,7 +15,7 @@ WARM_SHARE = 3
 """Growth is measured after the first third of the run, when caches and pools are full."""
 MEMORY_GROWTH_MAX = 0.25
 OPEN_FILES_GROWTH_MAX = 32
-_PEAK_READINGS_MIN = 20
+_WINDOW_READINGS = 20
 """Five minutes of readings. In less time, the node may not have started all its sandboxes."""
 VOTES_BYTES_MAX = 128 * _MIB
 OTHER_BYTES_MAX = 64 * _MIB
@@ -59,16 +60,19 @@ class Growth:
             found.append(f"{last.other // _MIB} MiB besides ledger, votes, blobs and files")
         return found
 
+    def can_judge_open_files(self) -> bool:
+        return len(self.readings) >= WARM_SHARE * _WINDOW_READINGS
+
     def _find_leaked_files(self) -> list[str]:
-        """Sandboxes come and go, each with a dozen open files. Only a leak keeps the whole last
-        third of the run above the peak of the first."""
-        count = len(self.readings) // WARM_SHARE
-        if count < _PEAK_READINGS_MIN:
+        """Compares medians, because sandboxes come and go, each with a dozen open files."""
+        if not self.can_judge_open_files():
             return []
-        early_peak = max(reading.open_files for reading in self.readings[:count])
-        late_floor = min(reading.open_files for reading in self.readings[-count:])
-        if late_floor > early_peak + OPEN_FILES_GROWTH_MAX:
-            return [f"open files grew from {early_peak} to {late_floor}"]
+        counts = [reading.open_files for reading in self.readings]
+        warm_counts = counts[len(counts) // WARM_SHARE :]
+        early = statistics.median_low(warm_counts[:_WINDOW_READINGS])
+        late = statistics.median_low(warm_counts[-_WINDOW_READINGS:])
+        if late > early + OPEN_FILES_GROWTH_MAX:
+            return [f"open files grew from {early} to {late}"]
         return []
 
 

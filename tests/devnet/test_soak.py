@@ -39,8 +39,10 @@ def test_leaked_files_are_told_from_those_of_sandboxes_that_come_and_go():
 
     swinging = [40 + 13 * (number % 7) for number in range(237)]
     assert judge_counts(swinging) == []
-    leaking = [count + 2 * number for number, count in enumerate(swinging)]
-    assert judge_counts(leaking) == ["open files grew from 270 to 362"]
+    one_a_minute = [count + number // 4 for number, count in enumerate(swinging)]
+    assert judge_counts(one_a_minute) == ["open files grew from 100 to 134"]
+    only_at_the_end = [*swinging[:-20], *(count + 40 for count in swinging[-20:])]
+    assert judge_counts(only_at_the_end) == ["open files grew from 79 to 119"]
 
 
 def test_a_judge_tells_a_rhyme_from_another_text():
