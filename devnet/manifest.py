@@ -246,8 +246,8 @@ def choose_addresses(count: int) -> list[str]:
 
 def choose_ports(count: int) -> list[int]:
     """Free TCP ports of 127.0.0.1 outside of the range for outgoing connections, so that a killed
-    node finds its port still free when it restarts. No other caller on this machine gets them for
-    a while, even if nothing listens there yet."""
+    node finds its port still free when it restarts. No other caller on this machine gets the last
+    `_CLAIMS_KEPT` of them, even if nothing listens there yet."""
     highest = min(_read_ephemeral_lowest(), 65_536) - 1
     if highest - _PORT_LOWEST < 1_000:
         highest = 65_535
