@@ -122,3 +122,19 @@ def test_unused_files_expire_also_over_a_restart(tmp_path):
     date_s += 900
     assert list(store.expire(1_000)) == [used]
     assert set(start().entries) == {named, pinned}
+
+
+def test_a_full_store_makes_room_right_after_a_restart(tmp_path):
+    def start(later_s):
+        date_s = time.time() + later_s
+        store = FileStore(tmp_path, MB, b"me", bool, dict, read_date=lambda: date_s)
+        store.load()
+        return store
+
+    old = put(start(later_s=0), bytes(600_000))
+    with pytest.raises(NoRoom):
+        put(start(later_s=10), bytes(700_000))
+    store = start(later_s=600)
+    new = put(store, bytes(700_000))
+    assert store.find(old) is None
+    assert store.find(new) is not None
