@@ -1,6 +1,5 @@
 """Chores (repeated actions) of the soak test that last longer than the time between two kills."""
 
-import os
 import random
 import subprocess
 import tempfile
@@ -39,8 +38,8 @@ def run_a_long_command(town: Town, draw: random.Random) -> None:
         finished = subprocess.run(
             [*make_command("node.cli"), "exec", *options, "--", "sh", "-c", script],
             cwd=folder,
-            # With this PATH, the soak's own Python environment does not go along.
-            env={"PATH": os.defpath, "ECONODE_CACHE": str(town.folder.resolve() / "cache")},
+            # A Python on the PATH would go along, and sellers would download its packages.
+            env={"PATH": folder, "ECONODE_CACHE": str(town.folder.resolve() / "cache")},
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,

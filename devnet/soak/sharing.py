@@ -10,8 +10,11 @@ from devnet.soak.chores import WORDS, Chore
 from devnet.soak.programs import SECONDS, connect
 from devnet.soak.tally import Wrong
 from devnet.soak.town import END_BYTES, Town
+from econode.outcomes import Done
+from node.client.client import NodeClient
 from node.client.http import explain
 from node.features.polls.routes import SHOW as SHOW_POLL
+from node.problem import Problem
 
 _SPACE = "soak"
 _INPUTS = 200
@@ -30,17 +33,37 @@ def open_space(town: Town) -> None:
 
 
 def resume_a_job(town: Town, draw: random.Random) -> None:
-    """Abandon a job after its first result, and resume it with its inputs in another order."""
+    """Abandon a job after its first result, and resume it with its inputs in another order.
+
+    A job outlasts several kills, so it is also resumed after each restart of its node.
+    """
     key = draw.randbytes(8).hex()
     texts = [f"{key} {number}" for number in range(_INPUTS)]
-    with connect(draw.choice(town.nodes)) as node:
-        first = next(node.map("turn", texts, key=key, seconds=SECONDS))
+    buyer = draw.choice(town.nodes)
+    tasks: dict[object, str] = {}
+    with connect(buyer) as node:
+        _check_result(next(node.map("turn", texts, key=key, seconds=SECONDS)), tasks)
+    while True:
         draw.shuffle(texts)
-        for done in node.map("turn", texts, key=key, seconds=SECONDS):
-            if done.result.decode()[::-1] != done.input:
-                raise Wrong(f"task {done.result.task} gave the result of another input")
-            if done.input == first.input and done.result.task != first.result.task:
-                raise Wrong(f"the input of task {first.result.task} was paid again")
+        pid = buyer.process.pid
+        try:
+            with connect(buyer) as node:
+                for done in node.map("turn", texts, key=key, seconds=SECONDS):
+                    _check_result(done, tasks)
+            return
+        except Problem:
+            if buyer.process.is_running() and buyer.process.pid == pid:
+                raise
+        buyer.wait(NodeClient.status, "its start after a kill")
+
+
+def _check_result(done: Done, tasks: dict[object, str]) -> None:
+    """`tasks` has the task that first gave each input's result, and gains this one."""
+    if done.result.decode()[::-1] != done.input:
+        raise Wrong(f"task {done.result.task} gave the result of another input")
+    first_task = tasks.setdefault(done.input, done.result.task)
+    if done.result.task != first_task:
+        raise Wrong(f"the input of task {first_task} was paid again")
 
 
 def run_a_function(town: Town, draw: random.Random) -> None:
