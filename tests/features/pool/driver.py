@@ -13,7 +13,7 @@ from pathlib import Path
 from types import ModuleType
 
 import numpy  # noqa: F401 (imported once for all scripts)
-from placing import keep_calls_home, send_calls_away
+from placing import keep_calls_home, send_calls_away, wait_for_direct_sellers
 
 from econode import Executor
 
@@ -28,6 +28,8 @@ def open_pool(way):
     else:
         send_calls_away()
         Executor._goes_direct = way == "direct"
+    if way == "direct":
+        wait_for_direct_sellers()
     return Executor(local=1, checks="all", env=["NAMED"])
 
 

@@ -1,5 +1,7 @@
 """Makes the scheduler send calls to partners, however short they are."""
 
+from math import inf
+
 from econode.pool.scheduling import home, sending
 from econode.pool.scheduling.checking import Checking
 from econode.pool.scheduling.model import Placement
@@ -27,6 +29,12 @@ def send_calls_away(patch=setattr, *, after=0):
     patch(Records, "draw_sample", lambda *_: [])
     patch(home, "start_next", start_only_needed)
     patch(sending, "count_spare", count_all)
+
+
+def wait_for_direct_sellers():
+    """Otherwise calls become tasks while the sellers are busy, or have not all quoted."""
+    sending._BUSY_TURNS = inf
+    sending.wants_tasks = lambda *_: False
 
 
 def keep_calls_home():
