@@ -117,7 +117,11 @@ class FileStore:
         self._pins = Counter[FileRef]()
 
     def load(self) -> None:
-        """Find the files of earlier runs of the node. Raises OSError."""
+        """Find the files of earlier runs of the node. Raises OSError.
+
+        Each counts as just used, although a full store then refuses new files for FRESH_SECONDS:
+        programs must first resume their runs and pin their files, and the ledger must catch up.
+        """
         shutil.rmtree(self._drafts, ignore_errors=True)
         if not self._folder.exists():
             return
@@ -130,17 +134,11 @@ class FileStore:
                     self._add_entry(file, needed.get(file, b""))
                 if not part_suffix:
                     self.mark_complete(file)
-                self._restore_last_use(self.entries[file], path.stat().st_ctime)
+                self.entries[file].date_s = path.stat().st_ctime
             elif path.suffix == ".paths" and not any(
                 path.with_suffix(ending).exists() for ending in ("", ".part")
             ):
                 path.unlink()
-
-    def _restore_last_use(self, entry: Entry, date_s: float) -> None:
-        """If a start counted as a use of every file, a full store would refuse all new ones."""
-        unused_s = max(0.0, self._read_date() - date_s - _DATE_PRECISION_SECONDS)
-        entry.date_s = date_s
-        entry.used_s = self._now() - unused_s
 
     def count_bytes(self) -> int:
         return self._charged_bytes.total()

@@ -124,17 +124,20 @@ def test_unused_files_expire_also_over_a_restart(tmp_path):
     assert set(start().entries) == {named, pinned}
 
 
-def test_a_full_store_makes_room_right_after_a_restart(tmp_path):
-    def start(later_s):
-        date_s = time.time() + later_s
-        store = FileStore(tmp_path, MB, b"me", bool, dict, read_date=lambda: date_s)
+@pytest.mark.parametrize("asker", [b"me", b"member"])
+def test_a_restart_leaves_time_to_pin_an_old_file_again(tmp_path, asker):
+    def start():
+        store = FileStore(tmp_path, MB, b"me", bool, dict, lambda: now_s, lambda: date_s)
         store.load()
         return store
 
-    old = put(start(later_s=0), bytes(600_000))
+    now_s, date_s = 0.0, time.time()
+    old = put(start(), bytes(900_000))
+    date_s += 36_000
+    store = start()
     with pytest.raises(NoRoom):
-        put(start(later_s=10), bytes(700_000))
-    store = start(later_s=600)
-    new = put(store, bytes(700_000))
-    assert store.find(old) is None
-    assert store.find(new) is not None
+        store.make_room(300_000, asker)
+    assert old in store.entries
+    now_s += file_store.FRESH_SECONDS
+    store.make_room(300_000, asker)
+    assert old not in store.entries
