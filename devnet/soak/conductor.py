@@ -170,8 +170,10 @@ class Conductor:
                 if not node.process.is_running():
                     node.process.start()
         self._stopping.set()
-        for thread in threads:
+        for chore, thread in zip(self._chores, threads, strict=True):
             thread.join(2 * STALL_S_MAX)
+            if thread.is_alive():
+                self._tally.find(f"{chore.__name__}: it did not end")
 
     def _tick(self) -> None:
         for event in self._events:

@@ -2,6 +2,7 @@
 
 import random
 import tempfile
+from collections import Counter
 from contextlib import suppress
 from pathlib import Path
 
@@ -9,7 +10,7 @@ import econode
 from devnet.soak.chores import WORDS, Chore
 from devnet.soak.programs import SECONDS, connect
 from devnet.soak.tally import Wrong
-from devnet.soak.town import END_BYTES, Town
+from devnet.soak.town import END_BYTES, Node, Town
 from econode.outcomes import Done
 from node.client.client import NodeClient
 from node.client.http import explain
@@ -19,6 +20,7 @@ from node.problem import Problem
 _SPACE = "soak"
 _INPUTS = 200
 _FILE_BYTES = 1 << 20
+_PROBLEMS_OF_A_KILL = ("not-running", "timeout", "outcome-unknown")
 
 
 def open_space(town: Town) -> None:
@@ -47,14 +49,23 @@ def resume_a_job(town: Town, draw: random.Random) -> None:
         draw.shuffle(texts)
         pid = buyer.process.pid
         try:
-            with connect(buyer) as node:
-                for done in node.map("turn", texts, key=key, seconds=SECONDS):
-                    _check_result(done, tasks)
+            _finish_job(buyer, key, texts, tasks)
             return
-        except Problem:
-            if buyer.process.is_running() and buyer.process.pid == pid:
+        except Problem as problem:
+            has_ended = not buyer.process.is_running() or buyer.process.pid != pid
+            if not has_ended or problem.type not in _PROBLEMS_OF_A_KILL:
                 raise
         buyer.wait(NodeClient.status, "its start after a kill")
+
+
+def _finish_job(buyer: Node, key: str, texts: list[str], tasks: dict[object, str]) -> None:
+    answered = Counter[object]()
+    with connect(buyer) as node:
+        for done in node.map("turn", texts, key=key, seconds=SECONDS):
+            _check_result(done, tasks)
+            answered[done.input] += 1
+    if answered != Counter(texts):
+        raise Wrong(f"the job {key} did not give exactly one result for each input")
 
 
 def _check_result(done: Done, tasks: dict[object, str]) -> None:
