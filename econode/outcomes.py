@@ -173,19 +173,34 @@ class OpenTask:
     async def answer(self, caller: Caller, accept: Accept | None) -> None:
         """Answer a delivered result that no checker verifies: pay for it, except for the share of
         its results that the `accept` callback refuses.
-
-        If the task was opened with another API token, this client may not answer. Without a
-        callback that is no error: the other token answers, or the task is paid at its timeout.
         """
+        await self.pay(caller, await self.judge(caller, accept), is_judged=bool(accept))
+
+    async def judge(self, caller: Caller, accept: Accept | None) -> int:
+        """Return the share of the price, in ppm, that the delivered result deserves."""
         try:
             count = await self._apply_accept(caller, accept) if accept else 0
-            refused_ppm = _PPM * len(self.refused) // max(1, count)
-            await self._pay(caller, _PPM - refused_ppm)
         except (InvalidPack, Refused) as error:
-            if not isinstance(error, Refused) or error.type == "invalid-pack":
+            if isinstance(error, Refused) and error.type != "invalid-pack":
+                raise
+            self.is_invalid = True
+            return 0
+        return _PPM - _PPM * len(self.refused) // max(1, count)
+
+    async def pay(self, caller: Caller, paid_ppm: int, *, is_judged: bool) -> None:
+        """Pay a share of the price, and wait until the committee has recorded that.
+
+        If the task was opened with another API token, this client may not answer. Unless it has
+        judged the result, that is no error: the other token answers, or the task is paid at its
+        timeout.
+        """
+        try:
+            await self._send_answer(caller, paid_ppm)
+        except Refused as error:
+            if error.type == "invalid-pack":
                 self.is_invalid = True
-                await self._pay(caller, 0)
-            elif accept or error.type != "not-own-work":
+                await self._send_answer(caller, 0)
+            elif is_judged or error.type != "not-own-work":
                 raise
         self.is_answered = True
 
@@ -336,7 +351,7 @@ class OpenTask:
         result.checks = "none" if self.checks == "all" and not self.is_checked else self.checks
         return result
 
-    async def _pay(self, caller: Caller, paid_ppm: int) -> None:
+    async def _send_answer(self, caller: Caller, paid_ppm: int) -> None:
         await caller.ask_json("POST", f"/v1/tasks/{self.task}/answer", body={"paid_ppm": paid_ppm})
 
     async def _apply_accept(self, caller: Caller, accept: Accept) -> int:

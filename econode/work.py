@@ -19,6 +19,7 @@ from econode.client.caller import Caller
 from econode.client.wishing import wait_for_seller
 from econode.errors import Error, TaskFailed
 from econode.formats import failure_codes
+from econode.jobs.acceptance import answer_delivered
 from econode.jobs.driver import drive, submit_all
 from econode.jobs.feeder import TASKS_PER_REQUEST as TASKS_PER_REQUEST
 from econode.jobs.feeder import Feeder, Parcel, is_unanswered
@@ -226,11 +227,12 @@ async def work_off(
     first_tasks = AHEAD if total is None else FIRST_TASKS
     scheduler = Scheduler(Pace(may_pack, first_tasks, ahead=ahead, is_lazy=True))
     feeder.join(record, scheduler, _make_input_digester(capability, terms) if key else None)
+    follower = Follower(caller)
     progress: dict[str, Any] = {"done": 0, "failed": 0}
     try:
-        async with aclosing(drive(feeder, Follower(caller))) as events:
+        async with aclosing(drive(feeder, follower)) as events:
             async for event in events:
-                for outcome in await _collect_outcomes(feeder, event, accept):
+                for outcome in await _collect_outcomes(feeder, follower, event, accept):
                     if isinstance(outcome.outcome, TaskFailed):
                         progress |= {
                             "failed": progress["failed"] + 1,
@@ -249,7 +251,10 @@ async def work_off(
 
 
 async def _collect_outcomes(
-    feeder: Feeder[Input], event: Parcel[Input] | OpenTask, accept: Accept | None
+    feeder: Feeder[Input],
+    follower: Follower,
+    event: Parcel[Input] | OpenTask,
+    accept: Accept | None,
 ) -> list[Done]:
     if isinstance(event, Parcel):
         if not event.fault:
@@ -258,7 +263,7 @@ async def _collect_outcomes(
         item = event.inputs[0]
         return [Done(item.number, item.given, failed)]
     if event.state not in FINAL_STATES:
-        await event.answer(feeder.caller, accept)
+        await answer_delivered(feeder.caller, follower, event, accept)
         return []
     outcomes, unfinished = await event.fetch_outcomes(feeder.caller, accept)
     feeder.requeue(unfinished)

@@ -7,9 +7,10 @@ never causes a double payment. While the node restarts, requests wait for it and
 import json
 import time
 import uuid
-from collections.abc import AsyncGenerator, Callable, Mapping
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextlib import aclosing
 from copy import copy
+from functools import partial
 from typing import Any
 
 from econode.client.address import Address
@@ -19,6 +20,7 @@ from econode.client.transport import (
     Answer,
     Blocking,
     Request,
+    Step,
     Transport,
     Upgraded,
     Upload,
@@ -78,6 +80,20 @@ class Caller:
 
     async def sleep(self, seconds: float) -> None:
         await self._transport.sleep(seconds)
+
+    async def run_together(self, steps: Sequence[Step]) -> None:
+        """Run the steps concurrently. Once all have ended, raise the first error."""
+        errors: list[Exception] = []
+
+        async def run(step: Step) -> None:
+            try:
+                await step()
+            except Exception as error:
+                errors.append(error)
+
+        await self._transport.run_together([partial(run, step) for step in steps])
+        if errors:
+            raise errors[0]
 
     async def open(self) -> None:
         """Locate the node now. Raises NotRunning at once if the node is down."""
@@ -233,11 +249,12 @@ class Caller:
         content: bytes | Upload,
         answer_s: float | None = None,
     ) -> Request:
-        if self._address is None:
-            self._address = await self._look()
-        authorised = {**headers, "authorization": f"Bearer {self._address.token}"}
+        address = self._address  # another thread may reset it
+        if address is None:
+            address = self._address = await self._look()
+        authorised = {**headers, "authorization": f"Bearer {address.token}"}
         query = {"committee": self.committee, **(params or {})}
-        return Request(method, self._address.url + path, authorised, query, content, answer_s)
+        return Request(method, address.url + path, authorised, query, content, answer_s)
 
     async def _look(self) -> Address:
         """Find the node's address and check the identity of the server there, so that the API token

@@ -7,12 +7,22 @@ without an event loop.
 
 import os
 import time
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Mapping
+from collections.abc import (
+    AsyncGenerator,
+    Awaitable,
+    Callable,
+    Coroutine,
+    Iterator,
+    Mapping,
+    Sequence,
+)
 from contextlib import closing, contextmanager, suppress
+from contextvars import copy_context
 from dataclasses import dataclass, replace
 from functools import partial
 from socket import socket as Socket
 from ssl import SSLContext
+from threading import Thread
 from typing import Any, Generic, Protocol, TypeVar, cast
 from urllib.parse import urlsplit
 
@@ -35,6 +45,7 @@ _STORED_BYTES_PER_S = 10e6
 """The lowest speed at which a node is expected to encrypt an upload and write it to disk."""
 
 T = TypeVar("T")
+Step = Callable[[], Coroutine[Any, Any, None]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,6 +108,9 @@ class Transport(Protocol):
         response as one `Answer`."""
 
     async def sleep(self, seconds: float) -> None: ...
+
+    async def run_together(self, steps: Sequence[Step]) -> None:
+        """Run the steps concurrently, and wait for all. They must not raise."""
 
     async def close(self) -> None: ...
 
@@ -267,6 +281,13 @@ class Waiting:
 
         await anyio.sleep(seconds)
 
+    async def run_together(self, steps: Sequence[Step]) -> None:
+        import anyio
+
+        async with anyio.create_task_group() as group:
+            for step in steps:
+                group.start_soon(step)
+
     async def close(self) -> None:
         self._sockets.forget()
         for client in self._pools.pop_all():
@@ -308,6 +329,15 @@ class Blocking:
 
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)
+
+    async def run_together(self, steps: Sequence[Step]) -> None:
+        threads = [
+            Thread(target=copy_context().run, args=(finish, step()), daemon=True) for step in steps
+        ]
+        for thread in threads:
+            thread.start()
+        for thread in threads:
+            thread.join()
 
     async def close(self) -> None:
         self._sockets.forget()

@@ -22,6 +22,7 @@ POLL_S = 0.5
 POLL_S_MAX = 5.0
 _LONG_POLL_S = 20
 """How long one request waits for events from several committees."""
+_TASKS_PER_PAGE = 500
 _stream_slots = threading.Semaphore(STREAMS_MAX)
 
 
@@ -94,6 +95,32 @@ class Follower:
                     return self.tasks.pop(affected.task, affected)
                 self._to_poll.append(affected)
 
+    async def find_delivered(self, first: OpenTask) -> AsyncGenerator[OpenTask, None]:
+        """Yield `first`, whose result `next` has announced, and then the other tasks whose results
+        wait for the buyer. The caller must answer each, because `next` will not announce it.
+        """
+        yield first
+        others = {
+            task: open_task
+            for task, open_task in self.tasks.items()
+            if open_task is not first and not open_task.is_answered
+        }
+        for committee in list(self._start_positions):
+            statuses = await self._list_delivered(committee) if others else []
+            if own := [status for status in statuses if status["id"] in others]:
+                position = await self._read_position(committee)
+                for status in own:
+                    open_task = others.pop(status["id"])
+                    open_task.update(status)
+                    open_task.handled_position = position
+                    yield open_task
+
+    async def _list_delivered(self, committee: str) -> list[Any]:
+        """One page is enough, since `next` announces the tasks that it lacks."""
+        params = {"state": "delivered", "limit": _TASKS_PER_PAGE}
+        page = await self._get_caller(committee).ask_json("GET", "/v1/tasks", params)
+        return list(page["tasks"])
+
     async def _poll_task(self, open_task: OpenTask) -> bool:
         """Poll a task. Returns whether it has ended, or has a result for the buyer to accept.
 
@@ -119,8 +146,11 @@ class Follower:
         return awaits_acceptance
 
     async def _read_position(self, committee: str) -> int:
-        caller = self._caller.at(committee) if committee else self._caller
-        return int((await caller.ask_json("GET", "/v1/status"))["position"])
+        status = await self._get_caller(committee).ask_json("GET", "/v1/status")
+        return int(status["position"])
+
+    def _get_caller(self, committee: str) -> Caller:
+        return self._caller.at(committee) if committee else self._caller
 
     async def _read_events(self) -> AsyncGenerator[Any, None]:
         """Yield events. Ends only if no event stream is available, so that the caller polls."""

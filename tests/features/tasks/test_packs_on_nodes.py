@@ -1,9 +1,11 @@
 """Many short inputs share tasks, and each keeps its own result, error, price and proof."""
 
 import json
+import math
 
 import msgspec
 import pytest
+import trio
 
 import econode
 from econode.formats.pack_format import encode_items
@@ -120,6 +122,52 @@ def test_an_item_that_ends_its_worker_fails_alone_and_fines_nobody(market, buyer
     assert all(result == 2 * given for given, result in outcomes.items())
     assert len(outcomes) == 399
     assert read_free(market, buyer)[1] == burned
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_results_that_wait_together_are_accepted_in_one_round(market, buyer, is_async):
+    inputs, seen = make_inputs(24), []
+
+    def count_delivered():
+        return len(buyer.ask("GET", "/v1/tasks", params={"state": "delivered"})["tasks"])
+
+    def accept(result):
+        if not seen:
+            wait_until(lambda: count_delivered() == len(inputs), "all results")
+        seen.append(result)
+        return result != b"77"
+
+    async def map_async():
+        async with econode.connect(market.nodes[0].home.path) as node:
+            return [done async for done in node.map("unchecked", inputs, accept=accept)]
+
+    found = trio.run(map_async) if is_async else list(buyer.map("unchecked", inputs, accept=accept))
+    assert sorted(seen) == sorted(2 * each for each in inputs)
+    outcomes = {done.input: done.outcome for done in found}
+    assert "not accepted" in outcomes.pop(b"7").detail
+    assert outcomes == {each: 2 * each for each in inputs if each != b"7"}
+    times_ms = {buyer.task(result.task)["ended_ms"] for result in outcomes.values()}
+    assert len(times_ms) < len(outcomes)  # answers in a row are each in a batch of their own
+
+
+def test_a_verdict_is_sent_although_accept_fails_on_the_next_result(buyer, monkeypatch):
+    monkeypatch.setattr("econode.jobs.acceptance.JUDGING_S_MAX", math.inf)
+    seen = []
+
+    def list_delivered():
+        return buyer.ask("GET", "/v1/tasks", params={"state": "delivered"})["tasks"]
+
+    def accept(result):
+        if seen:
+            raise ZeroDivisionError
+        wait_until(lambda: len(list_delivered()) == 2, "both results")
+        seen.append(result)
+        return False
+
+    with pytest.raises(ZeroDivisionError):
+        list(buyer.map("unchecked", [b"a", b"b"], accept=accept))
+    (unanswered,) = list_delivered()
+    assert buyer.wait(unanswered["id"]) != seen[0]
 
 
 @pytest.mark.full
