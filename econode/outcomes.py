@@ -165,7 +165,7 @@ class OpenTask:
         self.checks = found.get("checks", default_checks)  # older nodes name none
         self.note_outvoted(found.get("outvoted", ()))
         self.is_disputed = failure_codes.read_code(found) == failure_codes.NOT_REPRODUCIBLE
-        if found["state"] != "delivered":
+        if found["state"] not in ("delivered", "accepted", "settled"):
             self.is_answered = False
         if found["verification"] == "votes" and found["score"] is not None:
             self.sure_ppm = _PPM_PER_PERCENT * found["score"]

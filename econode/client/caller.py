@@ -83,6 +83,9 @@ class Caller:
 
     async def run_together(self, steps: Sequence[Step]) -> None:
         """Run the steps concurrently. Once all have ended, raise the first error."""
+        if len(steps) == 1:
+            await steps[0]()
+            return
         errors: list[Exception] = []
 
         async def run(step: Step) -> None:

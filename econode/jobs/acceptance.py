@@ -9,13 +9,14 @@ from functools import partial
 
 from econode.client.caller import Caller
 from econode.client.transport import Step
+from econode.errors import Refused
 from econode.jobs.follower import Follower
 from econode.outcomes import Accept, OpenTask
 
 ANSWERS_MAX = 32
 """The most answers that are sent together. Each takes a connection to the node."""
 JUDGING_S_MAX = 1.0
-"""How long a verdict waits for those on other results, since `accept` may be slow."""
+"""After `accept` has taken this long in total, the verdicts so far are sent."""
 
 
 async def answer_delivered(
@@ -23,15 +24,37 @@ async def answer_delivered(
 ) -> None:
     """Answer the result of `first`, and the others that wait for an answer by now."""
     answers: list[Step] = []
-    due_s = time.monotonic() + JUDGING_S_MAX
+    judging_s = 0.0
     try:
         async with aclosing(follower.find_delivered(first)) as delivered:
             async for open_task in delivered:
+                began_s = time.monotonic()
                 paid_ppm = await open_task.judge(caller, accept)
+                judging_s += time.monotonic() - began_s
                 answers.append(partial(open_task.pay, caller, paid_ppm, is_judged=bool(accept)))
-                if len(answers) == ANSWERS_MAX or time.monotonic() >= due_s:
+                if len(answers) == ANSWERS_MAX or judging_s >= JUDGING_S_MAX:
                     break
-    except Exception:
-        await caller.run_together(answers)  # a rejected result without an answer would be paid
-        raise
-    await caller.run_together(answers)
+    finally:  # without its answer, a rejected result would be paid
+        await _send(caller, answers)
+
+
+async def _send(caller: Caller, answers: list[Step]) -> None:
+    """Send the answers together, and then one by one those that exceeded a limit.
+
+    Each answer under way holds a fee of the API token's credits, and counts as a request.
+    """
+    postponed: list[Step] = []
+
+    async def send_or_postpone(answer: Step) -> None:
+        try:
+            await answer()
+        except Refused as refusal:
+            if refusal.type != "limit-reached" and refusal.status != 429:
+                raise
+            postponed.append(answer)
+
+    try:
+        await caller.run_together([partial(send_or_postpone, answer) for answer in answers])
+    finally:
+        for answer in postponed:
+            await answer()

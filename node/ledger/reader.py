@@ -344,8 +344,10 @@ class LedgerReader:
         requester: bytes | None = None,
     ) -> list[TaskRow]:
         """Tasks in order of their id; `after` is the last id of the page before."""
+        # With both cases in one condition, SQLite would not use the index of states.
+        of_state = "?3 IS NULL" if state is None else "state = ?3"
         rows = await self._fetch(
-            "SELECT * FROM tasks WHERE committee = ? AND task > ? AND (?3 IS NULL OR state = ?3) "
+            f"SELECT * FROM tasks WHERE committee = ? AND task > ? AND {of_state} "
             "AND (?4 IS NULL OR requester = ?4) ORDER BY task LIMIT ?5",
             committee,
             after or b"",

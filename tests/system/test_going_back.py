@@ -27,26 +27,26 @@ def owners(tmp_path):
 
 
 def wait_offer(buyer):
-    wait_until(lambda: buyer.client.status().version, "a node that answers")
-    with econode.connect(buyer.home.path) as node:
-        wait_until(lambda: node.plan("native")["asks"], "an offer")
+    wait_until(buyer.count_connected, "the seller's connection")
+    wait_until(lambda: buyer.client.auctions.plan_tasks("native", 1).asks, "an offer")
 
 
 def stop(owners):
-    assert [node.stop() for node in owners] == [0, 0]
+    assert [node.stop() for node in reversed(owners)] == [0, 0]
 
 
 def start(owners, program):
     for node in owners:
         node.root = program
         node.run("up")
+        wait_until(lambda node=node: node.client.status().version, "a node that answers")
     wait_offer(owners[0])
 
 
 def run_command(buyer, folder):
     words = [sys.executable, "-m", "node.cli", "exec", "--yes", "--", "echo", "hello"]
     variables = {"ECONODE_HOME": str(buyer.home.path), "PYTHONPATH": str(ROOT), "PATH": os.defpath}
-    return subprocess.run(words, cwd=folder, env=variables, capture_output=True, input=b"").stdout
+    return subprocess.check_output(words, cwd=folder, env=variables, input=b"", timeout=120)
 
 
 def test_release_0_3_works_on_the_same_homes(owners, tmp_path):
@@ -63,7 +63,9 @@ def test_release_0_3_works_on_the_same_homes(owners, tmp_path):
     start(owners, ROOT)
     do(bob, "share", "on", "--commands")
     (project := tmp_path / "project").mkdir()
-    wait_until(lambda: run_command(ann, project) == b"hello\n", "a command's output")
+    with econode.connect(ann.home.path) as node:
+        wait_until(lambda: node.ask("GET", "/v1/commands/bids")["bids"], "an offer of commands")
+    assert run_command(ann, project) == b"hello\n"
     position = ann.client.status().position
     stop(owners)
 
@@ -71,7 +73,8 @@ def test_release_0_3_works_on_the_same_homes(owners, tmp_path):
     assert "unknown key" in json.dumps(bob.econode("config", "check", "--json").document)
     for node, text in zip(owners, settings, strict=True):
         node.home.config_path.write_bytes(text)
-    (ann.home.path / "jobs.sqlite3").rename(tmp_path / "jobs.sqlite3")
+    for path in ann.home.path.glob("jobs.sqlite3*"):
+        path.rename(tmp_path / path.name)
     start(owners, release)
     assert run_python(ann, "-c", BUYER) == "210\n"
     assert ann.client.status().position >= position
