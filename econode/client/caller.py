@@ -91,7 +91,7 @@ class Caller:
         async def run(step: Step) -> None:
             try:
                 await step()
-            except Exception as error:
+            except Exception as error:  # raised below, in the thread of the caller
                 errors.append(error)
 
         await self._transport.run_together([partial(run, step) for step in steps])

@@ -49,7 +49,7 @@ class NodeWithResults(Node):
         if not self.room:
             raise self.refusal
         self.room -= 1
-        await trio.sleep(ROUND_S)
+        await trio.sleep(ROUND_S)  # simulated work
         self.room += 1
         assert task not in self.paid_ppm
         self.paid_ppm[task] = paid_ppm
