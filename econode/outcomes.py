@@ -32,7 +32,7 @@ from econode.selling.calling import make_rejection_code
 
 REJECTED = "the input was rejected: "
 _NOT_REPRODUCIBLE = "not reproducible: "
-_NOT_ACCEPTED = "the result was not accepted, and not paid"
+_TOO_LATE = "but the task had already ended, so this changed no payment"
 _PPM = 1_000_000
 _PPM_PER_PERCENT = 10_000
 
@@ -114,6 +114,8 @@ class OpenTask:
     is_checked: bool = False
     checks: str = "all"
     is_answered: bool = False
+    is_judged_late: bool = False
+    """Whether the task had ended before this client's verdict on its result."""
     refused: set[int] = field(default_factory=set)
     """The numbers, within the task, of the results that `accept` refused."""
     is_invalid: bool = False
@@ -174,7 +176,8 @@ class OpenTask:
         """Answer a delivered result that no checker verifies: pay for it, except for the share of
         its results that the `accept` callback refuses.
         """
-        await self.pay(caller, await self.judge(caller, accept), is_judged=bool(accept))
+        paid_ppm = await self.judge(caller, accept)
+        await self.pay_unless_ended(caller, paid_ppm, is_judged=bool(accept))
 
     async def judge(self, caller: Caller, accept: Accept | None) -> int:
         """Return the share of the price, in ppm, that the delivered result deserves."""
@@ -187,7 +190,28 @@ class OpenTask:
             return 0
         return _PPM - _PPM * len(self.refused) // max(1, count)
 
-    async def pay(self, caller: Caller, paid_ppm: int, *, is_judged: bool) -> None:
+    async def judge_ended(self, caller: Caller, accept: Accept | None) -> None:
+        """Pass unchecked results to `accept`, if the task ended before this client saw them."""
+        is_unjudged = self.checks == "accepted" and not self.is_answered
+        if accept and is_unjudged and self.state == "settled":
+            self.is_judged_late = True
+            await self._apply_accept(caller, accept)
+
+    async def pay_unless_ended(self, caller: Caller, paid_ppm: int, *, is_judged: bool) -> None:
+        """Like `pay`, but it is no error if the task has ended meanwhile.
+
+        That happens if its time for an answer ran out, as while this machine slept, or if another
+        client has answered.
+        """
+        try:
+            await self.pay(caller, paid_ppm, is_judged=is_judged)
+        except Refused as error:
+            if error.type != "unknown-task":
+                raise
+            self.is_judged_late = True
+            self.is_answered = True
+
+    async def pay(self, caller: Caller, paid_ppm: int = _PPM, *, is_judged: bool = False) -> None:
         """Pay a share of the price, and wait until the committee has recorded that.
 
         If the task was opened with another API token, this client may not answer. Unless it has
@@ -207,10 +231,11 @@ class OpenTask:
     async def fetch_result(self, caller: Caller) -> Result:
         """Fetch the result of a task that has ended. Raises TaskFailed if it has none."""
         if self.is_invalid:
-            detail = "the seller delivered no valid result, and was not paid"
+            payment = _TOO_LATE if self.is_judged_late else "and was not paid"
+            detail = f"the seller delivered no valid result, {payment}"
             raise TaskFailed(self.task, detail, failure_codes.INVALID_RESULT)
         if self.refused:
-            raise TaskFailed(self.task, _NOT_ACCEPTED, failure_codes.NOT_ACCEPTED)
+            raise self._make_not_accepted_error(self.task)
         if self.is_disputed:
             dispute, output = await self._fetch_dispute(caller)
             _, _, item_number = self.task.partition(".")
@@ -231,18 +256,13 @@ class OpenTask:
         """Fetch the outcome of each input of a task that has ended.
 
         Also returns the inputs of a pack that have no outcome and were not paid for, so that they
-        can be submitted again. If an earlier attempt opened the task and nobody checked its
-        results, they are passed to `accept`.
+        can be submitted again.
         """
         if len(self.inputs) > 1 and self.state == "failed" and not self.is_disputed:
             return [], list(self.inputs)
         outcome: Result | TaskFailed
-        needs_accept = (
-            self.is_from_earlier_attempt and self.checks == "accepted" and not self.is_answered
-        )
         try:
-            if accept and needs_accept and self.state == "settled":
-                await self._apply_accept(caller, accept)
+            await self.judge_ended(caller, accept)
             if len(self.inputs) > 1 and self.is_disputed:
                 return await self._unpack_disputed(caller)
             if len(self.inputs) > 1 and self.state == "settled" and not self.is_invalid:
@@ -278,7 +298,7 @@ class OpenTask:
                 )
                 outcome = _explain_rejection(name, reason)
             elif index in self.refused:
-                outcome = TaskFailed(name, _NOT_ACCEPTED, failure_codes.NOT_ACCEPTED)
+                outcome = self._make_not_accepted_error(name)
             else:
                 outcome = self._make_result(
                     payload, name, compute_price_share(self.price, len(results), index)
@@ -324,6 +344,11 @@ class OpenTask:
             path = f"/v1/tasks/{self.task}/dispute/result"
             return dispute, (await caller.send("GET", path)).content
         return dispute, None
+
+    def _make_not_accepted_error(self, task: str) -> TaskFailed:
+        payment = _TOO_LATE if self.is_judged_late else "and not paid"
+        detail = f"the result was not accepted, {payment}"
+        return TaskFailed(task, detail, failure_codes.NOT_ACCEPTED)
 
     def _make_dispute_error(
         self, task: str, number: int, dispute: dict[str, Any], output: bytes | None

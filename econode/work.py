@@ -346,6 +346,7 @@ async def wait_behind(
         follower.add(OpenTask(task), start)
         while (opened := await follower.next()).state not in FINAL_STATES:
             await opened.answer(caller, accept)
+    await opened.judge_ended(caller, accept)
     return await opened.fetch_result(caller)
 
 

@@ -31,7 +31,8 @@ async def answer_delivered(
                 began_s = time.monotonic()
                 paid_ppm = await open_task.judge(caller, accept)
                 judging_s += time.monotonic() - began_s
-                answers.append(partial(open_task.pay, caller, paid_ppm, is_judged=bool(accept)))
+                pay = open_task.pay_unless_ended
+                answers.append(partial(pay, caller, paid_ppm, is_judged=bool(accept)))
                 if len(answers) == ANSWERS_MAX or judging_s >= JUDGING_S_MAX:
                     break
     finally:  # without its answer, a rejected result would be paid

@@ -267,7 +267,7 @@ class OpenTasks:
         opened.update(status := await read())
         if (status["state"], status["verification"]) == ("delivered", "accepted"):
             try:
-                await opened.answer(self._caller, None)
+                await opened.pay(self._caller)
             except Refused as refused:  # the seller is paid even if the buyer never answers
                 self._charge_or_raise_refusal(refused)
             opened.update(status := await read())

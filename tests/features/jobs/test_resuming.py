@@ -66,6 +66,7 @@ async def test_a_result_that_the_buyer_refuses_stays_refused(size):
     outcomes = await node.resume(node.inputs, lambda output: output == b"good")
     assert outcomes[b"good"] == b"good"
     assert isinstance(outcomes[b"bad"], TaskFailed)
+    assert "changed no payment" in outcomes[b"bad"].detail
 
 
 @pytest.mark.parametrize("size", [1, 10])

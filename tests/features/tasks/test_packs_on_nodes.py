@@ -170,6 +170,42 @@ def test_a_verdict_is_sent_although_accept_fails_on_the_next_result(buyer, monke
     assert buyer.wait(unanswered["id"]) != seen[0]
 
 
+def wait_until_paid(buyer, tasks):
+    wait_until(lambda: all(buyer.task(task)["state"] == "settled" for task in tasks), "timeouts")
+
+
+def make_slow_accept(buyer, refused):
+    """Return an `accept` that misses the time for its answer, as when a laptop sleeps."""
+
+    def accept(result):
+        delivered = buyer.ask("GET", "/v1/tasks", params={"state": "delivered"})["tasks"]
+        wait_until_paid(buyer, [task["id"] for task in delivered])
+        return result != refused
+
+    return accept
+
+
+def test_a_job_goes_on_although_its_answers_come_too_late(buyer):
+    accept = make_slow_accept(buyer, refused=b"bb")
+    found = buyer.map("unchecked", [b"a", b"b", b"c"], accept=accept, accept_ms=1_000)
+    outcomes = {done.input: done.outcome for done in found}
+    assert "changed no payment" in outcomes.pop(b"b").detail
+    assert outcomes == {b"a": b"aa", b"c": b"cc"}
+
+
+def test_a_run_has_its_result_although_its_answer_comes_too_late(buyer):
+    accept = make_slow_accept(buyer, refused=None)
+    assert buyer.run("unchecked", b"a", accept=accept, accept_ms=1_000) == b"aa"
+
+
+def test_accept_sees_a_result_that_was_paid_before_the_wait_began(buyer):
+    task = buyer.submit("unchecked", b"a", accept_ms=1_000)
+    wait_until_paid(buyer, [task])
+    with pytest.raises(econode.TaskFailed, match="changed no payment"):
+        buyer.wait(task, accept=lambda result: result != b"aa")
+    assert buyer.wait(task, accept=lambda result: result == b"aa") == b"aa"
+
+
 @pytest.mark.full
 def test_accept_judges_each_item_and_only_refused_ones_go_unpaid(market, buyer):
     seen, burned = [], read_free(market, buyer)[1]
