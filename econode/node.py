@@ -984,7 +984,8 @@ class Node:
         Args:
             task: The task's id, or a unique prefix of the id.
             accept: A function that gets a result which nobody else verifies (verification
-                `accepted`), and returns whether to pay for it. Default: pay.
+                `accepted`), and returns whether to pay for it. Default: pay. If the task has
+                already ended, a refusal raises TaskFailed but changes no payment.
 
         Returns:
             The result's bytes, with the task's id, price and executor as attributes.

@@ -30,6 +30,7 @@ from econode.formats.pack_format import (
 from econode.jobs.feeder import Item
 from econode.selling.calling import make_rejection_code
 
+FINAL_STATES = frozenset({"settled", "failed", "cancelled"})
 REJECTED = "the input was rejected: "
 _NOT_REPRODUCIBLE = "not reproducible: "
 _TOO_LATE = "but the task had already ended, so this changed no payment"
@@ -123,6 +124,8 @@ class OpenTask:
     outvoted: tuple[str, ...] = ()
     is_disputed: bool = False
     """Whether the task failed as not reproducible."""
+    is_missing: bool = False
+    """Whether the node has no record of the task, as when it ended in a gap of the node's log."""
     is_from_earlier_attempt: bool = False
     """Whether an earlier attempt at the job opened the task."""
     handled_position: int = 0
@@ -158,6 +161,19 @@ class OpenTask:
         """Record that the results of these sellers or checkers lost a vote."""
         self.outvoted = tuple(dict.fromkeys((*self.outvoted, *agents)))
 
+    async def find_status(self, caller: Caller) -> Any:
+        """Fetch the task's status. Returns None if the node has no record of the task."""
+        try:
+            return await caller.ask_json("GET", f"/v1/tasks/{self.task}")
+        except Refused as refused:
+            if refused.type != "not-found":
+                raise
+            return None
+
+    async def _has_ended(self, caller: Caller) -> bool:
+        status = await self.find_status(caller)
+        return status is None or status["state"] in FINAL_STATES
+
     def update(self, found: Any) -> None:
         """Update this record from the task's status, as returned by the node."""
         self.state = found["state"]
@@ -177,14 +193,20 @@ class OpenTask:
         its results that the `accept` callback refuses.
         """
         paid_ppm = await self.judge(caller, accept)
-        await self.pay_unless_ended(caller, paid_ppm, is_judged=bool(accept))
+        if paid_ppm is not None:
+            await self.pay_unless_ended(caller, paid_ppm, is_judged=bool(accept))
 
-    async def judge(self, caller: Caller, accept: Accept | None) -> int:
-        """Return the share of the price, in ppm, that the delivered result deserves."""
+    async def judge(self, caller: Caller, accept: Accept | None) -> int | None:
+        """Return the share of the price, in ppm, that the delivered result deserves.
+
+        Returns None if the result cannot be fetched and the task has ended, so it needs no answer.
+        """
         try:
             count = await self._apply_accept(caller, accept) if accept else 0
         except (InvalidPack, Refused) as error:
             if isinstance(error, Refused) and error.type != "invalid-pack":
+                if await self._has_ended(caller):
+                    return None
                 raise
             self.is_invalid = True
             return 0
@@ -206,7 +228,7 @@ class OpenTask:
         try:
             await self.pay(caller, paid_ppm, is_judged=is_judged)
         except Refused as error:
-            if error.type != "unknown-task":
+            if error.type not in ("unknown-task", "not-found"):
                 raise
             self.is_judged_late = True
             self.is_answered = True
@@ -258,7 +280,8 @@ class OpenTask:
         Also returns the inputs of a pack that have no outcome and were not paid for, so that they
         can be submitted again.
         """
-        if len(self.inputs) > 1 and self.state == "failed" and not self.is_disputed:
+        is_unpaid = self.state == "failed" and not self.is_disputed and not self.is_missing
+        if len(self.inputs) > 1 and is_unpaid:
             return [], list(self.inputs)
         outcome: Result | TaskFailed
         try:

@@ -23,10 +23,10 @@ from econode.jobs.acceptance import answer_delivered
 from econode.jobs.driver import drive, submit_all
 from econode.jobs.feeder import TASKS_PER_REQUEST as TASKS_PER_REQUEST
 from econode.jobs.feeder import Feeder, Parcel, is_unanswered
-from econode.jobs.follower import FINAL_STATES as FINAL_STATES
 from econode.jobs.follower import Follower
 from econode.jobs.record import MARK_BYTES, JobRecord
 from econode.jobs.scheduler import AHEAD, FIRST_TASKS, Pace, Scheduler
+from econode.outcomes import FINAL_STATES as FINAL_STATES
 from econode.outcomes import Accept as Accept
 from econode.outcomes import Done as Done
 from econode.outcomes import Input as Input

@@ -178,22 +178,36 @@ class Caller:
                 yield piece
 
     async def follow(
-        self, path: str, params: Mapping[str, Any], after: str | None = None, *, queues: bool = True
+        self,
+        path: str,
+        params: Mapping[str, Any],
+        after: str | None = None,
+        *,
+        queues: bool = True,
+        heartbeats: bool = False,
     ) -> AsyncGenerator[tuple[str, Any], None]:
         """Yield the name and the JSON data of each server-sent event, indefinitely.
 
         Starts after the event with the id `after`. After a lost connection, resumes after the last
-        event that had an id.
+        event that had an id. With `heartbeats`, the node's keep-alive comments are yielded too, as
+        events whose data is None.
         """
         while True:
             query = params if after is None else {**params, "from": None}
-            async with aclosing(self.read_stream(path, query, after, queues=queues)) as events:
+            events = self.read_stream(path, query, after, queues=queues, heartbeats=heartbeats)
+            async with aclosing(events):
                 async for id_, name, data in events:
                     after = id_ or after
                     yield name, json.loads(data)
 
     async def read_stream(
-        self, path: str, params: Mapping[str, Any], after: str | None = None, *, queues: bool = True
+        self,
+        path: str,
+        params: Mapping[str, Any],
+        after: str | None = None,
+        *,
+        queues: bool = True,
+        heartbeats: bool = False,
     ) -> AsyncGenerator[tuple[str, str, bytes], None]:
         """Yield the id, name and data of each server-sent event, until the connection is lost.
 
@@ -205,7 +219,8 @@ class Caller:
         while True:
             try:
                 request = await self._build_request("GET", path, params, headers, b"")
-                async with aclosing(read_events(self._transport.stream(request))) as events:
+                events = read_events(self._transport.stream(request), heartbeats=heartbeats)
+                async with aclosing(events):
                     async for event in events:
                         yield event
                 break
@@ -300,7 +315,7 @@ def _convert_error_response(request: Request, answer: Answer) -> Refused | NoAns
 
 
 async def read_events(
-    pieces: AsyncGenerator[bytes | Answer, None],
+    pieces: AsyncGenerator[bytes | Answer, None], *, heartbeats: bool = False
 ) -> AsyncGenerator[tuple[str, str, bytes], None]:
     """Parse a server-sent event stream into (id, name, data). Raises Refused for an error
     response."""
@@ -320,10 +335,12 @@ async def read_events(
             for line in lines:
                 if line := line.removesuffix(b"\r"):
                     name, _, value = line.partition(b": ")
-                    event[name] = value  # a keep-alive comment has an empty name, and is never used
+                    event[name] = value  # a keep-alive comment has an empty name
                     continue
                 if b"data" in event:
                     id_ = event.get(b"id", b"")
                     kind = event.get(b"event", b"")
                     yield id_.decode(), kind.decode(), event[b"data"]
+                elif heartbeats and b"" in event:
+                    yield "", "heartbeat", b"null"
                 event = {}

@@ -31,8 +31,9 @@ async def answer_delivered(
                 began_s = time.monotonic()
                 paid_ppm = await open_task.judge(caller, accept)
                 judging_s += time.monotonic() - began_s
-                pay = open_task.pay_unless_ended
-                answers.append(partial(pay, caller, paid_ppm, is_judged=bool(accept)))
+                if paid_ppm is not None:
+                    pay = open_task.pay_unless_ended
+                    answers.append(partial(pay, caller, paid_ppm, is_judged=bool(accept)))
                 if len(answers) == ANSWERS_MAX or judging_s >= JUDGING_S_MAX:
                     break
     finally:  # without its answer, a rejected result would be paid

@@ -65,7 +65,8 @@ async def drive(
                 open_task = await follower.next()
                 yield open_task
                 if open_task.task not in follower.tasks:
-                    timing_sample = None if open_task.is_from_earlier_attempt else open_task.task
+                    is_untimed = open_task.is_from_earlier_attempt or open_task.is_missing
+                    timing_sample = None if is_untimed else open_task.task
                     feeder.scheduler.note_ended(
                         timing_sample, len(open_task.inputs), open_task.size_bytes
                     )

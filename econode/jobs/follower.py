@@ -13,13 +13,19 @@ from typing import Any
 
 from econode.client.caller import TOO_MANY_STREAMS, Caller
 from econode.errors import Refused
-from econode.outcomes import OpenTask
+from econode.outcomes import FINAL_STATES, OpenTask
 
-FINAL_STATES = frozenset({"settled", "failed", "cancelled"})
 STREAMS_MAX = 8
 """The most event streams that one process opens to wait for tasks; further followers poll."""
 POLL_S = 0.5
 POLL_S_MAX = 5.0
+QUIET_S_MAX = 60.0
+"""After so long without the end of a task, all tasks are polled.
+
+A node that was far behind, as after a long sleep, skips a part of the log. The tasks that ended in
+that gap cause no event.
+"""
+_HEARTBEAT = object()
 _LONG_POLL_S = 20
 """How long one request waits for events from several committees."""
 _TASKS_PER_PAGE = 500
@@ -68,6 +74,7 @@ class Follower:
 
     async def next(self) -> OpenTask:
         """Wait for a task that has ended, or whose result waits for the buyer to accept it."""
+        quiet_since_s = time.monotonic()
         while True:
             while self._to_poll:
                 open_task = self._to_poll.popleft()
@@ -79,6 +86,11 @@ class Follower:
                 await self._caller.sleep(min(POLL_S + backoff_s, POLL_S_MAX))
                 self._on_fact(None)
                 self._to_poll += list(self.tasks.values())
+                continue
+            if time.monotonic() - quiet_since_s > QUIET_S_MAX:
+                quiet_since_s = time.monotonic()
+                self._to_poll += list(self.tasks.values())
+            if event is _HEARTBEAT:
                 continue
             fact = event["fact"]
             self._on_fact(fact)
@@ -127,11 +139,17 @@ class Follower:
         The node may run a second copy of a slow task. If that copy has finished first, `open_task`
         refers to the copy from now on.
         """
-        status = await self._caller.ask_json("GET", f"/v1/tasks/{open_task.task}")
+        status = await open_task.find_status(self._caller)
+        if status is None:
+            open_task.state = "failed"
+            open_task.is_missing = True
+            self.tasks.pop(open_task.task, None)
+            return True
         if open_task.task != status["id"]:
             self.tasks[status["id"]] = self.tasks.pop(open_task.task, open_task)
             open_task.task = status["id"]
             open_task.is_answered = False
+            open_task.is_judged_late = False
             open_task.refused = set()
         open_task.update(status)
         if open_task.state in FINAL_STATES:
@@ -166,7 +184,9 @@ class Follower:
                 _stream_slots.release()
 
     async def _read_logs(self) -> AsyncGenerator[Any, None]:
-        """Yield the events of all committees with tasks, including any added later."""
+        """Yield the events of all committees with tasks, including any added later, and _HEARTBEAT
+        while there are none.
+        """
         caller = self._caller
         starts = self._start_positions
         cursors = dict[str, str]()
@@ -175,8 +195,12 @@ class Follower:
                 "topic": "entries" if self._wants_all_facts else "tasks",
                 "from": starts[""] + 1,
             }
-            async with aclosing(caller.follow("/v1/events", params, queues=False)) as events:
+            events = caller.follow("/v1/events", params, queues=False, heartbeats=True)
+            async with aclosing(events):
                 async for _, event in events:
+                    if event is None:
+                        yield _HEARTBEAT
+                        continue
                     for fact in event["facts"] if self._wants_all_facts else [event["fact"]]:
                         yield {"id": fact.get("task"), **event, "fact": fact}
                     if len(starts) > 1:
@@ -192,5 +216,5 @@ class Follower:
             }
             page = await caller.ask_json("GET", "/v1/task-events", params)
             cursors = dict(cursor.rsplit("@", 1) for cursor in page["after"])
-            for event in page["events"]:
+            for event in page["events"] or [_HEARTBEAT]:
                 yield event

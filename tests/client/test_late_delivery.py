@@ -20,7 +20,7 @@ class Node:
         unknown = dict.fromkeys(("executor", "price", "verifiers"))
         return {"id": "ab", "state": "delivered", "verification": "accepted", **unknown}
 
-    async def follow(self, _, params, queues):
+    async def follow(self, _, params, **__):
         for position, fact in enumerate(self.log[params["from"] - 1 :], params["from"]):
             yield "event", {"id": "ab", "position": position, "fact": fact}
 

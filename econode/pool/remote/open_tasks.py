@@ -243,7 +243,11 @@ class OpenTasks:
         self._intake.take(results, seconds)
 
     def _requeue_if_lost(self, tracked: _TrackedTask, call: Call, outcome: Result | Error) -> bool:
-        """Report a call that failed because its seller left. Returns whether this one did."""
+        """Report a call whose seller left or whose result is gone. Returns whether it is one."""
+        if isinstance(outcome, Refused) and outcome.type == "not-found":
+            self._dispatcher.tell(Returned(call, Cause.LOST, outcome))
+            self._warn(f"calls run again although they may have been paid: {outcome}", "missing")
+            return True
         if type(outcome) is not TaskFailed or tracked.task.state == "cancelled":
             return False
         is_unfetched = isinstance(cause := outcome.__cause__, Error) and is_unanswered(cause)

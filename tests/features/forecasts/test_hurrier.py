@@ -135,7 +135,7 @@ class Node:
         unknown = dict.fromkeys(("executor", "price", "verifiers"))
         return {"id": "copy", "state": "delivered", "verification": "accepted", **unknown}
 
-    async def follow(self, *_, queues):
+    async def follow(self, *_, **__):
         yield "", {"id": "first", "fact": {"kind": "output_held", "deadline_ms": 1}}
         yield "", {"id": "first", "fact": {"kind": "task_ended", "outcome": "failed"}}
         yield "", {"id": "copy", "fact": {"kind": "task_ended", "outcome": "settled"}}

@@ -1,0 +1,126 @@
+"""Programs go on although their tasks ended in a part of the log that their node has skipped."""
+
+import threading
+from types import SimpleNamespace
+from unittest.mock import MagicMock
+
+import pytest
+
+import econode
+from econode import work
+from econode.client.transport import finish
+from econode.jobs.feeder import Item, Parcel
+from econode.jobs.follower import Follower
+from econode.outcomes import OpenTask
+from econode.pool.remote.open_tasks import OpenTasks
+from econode.pool.scheduling.events import Cause
+from node.home.config import Capability
+from protocols.genesis import Parameters
+from tests.system.conftest import count_offers
+from tests.system.network import Network, wait_until
+from tests.system.test_pruned_network import CHECKPOINT_BATCHES, PERIOD, order
+
+DELIVERED = {"id": "ab", "position": 1, "fact": {"kind": "output_held", "deadline_ms": 1}}
+GATED = """\
+import pathlib, time
+def echo(data):
+    if data == b"slow":
+        pathlib.Path({folder!r}, "begun").touch()
+        while not pathlib.Path({folder!r}, "go").exists():
+            time.sleep(0.05)
+    return data
+"""
+
+
+class ForgetfulNode:
+    """Sends `events`, and then only heartbeats. It has no record of any task."""
+
+    def __init__(self, *events):
+        self.events = events
+
+    async def follow(self, *_, heartbeats, **__):
+        for event in self.events:
+            yield "task", event
+        assert heartbeats
+        yield "heartbeat", None
+        pytest.fail("the program would wait forever")
+
+    async def ask_json(self, *_, **__):
+        raise econode.Refused(404, "not-found", "there is no task", "", "")
+
+    send = ask_json
+
+
+@pytest.fixture(autouse=True)
+def _poll_soon(monkeypatch):
+    monkeypatch.setattr("econode.jobs.follower.QUIET_S_MAX", -1.0)
+
+
+@pytest.mark.parametrize("events", [(), (DELIVERED,)])
+@pytest.mark.parametrize("accept", [None, bool])
+def test_a_wait_ends_with_the_nodes_reason(events, accept):
+    with pytest.raises(econode.Refused, match="there is no task"):
+        finish(work.wait_behind(ForgetfulNode(*events), "ab", accept, 0))
+
+
+def test_the_inputs_of_a_missing_pack_are_not_bought_again():
+    node = ForgetfulNode()
+    follower = Follower(node)
+    follower.add(OpenTask("ab", [Item(0, b"a", b""), Item(1, b"b", b"")]), 0)
+    ended = finish(follower.next())
+    finish(follower.aclose())
+    outcomes, unfinished = finish(ended.fetch_outcomes(node))
+    assert ([done.outcome.code for done in outcomes], unfinished) == (["not-fetched"] * 2, [])
+
+
+def test_the_executor_runs_the_calls_of_a_missing_task_again():
+    intake = MagicMock()
+    dispatcher = intake.endings.dispatcher
+    dispatcher.changed = threading.Condition()
+    call = SimpleNamespace(future=SimpleNamespace(done=lambda: False))
+    tasks = OpenTasks(ForgetfulNode(), intake, MagicMock())
+    tasks.add(Parcel([Item(0, call, b"")], task="ab"), MagicMock(), needs_checker=False)
+    wait_until(lambda: tasks.watcher.has_updates, "the task's end")
+    with pytest.warns(UserWarning, match="may have been paid"):
+        finish(tasks.collect())
+    (returned,) = dispatcher.tell.call_args.args
+    assert (returned.item, returned.cause, len(tasks)) == (call, Cause.LOST, 0)
+
+
+@pytest.fixture
+def network(tmp_path):
+    made = Network(tmp_path, 4, parameters=Parameters(checkpoint_batches=CHECKPOINT_BATCHES))
+    for node in made.nodes[:-1]:
+        (node.home.path / "gated.py").write_text(GATED.format(folder=str(tmp_path)))
+        echo = Capability(name="echo", kind="python", target="gated:echo", verification="accepted")
+        made.configure(node, {}, [echo])
+    try:
+        made.start()
+        wait_until(lambda: count_offers(made) == 3, "all capabilities offered")
+        yield made
+    finally:
+        made.end()
+
+
+@pytest.mark.full
+@pytest.mark.timeout(300)
+def test_a_job_goes_on_after_its_node_has_skipped_the_end_of_a_task(network, tmp_path):
+    first, second, _, laptop = network.nodes
+    with econode.connect(laptop.home.path) as node:
+        inputs = [b"slow", b"before", b"after"]
+        job = node.map("echo", inputs, ahead=2, accept_ms=1_000, seconds=120)
+        assert next(job).outcome == b"before"
+        wait_until((tmp_path / "begun").exists, "the slow task")
+        (slow,) = [task for task in node.ask("GET", "/v1/tasks")["tasks"] if not task["ended_ms"]]
+
+        laptop.stop()
+        order(first, second, first.client.status().position + 1)
+        (tmp_path / "go").touch()
+        wait_until(lambda: first.client.task(slow["id"]).state == "settled", "the task's end")
+        order(first, second, first.client.status().position + 3 * PERIOD)
+        laptop.start()
+        network.wait_equal()
+
+        outcomes = {done.input: done.outcome for done in job}
+    assert outcomes[b"slow"].code == "not-fetched"
+    assert outcomes[b"after"] == b"after"
