@@ -19,12 +19,8 @@ STREAMS_MAX = 8
 """The most event streams that one process opens to wait for tasks; further followers poll."""
 POLL_S = 0.5
 POLL_S_MAX = 5.0
-QUIET_S_MAX = 60.0
-"""After so long without the end of a task, all tasks are polled.
-
-A node that was far behind, as after a long sleep, skips a part of the log. The tasks that ended in
-that gap cause no event.
-"""
+GAP_CHECK_S = 60.0
+"""How often a follower looks for tasks whose events were lost in a gap of the node's log."""
 _HEARTBEAT = object()
 _LONG_POLL_S = 20
 """How long one request waits for events from several committees."""
@@ -57,6 +53,7 @@ class Follower:
         self._to_poll: deque[OpenTask] = deque()
         self._events = self._read_events()
         self._began_s = time.monotonic()
+        self._gap_checked_s = self._began_s
 
     async def aclose(self) -> None:
         await self._events.aclose()
@@ -74,11 +71,11 @@ class Follower:
 
     async def next(self) -> OpenTask:
         """Wait for a task that has ended, or whose result waits for the buyer to accept it."""
-        quiet_since_s = time.monotonic()
         while True:
             while self._to_poll:
                 open_task = self._to_poll.popleft()
-                if open_task.task in self.tasks and await self._poll_task(open_task):
+                is_followed = self.tasks.get(open_task.task) is open_task
+                if is_followed and await self._poll_task(open_task):
                     return open_task
             if (event := await anext(self._events, None)) is None:
                 age_s = time.monotonic() - self._began_s
@@ -87,9 +84,8 @@ class Follower:
                 self._on_fact(None)
                 self._to_poll += list(self.tasks.values())
                 continue
-            if time.monotonic() - quiet_since_s > QUIET_S_MAX:
-                quiet_since_s = time.monotonic()
-                self._to_poll += list(self.tasks.values())
+            if time.monotonic() - self._gap_checked_s > GAP_CHECK_S:
+                await self._poll_skipped_soon()
             if event is _HEARTBEAT:
                 continue
             fact = event["fact"]
@@ -106,6 +102,18 @@ class Follower:
                     affected.state = fact["outcome"]
                     return self.tasks.pop(affected.task, affected)
                 self._to_poll.append(affected)
+
+    async def _poll_skipped_soon(self) -> None:
+        """Queue a poll of each task whose end or delivery may have caused no event.
+
+        A node that was far behind, as after a long sleep, skips a part of the log, and forgets the
+        tasks that ended there. Other tasks are left to their events, which say more than a status.
+        """
+        for open_task in list(self.tasks.values()):
+            status = await open_task.find_status(self._caller)
+            if status is None or (status["state"] == "delivered" and not open_task.is_answered):
+                self._to_poll.append(open_task)
+        self._gap_checked_s = time.monotonic()
 
     async def find_delivered(self, first: OpenTask) -> AsyncGenerator[OpenTask, None]:
         """Yield `first`, whose result `next` has announced, and then the other tasks whose results

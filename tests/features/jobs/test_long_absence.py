@@ -53,7 +53,7 @@ class ForgetfulNode:
 
 @pytest.fixture(autouse=True)
 def _poll_soon(monkeypatch):
-    monkeypatch.setattr("econode.jobs.follower.QUIET_S_MAX", -1.0)
+    monkeypatch.setattr("econode.jobs.follower.GAP_CHECK_S", -1.0)
 
 
 @pytest.mark.parametrize("events", [(), (DELIVERED,)])
@@ -63,12 +63,40 @@ def test_a_wait_ends_with_the_nodes_reason(events, accept):
         finish(work.wait_behind(ForgetfulNode(*events), "ab", accept, 0))
 
 
+class NodeWithTask(ForgetfulNode):
+    def __init__(self, state, *events):
+        super().__init__(*events)
+        self.state = state
+
+    async def ask_json(self, _, path):
+        unknown = dict.fromkeys(("executor", "price", "verifiers"))
+        task = {"id": "ab", "state": self.state, "verification": "accepted", **unknown}
+        return {"position": 9} if path == "/v1/status" else task
+
+
+def follow_once(node, open_task):
+    follower = Follower(node)
+    follower.add(open_task, 0)
+    try:
+        return finish(follower.next())
+    finally:
+        finish(follower.aclose())
+
+
+def test_a_delivery_in_the_gap_is_noticed():
+    assert follow_once(NodeWithTask("delivered"), OpenTask("ab")).state == "delivered"
+
+
+def test_a_task_that_the_node_knows_keeps_the_price_of_its_events():
+    counted = {"kind": "answers_counted", "seats": [{"paid": 3}, {"paid": 4}], "sure_ppm": 1}
+    ended = {"kind": "task_ended", "outcome": "settled"}
+    node = NodeWithTask("settled", *({"id": "ab", "fact": fact} for fact in (counted, ended)))
+    assert follow_once(node, OpenTask("ab")).price == 7
+
+
 def test_the_inputs_of_a_missing_pack_are_not_bought_again():
     node = ForgetfulNode()
-    follower = Follower(node)
-    follower.add(OpenTask("ab", [Item(0, b"a", b""), Item(1, b"b", b"")]), 0)
-    ended = finish(follower.next())
-    finish(follower.aclose())
+    ended = follow_once(node, OpenTask("ab", [Item(0, b"a", b""), Item(1, b"b", b"")]))
     outcomes, unfinished = finish(ended.fetch_outcomes(node))
     assert ([done.outcome.code for done in outcomes], unfinished) == (["not-fetched"] * 2, [])
 
