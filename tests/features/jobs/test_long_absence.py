@@ -16,9 +16,10 @@ from econode.pool.remote.open_tasks import OpenTasks
 from econode.pool.scheduling.events import Cause
 from node.home.config import Capability
 from protocols.genesis import Parameters
+from protocols.messages import BATCHES_MAX
 from tests.system.conftest import count_offers
 from tests.system.network import Network, wait_until
-from tests.system.test_pruned_network import CHECKPOINT_BATCHES, PERIOD, order
+from tests.system.test_recovery import CHECKPOINT_BATCHES, FAR, order
 
 DELIVERED = {"id": "ab", "position": 1, "fact": {"kind": "output_held", "deadline_ms": 1}}
 GATED = """\
@@ -133,7 +134,7 @@ def network(tmp_path):
 @pytest.mark.full
 @pytest.mark.timeout(300)
 def test_a_job_goes_on_after_its_node_has_skipped_the_end_of_a_task(network, tmp_path):
-    first, second, _, laptop = network.nodes
+    seller, *_, laptop = network.nodes
     with econode.connect(laptop.home.path) as node:
         inputs = [b"slow", b"before", b"after"]
         job = node.map("echo", inputs, ahead=2, accept_ms=1_000, seconds=120)
@@ -142,12 +143,13 @@ def test_a_job_goes_on_after_its_node_has_skipped_the_end_of_a_task(network, tmp
         (slow,) = [task for task in node.ask("GET", "/v1/tasks")["tasks"] if not task["ended_ms"]]
 
         laptop.stop()
-        order(first, second, first.client.status().position + 1)
+        order(network, 1, 0, BATCHES_MAX)  # the node may fetch so many before it takes a snapshot
         (tmp_path / "go").touch()
-        wait_until(lambda: first.client.task(slow["id"]).state == "settled", "the task's end")
-        order(first, second, first.client.status().position + 3 * PERIOD)
+        wait_until(lambda: seller.client.task(slow["id"]).state == "settled", "the task's end")
+        order(network, 1, 0, FAR + 6 * CHECKPOINT_BATCHES)
         laptop.start()
         network.wait_equal()
+        assert "skips ahead to a snapshot" in laptop.read_log()
 
         outcomes = {done.input: done.outcome for done in job}
     assert outcomes[b"slow"].code == "not-fetched"
