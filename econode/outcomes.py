@@ -220,10 +220,10 @@ class OpenTask:
             await self._apply_accept(caller, accept)
 
     async def pay_unless_ended(self, caller: Caller, paid_ppm: int, *, is_judged: bool) -> None:
-        """Like `pay`, but it is no error if the task has ended meanwhile.
+        """Pay a share of the price, unless the task has ended meanwhile.
 
-        That happens if its time for an answer ran out, as while this machine slept, or if another
-        client has answered.
+        A task ends without this payment if the time for the buyer's answer runs out, as while this
+        machine sleeps, or if another client answers first.
         """
         try:
             await self.pay(caller, paid_ppm, is_judged=is_judged)

@@ -1,5 +1,6 @@
 """Programs go on although their tasks ended in a part of the log that their node has skipped."""
 
+import os
 import threading
 from types import SimpleNamespace
 from unittest.mock import MagicMock
@@ -23,12 +24,11 @@ from tests.system.test_recovery import CHECKPOINT_BATCHES, FAR, order
 
 DELIVERED = {"id": "ab", "position": 1, "fact": {"kind": "output_held", "deadline_ms": 1}}
 GATED = """\
-import pathlib, time
+import pathlib
 def echo(data):
     if data == b"slow":
         pathlib.Path({folder!r}, "begun").touch()
-        while not pathlib.Path({folder!r}, "go").exists():
-            time.sleep(0.05)
+        pathlib.Path({folder!r}, "gate").read_bytes()  # a named pipe, which waits for a writer
     return data
 """
 
@@ -47,7 +47,7 @@ class ForgetfulNode:
         pytest.fail("the program would wait forever")
 
     async def ask_json(self, *_, **__):
-        raise econode.Refused(404, "not-found", "there is no task", "", "")
+        raise econode.Refused(404, "not-found", "there is no task 'ab'", "", "")
 
     send = ask_json
 
@@ -60,7 +60,7 @@ def _poll_soon(monkeypatch):
 @pytest.mark.parametrize("events", [(), (DELIVERED,)])
 @pytest.mark.parametrize("accept", [None, bool])
 def test_a_wait_ends_with_the_nodes_reason(events, accept):
-    with pytest.raises(econode.Refused, match="there is no task"):
+    with pytest.raises(econode.Refused, match="there is no task 'ab'"):
         finish(work.wait_behind(ForgetfulNode(*events), "ab", accept, 0))
 
 
@@ -118,6 +118,7 @@ def test_the_executor_runs_the_calls_of_a_missing_task_again():
 
 @pytest.fixture
 def network(tmp_path):
+    os.mkfifo(tmp_path / "gate")
     made = Network(tmp_path, 4, parameters=Parameters(checkpoint_batches=CHECKPOINT_BATCHES))
     for node in made.nodes[:-1]:
         (node.home.path / "gated.py").write_text(GATED.format(folder=str(tmp_path)))
@@ -144,7 +145,7 @@ def test_a_job_goes_on_after_its_node_has_skipped_the_end_of_a_task(network, tmp
 
         laptop.stop()
         order(network, 1, 0, BATCHES_MAX)  # the node may fetch so many before it takes a snapshot
-        (tmp_path / "go").touch()
+        (tmp_path / "gate").write_bytes(b"")
         wait_until(lambda: seller.client.task(slow["id"]).state == "settled", "the task's end")
         order(network, 1, 0, FAR + 6 * CHECKPOINT_BATCHES)
         laptop.start()
