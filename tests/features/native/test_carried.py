@@ -92,9 +92,11 @@ def f():
     assert reply.notes.read == (("read", str(Path(tmp_path, "site-packages/beside.txt"))),)
 
 
-def test_a_package_that_a_library_tries_at_its_import_is_added_before_any_call():
+def test_a_package_that_a_library_tries_at_its_import_is_added_before_any_call(install):
     def extend(packages):
         return StoredLock(None, None, frozenset(packages))
 
-    packages = Packages(StoredLock(None, None, frozenset({"joblib"})), ["joblib"], extend)
-    assert "numpy" in packages.prepare().packages
+    install("speedups", "1.0", {"speedups.py": ""})
+    install("lab", "1.0", {"lab.py": "try: import speedups\nexcept ImportError: pass"})
+    packages = Packages(StoredLock(None, None, frozenset({"lab"})), ["lab"], extend)
+    assert "speedups" in packages.prepare().packages
