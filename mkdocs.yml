@@ -42,6 +42,7 @@ nav:
       - Quick start: repository/README.md
       - install.md
       - exec.md
+      - projects.md
       - pool.md
       - models.md
       - agents-memory.md

@@ -24,7 +24,7 @@ from typing import Any, Never
 from econode.formats.file_list import FILES_MAX, NamedFile
 from econode.pool.calls import Source
 from econode.pool.capture import shared_state, sources
-from econode.pool.capture.environment_secrets import Secrets, explain_secret
+from econode.project.environment_secrets import Secrets, explain_secret
 from econode.runtime import loading, own_modules, seeds
 from econode.runtime.function_call import locate
 from econode.runtime.own_modules import Place

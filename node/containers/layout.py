@@ -178,7 +178,9 @@ def _check(spec: Spec) -> None:
         raise RunFailed("crashed", f"{detail}; move it, for example to /var/lib/econode")
     targets = [spec.path, *(mount.target for mount in _list_mounts(spec))]
     for target in targets:
-        if flaw := find_mount_obstacle(target):
+        # A read-only mount may lie within the home directory, though that is a reserved folder.
+        is_in_home = target != spec.path and target.startswith(f"{HOME}/")
+        if flaw := find_mount_obstacle(target.replace(HOME, "/home", 1) if is_in_home else target):
             raise RunFailed("crashed", flaw)
         if (count := targets.count(target)) > 1:
             raise RunFailed("crashed", f"expected one mount at {target!r}, got {count}")

@@ -47,6 +47,10 @@ def render_start_script(spec: Spec) -> str:
         "read -r _ || exit",
         "exec <&3 >&4 2>&5 3<&- 4>&- 5>&-",
     ]
+    if spec.umask is not None:
+        lines.append(f"umask {spec.umask:03o}")
+    if spec.working_folder:
+        lines.append(f"cd {shlex.quote(f'{spec.path}/{spec.working_folder}')} || exit")
     unexportable = []
     for name, value in _list_variables(spec).items():
         if not name or "=" in name:

@@ -49,7 +49,10 @@ class Spec:
     folder: Path
     """The writable copy of the buyer's folder. No other container may use it meanwhile."""
     path: str
-    """The absolute path of `folder` inside the container, and the working folder."""
+    """The absolute path of `folder` inside the container."""
+    working_folder: str = ""
+    """Where the command starts, relative to `path`."""
+    umask: int | None = None
     scratch: Path
     """A folder for /tmp and HOME, which is created at the start and removed at the end."""
     mounts: Sequence[Mount] = ()
@@ -62,7 +65,7 @@ class Spec:
     has_network: bool = False
     gpus: Sequence[str] = ()
     caches: Sequence[Mount] = ()
-    """Further writable folders, which count towards `disk_bytes`."""
+    """Further writable folders, which count towards `disk_bytes`. They may replace /tmp or HOME."""
     is_added_by_node: Callable[[os.stat_result], bool] = lambda _: False
     """Whether the node has added this file after the start, so that it does not count."""
     is_pinned: bool = True

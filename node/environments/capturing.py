@@ -12,26 +12,32 @@ _RELEVANT = ("PATH", "HOME", "PYTHON", "PYENV_", "ASDF_", "UV_", "PIP_")
 
 
 def capture(
-    folder: str, variables: Mapping[str, str], program: str, warn: Callable[[str], None]
+    folder: str,
+    variables: Mapping[str, str],
+    program: str,
+    warn: Callable[[str], None],
+    root: str = "",
 ) -> bytes:
     """Describe the environment that `program` has in `folder`; empty if there is nothing to bring.
 
-    `program` is the command's first word as typed. Raises Problem.
+    `program` is the command's first word as typed. `root` is the folder that is sent, if that lies
+    above `folder`. Raises Problem.
     """
-    choice = choose(folder, variables, program)
+    root = root or folder
+    choice = choose(folder, variables, program, root)
     if choice is None:
         return b""
 
     def compute(watch: Watch) -> list[str]:
         from node.environments.describing import describe
 
-        return describe(choice, folder, variables, watch)
+        return describe(choice, folder, root, variables, watch)
 
     relevant = sorted(
         (name, value) for name, value in variables.items() if name.startswith(_RELEVANT)
     )
     try:
-        description, *warnings = get_or_compute((choice, folder, relevant), compute)
+        description, *warnings = get_or_compute((choice, folder, root, relevant), compute)
     except Error as error:
         if not choice.is_optional:
             raise Problem(error.type, error.detail, remedy=error.remedy) from None

@@ -29,8 +29,14 @@ class Choice(NamedTuple):
     is_optional: bool = False
 
 
-def choose(folder: str, variables: Mapping[str, str], program: str) -> Choice | None:
-    """Choose the environment for `program`, or None if it needs none."""
+def choose(
+    folder: str, variables: Mapping[str, str], program: str, root: str = ""
+) -> Choice | None:
+    """Choose the environment for `program`, or None if it needs none.
+
+    It runs in `folder`. `root` is the project's top, if that lies above.
+    """
+    root = root or folder
     path = _find_program(program, folder, variables)
     interpreter = _find_program(_read_interpreter(path), folder, variables)
     for candidate in (path, interpreter):
@@ -40,7 +46,7 @@ def choose(folder: str, variables: Mapping[str, str], program: str) -> Choice | 
         if _PYTHON.fullmatch(os.path.basename(candidate)):
             return Choice(candidate, "")
     name = os.path.basename(program)
-    is_in_folder = path.startswith(f"{folder}/")
+    is_in_folder = path.startswith(f"{root}/")
     if _SELF_CONTAINED.fullmatch(name) and not is_in_folder:
         return None
     for prefix in _list_active_prefixes(folder, variables):
@@ -50,8 +56,9 @@ def choose(folder: str, variables: Mapping[str, str], program: str) -> Choice | 
     may_start_python = interpreter or _LAUNCHERS.fullmatch(name) or is_in_folder
     if not may_start_python:
         return None
-    if choice := _choose_prefix(f"{folder}/.venv"):  # a Makefile may name it
-        return choice._replace(is_optional=True)
+    for top in (folder, root):
+        if choice := _choose_prefix(f"{top}/.venv"):  # a Makefile may name it
+            return choice._replace(is_optional=True)
     python = _find_program("python", folder, variables) or _find_program(
         "python3", folder, variables
     )

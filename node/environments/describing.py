@@ -44,12 +44,14 @@ class _Python(NamedTuple):
     script_folders: list[str]
 
 
-def describe(choice: Choice, folder: str, variables: Mapping[str, str], watch: Watch) -> list[str]:
+def describe(
+    choice: Choice, folder: str, root: str, variables: Mapping[str, str], watch: Watch
+) -> list[str]:
     """Return the encoded description, followed by any warning. Raises Error."""
     description = Description(package_index.MACHINE, NEUTRAL_PREFIX, is_optional=choice.is_optional)
     try:
         owned, foreign = add_conda(description, choice.conda, watch) if choice.conda else ((), ())
-        installed = InstalledPackages(folder, set(owned), watch)
+        installed = InstalledPackages(root, set(owned), watch)
         installed.left_out |= dict.fromkeys(foreign, "not from conda-forge")
         if choice.python:
             _watch_selection(choice.python, folder, watch)
@@ -57,7 +59,8 @@ def describe(choice: Choice, folder: str, variables: Mapping[str, str], watch: W
             _add_python(description, python, installed)
             _add_paths(description, python, choice)
         if paths := variables.get("PYTHONPATH"):
-            description.variables["PYTHONPATH"] = ":".join(installed.keep_inside(paths.split(":")))
+            absolute = [os.path.join(folder, path) for path in paths.split(":")]
+            description.variables["PYTHONPATH"] = ":".join(installed.keep_inside(absolute))
         data = description.encode()
     except (OSError, ValueError, KeyError, subprocess.TimeoutExpired) as error:
         raise _make_error(f"{choice.conda or choice.python} cannot be inspected: {error}") from None

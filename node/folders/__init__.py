@@ -1,5 +1,10 @@
 """Carries a project's folder to a seller, and a command's changes back. All functions block.
 
-The buyer uses `scanning`, `history` and `delivery`; the seller uses `chunk_store` and `checkout`.
-`protocols.programs.manifest` explains chunks, keys and recipes.
+`econode.project` has the rules. `protocols.programs.manifest` explains chunks, keys and recipes.
+
+At the buyer, `consent` finds the `scope` that a seller may get, and `scanning` lists it. A
+`baseline` records what a run started from. `delivery` downloads the run's changes, and after
+`judging` passes each to `placing` or to `held`. `accepting` applies held changes later.
+
+The seller uses `chunk_store`, `checkout` and `surroundings`.
 """

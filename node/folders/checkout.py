@@ -6,20 +6,23 @@ hostile: nothing here follows a link.
 
 import os
 import stat
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from itertools import chain, islice
 from pathlib import Path
 
+from econode.project.filtering import CACHE_FOLDERS
 from identity.errors import InvalidSchema
 from node.folders import chunking
 from node.folders.chunk_store import ChunkStore
 from node.folders.chunking import READ_FLAGS, Stamp, make_stamp
 from node.native import folders
+from node.problem import Problem
 from protocols.programs import manifest
 from protocols.programs.manifest import KEY_BYTES, Entry, Kind
 from protocols.programs.messages import BATCH_BYTES
 
 Entries = Mapping[bytes, Entry]
+ReadChunks = Callable[[Sequence[bytes]], list[bytes]]
 _BYTES_PER_ENTRY = 4_096
 _CREATE_FLAGS = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW
 
@@ -33,9 +36,9 @@ def check_tree(entries: Entries) -> None:
             raise InvalidSchema(f"{path[:80]!r} is in no folder of the manifest")
 
 
-def read_chunks(store: ChunkStore, entries: Collection[Entry]) -> Iterator[bytes]:
+def read_chunks(read: ReadChunks, entries: Collection[Entry]) -> Iterator[bytes]:
     keys = chain.from_iterable(manifest.split_keys(entry.recipe) for entry in entries)
-    return chain.from_iterable(map(store.get, chunking.batch_keys(keys)))
+    return chain.from_iterable(map(read, chunking.batch_keys(keys)))
 
 
 def write_file(
@@ -85,8 +88,11 @@ class Checkout:
         except folders.Unmeasurable as error:
             raise OSError(0, f"the command has left {error}") from None
 
-    def prepare(self, wanted: Entries) -> None:
-        """Make the folder hold exactly these entries, which `check_tree` has accepted."""
+    def prepare(self, wanted: Entries, read: ReadChunks | None = None) -> None:
+        """Make the folder hold exactly these entries, which `check_tree` has accepted.
+
+        Chunks come from the store, or else from `read`.
+        """
         if not self.folder.exists():
             self._make_folder(self._prefix)
         stale = {path for path, entry in self._entries.items() if wanted.get(path) != entry}
@@ -95,7 +101,7 @@ class Checkout:
         new = [
             wanted[path] for path in sorted(wanted) if path in stale or path not in self._entries
         ]
-        chunks = read_chunks(self._store, new)
+        chunks = read_chunks(read or self._store.get, new)
         for entry in new:
             target = self._prefix + entry.path
             if entry.kind is Kind.FILE:
@@ -106,6 +112,16 @@ class Checkout:
                 os.symlink(entry.content, target)
         self._entries = wanted
         self.size = sum(size for _, size, _, _ in self._stamps.values())
+
+    def prepare_or_remove(self, wanted: Entries, read: ReadChunks | None = None) -> None:
+        """Like `prepare`, but a failure leaves no folder."""
+        try:
+            self.prepare(wanted, read)
+        except (OSError, Problem):
+            self._entries = {}
+            self._stamps = {}
+            folders.remove(self.folder)
+            raise
 
     def _make_folder(self, path: bytes) -> None:
         os.mkdir(path, 0o755)
@@ -193,7 +209,7 @@ class _Walk:
         if self._known_stamps.get(path) == stamp:
             self.entries[path] = self._known[path]
             self.stamps[path] = stamp
-        elif path in self._mounted or (name in chunking.CACHE_FOLDERS and path not in self._known):
+        elif path in self._mounted or (name in CACHE_FOLDERS and path not in self._known):
             self.to_remove.append(path)
         elif len(self.entries) >= manifest.ENTRIES_MAX or not manifest.is_valid_path(path):
             self.to_remove.append(path)

@@ -107,11 +107,14 @@ class ChunkStore:
             with self._lock:
                 self._eviction_suspensions -= 1
 
-    def evict(self, used_before_s: float, needed: set[bytes]) -> None:
-        """Delete the chunks that neither a recently used nor a `needed` manifest names."""
+    def evict(self, used_before_s: float, needed: set[bytes]) -> bool:
+        """Delete the chunks that neither a recently used nor a `needed` manifest names.
+
+        False if eviction is suspended.
+        """
         with self._transaction() as db:
             if self._eviction_suspensions:
-                return
+                return False
             db.execute("DELETE FROM manifests WHERE used_s < ?", (used_before_s,))
             referenced = set[bytes]()
             for recipe in needed | {row[0] for row in db.execute("SELECT recipe FROM manifests")}:
@@ -124,3 +127,4 @@ class ChunkStore:
                 [key for (key,) in db.execute("SELECT key FROM chunks") if key not in referenced]
             )
         self.close()  # this shrinks the files
+        return True

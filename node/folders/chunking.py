@@ -10,8 +10,6 @@ from pyfastcdc import FastCDC
 from protocols.programs.manifest import CHUNK_BYTES_MAX, count_bytes, make_key
 from protocols.programs.messages import BATCH_BYTES
 
-CACHE_FOLDERS = frozenset({b"__pycache__", b".pytest_cache", b".mypy_cache", b".ruff_cache"})
-"""Cache folders, which are neither uploaded to a seller nor downloaded from it."""
 READ_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
 _CHUNK_BYTES_MIN = 8 << 10
 _CUTTER = FastCDC(32 << 10, min_size=_CHUNK_BYTES_MIN, max_size=CHUNK_BYTES_MAX)

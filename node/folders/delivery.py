@@ -1,389 +1,375 @@
-"""Applies a command's changes to the buyer's folder, as far as its seller may make them.
+"""Brings a run's changes into the buyer's project, as far as its seller may make them.
 
-Everything from the seller is hostile. Files are first downloaded whole, and then moved into place
-one by one, after a backup of what they replace. So an interrupted delivery loses nothing, and can
-be repeated. A change that may not be applied is set aside, until the user accepts it.
+Everything from the seller is hostile. Files are first downloaded whole. Then, under the folder's
+lock, all changes are judged together, and each is placed or held. The held results that the run
+started from are judged again with its own changes, since together they are its outcome.
 """
 
-import errno
-import hashlib
 import os
-import shutil
-import threading
+import stat
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import suppress
-from dataclasses import dataclass, field
-from functools import cached_property
-from pathlib import Path
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 import msgspec
 from msgspec.structs import replace
 
-from econode.pool.results.file_kinds import FileKind, classify
-from econode.pool.results.replaced_files import ReplacedFiles
-from node.folders.checkout import write_file
-from node.folders.scanning import RESULTS_FOLDER, LocalChunks, Project
-from node.machine.files import sync_path
-from node.problem import Problem
-from protocols.programs import manifest
-from protocols.programs.manifest import Entry, Kind
+from econode.project.file_kinds import Classifier, FileKind
+from econode.project.file_sets import remove_journal_suffix
+from econode.project.filtering import RESULTS_FOLDER, is_version_control
+from econode.project.policy import Hold, Origin
+from econode.project.writing import PARTIAL_PREFIX
+from node.folders import appending, times
+from node.folders.held import INERT_SUFFIX, Held, HeldResults
+from node.folders.judging import Incoming, Judge, Run
+from node.folders.local_tree import LocalTree, fingerprint, fold_case, is_folder, to_path
+from node.folders.placing import Placer, Report, Step
+from node.folders.project import LocalChunks, Project
+from node.folders.staging import Download, stage
+from protocols.programs.manifest import Entry, Kind, list_parents
 
-CHANGED_HERE = "it has also changed here, or was not sent"
-MAY_RUN_AS_CODE = "a program might run it as code"
-UNKNOWN_FILE_KIND = "it is of no known kind of data"
-REPLACES_USER_FILE = "it would replace or delete a file of yours"
-INERT_SUFFIX = b".untrusted"
-_VERSION_CONTROL = {".git", ".hg", ".svn", ".jj"}
-_EXECUTE_BITS = 0o111
-_PLACING_LOCK = threading.Lock()
-"""Lets only one delivery at a time move files into the folder."""
-
-Download = Callable[[list[bytes]], Iterator[bytes]]
-"""Yields the verified chunks of these keys, in order."""
-
-
-@dataclass
-class Report:
-    """The paths of a delivery; those `set_aside` or `refused` with the reason."""
-
-    applied: list[Entry] = field(default_factory=list)
-    set_aside: dict[bytes, str] = field(default_factory=dict)
-    refused: dict[bytes, str] = field(default_factory=dict)
-
-    def add(self, other: "Report") -> None:
-        self.applied += other.applied
-        self.set_aside |= other.set_aside
-        self.refused |= other.refused
-
-
-def _fingerprint(entry: Entry | None) -> bytes:
-    if entry is None or entry.kind is Kind.DELETED:
-        return b""
-    return hashlib.sha256(bytes([entry.kind]) + entry.content).digest()
+_RUNS_KEPT = 20
+_EDITED = "it changed here during the run, so the results do not reflect that"
+_JOINED = "several runs added lines to it, and all were kept"
+_OUTSIDE = "it was written outside the project, and later runs will not find it"
 
 
 class Delivery:
-    """Delivers the files of one run of a `job`, which is named by the start of its id.
+    """Delivers the files of one run, once. Methods raise Problem or OSError."""
 
-    `part` tells the runs of one job apart. `outputs` are relative folders, each with a final slash.
-    """
-
-    def __init__(
-        self,
-        project: Project,
-        job: str,
-        part: str = "",
-        outputs: Sequence[bytes] = (),
-        is_trusted: bool = False,
-    ) -> None:
+    def __init__(self, project: Project, run: Run) -> None:
         self._project = project
         self._history = project.history
-        self._part = part
-        self._outputs = tuple(outputs)
-        self._is_trusted = is_trusted
-        self._aside_prefix = os.fsencode(os.path.join(RESULTS_FOLDER, job, part, ""))
-        self._aside_topic = f"job {job} aside"
-        self._placed_topic = f"job {job} {part} placed"
-        self._staging = project.prefix + f".econode-partial-{job}{part}".encode()
-        self._report = Report()
+        self._run = run
+        self._baseline = run.baseline
+        self._tree = LocalTree(project, run.baseline.terms.links)
+        self._results = HeldResults(project)
+        self.report = Report()
+        self._placer = Placer(self._tree, run.job, self.report)
+        self._placed_topic = f"job {run.job} {run.part} placed"
 
-    def deliver(
-        self, base: Mapping[bytes, Entry], changes: Sequence[Entry], download: Download
-    ) -> Report:
-        """`base` is the folder as it was sent. Raises Problem or OSError."""
+    def deliver(self, reported: Sequence[Entry], download: Download) -> None:
         placed = self._history.read(self._placed_topic)
-        # An earlier fetch may have brought changes that the command has undone since.
-        undone = placed.keys() - {entry.path for entry in changes}
-        changes = [*changes, *(base.get(path, Entry(path, Kind.DELETED)) for path in undone)]
-        self._drop_aside()
-        # Skipping a download reveals local content, so skip only for files that the seller knows.
-        known = {entry.path for entry in changes if entry.path in base or entry.path in placed}
-        pending = []
-        for entry in filter(self._admit, changes):
-            is_new_file = entry.recipe and entry.path not in known
-            if is_new_file or self._compare_and_sync_metadata(entry):
-                pending.append(entry)
-        if not pending:
-            return self._report
-        try:
-            staged = self._stage(
-                [entry for entry in pending if entry.kind is Kind.FILE], known, download
-            )
-            with _PLACING_LOCK:
-                self._place_all(pending, staged, base, placed)
-        finally:
-            shutil.rmtree(self._staging, ignore_errors=True)
-        return self._report
+        changes = self._admit(self._add_undone(reported, placed))
+        if not (changes or self._baseline.overlay):
+            return
+        changes = self._correct_times(changes)
+        # Skipping a download reveals local content, so use only versions that the seller knows.
+        known = {path for path in changes if path in self._baseline.sent or path in placed}
+        files = [entry for entry in changes.values() if entry.kind is Kind.FILE]
+        local = self._list_local_chunks(files, known)
+        with (
+            stage(self._project, self._run.name, files, local, download) as staged,
+            self._history.lock_folder(),
+        ):
+            try:
+                self._settle(changes, staged, placed)
+            finally:
+                self._history.put(self._placed_topic, self._placer.placed)
 
-    def _drop_aside(self) -> None:
-        """Withdraw what an earlier fetch of a single command has set aside. The files stay."""
-        if not self._part:
-            self._history.forget(self._aside_topic)
+    def keep_outside(self, files: Sequence[Entry], download: Download) -> None:
+        """Save what the run wrote outside the project. It is never put in place."""
+        classifier = Classifier(self._project.folder)
+        folder = f"{RESULTS_FOLDER}/{self._run.name}/outside/".encode()
+        files = [
+            entry
+            for entry in times.correct_times(files, ())
+            if entry.kind is Kind.FILE and not self._is_saved(folder + entry.path, entry)
+        ]
+        no_chunks = LocalChunks(b"", (), {})
+        with (
+            stage(self._project, self._run.name, files, no_chunks, download) as staged,
+            self._history.lock_folder(),
+        ):
+            for path, source in staged.items():
+                kind = classifier.classify(os.fsdecode(b"outside/" + path), to_path(source))
+                is_inert = self._is_risky(kind) or is_version_control(path)
+                saved = self._results.put_file(self._run.name, b"outside/" + path, source, is_inert)
+                self.report.remarks[saved] = _OUTSIDE
+
+    def _is_saved(self, location: bytes, entry: Entry) -> bool:
+        spellings = (location, location + INERT_SUFFIX)
+        return fingerprint(entry) in map(self._tree.read_fingerprint, spellings)
 
     def close(self) -> None:
         """Note that the run's last changes have been delivered."""
         self._history.forget(self._placed_topic)
 
-    def accept(self) -> Report:
-        """Apply what was set aside for the job. Raises OSError."""
-        stored = self._history.read(self._aside_topic)
-        sources = {path: msgspec.msgpack.decode(data, type=Entry) for path, data in stored.items()}
-        written = set[bytes]()
-        for source, entry in sorted(sources.items(), key=lambda pair: _apply_order(pair[1])):
-            if entry.path in written and entry.kind is Kind.FILE:
-                self._report.refused[source] = "several inputs have written this file"
-            elif entry.kind is Kind.FILE and not os.path.lexists(self._project.prefix + source):
-                self._history.forget(self._aside_topic, source)  # the user has deleted it
-            elif obstacle := self._find_path_conflict(entry):
-                self._report.refused[entry.path] = obstacle
-            else:
-                written.add(entry.path)
-                self._apply(entry, self._project.prefix + source, may_execute=True)
-                self._history.put("delivered", {entry.path: _fingerprint(entry)})
-                self._history.forget(self._aside_topic, source)
-                for folder in manifest.list_parents(source):
-                    with suppress(OSError):  # it is not empty
-                        os.rmdir(self._project.prefix + folder)
-        return self._report
+    # --- before the download ----------------------------------------------------------------------
 
-    # --- deciding ---------------------------------------------------------------------------------
+    def _add_undone(self, reported: Sequence[Entry], placed: Iterable[bytes]) -> dict[bytes, Entry]:
+        """The changes, and the reversal of those that an earlier fetch brought and are gone."""
+        changes = {entry.path: entry for entry in reported}
+        if self._run.part:
+            return changes
+        with self._history.lock_folder():
+            own = [held for held in self._results.list_all() if held.run == self._run.name]
+        if self._baseline.is_delivered:
+            waiting = {held.entry.path for held in own if self._results.exists(held)}
+            return {path: entry for path, entry in changes.items() if path not in waiting}
+        for path in {*placed, *(held.entry.path for held in own)} - changes.keys():
+            changes[path] = self._baseline.get_start(path)
+        return changes
 
-    def _admit(self, entry: Entry) -> bool:
-        """Record a refusal for version control files and escaping links. True for other entries."""
-        if _is_version_control(entry.path):
-            self._report.refused[entry.path] = "it belongs to version control"
-        elif entry.kind is Kind.LINK and not self._stays_inside(entry):
-            self._report.refused[entry.path] = "it is a link that leads out of the folder"
-        return entry.path not in self._report.refused
+    def _admit(self, changes: dict[bytes, Entry]) -> dict[bytes, Entry]:
+        """Drop and report the changes that no seller may make."""
+        refused = self.report.refused
+        if changes.pop(b".git/index", None):  # even `git status` rewrites it, so it is no loss
+            self.report.remarks[b".git/index"] = "changes to version control do not come back"
+        # The seller had a link's content in its place. Removing that must not empty the target.
+        removed_links = {
+            path
+            for path in self._tree.links.keys() & changes.keys()
+            if changes[path].kind is not self._get_link_kind(path)
+        }
+        for path, entry in changes.items():
+            if is_version_control(path):
+                refused[path] = "it belongs to version control"
+            elif _is_econodes(path):
+                refused[path] = "Econode keeps its own files there"
+            elif entry.kind is Kind.LINK and not self._stays_inside(entry):
+                refused[path] = "it is a link that leads out of the folder"
+            elif path in removed_links:
+                refused[path] = "the run removed your link; remove it yourself if that is right"
+        return {
+            path: entry
+            for path, entry in changes.items()
+            if path not in refused and removed_links.isdisjoint(list_parents(path))
+        }
+
+    def _get_link_kind(self, path: bytes) -> Kind:
+        return Kind.FOLDER if is_folder(self._tree.locate(path)) else Kind.FILE
 
     def _stays_inside(self, link: Entry) -> bool:
         target = link.content.removeprefix(self._project.prefix)
-        depth = link.path.count(b"/") if target == link.content else 0
+        # Behind a link, ".." climbs from that link's target.
+        parents = list_parents(link.path) if target == link.content else []
+        depth = next((n for n, x in enumerate(parents) if x in self._tree.links), len(parents))
         parts = target.split(b"/")
         # A ".." after a name would climb from wherever that name, as a link, leads.
         levels_up = next((index for index, part in enumerate(parts) if part != b".."), len(parts))
         is_plain = not target.startswith(b"/") and b".." not in parts[levels_up:]
-        return is_plain and levels_up <= depth and not _is_version_control(target)
+        return is_plain and levels_up <= depth and not is_version_control(target)
 
-    def _read_local(self, path: bytes) -> Entry | None:
-        """What is at a path now; None if it cannot be read, or lies behind a link."""
-        if self._is_behind_link(path):
-            return None
-        with suppress(OSError):
-            return self._project.read_entry(path)
+    def _correct_times(self, changes: dict[bytes, Entry]) -> dict[bytes, Entry]:
+        edits = {}
+        if not self._baseline.is_delivered and any(x.kind is Kind.FILE for x in changes.values()):
+            # A job of release 0.4.0 has no list of what stayed, and a part lacks other inputs.
+            seeks_new = bool(self._baseline.terms.sent_ns) and not self._run.part
+            edits = times.find_edits(self._tree, self._baseline, self._is_own_work, seeks_new)
+        self.report.remarks |= dict.fromkeys(edits.keys() - changes.keys(), _EDITED)
+        corrected = times.correct_times(changes.values(), edits.values())
+        return {entry.path: entry for entry in corrected}
+
+    def _is_own_work(self, path: bytes) -> bool:
+        """Whether this machine's version of a path came from this job, or was its start."""
+        if former := self._placer.read_former(path):
+            return former.written == self._tree.read_fingerprint(path)
+        start = self._baseline.overlay.get(path)
+        return start is not None and fingerprint(start) == self._tree.read_fingerprint(path)
+
+    def _list_local_chunks(self, files: list[Entry], known: set[bytes]) -> LocalChunks:
+        versions = []
+        locations = {}
+        for path in (entry.path for entry in files):
+            if path in self._baseline.overlay and (held := self._find_started_from(path)):
+                versions.append(held.entry)
+                locations[path] = self._results.locate(held)
+            elif path in known and (version := self._tree.read(path)):
+                versions.append(version)
+                locations[path] = self._tree.locate(path)
+        return LocalChunks(self._project.prefix, versions, locations)
+
+    def _find_started_from(self, path: bytes) -> Held | None:
+        for held in self._results.list_at(path):
+            if self._is_start(held) and self._results.is_intact(held):
+                return held
         return None
 
-    def _is_behind_link(self, path: bytes) -> bool:
-        return any(
-            os.path.islink(self._project.prefix + parent) for parent in manifest.list_parents(path)
-        )
+    def _is_start(self, held: Held) -> bool:
+        is_own = held.counts and held.seller == self._run.seller
+        return is_own and held.entry == self._baseline.overlay.get(held.entry.path)
 
-    def _compare_and_sync_metadata(self, entry: Entry) -> bool:
-        """Whether the local content differs. If not, update the time and mode where allowed."""
-        local_version = self._read_local(entry.path)
-        if local_version is None or _fingerprint(local_version) != _fingerprint(entry):
-            return True
-        if entry.kind is Kind.FILE and (self._is_trusted or self._may_replace(local_version)):
-            path = self._project.prefix + entry.path
-            modified_ns = min(entry.modified_ns, time.time_ns())
-            if modified_ns > local_version.modified_ns:  # `make` goes by this time
-                os.utime(path, ns=(modified_ns, modified_ns))
-            if self._is_trusted:
-                os.chmod(path, (local_version.mode & ~_EXECUTE_BITS) | (entry.mode & _EXECUTE_BITS))
-        return False
+    # --- under the lock ---------------------------------------------------------------------------
 
-    def _may_replace(self, local_version: Entry) -> bool:
-        is_delivered = self._history.get("delivered", local_version.path) == _fingerprint(
-            local_version
-        )
-        return is_delivered or (local_version.path + b"/").startswith(self._outputs)
-
-    def _find_path_conflict(self, entry: Entry) -> str:
-        target = self._project.prefix + entry.path
-        if self._is_behind_link(entry.path):
-            return "a folder above it is a link here"
-        parents = (self._project.prefix + parent for parent in manifest.list_parents(entry.path))
-        if any(os.path.lexists(parent) and not os.path.isdir(parent) for parent in parents):
-            return "a folder above it is a file here"
-        if entry.kind in (Kind.FILE, Kind.LINK) and _is_folder(target) and os.listdir(target):
-            return "it is a folder here"
-        return ""
-
-    def _find_set_aside_reason(
-        self, entry: Entry, staged: bytes, expected: set[bytes | None]
-    ) -> str:
-        """Why a change must be set aside; empty if it is applied."""
-        if obstacle := self._find_path_conflict(entry):
-            return obstacle
-        local_version = self._read_local(entry.path)
-        if local_version is None or _fingerprint(local_version) not in expected:
-            return CHANGED_HERE
-        if self._is_trusted:
-            return ""
-        kind = self._classify(entry, staged)
-        if FileKind.CODE in (
-            kind,
-            self._classify(local_version, self._project.prefix + entry.path),
-        ):
-            return MAY_RUN_AS_CODE
-        if local_version.kind is not Kind.DELETED:
-            return "" if self._may_replace(local_version) else REPLACES_USER_FILE
-        if kind is FileKind.DATA or entry.path.startswith(self._outputs):
-            return ""
-        return UNKNOWN_FILE_KIND
-
-    def _classify(self, entry: Entry, content: bytes) -> FileKind:
-        name = os.fsdecode(entry.path)
-        if entry.kind is Kind.DELETED:
-            return FileKind.DATA
-        if entry.kind is Kind.LINK or not name.isprintable() or name.startswith(RESULTS_FOLDER):
-            return FileKind.CODE
-        source = Path(os.fsdecode(content)) if entry.kind is Kind.FILE else None
-        return classify(self._project.folder, Path(name), source)
-
-    # --- writing ----------------------------------------------------------------------------------
-
-    def _stage(
-        self, files: list[Entry], known: set[bytes], download: Download
-    ) -> dict[bytes, bytes]:
-        """Download files, apart from the chunks that their present versions have."""
-        shutil.rmtree(self._staging, ignore_errors=True)
-        recipe = b"".join(entry.content for entry in files)
-        size = manifest.count_bytes(recipe)
-        if size > (free := shutil.disk_usage(self._project.folder).free):
-            detail = f"the command's files need {size:,} bytes, and the disk has {free:,} free"
-            raise Problem("no-room", detail, where=self._project.folder)
-        os.mkdir(self._staging, 0o700)
-        local_version = filter(
-            None, (self._read_local(file.path) for file in files if file.path in known)
-        )
-        local = LocalChunks(self._project, local_version)
-        keys = manifest.split_keys(recipe)
-        remote = download([key for key in keys if key not in local.locations])
-
-        def read(key: bytes) -> bytes:
-            if key not in local.locations:
-                return next(remote)
-            with suppress(Problem):  # the file has changed meanwhile
-                return local.read([key])[0]
-            return next(download([key]))
-
-        chunks = map(read, keys)
-        staged = {}
-        for number, entry in enumerate(files):
-            staged[entry.path] = b"%b/%d" % (self._staging, number)
-            safe = replace(entry, mode=0o600, modified_ns=min(entry.modified_ns, time.time_ns()))
-            write_file(staged[entry.path], safe, chunks, None)
-        return staged
-
-    def _place_all(
-        self,
-        pending: list[Entry],
-        staged: dict[bytes, bytes],
-        base: Mapping[bytes, Entry],
-        placed: dict[bytes, bytes],
+    def _settle(
+        self, changes: dict[bytes, Entry], staged: dict[bytes, bytes], placed: dict[bytes, bytes]
     ) -> None:
-        delivered: dict[bytes, bytes] = {}
-        aside: dict[bytes, bytes] = {}
+        carried = self._list_carried(changes)
+        outcome = {path: held.entry for path, held in carried.items()} | changes
+        sources = {path: self._results.locate(held) for path, held in carried.items()} | staged
+        judge = Judge(self._tree, self._run, outcome, placed)
+        incoming = {}
+        for path, entry in sorted(outcome.items()):
+            change = Incoming(entry, sources.get(path, b""), self._tree.read(path))
+            if path in judge.respelled and not self._tree.has_spelling(path):
+                change.local = Entry(path, Kind.DELETED)
+            if path in staged:
+                self._handle_appends(change, judge, placed)
+            if change.hold or self._differs(change):
+                incoming[path] = change
+            elif path in staged:
+                self._copy_time(change, judge)
+        older = [held for path in changes for held in self._results.list_at(path)]
+        for held in filter(self._is_rival, older):
+            rival = incoming.get(held.entry.path)
+            if rival and fingerprint(rival.entry) != fingerprint(held.entry):
+                rival.hold = Hold.CHANGED
+        judge.decide(incoming)
+        self._retire(older, incoming)
+        self._hold([change for change in incoming.values() if change.hold], carried, placed)
+        self._place([change for change in incoming.values() if not change.hold])
+        still_held = {held.entry.path for held in self.report.held}
+        self._discard([held for path, held in carried.items() if path not in still_held])
+
+    def _list_carried(self, changes: Mapping[bytes, Entry]) -> dict[bytes, Held]:
+        """The held results that the run started from and has left as they were."""
+        unchanged = self._baseline.overlay.keys() - changes.keys()
+        if not self._run.part:
+            carried = filter(None, map(self._find_started_from, unchanged))
+            return {held.entry.path: held for held in carried}
+        # Each of many parts takes over only the sets that it has changed.
+        touched = {
+            x for path in changes for x in (remove_journal_suffix(path), *list_parents(path))
+        }
+        roots = self._baseline.held_sets
+        paths = unchanged.intersection(path for root in touched for path in roots.get(root, ()))
+        return {held.entry.path: held for held in filter(None, map(self._find_started_from, paths))}
+
+    def _differs(self, change: Incoming) -> bool:
+        entry = change.entry
+        if change.local is None or change.local_fingerprint != fingerprint(entry):
+            return True
+        sent = self._baseline.sent.get(entry.path, change.local)
+        has_other_mode = (entry.mode ^ change.local.mode) & stat.S_IXUSR
+        was_changed_by_run = (entry.mode ^ sent.mode) & stat.S_IXUSR
+        return bool(has_other_mode and (was_changed_by_run or self._is_own_work(entry.path)))
+
+    def _handle_appends(self, change: Incoming, judge: Judge, placed: dict[bytes, bytes]) -> None:
+        """Deal with a file that has grown both here and in the run, even by equal lines."""
+        path = change.entry.path
+        if change.local is None or change.local.kind is not Kind.FILE:
+            return
+        if change.local_fingerprint in judge.list_expected(path):
+            return
+        start = self._baseline.get_start(path)
+        location = self._tree.locate(path)
+        if not (appending.extends(change.source, start) and appending.extends(location, start)):
+            return
+        if self._run.part:
+            appending.join_additions(location, change.source, start)
+            joined = self._project.read_entry(path, change.source)
+            change.entry = replace(joined, mode=change.entry.mode)
+            placed[path] = change.local_fingerprint
+            self.report.remarks[path] = _JOINED
+        elif not self._is_own_work(path):
+            change.hold = Hold.CHANGED
+
+    def _copy_time(self, change: Incoming, judge: Judge) -> None:
+        """Date a file that the run has rewritten with the same content. `make` goes by that."""
+        assert change.local is not None
+        modified_ns = change.entry.modified_ns
+        if modified_ns <= change.local.modified_ns or self._baseline.is_delivered:
+            return
+        is_sent = change.entry.path in self._baseline.sent
+        hold = judge.apply_policy(change)
+        if hold is None or (is_sent and not self._tree.is_linked(change.entry.path)):
+            os.utime(self._tree.locate(change.entry.path), ns=(modified_ns, modified_ns))
+
+    def _is_rival(self, held: Held) -> bool:
+        """Whether another run has made this held result while this one ran."""
+        is_recent = held.held_ns > self._baseline.terms.sent_ns
+        return held.counts and is_recent and held.run != self._run.name
+
+    def _retire(self, older: list[Held], incoming: dict[bytes, Incoming]) -> None:
+        """Withdraw the held results that the run's changes supersede."""
+        superseded = []
+        outdated = []
+        for held in older:
+            if held.run == self._run.name or self._is_start(held):
+                superseded.append(held)
+            elif held.counts and held.seller == self._run.seller:
+                change = incoming.get(held.entry.path)
+                if change and change.hold is not Hold.CHANGED and not self._baseline.is_delivered:
+                    outdated.append(held)
+        if units := {held.unit for held in outdated if held.set_root}:
+            outdated += [held for held in self._results.list_all() if held.unit in units]
+        self._results.save(replace(held, counts=False) for held in outdated)
+        self._discard(superseded)
+
+    def _discard(self, records: Collection[Held]) -> None:
+        """Move held results to the backups, from where an undo restores those of earlier jobs."""
+        restorable = {}
+        files = []
+        for held in filter(self._results.is_intact, records):
+            backup = b""
+            if held.entry.kind is Kind.FILE:
+                files.append(to_path(self._results.locate(held)))
+                backup = bytes(self._placer.backups.back_up(files[-1]))
+            if held.run != self._run.name:
+                restorable[held.key] = msgspec.msgpack.encode((held, backup))
+        self._history.put(f"job {self._run.job} superseded", restorable)
+        for file in files:
+            file.unlink()
+        self._results.drop(records)
+
+    def _hold(
+        self, changes: list[Incoming], carried: dict[bytes, Held], placed: dict[bytes, bytes]
+    ) -> None:
+        conflicts = {x.set_root or x.entry.path for x in changes if self._is_conflict(x, placed)}
         try:
-            for entry in sorted(pending, key=_apply_order):
-                if not self._compare_and_sync_metadata(entry):
-                    continue
-                source = staged.get(entry.path, b"")
-                expected = {_fingerprint(base.get(entry.path)), placed.get(entry.path)}
-                if reason := self._find_set_aside_reason(entry, source, expected):
-                    path = self._set_aside(entry, source, reason)
-                    would_undo_other_runs = self._part and reason == CHANGED_HERE
-                    if not would_undo_other_runs:
-                        aside[path] = msgspec.msgpack.encode(entry)
-                else:
-                    self._apply(entry, source, may_execute=self._is_trusted)
-                    delivered[entry.path] = _fingerprint(entry)
+            for change in changes:
+                path = change.entry.path
+                held = carried.get(path) or self._take(change)
+                assert change.hold is not None
+                held.reason = change.hold
+                held.is_own_source = change.is_own_source
+                earlier = [run for run in held.runs if run != self._run.name]
+                held.runs = [*earlier[-_RUNS_KEPT:], self._run.name]
+                held.local = self._tree.read_fingerprint(path)
+                held.sent = b"" if self._is_withheld(path) else change.local_fingerprint
+                held.set_root = change.set_root
+                held.store = change.store
+                held.store_rest = change.store_rest
+                is_conflict = (change.set_root or path) in conflicts
+                held.counts = not (is_conflict or self._baseline.is_delivered)
+                self.report.held.append(held)
         finally:
-            self._history.put("delivered", delivered)
-            self._history.put(self._placed_topic, delivered)
-            self._history.put(self._aside_topic, aside)
+            self._results.save(self.report.held)
 
-    @cached_property
-    def _backups(self) -> ReplacedFiles:
-        return ReplacedFiles()
+    def _is_conflict(self, change: Incoming, placed: dict[bytes, bytes]) -> bool:
+        """Whether this machine has a newer version, which then wins in the next run."""
+        if change.hold is not Hold.OPEN:
+            return change.hold is Hold.CHANGED
+        path = change.entry.path
+        sent = placed.get(path, fingerprint(self._baseline.sent.get(path)))
+        return change.local_fingerprint != sent
 
-    def _apply(self, entry: Entry, source: bytes, *, may_execute: bool) -> None:
-        target = self._project.prefix + entry.path
-        mode = (entry.mode | 0o400) & (0o755 if may_execute else 0o644)
-        if _is_folder(target):
-            if entry.kind is Kind.FOLDER or os.listdir(target):
-                return  # it holds files that were never sent, or that may not be deleted
-            os.rmdir(target)
-        elif os.path.islink(target):
-            os.unlink(target)
-        elif os.path.exists(target):
-            mode = (os.stat(target).st_mode & 0o666) | (mode & _EXECUTE_BITS)
-            self._backups.back_up(Path(os.fsdecode(target)))
-            if entry.kind is Kind.FILE:
-                sync_path(Path(os.fsdecode(source)))
-            else:
-                os.unlink(target)
-        if entry.kind is not Kind.DELETED:
-            os.makedirs(
-                target if entry.kind is Kind.FOLDER else os.path.dirname(target), exist_ok=True
-            )
-        if entry.kind is Kind.FILE:
-            os.chmod(source, mode)
-            _move(source, target)
-        elif entry.kind is Kind.LINK:
-            os.symlink(entry.content, target)
-        if entry.kind is not Kind.FOLDER:
-            self._report.applied.append(entry)
+    def _is_withheld(self, path: bytes) -> bool:
+        return not self._baseline.terms.withheld.isdisjoint((path, *list_parents(path)))
 
-    def _set_aside(self, entry: Entry, source: bytes, reason: str) -> bytes:
-        """Return the relative path at which a file waits. Other changes are only recorded."""
-        path = self._aside_prefix + entry.path
-        self._report.set_aside[entry.path] = reason
-        if entry.kind is not Kind.FILE:
-            return path
-        if not self._is_trusted and self._classify(entry, source) is FileKind.CODE:
-            folder, name = os.path.split(path)  # tools such as pytest search all folders
-            if len(name) > 240:  # with the suffix, a file name must fit into 255 bytes
-                name = hashlib.sha256(name).hexdigest().encode()
-            path = os.path.join(folder, name + INERT_SUFFIX)
-        if self._is_behind_link(path):
-            raise OSError(0, f"{RESULTS_FOLDER} holds a link where a folder is needed")
-        os.makedirs(os.path.dirname(self._project.prefix + path), exist_ok=True)
-        _move(source, self._project.prefix + path)
-        return path
+    def _take(self, change: Incoming) -> Held:
+        assert change.hold is not None
+        run = self._run
+        held = Held(entry=change.entry, reason=change.hold, run=run.name, seller=run.seller)
+        held.held_ns = time.time_ns()
+        self._results.take(held, change.source, self._is_risky(change.kind))
+        return held
 
+    def _is_risky(self, kind: FileKind) -> bool:
+        return kind >= FileKind.OPAQUE and not self._run.is_trusted
 
-def _apply_order(entry: Entry) -> tuple[int, int]:
-    """Deletions come first, the deepest first; then the others, the shallowest first."""
-    depth = entry.path.count(b"/")
-    return (0, -depth) if entry.kind is Kind.DELETED else (1, depth)
-
-
-def _is_folder(path: bytes) -> bool:
-    return os.path.isdir(path) and not os.path.islink(path)
-
-
-def _is_version_control(path: bytes) -> bool:
-    # Some file systems ignore case, invisible characters and final dots.
-    parts = path.decode("ascii", "ignore").lower().split("/")
-    return any(part.rstrip(". ") in _VERSION_CONTROL or part == "git~1" for part in parts)
-
-
-def _move(source: bytes, target: bytes) -> None:
-    """Move a file atomically, also into a folder on which another disk is mounted."""
-    try:
-        os.replace(source, target)
-    except OSError as error:
-        if error.errno != errno.EXDEV:
-            raise
-        copy = os.path.join(
-            os.path.dirname(target), b".econode-partial-" + os.urandom(8).hex().encode()
+    def _place(self, changes: list[Incoming]) -> None:
+        self._placer.place(
+            [Step(x.entry, x.source, x.may_execute, x.is_own_source) for x in changes]
         )
-        try:
-            shutil.copy2(os.fsdecode(source), os.fsdecode(copy))
-            os.replace(copy, target)
-        finally:
-            Path(os.fsdecode(copy)).unlink(missing_ok=True)
-        os.unlink(source)
+        users = (Origin.USER, Origin.RUN_THEN_USER)
+        self.report.replaced |= {change.entry.path for change in changes if change.origin in users}
+        for held in self.report.held:  # only now do the run's new folders exist
+            parents = list_parents(held.entry.path)
+            held.anchor = next((x for x in parents if is_folder(self._tree.locate(x))), b"")
+        self._results.save(self.report.held)
+
+
+def _is_econodes(path: bytes) -> bool:
+    top = os.fsdecode(fold_case(path.partition(b"/")[0]))
+    return top == RESULTS_FOLDER or top.startswith(PARTIAL_PREFIX)

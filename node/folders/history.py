@@ -1,12 +1,14 @@
 """What `econode exec` remembers of one project folder, in the user's cache."""
 
+import fcntl
 import hashlib
 import os
 import sqlite3
 import threading
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from pathlib import Path
 
 from econode.machine.cache_folder import find_cache
 from node.problem import Problem
@@ -21,6 +23,11 @@ CREATE TABLE IF NOT EXISTS notes (
 _JOB_KEPT_SECONDS = 90 * 86_400
 
 
+def locate_history(folder: str) -> Path:
+    name = hashlib.sha256(os.fsencode(folder)).hexdigest()[:32]
+    return find_cache() / "folders" / f"{name}.sqlite3"
+
+
 class History:
     """A key-value store in SQLite, grouped by topic. Topics that begin with "job " expire.
 
@@ -28,8 +35,7 @@ class History:
     """
 
     def __init__(self, folder: str) -> None:
-        name = hashlib.sha256(os.fsencode(folder)).hexdigest()[:32]
-        self._path = find_cache() / "folders" / f"{name}.sqlite3"
+        self._path = locate_history(folder)
         self._lock = threading.Lock()
         with self._lock_database():
             if not self._path.is_absolute():
@@ -56,12 +62,31 @@ class History:
         with self._lock_database(), self._db:
             self._db.executemany("REPLACE INTO notes VALUES (?, ?, ?, ?)", rows)
 
-    def forget(self, topic: str, key: bytes | None = None) -> None:
+    def forget(self, topic: str, keys: Iterable[bytes] | None = None) -> None:
         with self._lock_database(), self._db:
-            if key is None:
+            if keys is None:
                 self._db.execute("DELETE FROM notes WHERE topic = ?", (topic,))
             else:
-                self._db.execute("DELETE FROM notes WHERE topic = ? AND key = ?", (topic, key))
+                rows = [(topic, key) for key in keys]
+                self._db.executemany("DELETE FROM notes WHERE topic = ? AND key = ?", rows)
+
+    def read_prefixed(self, topic: str, prefix: bytes) -> list[bytes]:
+        """The values of the keys that consist of `prefix` and some ASCII text."""
+        with self._lock_database():
+            query = "SELECT value FROM notes WHERE topic = ? AND key BETWEEN ? AND ?"
+            return [row[0] for row in self._db.execute(query, (topic, prefix, prefix + b"\xff"))]
+
+    def list_topics(self, pattern: str) -> list[str]:
+        with self._lock_database():
+            query = "SELECT DISTINCT topic FROM notes WHERE topic GLOB ?"
+            return [row[0] for row in self._db.execute(query, (pattern,))]
+
+    @contextmanager
+    def lock_folder(self) -> Iterator[None]:
+        """Keep other threads and commands from delivering to the folder. Not reentrant."""
+        with self._path.with_suffix(".lock").open("ab") as file:
+            fcntl.flock(file, fcntl.LOCK_EX)
+            yield
 
     def close(self) -> None:
         with self._lock:

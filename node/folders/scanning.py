@@ -1,282 +1,389 @@
-"""Lists the part of a project's folder that goes to a seller, and reads its chunks."""
+"""Lists the files that go to a seller, and says why each of the others stays."""
 
 import os
 import stat
 import time
-from collections.abc import Callable, Collection, Iterable, Sequence
-from contextlib import suppress
+from collections import ChainMap, Counter
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import cached_property
-from pathlib import Path
+from typing import Any, NamedTuple
 
-import msgspec
+from msgspec.structs import replace
 
-from econode.pool.capture.environment_secrets import Secrets, contains_credentials
-from econode.pool.capture.offer_rules import ENVIRONMENT_MARKS, is_private
-from econode.pool.capture.secret_files import to_utf8
-from node.folders import chunking
-from node.folders.chunking import READ_FLAGS, Stamp, make_stamp
-from node.folders.history import History
+from econode.errors import Error
+from econode.project.file_kinds import has_source_suffix
+from econode.project.filtering import RESULTS_FOLDER, Omission, is_environment, judge_name
+from econode.project.ignoring import IGNORE_FILE, IgnoreRules, Verdict, load_ignore_rules
+from node.folders.project import Project
+from node.folders.repository import TrackedPaths
+from node.folders.scope import Extra, ExtraKind, Scope, holds_home, is_within
 from node.problem import Problem
-from node.version import get_version
 from protocols.programs import manifest
-from protocols.programs.manifest import Entry, Kind
+from protocols.programs.manifest import Entry, Kind, list_parents
 
-IGNORE_FILE = ".econodeignore"
-RESULTS_FOLDER = "econode-results"
-SECRET = "it may hold a secret"
-_UNLISTED = chunking.CACHE_FOLDERS | {RESULTS_FOLDER.encode(), IGNORE_FILE.encode()}
-_SECRET_SEARCH_BYTES = 1 << 20
-_SETTLED_NS = 50_000_000
-"""A file that has changed within this time could change again and keep its stamp."""
-_SECOND_NS = 1_000_000_000
-
-_IndexEntry = tuple[Stamp, bytes, bool, bytes]
-"""A file's stamp, its recipe, whether it may hold a secret, and a digest of the secrets sought."""
-
-
-class FileChanged(Problem):
-    def __init__(self, path: bytes) -> None:
-        self.path = path
-        detail = f"{os.fsdecode(path)} keeps changing while it is sent"
-        super().__init__(
-            "file-changed", detail, remedy=f"let it settle, or name it in {IGNORE_FILE}"
-        )
+_NEVER_LINKED = (Omission.SECRET, Omission.VERSION_CONTROL)
 
 
 @dataclass
 class Scan:
-    """The entries to send, and why each other path stays behind."""
+    """Paths are relative to the project's root; those of included files outside it are absolute."""
 
+    began_ns: int = field(default_factory=time.time_ns)
     entries: dict[bytes, Entry] = field(default_factory=dict)
-    left: dict[bytes, str] = field(default_factory=dict)
+    included: dict[bytes, Entry] = field(default_factory=dict)
+    left: dict[bytes, Omission] = field(default_factory=dict)
+    wanted: dict[bytes, Extra] = field(default_factory=dict)
+    """The consent that would send a path which is left."""
+    links: dict[bytes, bytes] = field(default_factory=dict)
+    """The real targets of the links that were followed. The seller gets their content instead."""
+    results_folders: list[bytes] = field(default_factory=list)
+
+    def list_included(self) -> list[Entry]:
+        """The included entries for a manifest, whose paths are relative to `/`."""
+        return [replace(entry, path=path[1:]) for path, entry in self.included.items()]
 
 
-class Project:
-    """A project's folder. The values of the variables in `sent_names` are no secrets."""
+@dataclass
+class Survey:
+    """The files and bytes that each further consent would add. None stands for the rest."""
 
-    def __init__(self, folder: str, sent_names: Collection[str] = ()) -> None:
-        self.folder = folder
-        self.prefix = os.path.join(os.fsencode(folder), b"")
-        self.history = History(folder)
-        self._secrets = Secrets(os.environ, sent_names)
-        self._index: dict[bytes, _IndexEntry] = {}
-        self._is_index_changed = False
-        self._secrets_digest = self._secrets.compute_digest()
-        self._version = get_version().encode()
-        with suppress(msgspec.DecodeError):  # all files are then read again
-            stored = self.history.get("index", self._version) or b""
-            self._index = msgspec.msgpack.decode(stored, type=dict[bytes, _IndexEntry])
+    files: Counter[Extra | None] = field(default_factory=Counter)
+    sizes: Counter[Extra | None] = field(default_factory=Counter)
+    wanted: dict[bytes, Extra] = field(default_factory=dict)
 
-    def scan(self, on_read: Callable[[int], None] = lambda _: None) -> Scan:
-        """List and hash the files to send. `on_read` gets each chunk's size. Raises Problem."""
-        holds_user_home = Path.home().resolve().is_relative_to(self.folder)
-        if holds_user_home or os.path.exists(self.prefix + b"node.key"):
-            detail = "this folder would be sent whole, and it is or holds a home directory"
-            raise Problem(
-                "home-folder", detail, where=self.folder, remedy="go to a project's folder"
-            )
-        scan = Scan()
-        waiting = [(b"", _list_folder(self.prefix))]
-        while waiting:
-            parent, names = waiting.pop()
-            for name in names - _UNLISTED:
-                path = parent + name
+
+class _Folder(NamedTuple):
+    """A folder that is being listed, and what its entries inherit."""
+
+    prefix: bytes
+    ignore_rules: IgnoreRules
+    trees: tuple[bytes, ...]
+    """The real paths of the root and of each link's target on the way here."""
+    shows_hidden: bool = False
+    restriction: Omission | None = None
+    """Why the folder would stay if it had no tracked or delivered entries. Only those go."""
+    extra: Extra | None = None
+    """The consent that the folder's entries lack."""
+
+
+def scan_project(
+    project: Project, scope: Scope, on_read: Callable[[int], None] = lambda _: None
+) -> Scan:
+    """List and hash the files to send. `on_read` gets each chunk's size. Raises Problem."""
+    scan = _Scanner(project, scope, on_read).run()
+    project.save_index(ChainMap[bytes, Any](scan.entries, scan.included, scan.left))
+    return scan
+
+
+def survey_project(project: Project, scope: Scope, open_extras: set[Extra]) -> Survey:
+    """Measure what would go if the user agreed to everything. Reads no file. Raises Problem.
+
+    `open_extras` are the parts of `scope` to which the user has yet to agree.
+    """
+    surveyor = _Surveyor(project, scope, open_extras)
+    surveyor.run()
+    return surveyor.survey
+
+
+def check_root(root: bytes) -> None:
+    """Raise Problem if a folder is too private to be a project."""
+    if holds_home(root):
+        detail = "this folder would be sent whole, and it is or holds a home directory"
+        raise Problem(
+            "home-folder", detail, where=os.fsdecode(root), remedy="go to a project's folder"
+        )
+
+
+class _Scanner:
+    """One pass over a scope."""
+
+    def __init__(self, project: Project, scope: Scope, on_read: Callable[[int], None]) -> None:
+        self._project = project
+        self._scope = scope
+        self._on_read = on_read
+        self._scan = Scan()
+        self._tracked = TrackedPaths()
+        self._includes = scope.list_paths(ExtraKind.INCLUDE)
+        self._own_outputs = {(status.st_dev, status.st_ino) for status in map(os.fstat, (1, 2))}
+        self._waiting: list[_Folder] = []
+        self._entries = self._scan.entries
+        self._prefix = project.prefix
+
+    def run(self) -> Scan:
+        scope = self._scope
+        check_root(scope.root)
+        try:
+            self._waiting.append(_Folder(b"", load_ignore_rules(scope.root), (scope.root,)))
+            self._visit_waiting()
+            working_folder = scope.to_relative(scope.working_folder)
+            self._add_folders([working_folder, *list_parents(working_folder)])
+            self._entries = self._scan.included
+            self._prefix = b""
+            for path in scope.list_outside_includes():
+                self._visit_include(path)
+        except Error as error:
+            raise Problem(error.type, error.detail, remedy=error.remedy) from None
+        except OSError as error:
+            detail = f"{os.fsdecode(error.filename or 'a file')} cannot be read: {error.strerror}"
+            raise Problem("unreadable", detail, remedy=f"name it in {IGNORE_FILE}") from None
+        return self._scan
+
+    def _add_folders(self, paths: list[bytes]) -> None:
+        self._entries.update((path, Entry(path, Kind.FOLDER)) for path in paths if path)
+
+    def _visit_include(self, path: bytes) -> None:
+        parent, name = os.path.split(path)
+        trees = () if os.path.islink(path) else (os.path.realpath(path),)
+        self._add_folders(list_parents(path))
+        self._visit(_Folder(os.path.join(parent, b""), load_ignore_rules(parent), trees), name)
+        self._visit_waiting()
+
+    def _visit_waiting(self) -> None:
+        while self._waiting:
+            folder = self._waiting.pop()
+            for name in self._list_names(folder):
                 try:
-                    if children := self._add(scan, path, name, on_read):
-                        waiting.append((path + b"/", children))
+                    self._visit(folder, name)
                 except FileNotFoundError:  # it was deleted meanwhile
                     continue
-                except OSError as error:
-                    detail = f"{os.fsdecode(path)} cannot be read: {error.strerror}"
-                    raise Problem(
-                        "unreadable", detail, remedy=f"name it in {IGNORE_FILE}"
-                    ) from None
-            if len(scan.entries) > manifest.ENTRIES_MAX:
-                detail = f"the folder has more than {manifest.ENTRIES_MAX:,} files"
-                raise Problem("too-large", detail, remedy=f"name some in {IGNORE_FILE}")
-        self._save_index(scan)
-        return scan
 
-    def _save_index(self, scan: Scan) -> None:
-        if self._is_index_changed:
-            self._is_index_changed = False
-            indexed = self._index.copy().items()
-            present = {
-                path: entry for path, entry in indexed if path in scan.entries or path in scan.left
-            }
-            self.history.forget("index")
-            self.history.put("index", {self._version: msgspec.msgpack.encode(present)})
+    def _list_names(self, folder: _Folder) -> list[bytes]:
+        try:
+            names = os.listdir(self._prefix + folder.prefix)
+        except FileNotFoundError:
+            return []
+        if len(self._entries) + len(names) > manifest.ENTRIES_MAX:
+            detail = f"the folder has more than {manifest.ENTRIES_MAX:,} files"
+            raise Problem("too-large", detail, remedy=f"name some in {IGNORE_FILE}")
+        return names
+
+    def _visit(self, folder: _Folder, name: bytes) -> None:
+        path = folder.prefix + name
+        location = self._prefix + path
+        status = os.lstat(location)
+        verdict = folder.ignore_rules.judge(location, stat.S_ISDIR(status.st_mode))
+        is_forced = verdict is Verdict.FORCED
+        omission = None if self._project.has_plain_name(path) else _judge_path(path, name)
+        if omission is Omission.GENERATED:
+            if name == RESULTS_FOLDER.encode():
+                self._scan.results_folders.append(location)
+            return
+        if verdict is Verdict.IGNORED:
+            self._scan.left[path] = Omission.IGNORED
+            return
+        if omission or folder.restriction:
+            excepted = self._find_exception(folder, path, omission, is_forced)
+            if excepted is None:
+                return
+            folder = excepted
+        if omission := self._add(folder, path, location, status, is_forced):
+            self._scan.left[path] = omission
 
     def _add(
-        self, scan: Scan, path: bytes, name: bytes, on_read: Callable[[int], None]
-    ) -> set[bytes] | None:
-        """Add one path to a scan. Returns the names in it, if it is a folder to send."""
-        status = os.lstat(self.prefix + path)
-        is_folder = stat.S_ISDIR(status.st_mode)
-        is_ignored = self._match_ignored(path + b"/" if is_folder else path)
-        reason = f"{IGNORE_FILE} names it" if is_ignored else ""
-        if is_ignored is None and path not in self._index:
-            reason = _find_exclusion_by_name(name)
-        children = None
-        if is_folder and not reason:
-            children = _list_folder(self.prefix + path)
-            if not children.isdisjoint(map(str.encode, ENVIRONMENT_MARKS)):
-                reason = "it is an environment"
-        reason = reason or self._find_exclusion_by_kind(path, status)
-        if not reason:
-            entry, has_secret = self._read_entry_and_secrecy(path, status, on_read)
-            is_included_explicitly = is_ignored is not None  # by a line with `!`
-            if is_included_explicitly or not has_secret:
-                scan.entries[path] = entry
-                return children
-        scan.left[path] = reason or SECRET
+        self, folder: _Folder, path: bytes, location: bytes, status: os.stat_result, is_forced: bool
+    ) -> Omission | None:
+        """Add a path whose name may go, or return why its kind or its content must stay."""
+        if stat.S_ISREG(status.st_mode):
+            if (status.st_dev, status.st_ino) in self._own_outputs:
+                return Omission.OWN_OUTPUT
+            return self._add_file(folder, path, location, status, is_forced)
+        if stat.S_ISLNK(status.st_mode):
+            return self._add_link(folder, path, is_forced)
+        if not stat.S_ISDIR(status.st_mode):
+            return Omission.SPECIAL
+        if is_environment(location):
+            return Omission.ENVIRONMENT
+        self._entries[path] = Entry(path, Kind.FOLDER)
+        ignore_rules = folder.ignore_rules.enter(self._prefix + path)
+        self._waiting.append(folder._replace(prefix=path + b"/", ignore_rules=ignore_rules))
         return None
 
-    @cached_property
-    def _match_ignored(self) -> Callable[[bytes], bool | None]:
-        """Says whether the ignore file excludes a path (True), or includes it by `!` (False)."""
-        path = Path(self.folder, IGNORE_FILE)
-        if not path.exists():
-            return lambda _: None
-        from pathspec import GitIgnoreSpec  # slow to import
+    def _add_file(
+        self, folder: _Folder, path: bytes, location: bytes, status: os.stat_result, is_forced: bool
+    ) -> Omission | None:
+        entry, has_secret = self._project.read_file(path, location, status, self._on_read)
+        if has_secret and not is_forced:
+            return Omission.SECRET
+        self._entries[path] = entry
+        return None
 
-        try:
-            lines = list(filter(None, os.fsdecode(to_utf8(path.read_bytes())).splitlines()))
-            spec = GitIgnoreSpec.from_lines(lines)
-        except (OSError, ValueError) as error:
-            remedy = "write one pattern on each line, as in .gitignore"
-            raise Problem("invalid-file", str(error), where=str(path), remedy=remedy) from None
+    def _has_consent(self, path: bytes, extra: Extra) -> bool:
+        return extra in self._scope.extras
 
-        def match(path: bytes) -> bool | None:
-            result = spec.check_file(os.fsdecode(path))
-            if result.include is not False or result.index is None:
-                return result.include
-            # Only a line that spells out its name sends a hidden file or a secret.
-            pattern_name = (
-                lines[result.index].removeprefix("!").strip().rstrip("/").rpartition("/")[2]
-            )
-            if os.fsencode(pattern_name) == os.path.basename(path.rstrip(b"/")):
-                return False
+    # --- names that stay by default ---------------------------------------------------------------
+
+    def _find_exception(
+        self, folder: _Folder, path: bytes, omission: Omission | None, is_forced: bool
+    ) -> _Folder | None:
+        """What a path inherits if it goes despite its name. If it stays, that is recorded."""
+        location = self._prefix + path
+        if omission in (None, Omission.HIDDEN) and folder.restriction:
+            omission = folder.restriction
+        assert omission is not None
+        is_named = is_forced or location == self._scope.working_folder
+        if is_named and omission is not Omission.TOO_LONG:
+            return folder._replace(restriction=None)
+        if omission is Omission.HIDDEN:
+            return self._judge_hidden(folder, path)
+        if omission is Omission.SECRET and location in self._tracked:
+            if os.path.isdir(location) or has_source_suffix(os.fsdecode(path)):
+                return folder._replace(restriction=omission)
+        elif omission is Omission.EDITOR and self._is_known(path):
+            return folder._replace(restriction=folder.restriction or omission)
+        if omission is not Omission.TOO_LONG and is_within(self._scope.working_folder, location):
+            return folder._replace(restriction=omission)
+        self._scan.left[path] = omission
+        return None
+
+    def _judge_hidden(self, folder: _Folder, path: bytes) -> _Folder | None:
+        location = self._prefix + path
+        opened = folder._replace(shows_hidden=True, restriction=None)
+        if folder.shows_hidden or path in self._delivered or is_within(location, *self._includes):
+            return opened
+        is_known = self._is_known(path)
+        if is_known and not os.path.isdir(location):
+            return opened
+        extra = Extra(ExtraKind.HIDDEN, location)
+        if folder.restriction and folder.extra and folder.extra.kind is ExtraKind.HIDDEN:
+            extra = folder.extra  # one answer covers all of a hidden folder
+        if is_known and extra not in self._scope.extras:
+            return folder._replace(restriction=Omission.HIDDEN, extra=extra)
+        if is_environment(location):
+            self._scan.left[path] = Omission.ENVIRONMENT
             return None
+        if self._has_consent(path, extra):
+            return opened._replace(extra=extra)
+        self._scan.left[path] = Omission.HIDDEN
+        self._scan.wanted[path] = extra
+        return None
 
-        return match
+    def _is_known(self, path: bytes) -> bool:
+        """Whether a path is or contains something that is tracked, delivered or named."""
+        location = self._prefix + path
+        if path in self._delivered or path in self._delivered_parents:
+            return True
+        named_paths = (self._scope.working_folder, *self._includes)
+        return any(is_within(named, location) for named in named_paths) or location in self._tracked
 
     @cached_property
-    def _own_outputs(self) -> set[tuple[int, int]]:
-        """The device and inode of this process's standard output and standard error."""
-        return {(status.st_dev, status.st_ino) for status in map(os.fstat, (1, 2))}
+    def _delivered(self) -> set[bytes]:
+        """The hidden paths that runs have delivered."""
+        delivered = self._project.history.read("delivered").items()
+        return {path for path, fingerprint in delivered if fingerprint and b"/." in b"/" + path}
 
-    def _find_exclusion_by_kind(self, path: bytes, status: os.stat_result) -> str:
-        if path not in self._index and not manifest.is_valid_path(path):
-            return "its path is too long"
-        if stat.S_ISLNK(status.st_mode):
-            is_inside = (os.path.realpath(self.prefix + path) + b"/").startswith(self.prefix)
-            return "" if is_inside else "it is a link that leads out of the folder"
-        if (status.st_dev, status.st_ino) in self._own_outputs:
-            return "this command's output goes there"
-        is_plain = stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode)
-        return "" if is_plain else "it is no regular file"
+    @cached_property
+    def _delivered_parents(self) -> set[bytes]:
+        return {parent for path in self._delivered for parent in list_parents(path)}
 
-    def read_entry(self, path: bytes) -> Entry:
-        """What is at a path now. Raises OSError."""
+    # --- links ------------------------------------------------------------------------------------
+
+    def _add_link(self, folder: _Folder, path: bytes, is_forced: bool) -> Omission | None:
+        location = self._prefix + path
+        target = os.path.realpath(location)
+        if content := self._find_link_content(folder, location, target):
+            self._entries[path] = Entry(path, Kind.LINK, content)
+            return None
+        if not os.path.exists(target):
+            return Omission.LINK
+        if omission := _judge_target(folder, location, target):
+            return omission
+        extra = Extra(ExtraKind.LINK, target)
+        if location not in self._includes:
+            if not self._has_consent(path, extra):
+                self._scan.wanted[path] = extra
+                return Omission.LINK
+            folder = folder._replace(extra=extra)
+        self._scan.links[path] = target
+        ignore_rules = folder.ignore_rules.follow_link(location, target)
+        behind = folder._replace(trees=(*folder.trees, target), ignore_rules=ignore_rules)
+        return self._add(behind, path, target, os.lstat(target), is_forced)
+
+    def _find_link_content(self, folder: _Folder, location: bytes, target: bytes) -> bytes:
+        """The text with which a link reaches its target at the seller; empty if that stays."""
+        if not folder.trees:
+            return b""
+        content = os.readlink(location)
+        real_parent = os.path.realpath(os.path.dirname(location))
+        next_step = os.path.normpath(os.path.join(real_parent, content))
+        tree = folder.trees[-1]
+        keeps_path = real_parent == os.path.dirname(location)
+        # A link to another link of the same tree shares the fate of that one.
+        if is_within(next_step, tree) and (keeps_path or not content.startswith(b"/")):
+            return content
+        if is_within(target, tree):
+            return os.path.relpath(target, real_parent)
+        for sent, real in self._sent_trees.items():
+            if is_within(target, real):
+                return sent + target[len(real) :]
+        return b""
+
+    @cached_property
+    def _sent_trees(self) -> dict[bytes, bytes]:
+        paths = (self._scope.root, *self._scope.list_outside_includes())
+        return {path: os.path.realpath(path) for path in paths}
+
+
+class _Surveyor(_Scanner):
+    """A pass that assumes every consent, and only counts."""
+
+    def __init__(self, project: Project, scope: Scope, open_extras: set[Extra]) -> None:
+        super().__init__(project, scope, lambda _: None)
+        self._open_extras = sorted(open_extras, key=lambda extra: -len(extra.path))
+        self.survey = Survey()
+
+    def _has_consent(self, path: bytes, extra: Extra) -> bool:
+        if extra not in self._scope.extras:
+            self.survey.wanted[path] = extra
+        return True
+
+    def _list_names(self, folder: _Folder) -> list[bytes]:
+        if self.survey.files[self._find_needed_extra(folder, folder.prefix)] > manifest.ENTRIES_MAX:
+            return []
         try:
-            return self._read_entry_and_secrecy(path, os.lstat(self.prefix + path), lambda _: None)[
-                0
-            ]
-        except (FileNotFoundError, NotADirectoryError):
-            return Entry(path, Kind.DELETED)
+            return os.listdir(self._prefix + folder.prefix)
+        except OSError:  # the scan reports that, if the folder goes
+            return []
 
-    def _read_entry_and_secrecy(
-        self, path: bytes, status: os.stat_result, on_read: Callable[[int], None]
-    ) -> tuple[Entry, bool]:
-        if stat.S_ISDIR(status.st_mode):
-            return Entry(path, Kind.FOLDER), bool(_find_exclusion_by_name(os.path.basename(path)))
-        if stat.S_ISLNK(status.st_mode):
-            return Entry(path, Kind.LINK, os.readlink(self.prefix + path)), False
-        if not stat.S_ISREG(status.st_mode):
-            raise OSError(0, "it is no regular file")
-        indexed = self._index.get(path)
-        if indexed is None or indexed[0] != make_stamp(status):
-            indexed = self._index_file(path, status, on_read)
-        stamp, recipe, has_secret, secrets_digest = indexed
-        if secrets_digest != self._secrets_digest:
-            with open(self.prefix + path, "rb") as file:
-                has_secret = self._holds_secret(path, file.read(_SECRET_SEARCH_BYTES))
-            self._index[path] = stamp, recipe, has_secret, self._secrets_digest
-            self._is_index_changed = True
-        mode = status.st_mode & 0o777
-        return Entry(path, Kind.FILE, recipe, mode, max(0, status.st_mtime_ns)), has_secret
+    def _add_file(
+        self, folder: _Folder, path: bytes, location: bytes, status: os.stat_result, is_forced: bool
+    ) -> None:
+        extra = self._find_needed_extra(folder, path)
+        self.survey.files[extra] += 1
+        self.survey.sizes[extra] += status.st_size
 
-    def _holds_secret(self, path: bytes, head: bytes) -> bool:
-        return bool(_find_exclusion_by_name(os.path.basename(path))) or contains_credentials(
-            head, self._secrets
-        )
-
-    def _index_file(
-        self, path: bytes, status: os.stat_result, on_read: Callable[[int], None]
-    ) -> _IndexEntry:
-        has_subsecond_times = status.st_ctime_ns % _SECOND_NS != 0
-        settled_ns = status.st_ctime_ns + (_SETTLED_NS if has_subsecond_times else 2 * _SECOND_NS)
-        is_settled = time.time_ns() > settled_ns
-        recipe = bytearray()
-        head = b""
-        descriptor = os.open(self.prefix + path, READ_FLAGS)
-        try:
-            for chunk in chunking.cut_file(descriptor, status.st_size):
-                recipe += manifest.make_key(chunk)
-                on_read(len(chunk))
-                if len(head) < _SECRET_SEARCH_BYTES:
-                    head += chunk
-        finally:
-            os.close(descriptor)
-        indexed = (
-            make_stamp(status),
-            bytes(recipe),
-            self._holds_secret(path, head),
-            self._secrets_digest,
-        )
-        if is_settled:
-            self._index[path] = indexed
-            self._is_index_changed = True
-        return indexed
+    def _find_needed_extra(self, folder: _Folder, path: bytes) -> Extra | None:
+        """The consent towards whose size a path counts."""
+        if folder.extra and folder.extra not in self._scope.extras:
+            return folder.extra
+        location = self._prefix + path
+        for extra in self._open_extras:
+            if extra.kind is ExtraKind.ROOT and is_within(location, self._scope.working_folder):
+                return None
+            if extra.kind is not ExtraKind.OUTPUTS and is_within(location, extra.path):
+                return extra
+        return None
 
 
-class LocalChunks:
-    """Reads chunks from the project's files."""
-
-    def __init__(self, project: Project, entries: Iterable[Entry]) -> None:
-        self._prefix = project.prefix
-        self.locations: dict[bytes, tuple[bytes, int]] = {}
-        for entry in entries:
-            offset = 0
-            for key in manifest.split_keys(entry.recipe):
-                self.locations[key] = entry.path, offset
-                offset += manifest.count_bytes(key)
-
-    def read(self, keys: Sequence[bytes]) -> list[bytes]:
-        """Read and verify the chunks with these keys. Raises FileChanged."""
-        return [self._read(key, *self.locations[key]) for key in keys]
-
-    def _read(self, key: bytes, path: bytes, offset: int) -> bytes:
-        with suppress(OSError):
-            descriptor = os.open(self._prefix + path, READ_FLAGS)
-            try:
-                chunk = os.pread(descriptor, manifest.count_bytes(key), offset)
-            finally:
-                os.close(descriptor)
-            if manifest.make_key(chunk) == key:
-                return chunk
-        raise FileChanged(path)
+def _judge_path(path: bytes, name: bytes) -> Omission | None:
+    if not manifest.is_valid_path(path.removeprefix(b"/")):
+        return Omission.TOO_LONG
+    return judge_name(name)
 
 
-def _list_folder(path: bytes) -> set[bytes]:
-    return set(os.listdir(path))
-
-
-def _find_exclusion_by_name(name: bytes) -> str:
-    if name in (b".venv", b"node_modules"):
-        return "it is an environment"
-    if name.startswith(b"."):
-        return "it is hidden"
-    return SECRET if is_private(os.fsdecode(name)) else ""
+def _judge_target(folder: _Folder, location: bytes, target: bytes) -> Omission | None:
+    """Why no consent can send the target of the link at `location`."""
+    if holds_home(target) or any(is_within(tree, target) for tree in folder.trees):
+        return Omission.ENDLESS_LINK
+    is_folder = os.path.isdir(target)
+    verdicts = (
+        folder.ignore_rules.judge(location, is_folder),
+        load_ignore_rules(os.path.dirname(target)).judge(target, is_folder),
+    )
+    if Verdict.IGNORED in verdicts:
+        return Omission.IGNORED
+    own_names = os.path.relpath(target, os.path.commonpath([location, target])).split(b"/")
+    for omission in map(judge_name, own_names):
+        if omission in _NEVER_LINKED:
+            return omission
+    return Omission.ENVIRONMENT if is_environment(target) else None

@@ -18,6 +18,15 @@ from protocols.compression import expand, read_plain_size
 FEATURE = "commands"
 WARE = hashlib.sha256(b"econode/commands/1").digest()
 """The id under which sellers offer to run commands."""
+REVISION = 1
+"""What this release understands. Release 0.4.0 has revision 0, and ignores later fields."""
+SHARED_BYTES_MIN, SHARED_FILES_MAX = 64 << 20, 100
+"""The least size and the most number of files that the commands of one `--each` share read-only,
+instead of getting a copy each."""
+INCLUDED_MOUNTS_MAX = 200
+LEFTOVER_BYTES_MAX = 2 << 30
+LEFTOVER_FILES_MAX = 10_000
+LEFTOVER_NAMES_MAX = 20
 BATCH_BYTES = 1 << 20
 """The content that one message carries, give or take a chunk."""
 MESSAGE_BYTES_MAX = 4 << 20
@@ -30,6 +39,9 @@ _Count = Annotated[int, msgspec.Meta(ge=0, le=1 << 62)]
 _Text = Annotated[str, msgspec.Meta(max_length=2_000)]
 _RunId = Annotated[bytes, msgspec.Meta(min_length=16, max_length=16)]
 _TerminalDimension = Annotated[int, msgspec.Meta(ge=0, le=10_000)]
+_Name = Annotated[bytes, msgspec.Meta(max_length=1_000)]
+_Names = Annotated[tuple[_Name, ...], msgspec.Meta(max_length=LEFTOVER_NAMES_MAX)]
+_Mounts = Annotated[tuple[tuple[bytes, bytes], ...], msgspec.Meta(max_length=INCLUDED_MOUNTS_MAX)]
 
 
 class Order(msgspec.Struct, frozen=True, kw_only=True):
@@ -38,6 +50,10 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     `terminals` are the streams that go to a terminal of `size` rows and columns. A command that
     `is_one_of_many` shares its large files with the others, read-only. With `is_merged`, standard
     error goes into standard output, which keeps their order.
+
+    From `revision` 1 on, the command starts in the relative `working_folder`. `included` is the
+    recipe of a further manifest. Each of `mounts` shows one of its paths read-only at a target,
+    which may begin with `~/`. `zone_rule` replaces the variable TZ if the seller lacks that zone.
     """
 
     job: bytes
@@ -51,6 +67,23 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     size: tuple[_TerminalDimension, _TerminalDimension] = (0, 0)
     is_merged: bool = False
     is_one_of_many: bool = False
+    revision: _Count = 0
+    working_folder: bytes = b""
+    included: bytes = b""
+    mounts: _Mounts = ()
+    zone_rule: _Text = ""
+    umask: Annotated[int, msgspec.Meta(ge=0, le=0o077)] | None = None
+
+
+class Leftovers(msgspec.Struct, frozen=True):
+    """What a command has written outside its project. `files` is the recipe of a manifest.
+
+    `discarded` names temporary files, and `lost` the results that exceed a limit.
+    """
+
+    files: bytes = b""
+    discarded: _Names = ()
+    lost: _Names = ()
 
 
 class Outcome(msgspec.Struct, frozen=True):
@@ -60,6 +93,7 @@ class Outcome(msgspec.Struct, frozen=True):
     exit_code: Annotated[int, msgspec.Meta(ge=0, le=255)] | None = None
     failure: _Text = ""
     changes: bytes | None = None
+    leftovers: Leftovers = Leftovers()
 
 
 class Probe(msgspec.Struct, frozen=True, tag="probe"):
@@ -147,17 +181,25 @@ class Fetched(msgspec.Struct, frozen=True, tag="fetched"):
     run: _RunId
 
 
+class Forget(msgspec.Struct, frozen=True, tag="forget"):
+    """Asks the seller to delete all that it keeps of the project at `path`, or only its cache."""
+
+    path: bytes
+    is_cache_only: bool = False
+
+
 class Done(msgspec.Struct, frozen=True, tag="done"):
-    """Without `is_taken`, the request must be sent again."""
+    """Without `is_taken`, the request must be sent again. A probe learns the `revision`."""
 
     is_taken: bool = True
+    revision: _Count = 0
 
 
 class Refusal(msgspec.Struct, frozen=True, tag="refusal"):
     detail: _Text
 
 
-Request = Probe | Offer | Chunks | Get | Poll | Input | Interrupt | Collect | Fetched
+Request = Probe | Offer | Chunks | Get | Poll | Input | Interrupt | Collect | Fetched | Forget
 Response = Lacking | Chunks | Progress | Collected | Done | Refusal
 
 

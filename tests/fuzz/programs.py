@@ -23,8 +23,11 @@ def make_messages():
     log = messages.LOG_HEAD.pack(1, 2) + b"hi"
     made = (
         messages.Probe(b"python", b"/p", "", b""),
+        messages.Forget(b"/p"),
         messages.Chunks([b"x"]),
         messages.Input(bytes(16), 0, b"x", True, False),
-        messages.Progress(True, "", log, messages.Outcome(0, "", b"")),
+        messages.Progress(
+            True, "", log, messages.Outcome(0, "", b"", messages.Leftovers(b"", (b"/tmp/a",)))
+        ),
     )
     return [*map(messages.encode, made), *map(msgspec.msgpack.encode, made)]

@@ -18,6 +18,7 @@ NAMES = (
     "pair",
     "club",
     "overnight",
+    "study",
 )
 
 
@@ -47,7 +48,7 @@ def jobs(
     Example:
       econode bench jobs batch --full
     """
-    from devnet.bench.jobs import batch, chat, club, crowd, functions, media, overnight, pair
+    from devnet.bench.jobs import batch, chat, club, crowd, functions, media, overnight, pair, study
     from devnet.bench.jobs.result import JobsReport, render
     from devnet.bench.report import Recorder
 
@@ -56,7 +57,7 @@ def jobs(
     runs = {"batch": batch.run_batch, "takeover": batch.run_takeover, "crowd": crowd.run_crowd}
     runs |= {"data": functions.run_data, "search": functions.run_search, "media": media.run_media}
     runs |= {"chat": chat.run_chat, "pair": pair.run_pair, "club": club.run_club}
-    runs |= {"overnight": overnight.run_overnight}
+    runs |= {"overnight": overnight.run_overnight, "study": study.run_study}
     recorder = Recorder("jobs", {})
     chosen = [name] if name else list(NAMES)
     skipped = []

@@ -14,11 +14,11 @@ from collections.abc import Collection, Iterable
 from econode.formats.file_list import FILES_MAX, decode_with_files, encode_with_files
 from econode.formats.folder_listing import FOLDER, Entry, Listing, make_content_name
 from econode.pool.calls import Call
-from econode.pool.capture.environment_secrets import Secrets
 from econode.pool.capture.offer_contents import SMALL_BYTES, ContentUploader, Group
 from econode.pool.capture.offer_listing import Listed, Lister, read_entry
 from econode.pool.capture.offer_rules import OfferRules
 from econode.pool.capture.store import Store
+from econode.project.environment_secrets import Secrets
 
 MISSES_MAX, MISSES_REMOTE_ONLY_MAX = 6, 64
 """The most times that a call begins again for files: if this machine can run it, and if not."""

@@ -14,9 +14,9 @@ from econode.formats.folder_listing import (
     encode_member_header,
     make_content_name,
 )
-from econode.pool.capture.environment_secrets import Secrets, contains_credentials
 from econode.pool.capture.offer_rules import OfferRules
 from econode.pool.capture.store import Store
+from econode.project.environment_secrets import Secrets, contains_credentials
 
 SMALL_BYTES = 256 << 10
 _BUNDLE_FILES_MIN = 9

@@ -17,6 +17,7 @@ from econode.formats.folder_listing import FOLDER, Entry, Listing
 from econode.machine.folder_watch import CHANGES, FolderWatch, Overflow
 from econode.pool.capture.offer_rules import OfferRules
 from econode.pool.capture.store import Store
+from econode.project.ignoring import IGNORE_FILE, IgnoreRules, load_ignore_rules
 
 _WATCHED_ENTRIES_MIN = 200
 """A smaller folder is listed again for each new call."""
@@ -111,6 +112,7 @@ class Lister:
         return any(
             os.path.relpath(path, rules.folder) in self._listed.entries
             or rules.is_offered(path)
+            or path.endswith(IGNORE_FILE)
             or (os.path.isdir(path) and rules.is_output(path))
             or any(top.is_relative_to(path) for top in tops)
             for path in paths
@@ -165,7 +167,8 @@ def walk_offered(rules: OfferRules) -> Iterator[str]:
             yield path
             with suppress(OSError):  # a file, or a folder that has gone
                 children = (os.path.join(path, name) for name in os.listdir(path))
-                waiting += filter(rules.passes_filter, children)
+                ignore_rules = load_ignore_rules(path)
+                waiting += (child for child in children if rules.passes_filter(child, ignore_rules))
 
 
 def _walk_outputs(rules: OfferRules) -> Iterator[str]:
@@ -176,6 +179,8 @@ def _walk_outputs(rules: OfferRules) -> Iterator[str]:
         yield from (os.path.join(rules.folder, parent) for parent in reversed(parents))
         for path, children, _ in os.walk(root):
             children[:] = [
-                name for name in children if rules.passes_filter(os.path.join(path, name))
+                name
+                for name in children
+                if rules.passes_filter(os.path.join(path, name), IgnoreRules())
             ]
             yield path

@@ -1,39 +1,20 @@
 """Decides which of the program's files sellers may read, from `Executor(files=...)`.
 
 Sellers are the machines that run the user's functions. The user offers files or folders within the
-working folder. Inside an offered folder, files that look private (dotfiles, keys) and Python
-environments are left out.
+working folder. Inside an offered folder, files that look private (dotfiles, keys), Python
+environments and what an `.econodeignore` names are left out.
 """
 
 import os
-import re
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import lru_cache
 from typing import NamedTuple
 
-PathsOption = Sequence[str | os.PathLike[str]] | str | os.PathLike[str]
+from econode.project.filtering import Omission, is_environment, judge_name
+from econode.project.ignoring import IgnoreRules, Verdict, load_ignore_rules
 
-_PRIVATE = re.compile(
-    r"^\.|\.(pem|key|p12|pfx|p8|ppk|jks|keystore|kdbx|gpg|env|token|tfstate|tfvars|ovpn)$"
-    r"|\.(keytab|keychain(-db)?|kdb|pkcs12|jceks|publishsettings|tfvars\.json|kubeconfig)$"
-    r"|^(_?netrc|htpasswd|pgpass(\.conf)?|rclone\.conf|s3cfg|logins\.json|key[34]\.db)$"
-    r"|access[-_]?keys?\.csv$|^rootkey\.csv$|\.env\.(local|dev|prod|production|staging)$"
-    r"|^id_(rsa|dsa|ecdsa|ed25519)|^(kaggle\.json|kubeconfig|wallet\.dat)$"
-    r"|(^|[-_.])(secrets?|credentials?|passwords?|api[-_]?keys?|service[-_]?account)([-_.]|$)"
-    r"|(^|[-_.])(key|token|cookies)\.(json|txt|pickle|pkl|sqlite|ya?ml)$",
-    re.IGNORECASE,
-)
-_BACKUP_ENDING = re.compile(
-    r"([-_. ](bak|backup|bkp|old|orig|save|copy|tmp|swp|gz)\d*|[-.~]\d+| \(\d+\)|[~#])$",
-    re.IGNORECASE,
-)
-"""The end of a backup's name, such as `.bak`, `.1` or `~`."""
-_COPY_MARK = re.compile(r"^#|( \(\d+\)|( -)? copy( \d+)?)(?=\.)", re.IGNORECASE)
-"""The part of a name that marks a copy, as in `key (2).json` or `key - Copy.json`."""
-_SKIPPED_FOLDERS = ("__pycache__", "node_modules", "econode-results")
-ENVIRONMENT_MARKS = ("pyvenv.cfg", "conda-meta", "node.key")
-"""A folder that has one of these entries is a Python environment or a node's data directory."""
+PathsOption = Sequence[str | os.PathLike[str]] | str | os.PathLike[str]
 
 
 class OfferRules(NamedTuple):
@@ -74,45 +55,43 @@ class OfferRules(NamedTuple):
         return True
 
     def find_withheld(self, folder: str) -> str:
-        """Name an entry of an offered folder that sellers' listings lack because its name looks
-        private. Dotfiles do not count, since patterns skip them anyway."""
+        """Name an entry of an offered folder that sellers' listings lack because it is ignored or
+        looks private. Dotfiles do not count, since patterns skip them anyway."""
         with suppress(OSError):
-            for name in _list_private(folder, os.stat(folder).st_mtime_ns):
+            ignore_rules = load_ignore_rules(folder)
+            for name in _list_private(folder, os.stat(folder).st_mtime_ns, ignore_rules):
                 if not self.is_offered(os.path.join(folder, name)):
                     return name
         return ""
 
-    def passes_filter(self, path: str) -> bool:
-        """Whether an entry of an offered folder is offered too.
+    def passes_filter(self, path: str, ignore_rules: IgnoreRules | None = None) -> bool:
+        """Whether an entry of an offered folder is offered too. Raises Error.
 
-        Private files and environments are not. A symbolic link must lead to an offered file.
+        A symbolic link must lead to an offered file. Passing the folder's rules saves time.
         """
-        name = os.path.basename(path)
-        if is_private(name) or name in _SKIPPED_FOLDERS:
+        folder, name = os.path.split(path)
+        if judge_name(os.fsencode(name)):
+            return False
+        is_folder = os.path.isdir(path)
+        ignore_rules = ignore_rules or load_ignore_rules(folder)
+        if ignore_rules.judge(os.fsencode(path), is_folder) is Verdict.IGNORED:
             return False
         if os.path.islink(path):
             real = self._replace(roots=tuple(map(os.path.realpath, self.roots)))
             target = os.path.realpath(path)
             return os.path.isfile(target) and real.is_offered(target)
-        return not (
-            os.path.isdir(path)
-            and any(os.path.exists(f"{path}/{marker}") for marker in ENVIRONMENT_MARKS)
-        )
+        return not (is_folder and is_environment(os.fsencode(path)))
 
 
 @lru_cache(256)
-def _list_private(folder: str, changed_ns: int) -> list[str]:
-    return [name for name in os.listdir(folder) if not name.startswith(".") and is_private(name)]
+def _list_private(folder: str, changed_ns: int, ignore_rules: IgnoreRules) -> list[str]:
+    def is_private(entry: os.DirEntry[bytes]) -> bool:
+        if omission := judge_name(entry.name):
+            return omission is Omission.SECRET and not entry.name.startswith(b".")
+        return ignore_rules.judge(entry.path, entry.is_dir()) is Verdict.IGNORED
 
-
-def is_private(name: str) -> bool:
-    """Whether a name is that of a private file, or of a backup or copy of one."""
-    name = _COPY_MARK.sub("", name)
-    while not _PRIVATE.search(name):
-        name, endings = _BACKUP_ENDING.subn("", name)
-        if not endings:
-            return False
-    return True
+    with os.scandir(os.fsencode(folder)) as entries:
+        return [os.fsdecode(entry.name) for entry in entries if is_private(entry)]
 
 
 def make_offer_rules(files: PathsOption, outputs: PathsOption = ()) -> OfferRules:

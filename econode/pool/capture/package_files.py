@@ -19,9 +19,9 @@ from typing import NamedTuple
 from econode.errors import Error
 from econode.formats.folder_listing import FOLDER, Entry
 from econode.pool.capture import distributions
-from econode.pool.capture.environment_secrets import Secrets, contains_credentials
 from econode.pool.capture.offer_listing import read_entry, walk_offered
 from econode.pool.capture.offer_rules import OfferRules
+from econode.project.environment_secrets import Secrets, contains_credentials
 from econode.runtime.carried_files import OWN, SITE, Carried
 from econode.runtime.own_modules import Source
 

@@ -30,7 +30,6 @@ from econode.pool import travelling
 from econode.pool.calls import Call, Context, OwnCall, Program, Reads, read_context
 from econode.pool.capture import modules
 from econode.pool.capture.arguments import ArgumentPacker
-from econode.pool.capture.environment_secrets import Secrets, explain_secret
 from econode.pool.capture.locking import Locked, Locker
 from econode.pool.capture.named_files import find_mentioned, list_exact_paths
 from econode.pool.capture.package_files import PackageData, PackageFiles, pack_files
@@ -41,6 +40,7 @@ from econode.pool.local.own_pool import OwnPool, PoolOptions, PreparedFunction
 from econode.pool.local.shared_copies import SharedCopy
 from econode.pool.pickling import Packer, Pickled, Seen, Shared
 from econode.pool.progress import Warner
+from econode.project.environment_secrets import Secrets, explain_secret
 from econode.runtime.carried_files import Carried
 from econode.runtime.job import Job, Parcel
 from econode.runtime.own_modules import Variable

@@ -8,7 +8,6 @@ A call is one run of a function that the user's program has submitted to an Exec
 names a file by holding the file's path. The own machine is the buyer's, where the program runs.
 """
 
-import errno
 import filecmp
 import os
 import shutil
@@ -21,9 +20,13 @@ from econode.pool.calls import Call, Outcome
 from econode.pool.capture.offer_listing import read_entry
 from econode.pool.capture.offer_rules import OfferRules
 from econode.pool.progress import Warner
-from econode.pool.results.file_kinds import FileKind, classify
 from econode.pool.results.notes import Notes
-from econode.pool.results.replaced_files import ReplacedFiles
+from econode.project.file_kinds import Classifier, FileKind, has_source_suffix
+from econode.project.file_sets import FileSets
+from econode.project.filtering import is_version_control, judge_name
+from econode.project.open_files import find_open_for_writing
+from econode.project.policy import Change, Hold, Origin, Rights, judge
+from econode.project.writing import ReplacedFiles, make_partial_path, move_file
 from econode.runtime import failures
 from econode.runtime.surroundings import READ
 
@@ -35,7 +38,9 @@ _PATH_CHARS_MAX = 512
 _TOO_MANY_FILES = "writes more files than can travel with one call"
 _CHANGED_LOCALLY_REASON = "has also changed on this machine"
 _MIGHT_BE_CODE_REASON = "a program might run as code, so only a trusted partner may change it"
-_NO_HARD_LINK_ERRNOS = (errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS)
+_UNKNOWN_KIND_REASON = "is not a known kind of data there (`outputs` names folders for such files)"
+_OPEN_REASON = "a program on this machine has open for writing"
+_BROKEN_SET_REASON = "belongs together with a file that cannot arrive"
 
 
 def list_written(outcome: Outcome, notes: Notes) -> dict[str, Content]:
@@ -86,18 +91,31 @@ class FileSaver:
 
     def find_refusal(self, call: Call, outcome: Outcome, notes: Notes, is_trusted: bool) -> str:
         """Return why one of a call's changes cannot be applied to the folder; empty if all can."""
-        for name, content in list_written(outcome, notes).items():
-            if content is None:
-                return _TOO_MANY_FILES
-            goes_to_results = self._redirects_returned and isinstance(content, Path)
-            if not goes_to_results and (
-                reason := self._find_write_refusal(call, notes, name, content, is_trusted)
-            ):
-                return f"writes {name[:200]!r}, which {reason}"
-        for name in notes.removed:
-            if reason := self._find_removal_refusal(call, name, is_trusted):
-                return f"deletes {name[:200]!r}, which {reason}"
+        written = list_written(outcome, notes)
+        if None in written.values():
+            return _TOO_MANY_FILES
+        for name, reason in self._list_refusals(call, notes, written, is_trusted).items():
+            verb = "writes" if name in written else "deletes"
+            return f"{verb} {name[:200]!r}, which {reason}"
         return ""
+
+    def _list_refusals(
+        self, call: Call, notes: Notes, written: dict[str, Content], is_trusted: bool
+    ) -> dict[str, str]:
+        """The reason for each change that cannot be applied. Causes precede their consequences."""
+        if not (written or notes.removed):
+            return {}
+        reasons = {}
+        for name, content in written.items():
+            goes_to_results = self._redirects_returned and isinstance(content, Path)
+            if content is not None and not goes_to_results:
+                reasons[name] = self._find_write_refusal(call, notes, name, content, is_trusted)
+        for name in notes.removed:
+            reasons[name] = self._find_removal_refusal(call, name, is_trusted)
+        refusals = {name: reason for name, reason in reasons.items() if reason}
+        valid_names = {name for name in reasons if not self._find_path_refusal(call, name)}
+        _refuse_open_and_broken_sets(call, valid_names, refusals)
+        return refusals
 
     def deliver(self, call: Call, outcome: Outcome, notes: Notes, is_trusted: bool) -> list[Path]:
         """Save a call's files. Returns the local paths of the files that its result names.
@@ -112,13 +130,16 @@ class FileSaver:
             raise failure
         results_folder = self._results / os.urandom(6).hex()
         arrived: dict[str, Path] = {}
+        refusals = self._list_refusals(call, notes, written, is_trusted)
         for name, content in transferred.items():
             description = f"{call.program.name} wrote {name[:200]!r}"
             try:
                 if self._redirects_returned and isinstance(content, Path):
                     arrived[name] = _write(results_folder / _to_safe_path(name), content)
                     continue
-                reason = self._try_write(call, notes, name, content, is_trusted)
+                reason = refusals.get(name) or self._try_write(
+                    call, notes, name, content, is_trusted
+                )
                 if not reason:
                     arrived[name] = Path(name)
                 else:
@@ -130,7 +151,7 @@ class FileSaver:
             except (InvalidFileList, OSError) as error:
                 raise FunctionFailed(f"{description}, which cannot be saved: {error}") from None
         for name in sorted(notes.removed, reverse=True):  # a folder's content goes first
-            if reason := self._try_remove(call, name, is_trusted):
+            if reason := refusals.get(name) or self._try_remove(call, name, is_trusted):
                 self._warn(f"{call.program.name} deleted {name[:200]!r}, which {reason}", "deleted")
         folder = call.context.folder
         return [
@@ -214,14 +235,24 @@ class FileSaver:
                 return "a partner may not replace without having seen it (see `files`)"
         elif name in call.reads.sent:
             return _CHANGED_LOCALLY_REASON
-        if is_trusted:
+        kind = Classifier(call.context.folder).classify(
+            name.removesuffix("/"), None if is_folder else content
+        )
+        return self._apply_policy(Change(kind, Origin.ABSENT), path, is_trusted)
+
+    def _apply_policy(self, change: Change, path: Path, is_trusted: bool) -> str:
+        """Return why the seller's rights do not cover a change; empty if they do.
+
+        Unlike a command, a call may not replace data by default: the user has not agreed to its
+        seller, and a refused call runs on the own machine instead.
+        """
+        hold = judge(change, Rights(is_trusted, self._rules.is_output(str(path))))
+        if hold is None:
             return ""
-        kind = classify(call.context.folder, Path(name), None if is_folder else content)
-        if kind is FileKind.CODE:
-            return _MIGHT_BE_CODE_REASON
-        if kind is FileKind.UNKNOWN and not self._rules.is_output(str(path)):
-            return "is not a known kind of data there (`outputs` names folders for such files)"
-        return ""
+        if hold is Hold.USER_FILE:
+            verb = "delete" if change.is_deletion else "replace"
+            return f"a partner may not {verb} outside `outputs`"
+        return _UNKNOWN_KIND_REASON if hold is Hold.UNKNOWN else _MIGHT_BE_CODE_REASON
 
     def _find_removal_refusal(self, call: Call, name: str, is_trusted: bool) -> str:
         if name.removesuffix("/") not in call.reads.listing:
@@ -234,19 +265,23 @@ class FileSaver:
         """Return why an existing file may not be replaced or deleted; empty if it may."""
         path = Path(call.context.folder, name)
         is_folder = name.endswith("/")
-        if not (is_trusted or self._rules.is_output(str(path))):
-            return f"a partner may not {verb} outside `outputs`"
-        if not is_folder and _has_changed(call, name):
-            return _CHANGED_LOCALLY_REASON
         is_plain = not path.is_symlink() and (path.is_dir() if is_folder else path.is_file())
+        if not os.path.lexists(path):
+            return _CHANGED_LOCALLY_REASON
         if not (is_plain and os.access(path, os.R_OK | os.W_OK)):
             return "is read-only here, or no plain file"
-        if is_trusted:
-            return ""
-        if not self._rules.passes_filter(str(path)):
+        kind = Classifier(call.context.folder).classify(
+            name.removesuffix("/"), None if is_folder else path
+        )
+        is_source = kind is FileKind.CODE or has_source_suffix(name)
+        change = Change(kind, Origin.USER, verb == "delete", is_source)
+        if reason := self._apply_policy(change, path, is_trusted):
+            return reason
+        if not is_folder and _has_changed(call, name):
+            return _CHANGED_LOCALLY_REASON
+        if not is_trusted and judge_name(os.fsencode(path.name)):
             return f"looks private, so a partner may not {verb} it"
-        kind = classify(call.context.folder, Path(name), None if is_folder else path)
-        return _MIGHT_BE_CODE_REASON if kind is FileKind.CODE else ""
+        return ""
 
     def _find_path_refusal(self, call: Call, name: str) -> str:
         """Return why no partner may change anything at this path; empty if one may."""
@@ -260,9 +295,36 @@ class FileSaver:
         allowed = (call.context.folder, *self._rules.roots, *self._rules.outputs)
         if not any(real.parent.is_relative_to(os.path.realpath(root)) for root in allowed):
             return "would leave the folder by a link"
-        if ".git" in map(str.lower, (*path.parts, *real.parts)):
-            return "belongs to git"
+        if is_version_control(bytes(path)) or is_version_control(bytes(real)):
+            return "belongs to version control"
         return ""
+
+
+def _refuse_open_and_broken_sets(call: Call, names: set[str], refusals: dict[str, str]) -> None:
+    """Add the open files among a call's changes to `refusals`, and all of a set that has one."""
+    prefix = os.fsencode(os.path.join(call.context.folder, ""))
+    sets = FileSets(lambda path: os.fsdecode(path) in names or os.path.lexists(prefix + path))
+    open_paths = find_open_for_writing([prefix + os.fsencode(name) for name in names])
+    roots = {}
+    for name in sorted(names):
+        path = os.fsencode(name.removesuffix("/"))
+        store = sets.find_store(path, name.endswith("/"))
+        roots[name] = sets.find_set_folder(path, name.endswith("/")) or (store and store.root)
+        companions = [os.fsdecode(file) for file in store.files] if store else []
+        if prefix + path in open_paths:
+            refusals.setdefault(name, _OPEN_REASON)
+        elif any(_is_unseen(call, other) for other in companions if other not in names):
+            refusals.setdefault(name, "has a journal here that the partner has not seen")
+    broken = {root for name, root in roots.items() if root and name in refusals}
+    for name, root in roots.items():
+        if root in broken:
+            refusals.setdefault(name, _BROKEN_SET_REASON)
+
+
+def _is_unseen(call: Call, name: str) -> bool:
+    """Whether a file exists here in a version that was not offered to the call."""
+    exists = os.path.lexists(os.path.join(call.context.folder, name))
+    return exists and (name not in call.reads.listing or _has_changed(call, name))
 
 
 def _has_changed(call: Call, name: str) -> bool:
@@ -292,7 +354,7 @@ def _set_aside(folder: Path, name: str, content: bytes | Path) -> Path:
 def _write(path: Path, content: bytes | Path, *, replaces: bool = False) -> Path:
     """Write a file atomically. Unless it `replaces` one, its name must be free. Raises OSError."""
     path.parent.mkdir(parents=True, exist_ok=True)
-    temporary = path.with_name(f".{os.urandom(8).hex()}.econode-new")
+    temporary = make_partial_path(path)
     try:
         if isinstance(content, Path):
             shutil.copyfile(content, temporary)
@@ -300,14 +362,7 @@ def _write(path: Path, content: bytes | Path, *, replaces: bool = False) -> Path
             temporary.write_bytes(content)
         if replaces:
             shutil.copymode(path, temporary)
-            return temporary.replace(path)
-        try:
-            os.link(temporary, path)
-        except OSError as error:
-            if error.errno not in _NO_HARD_LINK_ERRNOS:
-                raise
-            path.touch(exist_ok=False)  # this file system has no links: claim the name first
-            temporary.replace(path)
+        move_file(temporary, path, replaces=replaces)
     finally:
         with suppress(FileNotFoundError):
             temporary.unlink()

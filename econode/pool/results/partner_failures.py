@@ -104,6 +104,7 @@ def explain_missing(call: Call, name: str, rules: OfferRules) -> str:
         remedy = _NO_CONTAINER
     elif name.startswith(("/", "../")) or rules.roots:
         remedy = "`files` offers paths within the working folder, without dotfiles, keys and links"
+        remedy += ", and without what .econodeignore names"
     return f"reads {quoted}, which other machines lack ({remedy})"
 
 

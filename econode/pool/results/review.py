@@ -263,7 +263,8 @@ class Review:
             return ""
         if kind == LISTED and is_offered(call, name, self._rules):
             if withheld := self._rules.find_withheld(path):
-                return f"lists {quoted}, where {withheld!r} looks private (name it in `files`)"
+                cause = f"{withheld!r} looks private or is ignored"
+                return f"lists {quoted}, where {cause} (name it in `files`)"
             return ""
         return explain_missing(call, name, self._rules)
 

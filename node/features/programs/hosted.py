@@ -12,7 +12,7 @@ from node.containers.container import Container
 from node.folders.checkout import Checkout
 from node.machine.files import write_atomic
 from node.machine.turn import Turn
-from protocols.programs.messages import BATCH_BYTES, LOG_HEAD, Input, Outcome, split_log
+from protocols.programs.messages import BATCH_BYTES, LOG_HEAD, Input, Leftovers, Outcome, split_log
 
 INPUT_AHEAD_BYTES_MAX = 2 << 20
 """The most unread standard input that is buffered for a command. Spooled input is exempt."""
@@ -33,6 +33,12 @@ class Record(msgspec.Struct):
     ended_ms: int = 0
     tail_offset: int = 0
     is_fetched: bool = False
+    included: bytes = b""
+    leftovers: Leftovers = Leftovers()
+
+    def list_inputs(self) -> tuple[bytes, ...]:
+        """The recipes of all manifests that the buyer has sent for the command."""
+        return (*self.manifests, self.included)
 
 
 class HostedCommand:
@@ -41,6 +47,7 @@ class HostedCommand:
 
     def __init__(self, folder: Path, record: Record) -> None:
         self.folder = folder
+        self.surroundings = folder / "surroundings"
         self.record = record
         self.checkout: Checkout | None = None
         self.container: Container | None = None

@@ -6,6 +6,7 @@ import signal
 from itertools import compress
 
 import trio
+from msgspec.structs import replace
 
 from identity.errors import InvalidBytes, InvalidSchema
 from node.containers.spec import find_mount_obstacle
@@ -24,6 +25,7 @@ from protocols.programs.messages import (
     Collected,
     Done,
     Fetched,
+    Forget,
     Get,
     Input,
     Interrupt,
@@ -59,6 +61,8 @@ class CommandServer:
             request: Request = messages.decode(data, Request)
             if isinstance(request, Probe | Offer | Chunks):
                 response = await self._handle_upload(buyer, request)
+            elif isinstance(request, Forget):
+                response = await self._forget(buyer, request)
             elif isinstance(request, Get):
                 return await self._handle_download(buyer, request)
             else:
@@ -78,7 +82,7 @@ class CommandServer:
             return Refusal(refusal)
         if isinstance(request, Probe):
             obstacle = await self._find_obstacle(request)
-            return Refusal(obstacle[:2_000]) if obstacle else Done()
+            return Refusal(obstacle[:2_000]) if obstacle else Done(revision=messages.REVISION)
         space = self._storage.open_space(buyer)
         async with space.lock:
             if isinstance(request, Chunks):
@@ -91,6 +95,15 @@ class CommandServer:
             needed_bytes = 2 * size  # stored, and then copied for the run
             await self._storage.ensure_free_bytes(space, needed_bytes)
             return lacking
+
+    async def _forget(self, buyer: bytes, request: Forget) -> Done:
+        if (space := self._storage.spaces.get(buyer)) is None:
+            return Done()
+        async with space.lock:
+            if request.is_cache_only:
+                await space.caches.clear(request.path)
+                return Done()
+            return Done(await space.forget(request.path))
 
     async def _find_obstacle(self, probe: Probe) -> str:
         program = os.fsdecode(probe.program)
@@ -172,6 +185,8 @@ class CommandServer:
             return Progress(True, _UNPAID, is_withheld=True)
         log, is_last = command.read_log(offset)
         outcome = command.record.outcome if is_last and command.is_over else None
+        if outcome is not None:
+            outcome = replace(outcome, leftovers=command.record.leftovers)
         return Progress(True, command.phase, log, outcome)
 
     async def _handle_input(self, space: Space, command: HostedCommand, request: Input) -> Done:

@@ -10,6 +10,7 @@ import shutil
 import time
 from collections.abc import Sequence
 from contextlib import suppress
+from math import inf
 from pathlib import Path
 
 import msgspec
@@ -18,14 +19,16 @@ from msgspec.structs import replace
 
 from node.containers.spec import get_container_uid_gid
 from node.features.calls.kept_results import RETENTION_MS
+from node.features.programs.caches import HomeCaches
 from node.features.programs.hosted import HostedCommand, Record
 from node.folders.checkout import Checkout, Entries, check_tree, read_chunks, write_file
 from node.folders.chunk_store import ChunkStore
+from node.folders.surroundings import collect_leftovers
 from node.machine.clock import read_clock_ms
 from node.native import folders
 from node.place import NodeContext
 from protocols.programs.manifest import Entry, count_bytes, make_key
-from protocols.programs.messages import STDERR, Outcome
+from protocols.programs.messages import LEFTOVER_NAMES_MAX, STDERR, Leftovers, Outcome
 
 FOLDER = "commands"
 COMMANDS_MAX = 10_000
@@ -43,12 +46,15 @@ class Space:
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
-        for name in ("runs", "checkouts", "shared"):
+        for name in ("runs", "checkouts", "shared", "caches"):
             (folder / name).mkdir(parents=True, exist_ok=True)
         self.store = ChunkStore(folder / "chunks.sqlite3")
         self.commands: dict[bytes, HostedCommand] = {}
         self.idle_checkouts: list[tuple[bytes, Checkout]] = []
         """Unused checkouts with the buyer's paths of them, the oldest first."""
+        self.included: dict[bytes, Checkout] = {}
+        """Read-only copies of included files, which commands share, by their manifests' recipes."""
+        self.caches = HomeCaches(folder / "caches")
         self.lock = trio.Lock()
         self.offered: tuple[bytes, ...] = ()
         """The latest manifests that the buyer has begun to send."""
@@ -73,6 +79,7 @@ class Space:
                 command.is_over = True
                 record.outcome = Outcome(failure=_LOST)
                 record.ended_ms = read_clock_ms()
+                self.collect_leftovers(command)
                 with suppress(OSError):  # the next start comes to the same record
                     command.save()
         needed = {command.record.checkout for command in self.commands.values()}
@@ -80,13 +87,15 @@ class Space:
             if folder.name not in needed:
                 folders.remove(folder)
         folders.empty(self.folder / "shared")
+        self.caches.load()
 
     def count_bytes(self) -> int:
         checkouts = [checkout for _, checkout in self.idle_checkouts]
         checkouts += [command.checkout for command in self.commands.values() if command.checkout]
+        checkouts += self.included.values()
         streams = sum(command.log_bytes + command.input_bytes for command in self.commands.values())
         copies = sum(checkout.size for checkout in checkouts) + self.shared_bytes
-        return self.store.count_bytes() + copies + streams
+        return self.store.count_bytes() + self.caches.count_bytes() + copies + streams
 
     def read_manifest(self, recipe: bytes) -> list[Entry]:
         """Blocks. Raises OSError or InvalidBytes."""
@@ -115,12 +124,27 @@ class Space:
             folders.remove(command.checkout.folder)
             command.checkout = None
 
+    def collect_leftovers(self, command: HostedCommand) -> None:
+        """Store what an ended command has written outside its project. Blocks."""
+        if not command.surroundings.exists():
+            return
+        record = command.record
+        try:
+            record.leftovers = collect_leftovers(command.surroundings, record.path, self.store)
+        except OSError as error:
+            loss = f"any files outside the project ({error.strerror})"
+            record.leftovers = Leftovers(lost=(loss.encode(),))
+        folders.remove(command.surroundings)
+
     def take_checkout(self, path: bytes) -> Checkout:
         for index in reversed(range(len(self.idle_checkouts))):
             idle_path, checkout = self.idle_checkouts[index]
             if idle_path == path:
                 del self.idle_checkouts[index]
                 return checkout
+        return self.make_checkout()
+
+    def make_checkout(self) -> Checkout:
         return self._open_checkout(secrets.token_hex(8))
 
     def _open_checkout(self, name: str) -> Checkout:
@@ -135,7 +159,10 @@ class Space:
         draft = path.with_suffix(".new")
         try:
             write_file(
-                os.fsencode(draft), entry, read_chunks(self.store, [entry]), get_container_uid_gid()
+                os.fsencode(draft),
+                entry,
+                read_chunks(self.store.get, [entry]),
+                get_container_uid_gid(),
             )
             draft.rename(path)
         finally:
@@ -147,10 +174,31 @@ class Space:
         for id_, command in list(self.commands.items()):
             record = command.record
             is_obsolete = record.ended_ms < oldest_ms or (fetched_too and record.is_fetched)
-            if record.outcome and is_obsolete and self.commands.pop(id_, None):
-                await _to_thread(folders.remove, command.folder)
-                if command.checkout is not None:
-                    await _to_thread(folders.remove, command.checkout.folder)
+            if record.outcome and is_obsolete:
+                await self._drop_command(id_)
+
+    async def _drop_command(self, id_: bytes) -> None:
+        if command := self.commands.pop(id_, None):
+            await _to_thread(folders.remove, command.folder)
+            if command.checkout is not None:
+                await _to_thread(folders.remove, command.checkout.folder)
+
+    async def forget(self, path: bytes) -> bool:
+        """Delete all of one project. False if that must be repeated, as files are being stored."""
+        own = {id_: x for id_, x in self.commands.items() if x.record.path == path}
+        if not all(command.is_over for command in own.values()):
+            raise OSError(0, "a command of this project still runs; wait for it, or cancel it")
+        recipes = {recipe for command in own.values() for recipe in command.record.list_inputs()}
+        self.offered = tuple(recipe for recipe in self.offered if recipe not in recipes)
+        for id_ in own:
+            await self._drop_command(id_)
+        await self.caches.clear(path)
+        await self._drop_copies()
+        # Chunks belong to no project, so all go that no other project's command names.
+        needed = self._list_needed().union(
+            *(x.record.list_inputs() for x in self.commands.values())
+        )
+        return await _to_thread(self.store.evict, inf, needed)
 
     async def trim_checkouts(self, count_max: int) -> None:
         while len(self.idle_checkouts) > count_max:
@@ -158,20 +206,33 @@ class Space:
             await _to_thread(folders.remove, oldest.folder)
 
     async def evict(self, unused_s: float) -> None:
-        """Delete idle checkouts and shared files, and the chunks not used for `unused_s`."""
+        """Delete idle copies of files, and the chunks and caches not used for `unused_s`."""
+        await self._drop_copies()
+        await self.caches.evict(unused_s)
+        await _to_thread(self.store.evict, time.time() - unused_s, self._list_needed())
+
+    async def _drop_copies(self) -> None:
         await self.trim_checkouts(0)
-        records = [command.record for command in self.commands.values()]
-        if all(record.outcome for record in records):
+        running = [x.record for x in self.commands.values() if x.record.outcome is None]
+        if not running:
             folders.empty(self.folder / "shared")
             self.shared_bytes = 0
+        unused = self.included.keys() - {record.included for record in running}
+        with trio.CancelScope(shield=True):
+            for copy in [self.included.pop(recipe) for recipe in unused]:
+                await _to_thread(folders.remove, copy.folder)
+        self._cached_manifest = b"", []
+
+    def _list_needed(self) -> set[bytes]:
+        """The manifests of uploads, of results, and of the commands that were not fetched."""
         needed = set(self.offered if time.time() < self.last_used_at + _SWEEP_SECONDS else ())
-        for record in records:
+        for record in (command.record for command in self.commands.values()):
+            needed.add(record.leftovers.files)
             if record.outcome and record.outcome.changes:
                 needed.add(record.outcome.changes)
             if not record.is_fetched:
-                needed.update(record.manifests)
-        self._cached_manifest = b"", []
-        await _to_thread(self.store.evict, time.time() - unused_s, needed)
+                needed.update(record.list_inputs())
+        return needed
 
 
 class CommandStorage:
@@ -253,6 +314,8 @@ class CommandStorage:
             return
         if size <= self._node.config.storage.command_bytes_max // 2:
             await self._evict_until(space, size)
+            if size > self.count_free_bytes(space):
+                await space.caches.evict(0)
         if size > (free_bytes := self.count_free_bytes(space)):
             remedy = (
                 "send less, or have its owner free the disk or raise [storage] command_bytes_max"
@@ -285,6 +348,8 @@ class CommandStorage:
                         f"econode: {checkout.skipped} paths are too long or too many to return\n"
                     )
                     command.append_log(STDERR, notice.encode())
+                    lost = (b"%d paths in the project" % checkout.skipped, *record.leftovers.lost)
+                    record.leftovers = replace(record.leftovers, lost=lost[:LEFTOVER_NAMES_MAX])
                 await self._release_checkout(space, command, changes)
             return changes
 

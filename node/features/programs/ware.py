@@ -28,7 +28,7 @@ from node.features.programs.function_sandbox import FunctionContainers
 from node.features.programs.hosted import HostedCommand, Record
 from node.features.programs.storage import COMMANDS_MAX, CommandStorage, Space
 from node.features.programs.streams import Streams
-from node.folders.checkout import check_tree
+from node.features.programs.workspace import Workspace, list_variables
 from node.home.folder import SCRATCH_NAME
 from node.machine.beat import await_beat
 from node.machine.clock import read_clock_ms, read_elapsed_ms
@@ -40,12 +40,8 @@ from node.work.runners.native import find_native
 from protocols.calls.rates import Rates
 from protocols.calls.timed import TimeMeter
 from protocols.programs import messages
-from protocols.programs.manifest import Entry, count_bytes
 from protocols.programs.messages import WARE, Order, Outcome
 
-SHARED_BYTES_MIN, SHARED_FILES_MAX = 64 << 20, 100
-"""The least size and the most number of files that the commands of one `--each` share read-only,
-instead of getting a copy each."""
 _NOT_AGREED = "its owner has not agreed to run commands, and can by `econode share --commands`"
 _RETEST_SECONDS = 60.0
 _to_thread = trio.to_thread.run_sync
@@ -62,11 +58,6 @@ class _Sale:
     grants: Grants
     space: Space
     command: HostedCommand
-
-
-def _list_large_files(space: Space, order: Order) -> list[Entry]:
-    common = space.read_manifest(order.manifests[0])
-    return [entry for entry in common if count_bytes(entry.recipe) >= SHARED_BYTES_MIN]
 
 
 class _CommandWare:
@@ -193,7 +184,7 @@ class CommandSales:
         guests = self._executor.guests
         if refusal := self._find_refusal(work, order, needs) or guests.find_refusal(context):
             raise CallFailed("failed", refusal)
-        record = Record(order.job, order.path, order.manifests)
+        record = Record(order.job, order.path, order.manifests, included=order.included)
         command = HostedCommand(space.folder / "runs" / work.run.hex(), record)
         command.folder.mkdir(exist_ok=True)
         command.turn = work.turn = turn
@@ -253,44 +244,23 @@ class CommandSales:
                 command.set_phase("it waits for free cores")
                 async with self._executor.occupy(sale.needs):
                     command.set_phase("it writes the folder")
-                    spec = await self._prepare_container_spec(sale, prepared)
-                    await sale.turn.wait_until_thawed()
-                    return await self._run_container(sale, spec)
+                    workspace = Workspace(self._storage, sale.space, command, order)
+                    shared = await workspace.write_files()
+                    async with workspace.lend_surroundings() as writable:
+                        spec = await self._prepare_container_spec(sale, prepared, shared)
+                        await sale.turn.wait_until_thawed()
+                        return await self._run_container(sale, replace(spec, caches=writable))
         except (RunFailed, InvalidBytes) as error:
             return Outcome(failure=str(getattr(error, "detail", error))[:2_000])
         except OSError as error:
             return Outcome(failure=f"the seller cannot run it: {error.strerror}")
 
-    async def _write_folder(self, sale: _Sale) -> list[Mount]:
-        """Fill the command's checkout. Returns the mounts of the files that it shares."""
-        space = sale.space
-        order = sale.order
-        async with space.lock:
-            entries = dict(await _to_thread(space.read_entries, order.manifests))
-            large = (
-                await _to_thread(_list_large_files, space, order) if order.is_one_of_many else []
-            )
-            mounts = []
-            for entry in large[:SHARED_FILES_MAX]:
-                if not space.locate_shared(entry).exists():
-                    await self._storage.ensure_free_bytes(space, count_bytes(entry.content))
-                    await _to_thread(space.write_shared_file, entry)
-                target = os.fsdecode(order.path + b"/" + entry.path)
-                mounts.append(Mount(space.locate_shared(entry), target))
-                del entries[entry.path]
-            if mounts:
-                await _to_thread(check_tree, entries)
-            checkout = sale.command.checkout = space.take_checkout(order.path)
-            await self._storage.ensure_free_bytes(
-                space, await _to_thread(checkout.count_missing_bytes, entries)
-            )
-            await _to_thread(checkout.prepare, entries)
-        return mounts
-
-    async def _prepare_container_spec(self, sale: _Sale, prepared: PreparedEnvironment) -> Spec:
+    async def _prepare_container_spec(
+        self, sale: _Sale, prepared: PreparedEnvironment, shared: list[Mount]
+    ) -> Spec:
         order = sale.order
         command = sale.command
-        mounts = [*await self._write_folder(sale), *prepared.mounts, *sale.grants.folders]
+        mounts = [*shared, *prepared.mounts, *sale.grants.folders]
         assert command.checkout is not None
         prefix = order.path + b"/"
         targets = (os.fsencode(mount.target) for mount in mounts)
@@ -299,16 +269,15 @@ class CommandSales:
         )
         command.record.checkout = command.checkout.folder.name
         await _to_thread(command.save)
-        buyer_variables = {
-            os.fsdecode(name): os.fsdecode(value) for name, value in order.variables.items()
-        }
         free_bytes = await self._storage.clear_for_outputs(sale.space)
         limits = self._executor.get_limits(WARE)
         return Spec(
             argv=[os.fsdecode(word) for word in order.argv],
-            variables=prepared.variables | buyer_variables,
+            variables=prepared.variables | list_variables(order, sale.grants.has_network),
             folder=command.checkout.folder,
             path=os.fsdecode(order.path),
+            working_folder=os.fsdecode(order.working_folder),
+            umask=order.umask,
             scratch=self._scratch / secrets.token_hex(8),
             mounts=mounts,
             cores=sale.needs.cores,

@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 
 from econode.errors import Error
-from econode.pool.capture.environment_secrets import Secrets
 from econode.pool.capture.offer_listing import list_offered
 from econode.pool.capture.offer_rules import make_offer_rules
+from econode.project.environment_secrets import Secrets
 
 OFFERED = ["data", "data/a.csv", "data/tokens.txt", "keywords.txt", "same.csv"]
 PRIVATE = [

@@ -7,8 +7,8 @@ import string
 
 import pytest
 
-from econode.pool.capture.environment_secrets import Secrets, contains_credentials
 from econode.pool.capture.offer_rules import OfferRules
+from econode.project.environment_secrets import Secrets, contains_credentials
 
 HEX = "0123456789abcdef"
 

@@ -3,11 +3,8 @@
 import errno
 import os
 import random
-import subprocess
-import tempfile
 from contextlib import suppress
 from itertools import count
-from pathlib import Path
 
 import msgspec
 import pytest
@@ -15,81 +12,21 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from identity.errors import InvalidBytes
-from node.folders import delivery
-from node.folders.checkout import Checkout, check_tree
-from node.folders.chunk_store import ChunkStore
+from node.folders.checkout import check_tree
 from node.folders.chunking import cut_bytes
-from node.folders.delivery import Delivery
-from node.folders.scanning import LocalChunks, Project
+from node.folders.consent import Consent
+from node.folders.project import Project
 from node.problem import Problem
 from protocols.programs.manifest import (
     Entry,
     Kind,
     count_bytes,
     decode_manifest,
-    list_keys,
     make_key,
 )
+from tests.features.programs.trips import COMMIT, Trip, list_holds, read_tree, shell
 
 KEY = "-----BEGIN PRIVATE KEY-----"
-
-
-@pytest.fixture(autouse=True)
-def cache(tmp_path, monkeypatch):
-    monkeypatch.setenv("ECONODE_CACHE", str(tmp_path / "cache"))
-
-
-def shell(folder, script):
-    subprocess.run(["sh", "-ec", script], cwd=folder, check=True)
-
-
-def read_tree(folder):
-    """Every path with its content, apart from Econode's own."""
-
-    def read(path):
-        if path.is_symlink():
-            return os.readlink(path)
-        return None if path.is_dir() else (path.read_bytes(), bool(path.stat().st_mode & 0o100))
-
-    found = {str(path.relative_to(folder)): read(path) for path in folder.rglob("*")}
-    return {name: each for name, each in found.items() if "econode-" not in name}
-
-
-class Trip:
-    def __init__(self, top, script=""):
-        self.home = Path(tempfile.mkdtemp(dir=top)) / "project"
-        self.home.mkdir()
-        shell(self.home, script)
-        self.project = Project(str(self.home))
-        self.store = ChunkStore(self.home.with_name("chunks"))
-        self.checkout = Checkout(self.home.with_name("checkout"), self.store, None)
-        self.jobs, self.asked = count(), []
-
-    def send(self):
-        """Returns the bytes that the seller lacked."""
-        self.base, self.job = self.project.scan().entries, f"j{next(self.jobs)}"
-        keys = list_keys(self.base.values())
-        keys = [x for x, lacks in zip(keys, self.store.flag_lacking(keys), strict=True) if lacks]
-        chunks = LocalChunks(self.project, self.base.values()).read(keys)
-        self.store.put(dict(zip(keys, chunks, strict=True)))
-        self.checkout.prepare(self.base)
-        return count_bytes(b"".join(keys))
-
-    def fetch(self, script="", is_over=True, **rights):
-        shell(self.checkout.folder, script)
-        recipe = self.checkout.collect(self.base, (), 1 << 30, is_over)
-        return self.deliver(self.store.read_manifest(recipe), **rights)
-
-    def deliver(self, changes, **rights):
-        def download(keys):
-            self.asked += keys
-            return iter(self.store.get(keys))
-
-        return Delivery(self.project, self.job, **rights).deliver(self.base, changes, download)
-
-    def run(self, script, **rights):
-        self.send()
-        return self.fetch(script, **rights)
 
 
 STEPS = (
@@ -110,7 +47,7 @@ def test_a_trusted_sellers_changes_equal_those_at_home(tmp_path, seed):
     trip, control = Trip(tmp_path), Trip(tmp_path).home
     for _ in range(4):
         trip.send()
-        assert read_tree(trip.checkout.folder) == read_tree(trip.home)
+        assert read_tree(trip.there) == read_tree(trip.home)
         for is_over in (False, True):
             steps = (
                 step.format(n=chance.randrange(3), a=chance.choice(names), b=chance.choice(names))
@@ -119,7 +56,7 @@ def test_a_trusted_sellers_changes_equal_those_at_home(tmp_path, seed):
             script = "".join(f"({step}) 2>/dev/null || true\n" for step in steps)
             shell(control, script)
             report = trip.fetch(script, is_over, is_trusted=True)
-            assert (read_tree(trip.home), report.set_aside) == (read_tree(control), {})
+            assert (read_tree(trip.home), report.held) == (read_tree(control), [])
 
 
 @pytest.mark.parametrize(
@@ -128,7 +65,18 @@ def test_a_trusted_sellers_changes_equal_those_at_home(tmp_path, seed):
         ("echo 1 > out/new.csv", "yes yes yes"),
         ("echo 1 > out/new.odd", "no yes yes"),
         ("echo 1 > top.json", "no no yes"),
-        ("echo 2 > out/old.csv", "no yes yes"),
+        ("echo 2 > out/old.csv", "yes yes yes"),
+        ("echo 1 > metrics.json", "yes yes yes"),
+        ("echo 1 > metrics_config.json", "no no yes"),
+        ("echo 1 > out/events.out.tfevents.17.host.1.0", "yes yes yes"),
+        ("echo 2 > out/old.json", "no yes yes"),
+        ("echo 2 > out/old.txt", "no yes yes"),
+        ("echo 1 > out/dump.sql", "no yes yes"),
+        *((f"echo 2 > out/code.{x}", "no no yes") for x in ("sql", "cuh", "sbatch", "tracked")),
+        ("echo 1 > out/last.pt", "no no yes"),
+        ("mkdir .state; echo 1 > .state/a.csv", "no no yes"),
+        ("mkdir out/m; touch out/m/MLmodel out/m/a.csv out/m/model.pkl", "no no yes"),
+        ("chmod +x out/code.py", "no no yes"),
         ("rm out/old.csv", "no yes yes"),
         ("echo 1 > out/conftest.py", "no no yes"),
         ("echo '#!/bin/sh' > out/run.txt", "no no yes"),
@@ -137,25 +85,27 @@ def test_a_trusted_sellers_changes_equal_those_at_home(tmp_path, seed):
     ],
 )
 def test_the_table_of_changes(tmp_path, script, arrives):
-    columns = {}, {"outputs": [b"out/"]}, {"is_trusted": True}
+    files = "old.csv old.json old.txt code.py code.sql code.cuh code.sbatch code.tracked"
+    columns = {}, {"outputs": "out"}, {"is_trusted": True}
     for rights, word in zip(columns, arrives.split(), strict=True):
-        trip = Trip(tmp_path, "mkdir out; echo 1 > out/old.csv; echo 1 > out/code.py")
+        trip = Trip(tmp_path, f"mkdir out; (cd out; echo 1 | tee {files}); {COMMIT}")
         before = read_tree(trip.home)
         report = trip.run(script, **rights)
-        after = read_tree(trip.checkout.folder)
+        after = read_tree(trip.there)
         assert read_tree(trip.home) == (after if word == "yes" else before)
-        assert bool(report.set_aside) == (word == "no")
+        assert bool(report.held) == (word == "no")
         assert list(trip.home.glob("econode-results/**/*.py")) == []
-        Delivery(trip.project, trip.job).accept()
+        trip.accept()
         assert (read_tree(trip.home), (trip.home / "econode-results").exists()) == (after, False)
 
 
-def test_a_delivered_file_is_replaced_until_the_user_edits_it(tmp_path):
-    trip = Trip(tmp_path)
-    assert [trip.run(f"echo {n} > a.csv").set_aside for n in (1, 2)] == [{}, {}]
-    assert [x.read_text() for x in tmp_path.glob("cache/replaced/**/a.csv")] == ["1\n"]
-    shell(trip.home, "echo mine > a.csv")
-    assert trip.run("echo 3 > a.csv").set_aside == {b"a.csv": delivery.REPLACES_USER_FILE}
+@pytest.mark.parametrize(("name", "setting"), [("a.txt", ""), ("a.csv", "replace-data = false")])
+def test_a_delivered_file_is_replaced_until_the_user_edits_it(tmp_path, name, setting):
+    trip = Trip(tmp_path, f"echo {setting} > econode.toml")
+    assert [trip.run(f"echo {n} > {name}").held for n in (1, 2)] == [[], []]
+    assert [x.read_text() for x in tmp_path.glob(f"cache/replaced/**/{name}")] == ["1\n"]
+    shell(trip.home, f"echo mine > {name}")
+    assert list_holds(trip.run(f"echo 3 > {name}")) == {name: "user-file"}
 
 
 @pytest.mark.parametrize("script", ["echo theirs > a.csv", "rm a.csv", "echo theirs > .env"])
@@ -163,7 +113,8 @@ def test_what_changed_at_home_or_was_never_sent_stays(tmp_path, script):
     trip = Trip(tmp_path, "echo 1 > a.csv; echo mine > .env")
     trip.send()
     shell(trip.home, "echo mine > a.csv")
-    assert list(trip.fetch(script, is_trusted=True).set_aside.values()) == [delivery.CHANGED_HERE]
+    expected = {".env": "withheld"} if ".env" in script else {"a.csv": "changed"}
+    assert list_holds(trip.fetch(script, is_trusted=True)) == expected
     assert {content for content, _ in read_tree(trip.home).values()} == {b"mine\n"}
 
 
@@ -197,21 +148,23 @@ def test_what_stays_behind(tmp_path, lines, sent):
     (trip.home / "note.txt").write_text(KEY)
     (trip.home / ".econodeignore").write_text(lines)
     for _ in range(2):  # the second scan uses the index
-        assert sorted(Project(str(trip.home)).scan().entries) == sent.encode().split()
+        trip.send()
+        assert sorted(trip.job.shipment.entries) == sent.encode().split()
 
 
 def test_a_secret_is_found_although_its_file_was_read_before(tmp_path, monkeypatch):
-    monkeypatch.setattr("node.folders.scanning._SETTLED_NS", -1)
+    monkeypatch.setattr("node.folders.project._SETTLED_NS", -1)
     trip = Trip(tmp_path, "echo swordfish-twelve > a.txt")
     assert trip.send()
     monkeypatch.setenv("MY_API_KEY", "swordfish-twelve")
-    assert Project(str(trip.home)).scan().entries == {}
+    trip.project = None
+    assert trip.list_sent() == []
 
 
 def test_the_home_directory_is_refused(tmp_path, monkeypatch):
     monkeypatch.setenv("HOME", str(tmp_path / "ann"))
     with pytest.raises(Problem, match="home directory"):
-        Project(str(tmp_path)).scan()
+        Consent(bytes(tmp_path))
 
 
 @pytest.mark.parametrize("is_killed", [False, True])
@@ -228,14 +181,13 @@ def test_a_delivery_that_breaks_at_any_step_loses_nothing(tmp_path, monkeypatch,
             return call
 
         calls = count()
-        for name in ("write", "replace", "unlink", "mkdir", "sendfile", "chmod"):
+        for name in ("write", "replace", "unlink", "mkdir", "sendfile", "link", "chmod"):
             monkeypatch.setattr(os, name, wrap(getattr(os, name)))
 
     for step in count():
         trip = Trip(tmp_path, f"echo a{step} > a; echo b{step} > b")
         trip.send()
-        shell(trip.checkout.folder, "echo new > a; rm b; mkdir c; echo new > c/d")
-        changes = trip.store.read_manifest(trip.checkout.collect(trip.base, (), 1 << 30, True))
+        changes = trip.collect("echo new > a; rm b; mkdir c; echo new > c/d")
         trip.store.close()
         trip.project.history.close()
         if not (child := os.fork()):
@@ -253,7 +205,7 @@ def test_a_delivery_that_breaks_at_any_step_loses_nothing(tmp_path, monkeypatch,
         assert (trip.home / "a").read_text() in (f"a{step}\n", "new\n")
         trip.project = Project(str(trip.home))
         trip.deliver(changes, is_trusted=True)
-        assert read_tree(trip.home) == read_tree(trip.checkout.folder)
+        assert read_tree(trip.home) == read_tree(trip.there)
         if is_whole and step > 30:
             break
 
@@ -293,10 +245,10 @@ def test_no_manifest_escapes_in_either_direction(tmp_path, manifests):
             entries = decode_manifest(msgspec.msgpack.encode(sorted(entries, key=lambda x: x.path)))
             with suppress(OSError):
                 trip.deliver(entries, is_trusted=True)
-                Delivery(trip.project, trip.job).accept()
+                trip.accept()
             check_tree(tree := {entry.path: entry for entry in entries})
-            trip.checkout.prepare(tree)
-            trip.checkout.collect(tree, (), 1 << 20, True)
+            trip.job.checkout.prepare(tree)
+            trip.job.checkout.collect(tree, (), 1 << 20, True)
     assert read_tree(trip.home.with_name("outside")) == {"a": (b"1\n", False)}
     assert (os.listdir(trip.home / ".git"), set(os.listdir(trip.home.parent))) == ([], neighbours)
     assert trip.store.flag_lacking([make_key(b"1\n")]) == b"\1"

@@ -1,6 +1,7 @@
 """`econode exec` on a network that `up` and `join` have made."""
 
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -18,8 +19,9 @@ from econode.client.transport import finish
 from econode.machine.machine_size import read_memory_bytes
 from node.containers.bubblewrap import NOT_INSTALLED
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401
+from tests.features.programs.oracle import Oracle
 from tests.features.programs.samples import SAMPLES
-from tests.features.programs.test_folders import read_tree
+from tests.features.programs.trips import read_tree, shell
 from tests.waiting import wait_until
 
 ECONODE = str(Path(sys.executable).with_name("econode"))
@@ -207,18 +209,103 @@ def test_each_spreads_lists_failures_and_resumes(user):
     names = ["bad", "a b", "$(c)", "-d", "e'\"", *"fghi"]
     for name in names:
         (user.folder / f"{name}.in").write_text(name)
-    # The runs at home wait until a partner's result has arrived.
-    script = """[ -d /run/container ] || until ls ./*.txt >/dev/null 2>&1; do sleep .1; done
+    # The runs at home wait until one has ended at the partner.
+    script = """[ -d /run/container ] || until ls $SELLER/*.txt >/dev/null 2>&1; do sleep .1; done
     echo {/.}$ECONODE_HOME; grep -qv bad {} && cp {} {.}.txt; code=$?; echo {/.}; exit $code"""
     options = "--each", "*.in", "--memory", f"{read_memory_bytes() // 4}B"
+    options += "--env", f"SELLER={user.lab.folder}/seller/commands/*/checkouts/*"
     out, errors = user.sh(script, *options, code=1)
     lines = out.splitlines()
     assert (lines[::2], sorted(lines[1::2])) == (lines[1::2], sorted(names))
     assert all(part in errors for part in ("failed: bad.in: exit code 1", "8 of 9", " here"))
-    user.type("job", "fetch", user.read_job()["id"], "--accept")  # odd names are set aside
+    user.type("job", "fetch", user.read_job()["id"], "--accept")  # odd names are held
     (user.folder / "bad.in").write_text("good")
     assert user.sh(script, *options, "--resume")[0] == "bad\nbad\n"
     assert all(x.with_suffix(".txt").read_text() == x.read_text() for x in user.folder.glob("*.in"))
+
+
+class OnNodes:
+    """The oracle's way through the real commands."""
+
+    def __init__(self, user, is_trusted):
+        self.user, self.folder, self.is_trusted = user, user.folder, is_trusted
+
+    def type(self, *words, given=b""):
+        out, errors = self.user.start(*words).communicate(given, 120)
+        if match := re.search(rb"job (\w{12}) (runs|will)", errors):
+            self.job = match[1].decode()
+        return out.decode(), errors.decode()
+
+    def run(self, script, *options, **more):
+        return self.type("exec", "-y", "--cores", "1", *options, "sh", "-c", script, **more)
+
+    def start(self, script):
+        return self.run(script, "--detach")[0].strip()
+
+    def finish(self, job):
+        return self.type("job", "logs", job, "-f")[0], self.type("job", "fetch", job)[1]
+
+    def each(self, script, inputs):
+        return self.run(script, "--each", "-", given="\n".join(inputs).encode())[1]
+
+    def accept(self, paths):
+        return self.type("job", "fetch", self.job, "--accept", *paths)[1]
+
+
+def test_each_kind_of_step_ends_as_at_home(user):
+    oracle = Oracle(OnNodes(user, False), user.lab.folder / "cache/replaced", 1)
+    for step in (oracle.run, *oracle.steps, *oracle.concurrent_steps):
+        oracle.perform(step)
+
+
+def test_a_command_finds_its_root_its_included_files_and_the_users_zone(user, tmp_path):
+    shell(
+        tmp_path, "mkdir -p project/sub ann/.cache/huggingface/hub/models--a--b; echo 1 > one.csv"
+    )
+    shell(tmp_path / "ann/.cache/huggingface/hub/models--a--b", "echo 2 > blob; ln -s blob weights")
+    user.folder /= "sub"
+    user.variables |= {"HOME": str(tmp_path / "ann"), "TZ": "XYZ-3"}
+    script = """cat ../../one.csv ~/.cache/huggingface/hub/models--a--b/weights &&
+    cat $HF_HUB_CACHE/*/weights && ! touch ../../one.csv && date +%z > ../zone.csv"""
+    options = re.findall(r"(--include) (\S+)", user.sh(script, code=1)[1])
+    assert user.sh(script, "--root", "..", *sum(options, ()))[0] == "1\n2\n2\n"
+    assert (tmp_path / "project/zone.csv").read_text() == "+0300\n"
+    user.type("job", "undo", user.read_job()["id"])
+    assert os.listdir(tmp_path / "project") == ["sub"]
+
+
+def test_files_outside_the_project_are_saved_or_named(user):
+    script = "echo 1 | tee ~/a.csv ../b.csv /tmp/c.csv; ln -s /etc/passwd ~/link"
+    script += "; truncate -s 2100M ~/big"
+    errors = user.sh(script, code=125)[1]
+    saved = [x.name for x in user.folder.glob("econode-results/*/outside/**/*") if not x.is_dir()]
+    assert sorted(saved) == ["a.csv", "b.csv"]
+    assert all(part in errors for part in ("a.csv", "discarded: /tmp/c.csv", "many: ~/big"))
+
+
+def test_a_projects_cache_lasts_until_it_is_cleared_or_forgotten(user, tmp_path):
+    def is_at_seller():
+        files = filter(Path.is_file, user.lab.folder.glob("seller/commands/**/*"))
+        return any(mark in path.read_bytes() for path in files)
+
+    mark = os.urandom(8).hex().encode()
+    (user.folder / "a.txt").write_bytes(mark + b"\n")
+    script = "cat a.txt >> ~/.cache/runs; wc -l < ~/.cache/runs"
+    assert [int(user.sh(script, *x)[0]) for x in ((), (), ["--fresh-cache"])] == [1, 2, 1]
+    (other := tmp_path / "other").mkdir()
+    assert User(user.lab, other).type("exec", "-y", "sh", "-c", "ls ~/.cache")[0] == ""
+    assert is_at_seller()
+    user.type("exec", "--forget")
+    assert not is_at_seller()
+    assert "--yes agrees" in user.type("exec", "true", code=125)[1]
+
+
+@pytest.mark.parametrize(("options", "seen"), [((), "1"), (("--all-inputs",), "4")])
+def test_each_shows_large_inputs_alike_on_all_machines(user, options, seen):
+    shell(user.folder, "truncate -s 6M 1.in 2.in 3.in 4.in; touch .env")
+    out, errors = user.sh("echo $PWD $(ls -A | wc -l)", "--each", "*.in", *options)
+    assert out == f"{user.folder} {seen}\n" * 4
+    assert ("--all-inputs" in errors) == (not options)
 
 
 def test_grants_hold_until_they_are_revoked(lab, user, tmp_path):
@@ -243,6 +330,9 @@ def trusted(lab):
 
 @pytest.mark.usefixtures("trusted")
 class TestTrusted:
+    def test_a_series_ends_as_at_home(self, user):
+        Oracle(OnNodes(user, True), user.lab.folder / "cache/replaced", 2).play(3)
+
     @pytest.mark.parametrize("name", SAMPLES)
     def test_a_program_equals_its_run_at_home(self, user, tmp_path, name):
         command, files = SAMPLES[name]

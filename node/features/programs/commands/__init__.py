@@ -1,4 +1,4 @@
-"""The commands `econode exec`, `econode job logs` and `econode job fetch`."""
+"""The commands `econode exec`, and `logs`, `fetch` and `undo` of `econode job`."""
 
 from typing import Annotated
 
@@ -9,7 +9,7 @@ from node.features.jobs.commands import JobArgument
 from node.features.jobs.commands import app as job_app
 
 _Command = Annotated[
-    list[str], typer.Argument(metavar="-- COMMAND...", help="The command and its arguments.")
+    list[str] | None, typer.Argument(metavar="-- COMMAND...", help="The command and its arguments.")
 ]
 _On = Annotated[str | None, typer.Option(metavar="PEER", help="Run only at this partner.")]
 _Cores = Annotated[
@@ -27,6 +27,17 @@ _Outputs = Annotated[
         metavar="FOLDER", help="Let it write, replace and delete any data in this folder."
     ),
 ]
+_Root = Annotated[
+    str | None,
+    typer.Option(metavar="FOLDER", help="Send this folder, and start in the current one."),
+]
+_Include = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="PATH",
+        help="Also send a hidden path, a link's target, or (read-only) an outside path.",
+    ),
+]
 _Each = Annotated[
     str | None,
     typer.Option(
@@ -38,12 +49,14 @@ _Each = Annotated[
 
 
 def _exec(
-    command: _Command,
+    command: _Command = None,
     on: _On = None,
     cores: _Cores = None,
     memory: _Memory = None,
     env: _Env = None,
     budget: _Budget = None,
+    root: _Root = None,
+    include: _Include = None,
     outputs: _Outputs = None,
     detach: Annotated[
         bool, typer.Option("--detach", help="Return once the partner has everything.")
@@ -52,8 +65,19 @@ def _exec(
     resume: Annotated[
         bool, typer.Option("--resume", help="With --each: skip the inputs that have succeeded.")
     ] = False,
+    all_inputs: Annotated[
+        bool, typer.Option("--all-inputs", help="With --each: let every run see all inputs.")
+    ] = False,
+    fresh_cache: Annotated[
+        bool,
+        typer.Option("--fresh-cache", help="Empty the project's ~/.cache at the partner first."),
+    ] = False,
+    forget: Annotated[
+        bool,
+        typer.Option("--forget", help="Run nothing; have partners delete all of this project."),
+    ] = False,
     yes: Annotated[
-        bool, typer.Option("--yes", "-y", help="Send the folder without asking.")
+        bool, typer.Option("--yes", "-y", help="Send the current folder, and ask nothing.")
     ] = False,
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Only list what would be sent.")
@@ -73,22 +97,31 @@ def _exec(
     """
     from node.features.programs.commands import options, starting
 
+    if forget and (command or each is not None or dry_run):
+        raise typer.BadParameter("--forget runs nothing: give no command, --each or --dry-run")
+    if not (command or forget):
+        raise typer.BadParameter("expected a command, as in: econode exec -- python train.py")
+    if each is None and all_inputs:
+        raise typer.BadParameter("--all-inputs shares inputs: add --each")
     if each is None and resume:
         raise typer.BadParameter("--resume skips inputs: add --each")
     if each is not None and detach:
         raise typer.BadParameter(
             "--each needs this machine; to detach, run `xargs -P` or `make -j`"
         )
-    if on is not None and command[0].startswith("…"):  # `~bob …3kD9fQ`, as printed but unquoted
+    if on and command and command[0].startswith("…"):  # `~bob …3kD9fQ`, as printed but unquoted
         raise typer.BadParameter(f"expected one word after --on, got two: give --on {command[0]}")
     parsed = options.Options(
-        argv=command,
+        argv=command or [],
         on=on,
         cores=cores,
         memory_bytes=options.parse_memory(memory),
         variables=options.parse_variables(env or []),
         budget=budget,
-        outputs=options.parse_outputs(outputs or []),
+        paths=options.list_paths(root, include or [], outputs or []),
+        has_fresh_cache=fresh_cache,
+        forgets=forget,
+        shares_inputs=all_inputs,
         is_detached=detach,
         each=each,
         resumes=resume,
@@ -120,25 +153,49 @@ def _logs(
 
 def _fetch(
     job: JobArgument,
+    paths: Annotated[
+        list[str] | None,
+        typer.Argument(metavar="[PATH]...", help="With --accept: only these files and folders."),
+    ] = None,
     accept: Annotated[
-        bool, typer.Option("--accept", help="Apply the changes that were set aside, even to code.")
+        bool, typer.Option("--accept", help="Apply held changes, which can carry code.")
     ] = False,
     home: HomeOption = None,
 ) -> int:
     """Bring a command's files home.
 
-    They go to the folder in which `econode exec` ran. A running command goes on.
+    They go to the folder in which `econode exec` ran. A running command goes on. Accepting a
+    folder never replaces your own source code or edits: name such a file itself.
 
     \b
     Example:
       econode job fetch 3f9a
+      econode job fetch 3f9a --accept checkpoints
     """
     from node.features.programs.commands import returning
 
-    return returning.fetch(job, accept, home)
+    if paths and not accept:
+        raise typer.BadParameter("paths choose among held changes: add --accept")
+    return returning.fetch(job, accept, paths or [], home)
+
+
+def _undo(job: JobArgument, home: HomeOption = None) -> int:
+    """Take a command's files back.
+
+    This restores what the job has replaced or deleted, and removes what it has added. Files that
+    you have changed since stay. It works for a week.
+
+    \b
+    Example:
+      econode job undo 3f9a
+    """
+    from node.features.programs.commands import returning
+
+    return returning.undo(job, home)
 
 
 def register(root: typer.Typer) -> None:
     root.command("exec", context_settings={"allow_interspersed_args": False})(_exec)
     job_app.command("logs")(_logs)
     job_app.command("fetch")(_fetch)
+    job_app.command("undo")(_undo)

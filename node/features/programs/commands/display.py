@@ -2,26 +2,17 @@
 
 import os
 import select
+import termios
 import threading
 import time
-from collections import defaultdict
-from collections.abc import Collection, Mapping
+from contextlib import suppress
 
 from node.commands.common import hint, make_printable
-from node.folders.delivery import (
-    CHANGED_HERE,
-    MAY_RUN_AS_CODE,
-    REPLACES_USER_FILE,
-    UNKNOWN_FILE_KIND,
-    Report,
-)
-from node.folders.scanning import RESULTS_FOLDER
 from node.text.quantities import format_count
 from node.text.terminal import TerminalFilter
-from protocols.programs.manifest import Kind
 from protocols.programs.messages import STDERR, STDOUT
 
-_PATHS_SHOWN_MAX = 5
+YES = ("y", "yes")
 _TERMINAL_SECONDS = 0.25
 _LOG_SECONDS = 15.0
 _PROGRESS_STEP_BYTES = 256 << 10
@@ -92,20 +83,23 @@ class Display:
             self._has_bar = False
             _write_all(STDERR, b"\r\x1b[K")
 
-    def report_unapplied(self, report: Report, job: str) -> None:
-        if report.refused:
-            self.print_status(f"not delivered: {describe_reasons(report.refused)}")
-        if report.set_aside:
-            reasons = set(report.set_aside.values())
-            text = f"set aside in {RESULTS_FOLDER}/{job}: {describe_reasons(report.set_aside)}."
-            if not reasons.isdisjoint((UNKNOWN_FILE_KIND, REPLACES_USER_FILE)):
-                text += " Any data arrives in a folder that --outputs names."
-            if MAY_RUN_AS_CODE in reasons:
-                text += " Code and pickles arrive after `econode peers --trust`."
-            overwrite_note = ", over your own versions" if CHANGED_HERE in reasons else ""
-            self.print_status(
-                f"{text} To apply them{overwrite_note}: econode job fetch {job} --accept"
-            )
+    def can_ask(self) -> bool:
+        """Whether this command runs in the foreground of a terminal."""
+        with suppress(OSError), open("/dev/tty", "r+b", 0) as terminal:
+            return STDERR in self.terminals and os.tcgetpgrp(terminal.fileno()) == os.getpgrp()
+        return False
+
+    def ask(self, question: str) -> str:
+        """Ask at the terminal, since standard input belongs to the command. Empty if it is gone."""
+        with suppress(OSError), open("/dev/tty", "r+b", 0) as terminal:
+            terminal.write(f"{question} ".encode())
+            return terminal.readline().decode(errors="replace").strip().lower()
+        return ""
+
+    def discard_typed(self) -> None:
+        """Drop what was typed for the command, so that it answers no question."""
+        with suppress(OSError, termios.error), open("/dev/tty", "r+b", 0) as terminal:
+            termios.tcflush(terminal, termios.TCIFLUSH)
 
 
 class Meter:
@@ -140,27 +134,3 @@ def _write_all(stream: int, data: bytes) -> None:
             rest = rest[os.write(stream, rest) :]
         except BlockingIOError:
             select.select([], [stream], [])
-
-
-def summarize_paths(paths: Collection[bytes]) -> str:
-    listed = ", ".join(map(os.fsdecode, sorted(paths)[:_PATHS_SHOWN_MAX]))
-    more = len(paths) - _PATHS_SHOWN_MAX
-    return f"{listed} and {more:,} more" if more > 0 else listed
-
-
-def describe_reasons(reasons: Mapping[bytes, str]) -> str:
-    paths = defaultdict(list)
-    for path, reason in reasons.items():
-        paths[reason].append(path)
-    return "; ".join(f"{summarize_paths(paths[reason])} ({reason})" for reason in sorted(paths))
-
-
-def describe_changes(report: Report) -> str:
-    written = [entry.path for entry in report.applied if entry.kind is not Kind.DELETED]
-    deleted = [entry.path for entry in report.applied if entry.kind is Kind.DELETED]
-    parts = [f"wrote {summarize_paths(written)}"] if written else []
-    if deleted:
-        parts.append(f"deleted {summarize_paths(deleted)}")
-    if report.set_aside:
-        parts.append(f"{format_count(len(report.set_aside), 'change')} set aside")
-    return "; ".join(parts) or "no file changed"

@@ -1,38 +1,45 @@
 """Runs a command once for each input, on this machine and on all sellers.
 
-At a seller, a run sees the folder without the other inputs. So each input crosses only to the
-machine that runs it.
+Every run starts from the same files, in a copy of its own. `dividing` says which files those are.
 """
 
 import hashlib
 import os
-import re
 import shutil
 import signal
 import subprocess
 import tempfile
 import threading
 import time
-from collections import ChainMap, Counter, defaultdict
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import IO
 
 from econode.machine.machine_size import count_cores, read_memory_bytes
+from econode.project.policy import Hold
 from node.features.programs.commands import inputs, transfer
-from node.features.programs.commands.display import describe_changes
+from node.features.programs.commands.dividing import Division, find_path
+from node.features.programs.commands.including import list_cache_variables
 from node.features.programs.commands.launch import Launch, describe_cost, explain_no_seller
 from node.features.programs.commands.link import Seller
+from node.features.programs.commands.private_copies import PrivateCopy, Snapshot, has_bubblewrap
 from node.features.programs.commands.remote import RemoteCommand
+from node.features.programs.commands.reporting import OWN_FAILURE_EXIT_CODE, has_failed
 from node.features.programs.commands.work_list import HOME, Item, WorkList
 from node.features.programs.schemas import CommandBid
-from node.folders.delivery import CHANGED_HERE, Report
-from node.folders.scanning import FileChanged
+from node.folders.accepting import Acceptance
+from node.folders.baseline import Baseline
+from node.folders.delivery import Delivery
+from node.folders.history import History
+from node.folders.judging import Run
+from node.folders.placing import Report
+from node.folders.project import FileChanged
 from node.problem import Problem
 from node.text.quantities import format_count
-from protocols.programs.manifest import Entry, Kind, list_parents
+from protocols.programs.manifest import Entry, Kind
 from protocols.programs.messages import BATCH_BYTES, STDERR, STDOUT
 
 _REPORT_SECONDS = 1.0
@@ -62,8 +69,9 @@ _Run = Callable[[Item, _Output], str]
 @dataclass
 class _Partner:
     seller: Seller
-    common: dict[bytes, Entry]
     manifest: bytes
+    included: bytes
+    unsent: set[bytes]
     transfers: threading.Semaphore = field(
         default_factory=partial(threading.Semaphore, _TRANSFERS_AT_ONCE)
     )
@@ -81,20 +89,23 @@ def _list_own_variables() -> dict[str, str]:
 
 
 class EachRunner:
+    """One job of many inputs. Its files are divided once the machines are known."""
+
+    _division: Division
+
     def __init__(self, launch: Launch, texts: Sequence[str]) -> None:
         self._launch = launch
         self._options = launch.options
         self._display = launch.display
         self._cores = launch.options.cores or 1
-        self._items = [self._make_item(*pair) for pair in enumerate(texts, 1)]
-        self._input_paths = {item.path for item in self._items}
-        self._entries_by_input = defaultdict[bytes, dict[bytes, Entry]](dict)
-        self._common: dict[bytes, Entry] = {}
-        self._divide_folder()
+        self._items = [Item(number, text) for number, text in enumerate(texts, 1)]
         command = repr((list(self._options.argv), sorted(self._options.variables.items())))
         self._history_topic = f"job each {hashlib.sha256(command.encode()).hexdigest()}"
+        self._cleanup = ExitStack()
+        self._history = self._cleanup.enter_context(closing(History(os.getcwd())))
         self._skip_finished()
-        self._work_list = WorkList(item for item in self._items if item.failure)
+        self._work_list = WorkList(())
+        self._snapshot: Snapshot | None = None
         self._done = sum(not item.failure for item in self._items)
         self._failed = 0
         self._runs_by_location = Counter[str]()
@@ -103,35 +114,19 @@ class EachRunner:
         self._own_variables = _list_own_variables()
         self._fatal_error: BaseException | None = None
 
-    def _make_item(self, number: int, text: str) -> Item:
-        if not os.path.lexists(text):
-            return Item(number, text)
-        path = os.fsencode(os.path.relpath(text))
-        if path in self._launch.scan.entries:
-            return Item(number, text, path)
-        failure = "it is not among the files that are sent; see --dry-run"
-        return Item(number, text, is_local_only=True, failure=failure)
-
-    def _divide_folder(self) -> None:
-        # A file that the command names, such as its script, may match the pattern too.
-        argv = self._options.argv
-        words = [*argv, *re.findall(r"""[^\s=,;:<>|&()'"]+""", " ".join(argv))]
-        entries = self._launch.scan.entries
-        links = (path for path, entry in entries.items() if entry.kind is Kind.LINK)
-        referenced = {os.fsencode(os.path.normpath(word)) for word in words}
-        referenced.update(os.path.relpath(os.path.realpath(path)) for path in links)
-        folders = {path for path, entry in entries.items() if entry.kind is Kind.FOLDER}
-        referenced -= folders - self._input_paths
-        for path in entries:
-            lineage = [path, *list_parents(path)]
-            owners = self._input_paths.intersection(lineage)
-            for owner in owners:
-                self._entries_by_input[owner].update((part, entries[part]) for part in lineage)
-            if not owners or not referenced.isdisjoint(lineage):
-                self._common.update((part, entries[part]) for part in lineage)
+    def _locate_input(self, item: Item) -> None:
+        shipment = self._launch.shipment
+        path = find_path(shipment, item.text)
+        if path in shipment.entries:
+            item.path = path
+        elif item.failure and os.path.lexists(item.text):
+            is_included = os.path.abspath(os.fsencode(item.text)) in shipment.scan.included
+            if not is_included:
+                item.is_local_only = True
+                item.failure = "it is not among the files that are sent; see --dry-run"
 
     def _skip_finished(self) -> None:
-        history = self._launch.project.history
+        history = self._history
         if not self._options.resumes:
             history.forget(self._history_topic)
         finished = history.read(self._history_topic)
@@ -145,7 +140,7 @@ class EachRunner:
     def _fingerprint(self, item: Item) -> bytes:
         """A digest that changes with the input's file, or with any file in its folder."""
         digest = hashlib.sha256()
-        paths = [os.fsencode(item.text)] if item.path or item.is_local_only else []
+        paths = [os.fsencode(item.text)]
         paths += [
             os.path.join(top, name)
             for root in paths
@@ -160,6 +155,10 @@ class EachRunner:
 
     def run(self) -> int:
         """Returns the exit code. Raises Problem."""
+        with self._cleanup:
+            return self._run_all()
+
+    def _run_all(self) -> int:
         for number in (signal.SIGTERM, signal.SIGHUP):
             if signal.getsignal(number) is not signal.SIG_IGN:
                 signal.signal(number, signal.default_int_handler)
@@ -176,7 +175,7 @@ class EachRunner:
                 self._display.print_status(
                     f"stopped after {self._done} inputs; --resume does the rest"
                 )
-                self._display.report_unapplied(self._report, self._launch.job)
+                self._launch.make_reporter().finish(self._report, may_ask=False)
             raise
         if self._fatal_error is not None:
             self._stop()
@@ -202,7 +201,11 @@ class EachRunner:
             raise explain_no_seller(problems)
         for obstacle in problems if usable_bids else [explain_no_seller(problems)]:
             self._display.print_status(obstacle.detail)
-        launch.confirm(usable_bids)
+        launch.prepare(usable_bids, runs_here=bool(local_slots))
+        self._divide()
+        if local_slots:
+            local_slots = self._take_snapshot(min(local_slots, len(self._items)), bool(usable_bids))
+        self._announce_differences(bool(local_slots), bool(usable_bids))
         locations = [f"{local_slots} here"] if local_slots else []
         locations += [
             f"{self._count_slots(bid)} at {launch.make_seller(bid).name}" for bid in usable_bids
@@ -211,8 +214,55 @@ class EachRunner:
         self._display.print_status(f"job {launch.job} runs {left}; at once {', '.join(locations)}")
         for bid in usable_bids:
             self._start_thread(bid.peer, partial(self._open_partner, bid))
-        for _ in range(local_slots):
-            self._start_thread(HOME, partial(self._process_items, HOME, "here", self._run_locally))
+        for number in range(local_slots):
+            self._start_thread(HOME, partial(self._work_locally, number))
+
+    def _divide(self) -> None:
+        shipment = self._launch.shipment
+        for item in self._items:
+            self._locate_input(item)
+        paths = {item.path for item in self._items}
+        self._division = Division(shipment, paths, self._options.argv, self._options.shares_inputs)
+        self._work_list = WorkList(item for item in self._items if item.failure)
+        self._own_variables |= list_cache_variables(shipment)
+        Baseline(shipment.baseline.terms, {}, {}).save(shipment.project.history, self._launch.job)
+
+    def _take_snapshot(self, slots: int, has_partners: bool) -> int:
+        """Prepare copies for the runs here, if possible. Returns how many may run at once."""
+        if not has_partners:  # all runs then see the real folder, as with `xargs`
+            return slots
+        obstacle = "bubblewrap does not work here"
+        if has_bubblewrap():
+            snapshot = Snapshot(self._launch.shipment, self._division.common)
+            self._cleanup.callback(snapshot.close)
+            obstacle = "this disk has no room for a copy"
+            if copies := snapshot.count_fitting_copies():
+                try:
+                    snapshot.take()
+                except FileChanged as changed:
+                    obstacle = f"{os.fsdecode(changed.path)} is being written"
+                else:
+                    self._snapshot = snapshot
+                    return min(slots, copies)
+        self._display.print_status(
+            f"runs here share the real folder, since {obstacle}: they also see what stays here,"
+            " and can overwrite each other's files. --on PARTNER gives each run its own copy"
+        )
+        return slots
+
+    def _announce_differences(self, runs_here: bool, has_partners: bool) -> None:
+        if not has_partners:
+            return
+        if self._division.hides_inputs:
+            self._display.print_status(
+                "a run does not get the other inputs, since they are many or large;"
+                " --all-inputs sends them to every run"
+            )
+        if runs_here and (count := sum(item.is_local_only for item in self._items)):
+            self._display.print_status(
+                f"{format_count(count, 'input')} can only run here, in the real folder;"
+                " --root or --include sends them"
+            )
 
     def _count_own_slots(self) -> int:
         slots = max(1, count_cores() // self._cores)
@@ -274,13 +324,18 @@ class EachRunner:
             reason = f"{failed[0].text}: {failed[0].failure}" if failed else ""
             job = self._launch.report(reason, done=self._done, failed=len(failed), closed=True)
             line += f", {describe_cost(job)}"
-        if self._report.applied or self._report.set_aside:
-            line += f"; partners: {describe_changes(self._report)}"
-        if failed:
-            line += "; --resume runs only the failed inputs"
-        self._display.print_status(line)
-        self._display.report_unapplied(self._report, self._launch.job)
-        return 1 if failed or self._report.set_aside else 0
+        remedy = "; --resume runs only the failed inputs" if failed else ""
+        report = self._report
+        if report == Report():
+            self._display.print_status(line + remedy)
+            return 1 if failed else 0
+        reporter = self._launch.make_reporter()
+        report.held = Acceptance(self._launch.shipment.project, self._launch.job).list_held()
+        self._display.print_status(f"{line}; {reporter.describe_changes(report)}{remedy}")
+        reporter.finish(report, may_ask=not self._options.is_confirmed)
+        if has_failed(report):
+            return OWN_FAILURE_EXIT_CODE
+        return 1 if failed or report.held else 0
 
     # --- workers ----------------------------------------------------------------------------------
 
@@ -316,18 +371,39 @@ class EachRunner:
                 self._failed += 1
             else:
                 self._done += 1
-                self._launch.project.history.put(
-                    self._history_topic, {item.key: self._fingerprint(item)}
-                )
+                self._history.put(self._history_topic, {item.key: self._fingerprint(item)})
         self._work_list.finish(item)
 
-    def _run_locally(self, item: Item, output: _Output) -> str:
+    def _work_locally(self, number: int) -> None:
+        if self._snapshot is None:
+            self._process_items(HOME, "here", self._run_locally)
+            return
+        with closing(PrivateCopy(self._snapshot, number)) as copy:
+            self._process_items(HOME, "here", partial(self._run_in_copy, copy))
+
+    def _run_in_copy(self, copy: PrivateCopy, item: Item, output: _Output) -> str:
+        if item.is_local_only:
+            return self._run_locally(item, output)
+        launch = self._launch
+        own = self._division.get_own(item.path).values()
+        launcher = copy.prepare(self._division.get_entries(item.path), own)
+        failure = self._run_locally(item, output, launcher)
+        if self._work_list.is_stopped:
+            return "it was interrupted"
+        run = Run(launch.job, HOME, True, self._make_baseline(item, ()), str(item.number))
+        delivery = Delivery(launch.shipment.project, run)
+        with self._stop_if_undelivered(item):
+            delivery.deliver(copy.collect(), copy.download)
+            delivery.close()
+        return self._conclude(delivery.report, failure)
+
+    def _run_locally(self, item: Item, output: _Output, launcher: Sequence[str] = ()) -> str:
         argv, variables = inputs.fill_placeholders(self._options.argv, item.text, item.number)
         with self._display.lock:
             if self._work_list.is_stopped:
                 return "it was interrupted"
             process = subprocess.Popen(
-                argv,
+                [*launcher, *argv],
                 stdin=subprocess.DEVNULL,
                 stdout=output[STDOUT],
                 stderr=output[STDERR],
@@ -343,12 +419,17 @@ class EachRunner:
 
     def _open_partner(self, bid: CommandBid) -> None:
         seller = self._launch.make_seller(bid)
-        common = dict(self._common)
+        common = dict(self._division.common)
+        try:
+            included = self._launch.upload_surroundings(seller)
+        except Problem as problem:
+            self._display.print_status(problem.detail)
+            return
         manifest = None
         while manifest is None:
             try:
                 manifest = transfer.upload(
-                    seller, self._launch.project, common.values(), self._display
+                    seller, common.values(), self._open_chunks, self._display
                 )
             except FileChanged as changed:
                 del common[changed.path]  # a run on this machine writes it, so it is an output
@@ -357,7 +438,8 @@ class EachRunner:
             except Problem as problem:
                 self._display.print_status(problem.detail)
                 return
-        run = partial(self._run_remotely, _Partner(seller, common, manifest))
+        unsent = self._division.common.keys() - common.keys()
+        run = partial(self._run_remotely, _Partner(seller, manifest, included, unsent))
         for _ in range(self._count_slots(bid)):
             self._start_thread(
                 bid.peer, partial(self._process_items, bid.peer, f"at {seller.name}", run)
@@ -367,14 +449,21 @@ class EachRunner:
         launch = self._launch
         give_up = partial(self._give_up_if_idle, partner.seller, time.monotonic())
         seller = replace(partner.seller, on_unreachable=give_up)
-        input_entries = self._entries_by_input.get(item.path, {})
+        input_entries = self._division.get_own(item.path)
         with partner.transfers:
             manifests = (
                 partner.manifest,
-                transfer.upload(seller, launch.project, input_entries.values(), None),
+                transfer.upload(seller, input_entries.values(), self._open_chunks, None),
             )
         argv, variables = inputs.fill_placeholders(self._options.argv, item.text, item.number)
-        order = launch.make_order(argv, variables, manifests=manifests, is_one_of_many=True)
+        order = launch.make_order(
+            seller,
+            argv,
+            variables,
+            manifests=manifests,
+            included=partner.included,
+            is_one_of_many=True,
+        )
         command = RemoteCommand(seller)
         command.buy(order, self._cores, self._options)
         try:
@@ -390,12 +479,30 @@ class EachRunner:
             raise command.find_problem() or Problem(
                 "run-failed", f"{seller.name}: {outcome.failure}"
             )
-        delivery = launch.make_delivery(seller, str(item.number))
+        baseline = self._make_baseline(item, partner.unsent)
+        with partner.transfers, self._stop_if_undelivered(item):
+            delivery = launch.make_delivery(seller, baseline, str(item.number))
+            report = command.fetch(outcome, delivery, None)
+        return self._conclude(report, f"exit code {outcome.exit_code}" if outcome.exit_code else "")
+
+    def _open_chunks(self, entries: Collection[Entry]) -> transfer.ChunkSource:
+        originals = self._launch.shipment.open_chunks(entries)
+        return self._snapshot.open_chunks(originals) if self._snapshot else originals
+
+    def _make_baseline(self, item: Item, unsent: Collection[bytes]) -> Baseline:
+        whole = self._launch.shipment.baseline
+        if not (self._division.hides_inputs or unsent):
+            return whole
+        seen = self._division.get_entries(item.path).keys() - unsent
+        seen |= {path for path, entry in whole.overlay.items() if entry.kind is Kind.DELETED}
+        sent = {path: whole.sent[path] for path in seen if path in whole.sent}
+        overlay = {path: whole.overlay[path] for path in seen if path in whole.overlay}
+        return replace(whole, sent=sent, overlay=overlay)
+
+    @contextmanager
+    def _stop_if_undelivered(self, item: Item) -> Iterator[None]:
         try:
-            with partner.transfers:
-                report = command.fetch(
-                    outcome, ChainMap(input_entries, partner.common), delivery, None
-                )
+            yield
         except OSError as error:  # further results would be paid for, and lost as well
             detail = f"the files of {item.text} cannot be written: {error}"
             self._fatal_error = Problem(
@@ -403,14 +510,14 @@ class EachRunner:
             )
             self._work_list.stop()
             raise
+
+    def _conclude(self, report: Report, failure: str) -> str:
+        """Add a run's delivery to the job's, and return why its input has failed, if it has."""
         with self._display.lock:
             self._report.add(report)
-        if outcome.exit_code:
-            return f"exit code {outcome.exit_code}"
-        has_clash = CHANGED_HERE in report.set_aside.values()
-        if has_clash:
+        if not failure and any(held.reason is Hold.CHANGED for held in report.held):
             return "it changed a file that another run has changed too"
-        return ""
+        return failure
 
     def _give_up_if_idle(self, seller: Seller, began_s: float, unreachable_s: float) -> None:
         ran_s = time.monotonic() - began_s - unreachable_s

@@ -7,8 +7,8 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from econode.pool.capture.secret_files import to_utf8
-from node.folders.scanning import RESULTS_FOLDER
+from econode.project.filtering import RESULTS_FOLDER
+from econode.project.secret_files import to_utf8
 from node.problem import Problem
 
 _PLACEHOLDER = re.compile(r"(?<!\$)\{(|\.|/|//|/\.|#)\}")
@@ -41,9 +41,7 @@ def read_inputs(source: str, argv: Sequence[str]) -> list[str]:
         inputs = [os.fsdecode(line) for line in data.splitlines() if line.strip()]
     else:
         matches = sorted(glob.glob(os.path.expanduser(source), recursive=True))
-        paths = (
-            path for path in matches if not os.path.normpath(path).startswith(f"{RESULTS_FOLDER}/")
-        )
+        paths = (path for path in matches if RESULTS_FOLDER not in Path(path).parts[:-1])
         inputs = [f"./{path}" if path.startswith("-") else path for path in paths]
     if not inputs:
         detail = f"expected a pattern with matches, or a file of lines, got {source!r}"

@@ -4,12 +4,13 @@ import os
 import secrets
 import shlex
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from typing import Any
 
 from econode.pool.termination import start_thread
+from econode.project.filtering import is_environment
 from node.commands.accounts import match_accounts
 from node.commands.common import make_printable, shorten
 from node.commands.naming import find_peer, get_noted_home
@@ -24,29 +25,34 @@ from node.features.jobs.schemas import (
     JobShown,
 )
 from node.features.programs import routes
-from node.features.programs.commands.display import Meter, describe_reasons, format_bytes
+from node.features.programs.commands import asking, including, transfer
+from node.features.programs.commands.display import Meter
 from node.features.programs.commands.link import Link, Seller
+from node.features.programs.commands.notices import Notices
 from node.features.programs.commands.options import Options
+from node.features.programs.commands.reporting import Reporter
 from node.features.programs.schemas import CommandBid
-from node.features.sharing.routes import TRUSTED
+from node.folders.baseline import Baseline
+from node.folders.consent import Consent
 from node.folders.delivery import Delivery
-from node.folders.scanning import IGNORE_FILE, SECRET, Project, Scan
+from node.folders.held import HeldResults
+from node.folders.judging import Run
+from node.folders.placing import UMASK
+from node.folders.project import Project
+from node.folders.scope import Scope, is_within
+from node.folders.shipment import Shipment, pack
 from node.problem import Problem
 from node.schemas.needs import format_memory_size
 from node.text.quantities import format_count
-from protocols.programs.manifest import Kind, count_bytes, list_parents
-from protocols.programs.messages import Done, Order, Probe
+from protocols.programs.manifest import list_parents
+from protocols.programs.messages import REVISION, Done, Forget, Order, Probe
 
 _PROBE_SECONDS = 15.0
 _NOTICE_SECONDS = 2.0
+_TOO_OLD = "its release is too old for --include outside the project; its owner can upgrade"
+_START_IN_SUBFOLDER = (b"/bin/sh", b"-c", b'cd "./$0" && exec "$@"')
 _ELF_MACHINES = {b">\0": "x86_64", b"\xb7\0": "aarch64", b"(\0": "arm", b"\x03\0": "i386"}
 _MACH_O_MAGIC = (b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe")
-
-
-def describe_size(scan: Scan) -> str:
-    files = [entry for entry in scan.entries.values() if entry.kind is Kind.FILE]
-    size = count_bytes(b"".join(entry.content for entry in files))
-    return f"{format_count(len(files), 'file')}, {format_bytes(size)}"
 
 
 def describe_cost(job: JobShown) -> str:
@@ -54,39 +60,56 @@ def describe_cost(job: JobShown) -> str:
 
 
 class Launch:
-    """One invocation of `econode exec`, with its job and scanned folder. Methods raise Problem."""
+    """One invocation of `econode exec`, with its job. Methods raise Problem or OSError.
 
-    def __init__(self, options: Options, link: Link, project: Project, total: int) -> None:
+    How much of the project goes depends on the sellers. So `check` them first, and then `prepare`.
+    """
+
+    shipment: Shipment
+
+    def __init__(self, options: Options, link: Link, consent: Consent, total: int) -> None:
         self.options = options
         self.link = link
         self.display = link.display
-        self.project = project
+        self.consent = consent
+        self._projects: dict[bytes, Project] = {}
+        self._revisions: dict[str, int] = {}
+        self._only_seller: str | None = None
         self._prefetched_bids: Future[list[CommandBid]] | None = Future()
         start_thread(self._prefetch_bids, self._prefetched_bids)
-        self.scan = self.rescan()
-        self._environment = self._capture_environment()
-        self._trusted = link.call(TRUSTED).peers
+        self._environment = b""
+        if options.argv:
+            self._environment = self._capture_environment(consent.widest_root, lambda _: None)
         self._attempt = secrets.token_hex(16)
-        name = make_printable(shlex.join(options.argv))[:NAME_CHARS_MAX]
+        name = make_printable(shlex.join(options.argv or ["--forget"]))[:NAME_CHARS_MAX]
         order = JobOrder(self._attempt, name, "exec", total=total, budget=options.budget)
         link.job = link.call(job_routes.OPEN, order).id
         self.job = shorten(link.job)
 
-    def _capture_environment(self) -> bytes:
+    def close(self) -> None:
+        for project in self._projects.values():
+            project.close()
+
+    def _capture_environment(self, root: bytes, warn: Callable[[str], None]) -> bytes:
         notice = threading.Timer(
             _NOTICE_SECONDS, self.display.print_status, ["listing your packages, once"]
         )
         notice.start()
         try:
             variables = os.environ | self.options.variables
-            return capture(
-                self.project.folder, variables, self.options.argv[0], self.display.print_status
-            )
+            folder = os.fsdecode(self.consent.working_folder)
+            return capture(folder, variables, self.options.argv[0], warn, os.fsdecode(root))
         finally:
             notice.cancel()
 
-    def rescan(self) -> Scan:
-        return self.project.scan(Meter(self.display, "reading").add)
+    @contextmanager
+    def fail_job_on_error(self) -> Iterator[None]:
+        try:
+            yield
+        except (Problem, OSError, KeyboardInterrupt) as error:
+            with suppress(Problem):  # the first error is the one to report
+                self.report(str(error) or "it was interrupted", failed=1, closed=True)
+            raise
 
     def report(self, reason: str = "", **counts: Any) -> JobShown:
         report = JobReport(
@@ -106,11 +129,11 @@ class Launch:
         """The bids of the sellers that `--on` allows, the best first."""
         prefetched = self._prefetched_bids
         self._prefetched_bids = None
-        known_sellers = self.project.history.read("sellers")
+        known_sellers = self.consent.list_sellers()
 
         def rank(bid: CommandBid) -> tuple[bool, bool, bool, float]:
             cores = self.options.cores or max(1, bid.free_cores)
-            is_new = bid.peer.encode() not in known_sellers
+            is_new = bid.peer not in known_sellers
             return bid.free_cores < cores, bid.rate > 0, is_new, bid.rank / cores
 
         return sorted(prefetched.result() if prefetched else self._ask_bids(), key=rank)
@@ -148,14 +171,27 @@ class Launch:
                 f"it gives a command at most {format_memory_size(bid.memory_bytes)}"
             )
         needed, machine = self._find_requirements(program)
-        probe = Probe(
-            os.fsencode(needed), os.fsencode(self.project.folder), machine, self._environment
-        )
-        seller.with_timeout(_PROBE_SECONDS).ask(probe, Done)
+        probe = Probe(os.fsencode(needed), self.consent.working_folder, machine, self._environment)
+        self._revisions[bid.peer] = seller.with_timeout(_PROBE_SECONDS).ask(probe, Done).revision
+        if not self._revisions[bid.peer] and self.consent.make_scope(()).list_outside_includes():
+            raise seller.make_problem(_TOO_OLD)
+
+    def _may_travel(self, program: str) -> bool:
+        """Whether a program is a file of the project, or an included one."""
+        location = os.path.abspath(os.fsencode(program))
+        scope = self.consent.make_scope(self.consent.proposed)
+        tops = scope.root, *scope.list_outside_includes()
+        folders = [x for x in list_parents(location) if is_within(os.path.dirname(x), *tops)]
+        is_sent = is_within(location, *tops) and not any(map(is_environment, folders))
+        return is_sent and not os.path.isdir(location)
 
     def _find_requirements(self, program: str) -> tuple[str, str]:
         """The program that the seller must have, and the architecture; each may be empty."""
-        if "/" not in program or os.fsencode(os.path.relpath(program)) not in self.scan.entries:
+        if "/" not in program or not self._may_travel(program):
+            return program, ""
+        if self._is_held(program):  # an earlier run has built it there
+            return "", ""
+        if not os.path.isfile(program):
             return program, ""
         with open(program, "rb") as file:
             head = file.read(256)
@@ -166,51 +202,108 @@ class Launch:
             return "", _ELF_MACHINES.get(head[18:20], "another processor")
         return "", "macOS" if head.startswith(_MACH_O_MAGIC) else ""
 
-    def confirm(self, bids: Sequence[CommandBid]) -> None:
-        """Ask before the folder first goes to a seller."""
-        history = self.project.history
-        new_bids = [bid for bid in bids if history.get("sellers", bid.peer.encode()) is None]
-        already_reported = history.read("left")
-        referenced = {os.fsencode(os.path.normpath(word)) for word in self.options.argv[1:]}
-        referenced.update(*map(list_parents, list(referenced)))
-        excluded = {
-            path: reason
-            for path, reason in self.scan.left.items()
-            if new_bids or path in referenced or (reason == SECRET and path not in already_reported)
-        }
-        for bid in new_bids:
-            recipient = f"{bid.name} ({bid.peer})" if bid.name else bid.peer
-            self.display.print_status(
-                f"{self.project.folder} ({describe_size(self.scan)}) goes to {recipient},"
-                " who can read it"
-            )
-        if excluded:
-            remedy = f"a line !NAME in {IGNORE_FILE} sends a file"
-            self.display.print_status(f"staying here: {describe_reasons(excluded)}; {remedy}")
-            history.put("left", dict.fromkeys(excluded, b""))
-        if new_bids and not self.options.is_confirmed and not _ask_yes_no("Send it?"):
-            remedy = "--yes agrees, and --dry-run lists the files"
-            raise Problem("not-confirmed", "the folder was not sent", remedy=remedy)
-        history.put("sellers", {bid.peer.encode(): b"" for bid in new_bids})
+    def _is_held(self, program: str) -> bool:
+        for root in self.consent.list_roots():
+            path = os.fsencode(os.path.relpath(program, root))
+            records = HeldResults(self._open_project(os.fsencode(root))).list_at(path)
+            if any(held.counts for held in records):
+                return True
+        return False
+
+    # --- the project ------------------------------------------------------------------------------
+
+    def prepare(self, bids: Sequence[CommandBid], runs_here: bool = False) -> None:
+        """Settle with the user what goes to these sellers, scan it, and say what is left out."""
+        recipients = {x.peer: f"{x.name} ({x.peer})" if x.name else x.peer for x in bids}
+        if len(bids) == 1 and not runs_here:
+            self._only_seller = bids[0].peer
+        self._pack(self.consent.find_scope(recipients))
+        is_confirmed = self.options.is_confirmed
+        if asking.confirm(self.display, self.consent, self.shipment, recipients, is_confirmed):
+            self._pack(self.consent.find_scope(recipients))
+        history = self.shipment.project.history
+        new_sellers = {peer.encode() for peer in recipients} - history.read("sellers").keys()
+        history.put("sellers", dict.fromkeys(new_sellers, b""))
+        if bids:
+            answered = self.consent.read_answers(recipients)
+            for line in self.make_notices().list_before_run(answered, bool(new_sellers)):
+                self.display.print_status(line)
+        root = self.shipment.scope.root
+        self._environment = self._capture_environment(root, self.display.print_status)
+        for bid in bids:
+            if not self._revisions[bid.peer]:
+                self.display.print_status(
+                    f"{self.make_seller(bid).name} has an older release: it keeps no ~/.cache,"
+                    " and drops what the command writes outside the project"
+                )
+
+    def _open_project(self, root: bytes) -> Project:
+        if root not in self._projects:
+            self._projects[root] = Project(os.fsdecode(root), self.options.variables)
+        return self._projects[root]
+
+    def _pack(self, scope: Scope) -> None:
+        self.shipment = pack(
+            self._open_project(scope.root),
+            scope,
+            self._only_seller,
+            self.consent.settings.replace_data,
+            Meter(self.display, "reading").add,
+        )
+        for line in self.make_notices().list_lapsed():
+            self.display.print_status(line)
+
+    def rescan(self) -> None:
+        self._pack(self.shipment.scope)
+
+    def make_notices(self) -> Notices:
+        return Notices(self.shipment, self.consent, self.options.argv)
+
+    def make_reporter(self) -> Reporter:
+        return Reporter(self.display, self.shipment.project, self.job, self.consent.working_folder)
+
+    def upload_surroundings(self, seller: Seller) -> bytes:
+        """Clear the seller's cache if asked, and send the included files. Returns their recipe."""
+        shipment = self.shipment
+        is_current = self._revisions[seller.peer] >= REVISION
+        if self.options.has_fresh_cache and is_current:
+            seller.ask(Forget(shipment.scope.root, is_cache_only=True), Done)
+        if including.list_mounts(shipment) and not is_current:
+            raise seller.make_problem(_TOO_OLD)
+        included = shipment.scan.list_included()
+        return transfer.upload(seller, included, shipment.open_included_chunks, self.display)
 
     # --- runs -------------------------------------------------------------------------------------
 
-    def make_order(self, argv: Sequence[str], variables: Mapping[str, str], **fields: Any) -> Order:
-        zone = {"TZ": os.environ["TZ"]} if "TZ" in os.environ else {}
-        pairs = {**zone, **variables, **self.options.variables}.items()
+    def make_order(
+        self, seller: Seller, argv: Sequence[str], variables: Mapping[str, str], **fields: Any
+    ) -> Order:
+        shipment = self.shipment
+        typed = self.options.variables
+        zone, zone_rule = including.read_time_zone(typed.get("TZ", os.environ.get("TZ")))
+        pairs = {**including.list_cache_variables(shipment), **variables, **typed, "TZ": zone}
+        words = tuple(map(os.fsencode, argv))
+        working_folder = shipment.baseline.terms.working_folder
+        if working_folder and not self._revisions[seller.peer]:
+            words = (*_START_IN_SUBFOLDER, working_folder, *words)
+            working_folder = b""
         return Order(
             job=bytes.fromhex(self.link.job),
-            argv=tuple(map(os.fsencode, argv)),
-            path=os.fsencode(self.project.folder),
+            argv=words,
+            path=shipment.scope.root,
             environment=self._environment,
-            variables={os.fsencode(name): os.fsencode(value) for name, value in pairs},
+            variables={os.fsencode(name): os.fsencode(value) for name, value in pairs.items()},
+            revision=REVISION,
+            working_folder=working_folder,
+            mounts=including.list_mounts(shipment),
+            zone_rule=zone_rule,
+            umask=UMASK & 0o077,
             **fields,
         )
 
-    def make_delivery(self, seller: Seller, part: str = "") -> Delivery:
-        return Delivery(
-            self.project, self.job, part, self.options.outputs, seller.peer in self._trusted
-        )
+    def make_delivery(self, seller: Seller, baseline: Baseline, part: str = "") -> Delivery:
+        run = Run(self.job, seller.peer, seller.is_trusted(), baseline, part)
+        return Delivery(self.shipment.project, run)
 
 
 def explain_no_seller(problems: Sequence[Problem], program: str = "") -> Problem:
@@ -240,12 +333,3 @@ def _guess_mistake(program: str) -> str:
 def _matches_name(bid: CommandBid, text: str) -> bool:
     name = (bid.name or "").removeprefix("~")
     return bool(match_accounts(text, {bid.peer: name}))
-
-
-def _ask_yes_no(question: str) -> bool:
-    """Ask at the terminal, since standard input belongs to the command."""
-    with suppress(OSError), open("/dev/tty", "r+b", 0) as terminal:
-        if os.isatty(2) and os.tcgetpgrp(terminal.fileno()) == os.getpgrp():
-            terminal.write(f"{question} [y/N] ".encode())
-            return terminal.readline().strip().lower() in (b"y", b"yes")
-    return False

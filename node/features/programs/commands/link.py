@@ -22,6 +22,7 @@ from node.client.http import decode, explain, fill_path
 from node.commands.common import open_client
 from node.features.programs import routes
 from node.features.programs.commands.display import Display
+from node.features.sharing.routes import TRUSTED
 from node.problem import Problem
 from node.routes.route import Route
 from protocols.programs import messages
@@ -30,6 +31,7 @@ _T = TypeVar("_T")
 _IN_FLIGHT_MAX = 6
 _RETRY_SECONDS = 0.25
 _NOTICE_SECONDS = 3.0
+_PASSING_STATUSES = (429, 503, 504)
 _TRANSIENT_ERRORS = ("seller-away", "not-running", "not-ready", "cancelled")
 
 
@@ -70,7 +72,7 @@ class Link:
                         Line(finish(opening), self._report_fault, self._ignore_notice)
                     )
             except Problem as problem:
-                if problem.status not in (429, 503, 504):
+                if problem.status not in _PASSING_STATUSES:
                     raise
                 with suppress(Problem):  # after a restart it may have another port
                     self._client = open_client(self._home)
@@ -144,6 +146,18 @@ class Seller:
         if isinstance(response, messages.Refusal):
             raise self.make_problem(response.detail)
         return response
+
+    def is_trusted(self) -> bool:
+        """Whether the owner trusts this seller now. It waits while the own node restarts."""
+        while True:
+            try:
+                return self.peer in self.link.call(TRUSTED).peers
+            except Problem as problem:
+                if problem.status not in _PASSING_STATUSES:
+                    raise
+            self.link.display.print_status_once("waiting for your own node")
+            time.sleep(_RETRY_SECONDS)
+            self.link.connect()
 
     def make_problem(self, detail: str, remedy: str = "") -> Problem:
         return Problem("seller-failed", f"{self.name}: {detail}", remedy=remedy)

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import typer
 
+from node.folders.scope import ExtraKind
 from node.text.quantities import Unclear, read_size
 
 _MEMORY_BYTES_MIN = 16 << 20
@@ -20,24 +21,28 @@ class Options:
     memory_bytes: int
     variables: dict[str, str]
     budget: int | None
-    outputs: list[bytes]
+    paths: list[tuple[ExtraKind, str]]
+    """The arguments of --root, --include and --outputs."""
+    has_fresh_cache: bool
+    forgets: bool
     is_detached: bool
     each: str | None
     resumes: bool
+    shares_inputs: bool
     is_confirmed: bool
     home: Path | None
 
 
-def parse_memory(text: str | None) -> int:
+def parse_memory(text: str | None, source: str = "--memory") -> int:
     if text is None:
         return 0
     try:
         size = read_size(text)
     except Unclear as error:
-        raise typer.BadParameter(str(error), param_hint="--memory") from None
+        raise typer.BadParameter(str(error), param_hint=source) from None
     if size < _MEMORY_BYTES_MIN:
         detail = f"expected at least 16MiB, with a unit, got {text!r}"
-        raise typer.BadParameter(detail, param_hint="--memory")
+        raise typer.BadParameter(detail, param_hint=source)
     return size
 
 
@@ -52,13 +57,9 @@ def parse_variables(arguments: Sequence[str]) -> dict[str, str]:
     return variables
 
 
-def parse_outputs(arguments: Sequence[str]) -> list[bytes]:
-    """Each folder as a prefix of relative paths."""
-    prefixes = []
-    for text in arguments:
-        relative = os.path.relpath(os.path.realpath(text))
-        if not text or relative.split("/")[0] == ".." or os.path.isfile(text):
-            detail = f"expected a folder within the current one, got {text!r}"
-            raise typer.BadParameter(detail, param_hint="--outputs")
-        prefixes.append(b"" if relative == "." else os.fsencode(relative) + b"/")
-    return prefixes
+def list_paths(
+    root: str | None, includes: Sequence[str], outputs: Sequence[str]
+) -> list[tuple[ExtraKind, str]]:
+    paths = [] if root is None else [(ExtraKind.ROOT, root)]
+    paths += [(ExtraKind.INCLUDE, text) for text in includes]
+    return paths + [(ExtraKind.OUTPUTS, text) for text in outputs]

@@ -1,7 +1,7 @@
 """One command at a seller, as `econode exec` sees it."""
 
 import secrets
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from concurrent.futures import Future, wait
 from dataclasses import replace
 from functools import partial
@@ -13,11 +13,21 @@ from node.features.programs.commands import transfer
 from node.features.programs.commands.display import Display
 from node.features.programs.commands.link import Seller
 from node.features.programs.commands.options import Options
-from node.folders.delivery import Delivery, Report
+from node.folders.delivery import Delivery
+from node.folders.placing import Report
 from node.problem import Problem
 from protocols.programs import messages
-from protocols.programs.manifest import Entry
-from protocols.programs.messages import Collect, Collected, Fetched, Order, Outcome, Poll, Progress
+from protocols.programs.manifest import count_bytes
+from protocols.programs.messages import (
+    Collect,
+    Collected,
+    Fetched,
+    Leftovers,
+    Order,
+    Outcome,
+    Poll,
+    Progress,
+)
 
 _FIRST_HOLD_MS = 600_000
 """The run time for which credits are reserved at first."""
@@ -106,24 +116,31 @@ class RemoteCommand:
             if not waits and is_at_log_end:
                 return None
 
-    def fetch(
-        self,
-        outcome: Outcome | None,
-        base: Mapping[bytes, Entry],
-        delivery: Delivery,
-        display: Display | None,
-    ) -> Report:
+    def fetch(self, outcome: Outcome | None, delivery: Delivery, display: Display | None) -> Report:
         """Deliver the command's changes; without an `outcome`, those so far. Raises OSError."""
         seller = self.seller
         recipe = outcome.changes if outcome else None
         if recipe is None:
             recipe = seller.ask(Collect(self.run), Collected).changes
         changes = transfer.download_manifest(seller, recipe)
-        report = delivery.deliver(base, changes, partial(transfer.download, seller, display))
+        delivery.deliver(changes, partial(transfer.download, seller, display))
         if outcome is not None:
+            self._fetch_leftovers(outcome.leftovers, delivery, display)
             delivery.close()
             self.release()
-        return report
+        return delivery.report
+
+    def _fetch_leftovers(
+        self, leftovers: Leftovers, delivery: Delivery, display: Display | None
+    ) -> None:
+        files = transfer.download_manifest(self.seller, leftovers.files)
+        size = count_bytes(b"".join(entry.recipe for entry in files))
+        if len(files) > messages.LEFTOVER_FILES_MAX or size > messages.LEFTOVER_BYTES_MAX:
+            raise self.seller.make_problem("it has sent too much from outside the project")
+        if files:
+            delivery.keep_outside(files, partial(transfer.download, self.seller, display))
+        delivery.report.discarded.update(leftovers.discarded)
+        delivery.report.lost.update(leftovers.lost)
 
     def release(self) -> None:
         self.seller.link.send(self.seller.peer, messages.encode(Fetched(self.run)))

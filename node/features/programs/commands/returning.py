@@ -1,7 +1,7 @@
-"""Implements `econode job logs` and `econode job fetch`, for a command that was started earlier."""
+"""Implements `logs`, `fetch` and `undo` of `econode job`, for a command started earlier."""
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from pathlib import Path
 
@@ -10,30 +10,30 @@ from node.commands.common import shorten
 from node.commands.naming import name_end
 from node.features.jobs.routes import SHOW
 from node.features.jobs.schemas import JobShown
-from node.features.programs.commands.display import Display, describe_changes
-from node.features.programs.commands.launch import Launch, describe_cost
+from node.features.programs.commands.display import Display
+from node.features.programs.commands.launch import describe_cost
 from node.features.programs.commands.link import Link, Seller
+from node.features.programs.commands.paths import PathNames
 from node.features.programs.commands.remote import RemoteCommand
-from node.features.sharing.routes import TRUSTED
-from node.folders.delivery import Delivery, Report
-from node.folders.scanning import Project
+from node.features.programs.commands.reporting import (
+    OWN_FAILURE_EXIT_CODE,
+    Reporter,
+    has_failed,
+)
+from node.folders import undoing
+from node.folders.accepting import Acceptance
+from node.folders.baseline import load_baseline, note_delivered
+from node.folders.delivery import Delivery
+from node.folders.history import locate_history
+from node.folders.judging import Run
+from node.folders.placing import Report
+from node.folders.project import Project
+from node.folders.scope import is_within
 from node.problem import Problem
-from protocols.programs.manifest import decode_manifest, encode_manifest
+from protocols.programs.manifest import list_parents
 
 _CONNECT_TIMEOUT_SECONDS = 30.0
 _OFFSET_PAST_LOG_END = 1 << 62
-
-
-def save_base(launch: Launch) -> None:
-    """Save the manifest of the sent files (the base) and the output folders, for a later fetch.
-    The seller cannot be trusted to supply them."""
-    history = launch.project.history
-    history.put(f"job {launch.job}", {b"base": encode_manifest(launch.scan.entries.values())})
-    history.put(f"job {launch.job} outputs", dict.fromkeys(launch.options.outputs, b""))
-
-
-def forget_base(project: Project, job: str) -> None:
-    project.history.put(f"job {job}", {b"base": b""})
 
 
 @contextmanager
@@ -79,41 +79,105 @@ def show_log(prefix: str, waits: bool, home: Path | None) -> int:
     return outcome.exit_code if waits else 0
 
 
-def fetch(prefix: str, accepts: bool, home: Path | None) -> int:
+def fetch(prefix: str, accepts: bool, paths: Sequence[str], home: Path | None) -> int:
     display = Display()
     with closing(Link(home, display)) as link:
         job = link.call(SHOW, prefix=prefix)
         short_id = shorten(job.id)
-        project = _open_project(job)
-        with closing(project.history), explain_delivery_errors(short_id):
+        with closing(_open_project(job)) as project:
+            acceptance = Acceptance(project, short_id)
             report = Report()
-            state = "accepted"
-            is_delivered = project.history.get(f"job {short_id}", b"base") == b""
-            has_set_aside_changes = is_delivered and project.history.read(f"job {short_id} aside")
-            only_accepts = accepts and (job.command is None or has_set_aside_changes)
-            if not only_accepts:
-                report, state = _download_changes(link, job, project)
-            if accepts:
-                report.set_aside.clear()
-                report.add(Delivery(project, short_id).accept())
-    where = "" if project.folder == os.getcwd() else f" in {project.folder}"
-    display.print_status(f"{state}; {describe_changes(report)}{where}")
-    if accepts and report.applied:
-        display.print_status(f"any earlier versions stay in {find_cache() / 'replaced'} for a week")
-    display.report_unapplied(report, short_id)
-    return 0
+            state = "accepted" if accepts else "delivered before"
+            with explain_delivery_errors(short_id):
+                has_held = bool(acceptance.list_held())
+                if job.command is None:
+                    downloads = not (accepts or has_held)
+                else:
+                    is_delivered = load_baseline(project.history, short_id).is_delivered
+                    downloads = not (accepts and is_delivered and has_held)
+                if downloads:
+                    report, state = _download_changes(link, job, project)
+                if paths:
+                    chosen = _find_held_paths(project, acceptance, paths, report)
+                    report.add(acceptance.accept_paths(chosen))
+                elif accepts:
+                    report.add(acceptance.accept_all())
+                report.held = acceptance.list_held()
+                reporter = _summarize(display, project, short_id, state, report)
+                reporter.finish(report, may_ask=not accepts)
+    return OWN_FAILURE_EXIT_CODE if has_failed(report) else 0
+
+
+def undo(prefix: str, home: Path | None) -> int:
+    display = Display()
+    with closing(Link(home, display)) as link:
+        job = link.call(SHOW, prefix=prefix)
+    short_id = shorten(job.id)
+    with closing(_open_project(job)) as project:
+        try:
+            report = undoing.undo(project, short_id)
+        except OSError as error:
+            raise Problem("system", str(error), remedy="correct that, and undo again") from None
+        names = PathNames(os.fsencode(project.folder), _find_viewpoint(project))
+        if report == Report():
+            detail = f"job {short_id} has no delivery left to undo in {project.folder}"
+            raise Problem("not-found", detail, remedy="see `econode job list`")
+        _summarize(display, project, short_id, "undone", report)
+    for heading, reasons in (("note", report.remarks), ("not undone", report.refused)):
+        if reasons:
+            display.print_status(f"{heading}: {names.summarize_reasons(reasons)}")
+    display.print_status(f"all other versions stay in {find_cache() / 'replaced'} for a week")
+    return 1 if report.refused else 0
+
+
+def _summarize(
+    display: Display, project: Project, job: str, state: str, report: Report
+) -> Reporter:
+    viewpoint = _find_viewpoint(project)
+    reporter = Reporter(display, project, job, viewpoint)
+    where = "" if viewpoint == os.getcwdb() else f" in {project.folder}"
+    display.print_status(f"{state}; {reporter.describe_changes(report)}{where}")
+    return reporter
+
+
+def _find_viewpoint(project: Project) -> bytes:
+    """The folder to which typed and printed paths are relative."""
+    root = os.fsencode(project.folder)
+    return os.getcwdb() if is_within(os.getcwdb(), root) else root
+
+
+def _find_held_paths(
+    project: Project, acceptance: Acceptance, texts: Sequence[str], report: Report
+) -> set[bytes]:
+    """The project's paths for the typed ones, which may also name the files where they wait."""
+    records = acceptance.list_held()
+    by_location = {held.location: held.entry.path for held in records}
+    known = {b"", *(held.entry.path for held in records), *(x.path for x in report.applied)}
+    known.update(*map(list_parents, list(known)), (held.set_root for held in records))
+    paths = set()
+    for text in texts:
+        location = os.path.normpath(os.path.join(_find_viewpoint(project), os.fsencode(text)))
+        path = (location + b"/").removeprefix(project.prefix).removesuffix(b"/")
+        path = by_location.get(path, path)
+        if path in known and text and location != b"/":
+            paths.add(path)
+        else:
+            report.refused[location] = "this job holds nothing there"
+    return paths
 
 
 def _open_project(job: JobShown) -> Project:
-    """The folder in which this user began the job, or else the current one.
+    """The project in which this user began the job, or else the current folder.
 
     Any token that may trade can name a job's folder, so the user's own record must confirm it.
     """
-    if job.command is not None and os.path.isdir(job.command.folder):
-        project = Project(job.command.folder)
-        if project.history.get(f"job {shorten(job.id)}", b"base") is not None:
-            return project
-        project.history.close()
+    named = [job.command.folder] if job.command else []
+    for folder in (*named, *map(str, (Path.cwd(), *Path.cwd().parents))):
+        if os.path.isdir(folder) and locate_history(folder).exists():
+            project = Project(folder)
+            if project.history.get(f"job {shorten(job.id)}", b"base") is not None:
+                return project
+            project.close()
     return Project(os.getcwd())
 
 
@@ -121,15 +185,12 @@ def _download_changes(link: Link, job: JobShown, project: Project) -> tuple[Repo
     short_id = shorten(job.id)
     command = _find_command(link, job)
     outcome = command.poll(_OFFSET_PAST_LOG_END).outcome
-    base = decode_manifest(project.history.get(f"job {short_id}", b"base") or b"")
-    outputs = list(project.history.read(f"job {short_id} outputs"))
-    delivery = Delivery(
-        project, short_id, "", outputs, command.seller.peer in link.call(TRUSTED).peers
-    )
-    report = command.fetch(outcome, {entry.path: entry for entry in base}, delivery, link.display)
+    seller = command.seller
+    run = Run(short_id, seller.peer, seller.is_trusted(), load_baseline(project.history, short_id))
+    report = command.fetch(outcome, Delivery(project, run), link.display)
     cost = describe_cost(link.call(SHOW, prefix=job.id))
     if outcome is None:
         return report, f"still running, {cost} so far"
-    forget_base(project, short_id)
+    note_delivered(project.history, short_id)
     ending = outcome.failure or f"exit code {outcome.exit_code}"
     return report, f"{ending}, {cost}"

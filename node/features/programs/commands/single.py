@@ -4,6 +4,7 @@ import os
 import select
 import signal
 import stat
+import threading
 import time
 from contextlib import suppress
 from itertools import count
@@ -11,12 +12,14 @@ from itertools import count
 from econode.pool.termination import start_thread
 from node.features.jobs.routes import SHOW
 from node.features.programs.commands import returning, transfer
-from node.features.programs.commands.display import describe_changes
 from node.features.programs.commands.launch import Launch, describe_cost, explain_no_seller
 from node.features.programs.commands.link import Seller
+from node.features.programs.commands.notices import OUTPUT_TAIL_BYTES
 from node.features.programs.commands.remote import RemoteCommand
+from node.features.programs.commands.reporting import OWN_FAILURE_EXIT_CODE, has_failed
 from node.features.programs.schemas import CommandBid
-from node.folders.scanning import FileChanged
+from node.folders.baseline import note_delivered, note_unfetched
+from node.folders.project import FileChanged
 from node.problem import Problem
 from node.text.quantities import format_count
 from protocols.programs.messages import BATCH_BYTES, STDOUT, Done, Input, Interrupt, Order
@@ -31,9 +34,9 @@ _INTERRUPTED = 128 + signal.SIGINT
 
 def run_single(launch: Launch) -> int:
     """Returns the exit code. Raises Problem."""
-    try:
+    with launch.fail_job_on_error():
         bid = _choose_bid(launch)
-        launch.confirm([bid])
+        launch.prepare([bid])
         seller = launch.make_seller(bid)
         cores = launch.options.cores or bid.free_cores or bid.cores
         verb = "runs" if bid.free_cores >= cores else "will run"
@@ -42,12 +45,8 @@ def run_single(launch: Launch) -> int:
             f"job {launch.job} {verb} at {seller.name} on {format_count(cores, 'core')},"
             f" for {price}"
         )
-        order = _make_order(launch, _upload(launch, seller))
-    except (Problem, OSError, KeyboardInterrupt) as error:
-        with suppress(Problem):  # the first error is the one to report
-            launch.report(str(error) or "it was interrupted", failed=1, closed=True)
-        raise
-    returning.save_base(launch)
+        order = _make_order(launch, seller, *_upload(launch, seller))
+        launch.shipment.baseline.save(launch.shipment.project.history, launch.job)
     command = RemoteCommand(seller)
     command.buy(order, cores, launch.options)
     if launch.options.is_detached:
@@ -79,17 +78,24 @@ def _choose_bid(launch: Launch) -> CommandBid:
     raise explain_no_seller(problems, launch.options.argv[0])
 
 
-def _upload(launch: Launch, seller: Seller) -> bytes:
+def _upload(launch: Launch, seller: Seller) -> tuple[bytes, bytes]:
+    """Returns the recipes of the project's manifest, and of the included files'."""
+
+    def attempt() -> tuple[bytes, bytes]:
+        included = launch.upload_surroundings(seller)
+        entries = launch.shipment.entries.values()
+        return transfer.upload(
+            seller, entries, launch.shipment.open_chunks, launch.display
+        ), included
+
     for _ in range(_SCANS_MAX - 1):
         with suppress(FileChanged):
-            return transfer.upload(
-                seller, launch.project, launch.scan.entries.values(), launch.display
-            )
-        launch.scan = launch.rescan()
-    return transfer.upload(seller, launch.project, launch.scan.entries.values(), launch.display)
+            return attempt()
+        launch.rescan()
+    return attempt()
 
 
-def _make_order(launch: Launch, manifest: bytes) -> Order:
+def _make_order(launch: Launch, seller: Seller, manifest: bytes, included: bytes) -> Order:
     options = launch.options
     terminals = [] if options.is_detached else launch.display.terminals
     variables = {"PYTHONUNBUFFERED": "1"} if options.is_detached else {}
@@ -98,9 +104,11 @@ def _make_order(launch: Launch, manifest: bytes) -> Order:
         variables["TERM"] = "dumb" if os.environ.get("TERM") == "dumb" else "xterm-256color"
         columns, rows = os.get_terminal_size(terminals[0])
     return launch.make_order(
+        seller,
         options.argv,
         variables,
         manifests=(manifest,),
+        included=included,
         has_input=_has_input(launch),
         terminals=tuple(terminals),
         is_merged=not options.is_detached and os.path.sameopenfile(1, 2),
@@ -134,11 +142,13 @@ def _is_in_background() -> bool:
     return False
 
 
-def _read_input() -> bytes:
+def _read_input(is_over: threading.Event) -> bytes:
     """Wait for input, and take all that is ready, up to one message."""
     data = b""
     with suppress(OSError):  # the terminal has gone
         while len(data) < BATCH_BYTES and _wait_for_input(_GATHER_SECONDS if data else None):
+            if is_over.is_set():  # the input now answers Econode's own question
+                break
             if _is_in_background():  # a read would stop this process
                 time.sleep(_PIPE_SECONDS)
                 continue
@@ -149,10 +159,12 @@ def _read_input() -> bytes:
     return data
 
 
-def _forward_input(command: RemoteCommand, is_spooled: bool) -> None:
+def _forward_input(command: RemoteCommand, is_spooled: bool, is_over: threading.Event) -> None:
     offset = 0
     while True:
-        data = _read_input()
+        data = _read_input(is_over)
+        if is_over.is_set():
+            return
         request = Input(command.run, offset, data, not data, is_spooled)
         while not command.seller.ask(request, Done).is_taken:
             if problem := command.find_problem():
@@ -166,13 +178,14 @@ def _detach(launch: Launch, command: RemoteCommand, order: Order) -> int:
     try:
         outcome = command.poll(None).outcome
         if order.has_input:
-            _forward_input(command, is_spooled=True)
+            _forward_input(command, is_spooled=True, is_over=threading.Event())
     except (Problem, KeyboardInterrupt):
         command.cancel()
         raise
     if outcome is not None and outcome.failure:
         raise command.seller.make_problem(outcome.failure)
     job = launch.job
+    note_unfetched(launch.shipment.project.history, job)
     launch.display.print_status(
         f"this machine may be off now. Later: `econode job logs {job}`, `econode job fetch {job}`"
     )
@@ -185,12 +198,13 @@ class _InputForwarder:
 
     def __init__(self, command: RemoteCommand) -> None:
         self._command = command
+        self.is_over = threading.Event()
         self.interrupts = 0
         self.problem: Problem | None = None
 
     def forward_input(self) -> None:
         try:
-            _forward_input(self._command, is_spooled=False)
+            _forward_input(self._command, is_spooled=False, is_over=self.is_over)
         except Problem as problem:
             self.problem = problem
             self._command.cancel()
@@ -213,12 +227,22 @@ def _run_in_foreground(launch: Launch, command: RemoteCommand, order: Order) -> 
     display = launch.display
     seller = command.seller
     forwarder = _InputForwarder(command)
+    history = launch.shipment.project.history
+    tail = bytearray()
+
+    def write(stream: int, data: bytes) -> None:
+        if not tail:  # it has begun, so it may have results even if this process is killed
+            note_unfetched(history, launch.job)
+        tail.extend(data)
+        del tail[:-OUTPUT_TAIL_BYTES]
+        display.write(stream, data)
+
     if order.has_input:
         start_thread(forwarder.forward_input)
     previous_handler = signal.signal(signal.SIGINT, forwarder.on_interrupt)
     try:
         outcome = command.follow(
-            display.write, lambda phase: display.print_status(f"{seller.name}: {phase}")
+            write, lambda phase: display.print_status(f"{seller.name}: {phase}")
         )
     except Problem as problem:
         if forwarder.interrupts:
@@ -229,16 +253,25 @@ def _run_in_foreground(launch: Launch, command: RemoteCommand, order: Order) -> 
             )
         raise
     finally:
+        forwarder.is_over.set()
         signal.signal(signal.SIGINT, previous_handler)
     assert outcome is not None
+    note_unfetched(history, launch.job)
     with returning.explain_delivery_errors(launch.job):
-        report = command.fetch(outcome, launch.scan.entries, launch.make_delivery(seller), display)
-    returning.forget_base(launch.project, launch.job)
+        delivery = launch.make_delivery(seller, launch.shipment.baseline)
+        report = command.fetch(outcome, delivery, display)
+    note_delivered(history, launch.job)
     ending = "stopped" if outcome.exit_code is None else f"exit code {outcome.exit_code}"
     with suppress(Problem):  # the node has just stopped
         ending += f", {describe_cost(launch.link.call(SHOW, prefix=launch.link.job))}"
-    display.print_status(f"{ending}; {describe_changes(report)}")
-    display.report_unapplied(report, launch.job)
+    reporter = launch.make_reporter()
+    display.print_status(f"{ending}; {reporter.describe_changes(report)}")
+    if outcome.exit_code and not forwarder.interrupts:
+        for line in launch.make_notices().explain_failure(bytes(tail)):
+            display.print_status(line)
+    reporter.finish(report, may_ask=not launch.options.is_confirmed)
+    if has_failed(report):
+        return OWN_FAILURE_EXIT_CODE
     if outcome.exit_code is not None:
         return outcome.exit_code
     if forwarder.interrupts:

@@ -3,30 +3,52 @@
 import os
 import signal
 from contextlib import closing, suppress
+from dataclasses import replace
 
 import typer
 
 from node.commands.common import hint, make_printable
+from node.features.programs.commands.asking import describe_size
 from node.features.programs.commands.display import Display
-from node.features.programs.commands.launch import Launch, describe_size
+from node.features.programs.commands.launch import Launch
 from node.features.programs.commands.link import Link
-from node.features.programs.commands.options import Options
+from node.features.programs.commands.options import Options, parse_memory
+from node.features.programs.commands.paths import PathNames
+from node.features.programs.commands.reporting import OWN_FAILURE_EXIT_CODE
 from node.features.programs.commands.single import run_single
-from node.folders.scanning import Project
+from node.folders.consent import Consent
+from node.folders.project import Project
+from node.folders.scanning import scan_project
 from node.problem import Problem
 from protocols.programs.manifest import Kind
 
-OWN_FAILURE_EXIT_CODE = 125
-"""The exit code if Econode itself has failed, as with `docker run` and `timeout`."""
+
+def _read_consent(options: Options) -> Consent:
+    """Raises Problem, or BadParameter for a mistake in a typed path."""
+    try:
+        return Consent(os.getcwdb(), options.paths)
+    except Problem as problem:
+        if problem.where.startswith("--"):
+            detail = "; ".join(filter(None, (problem.detail, problem.remedy)))
+            raise typer.BadParameter(detail, param_hint=problem.where) from None
+        raise
 
 
 def print_dry_run(options: Options) -> int:
-    project = Project(os.getcwd(), options.variables)
-    with closing(project.history):
-        scan = project.scan()
-    sent = sorted(path for path, entry in scan.entries.items() if entry.kind is not Kind.FOLDER)
-    lines = [f"goes   {os.fsdecode(path)}" for path in sent]
-    lines += [f"stays  {os.fsdecode(path)}: {reason}" for path, reason in sorted(scan.left.items())]
+    """List the most that any seller gets without a further question."""
+    consent = _read_consent(options)
+    scopes = [consent.find_scope([seller]) for seller in consent.list_sellers()]
+    scope = consent.make_scope(extra for known in scopes for extra in known.extras)
+    with closing(Project(os.fsdecode(scope.root), options.variables)) as project:
+        scan = scan_project(project, scope)
+    show = PathNames(scope.root, scope.working_folder).show
+    entries = scan.entries | scan.included
+    lines = [f"goes   {show(x)}" for x in sorted(entries) if entries[x].kind is not Kind.FOLDER]
+    lines += [f"stays  {show(path)}: {scan.left[path].value}" for path in sorted(scan.left)]
+    lines += [
+        f"asks   {show(path)}: it needs your yes, or --{kind}"
+        for kind, path in sorted(consent.proposed - scope.extras)
+    ]
     typer.echo("\n".join(map(make_printable, [*lines, f"{describe_size(scan)} would go"])))
     return 0
 
@@ -34,9 +56,9 @@ def print_dry_run(options: Options) -> int:
 def execute(options: Options) -> int:
     display = Display()
     try:
-        project = Project(os.getcwd(), options.variables)
-        with closing(project.history), closing(Link(options.home, display)) as link:
-            return _run(options, link, project)
+        consent = _read_consent(options)
+        with closing(Link(options.home, display)) as link:
+            return _run(_apply_settings(options, consent), link, consent)
     except BrokenPipeError:
         return 128 + signal.SIGPIPE
     except (Problem, OSError) as error:
@@ -50,10 +72,24 @@ def execute(options: Options) -> int:
             display.reset_terminal()
 
 
-def _run(options: Options, link: Link, project: Project) -> int:
+def _apply_settings(options: Options, consent: Consent) -> Options:
+    settings = consent.settings
+    memory_bytes = parse_memory(settings.memory, f"memory in {consent.settings_file}")
+    cores = options.cores or settings.cores
+    return replace(options, cores=cores, memory_bytes=options.memory_bytes or memory_bytes)
+
+
+def _run(options: Options, link: Link, consent: Consent) -> int:
+    if options.forgets:
+        from node.features.programs.commands.forgetting import forget_project
+
+        with closing(Launch(options, link, consent, 1)) as launch, launch.fail_job_on_error():
+            return forget_project(launch)
     if options.each is None:
-        return run_single(Launch(options, link, project, 1))
+        with closing(Launch(options, link, consent, 1)) as launch:
+            return run_single(launch)
     from node.features.programs.commands import each, inputs
 
     texts = inputs.read_inputs(options.each, options.argv)
-    return each.EachRunner(Launch(options, link, project, len(texts)), texts).run()
+    with closing(Launch(options, link, consent, len(texts))) as launch:
+        return each.EachRunner(launch, texts).run()

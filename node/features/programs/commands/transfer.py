@@ -6,12 +6,12 @@ A key identifies one chunk. A recipe is the concatenated keys of a file's or a m
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 from itertools import compress
+from typing import Protocol
 
 from identity.errors import InvalidBytes
 from node.features.programs.commands.display import Display, Meter
 from node.features.programs.commands.link import Seller
 from node.folders.chunking import batch_keys, cut_bytes
-from node.folders.scanning import LocalChunks, Project
 from protocols.programs import manifest, messages
 from protocols.programs.manifest import Entry, count_bytes, make_key
 from protocols.programs.messages import Chunks, Done, Get, Lacking, Offer
@@ -20,8 +20,15 @@ _COMPRESSION_LEVELS = (1, 3, 6, 9)
 _BATCHES_PER_ADJUSTMENT = 12
 
 
+class ChunkSource(Protocol):
+    def read(self, keys: Sequence[bytes]) -> list[bytes]: ...
+
+
 def upload(
-    seller: Seller, project: Project, entries: Collection[Entry], display: Display | None
+    seller: Seller,
+    entries: Collection[Entry],
+    open_source: Callable[[Collection[Entry]], ChunkSource],
+    display: Display | None,
 ) -> bytes:
     """Have the seller store these entries, and return their manifest's recipe. Raises Problem."""
     recipe, manifest_chunks = cut_bytes(manifest.encode_manifest(entries))
@@ -40,7 +47,7 @@ def upload(
         raise seller.make_problem("it has not kept the list of files")
     if any(lacking.flags):
         keys = manifest.list_keys(sorted(entries, key=lambda entry: entry.path))
-        read = LocalChunks(project, entries).read
+        read = open_source(entries).read
         _send(seller, list(compress(keys, lacking.flags)), read, display)
     return recipe
 

@@ -10,7 +10,7 @@ import os
 import re
 from collections.abc import Collection, Mapping
 
-from econode.pool.capture.secret_files import holds_secret, to_utf8
+from econode.project.secret_files import holds_secret, to_utf8
 
 _SECRET_NAME = re.compile(
     r"(KEY|TOKEN|SECRET|PASS|PASSWD|PASSWORD|PASSPHRASE|_PWD|CREDENTIAL|AUTH|DSN|COOKIE)S?(_|$)"

@@ -1,0 +1,6 @@
+"""The rules for a user's project folder, which `econode exec` and the Executor share.
+
+`filtering`, `ignoring` and the modules about secrets decide which files may leave this machine.
+`policy` decides which of a seller's changes arrive, by `file_kinds`, `file_sets` and `open_files`.
+`writing` puts them in place.
+"""

@@ -1,0 +1,93 @@
+"""Decides by their names which of a project's files stay on this machine."""
+
+import os
+import re
+from enum import Enum
+
+from econode.project.file_sets import HIDDEN_STORE_FILES
+
+RESULTS_FOLDER = "econode-results"
+CACHE_FOLDERS = frozenset({b"__pycache__", b".pytest_cache", b".mypy_cache", b".ruff_cache"})
+"""Cache folders, which are neither uploaded to a seller nor downloaded from it."""
+_SECRET = re.compile(
+    r"\.(pem|key|p12|pfx|p8|ppk|jks|keystore|kdbx|gpg|env|token|tfstate|tfvars|ovpn)$"
+    r"|\.(keytab|keychain(-db)?|kdb|pkcs12|jceks|publishsettings|tfvars\.json|kubeconfig)$"
+    r"|^(_?netrc|htpasswd|pgpass(\.conf)?|rclone\.conf|s3cfg|logins\.json|key[34]\.db)$"
+    r"|access[-_]?keys?\.csv$|^rootkey\.csv$|\.env\.(local|dev|prod|production|staging)$"
+    r"|^id_(rsa|dsa|ecdsa|ed25519)|^(kaggle\.json|kubeconfig|wallet\.dat)$"
+    r"|(^|[-_.])(secrets?|credentials?|passwords?|api[-_]?keys?|service[-_]?account)([-_.]|$)"
+    r"|(^|[-_.])(key|token|cookies)\.(json|txt|pickle|pkl|sqlite|ya?ml)$"
+    r"|^\.env(rc)?$|^\.env[-_.](?!example|sample|template|dist)|^\.(\w+_|r)history$"
+    r"|^\.(ssh|gnupg|aws|azure|gcloud|kube|docker|kaggle|netrc|pgpass|pypirc|npmrc|s3cfg|boto)$"
+    r"|^\.(htpasswd|renviron|my\.cnf|vault[-_](token|pass)|cdsapirc|authinfo|databrickscfg)$",
+    re.IGNORECASE,
+)
+_BACKUP_ENDING = re.compile(
+    r"([-_. ](bak|backup|bkp|old|orig|save|copy|tmp|swp|gz)\d*|[-.~]\d+| \(\d+\)|[~#])$",
+    re.IGNORECASE,
+)
+"""The end of a backup's name, such as `.bak`, `.1` or `~`."""
+_COPY_MARK = re.compile(r"^#|( \(\d+\)|( -)? copy( \d+)?)(?=\.)", re.IGNORECASE)
+"""The part of a name that marks a copy, as in `key (2).json` or `key - Copy.json`."""
+_EDITOR_FILE = re.compile(
+    rb"\.(DS_Store|idea|vscode|ipynb_checkpoints|virtual_documents|Rproj\.user|[_#~].*|.*\.sw[a-p])"
+)
+_VERSION_CONTROL = {b".git", b".hg", b".svn", b".jj"}
+_ENVIRONMENTS = {b".venv", b"node_modules", b".tox", b".nox", b".pixi", b".direnv"}
+_ENVIRONMENT_MARKS = (b"pyvenv.cfg", b"conda-meta", b"node.key")
+
+
+class Omission(Enum):
+    """Why a path stays on this machine."""
+
+    IGNORED = ".econodeignore names it"
+    SECRET = "it may hold a secret"
+    VERSION_CONTROL = "it is version control"
+    ENVIRONMENT = "it is an environment"
+    GENERATED = "it is a cache, or Econode's own"
+    EDITOR = "it is an editor's"
+    HIDDEN = "it is hidden"
+    LINK = "it is a link that leads out of the folder"
+    ENDLESS_LINK = "it is a link to a home directory, or to a folder above itself"
+    TOO_LONG = "its path is too long"
+    OWN_OUTPUT = "this command's output goes there"
+    SPECIAL = "it is no regular file"
+
+
+def judge_name(name: bytes) -> Omission | None:
+    """Why a file or folder with this name stays by default; None if it goes."""
+    if name in CACHE_FOLDERS or name == RESULTS_FOLDER.encode() or name.startswith(b".econode"):
+        return Omission.GENERATED
+    if name in _VERSION_CONTROL:
+        return Omission.VERSION_CONTROL
+    if name in _ENVIRONMENTS:
+        return Omission.ENVIRONMENT
+    if _EDITOR_FILE.fullmatch(name):
+        return Omission.EDITOR
+    if _is_secret_name(os.fsdecode(name)):
+        return Omission.SECRET
+    if name.startswith(b".") and name not in HIDDEN_STORE_FILES:
+        return Omission.HIDDEN
+    return None
+
+
+def _is_secret_name(name: str) -> bool:
+    """Whether a name is usual for a secret, or for a backup or copy of one."""
+    name = _COPY_MARK.sub("", name)
+    while not _SECRET.search(name):
+        name, endings = _BACKUP_ENDING.subn("", name)
+        if not endings:
+            return False
+    return True
+
+
+def is_environment(folder: bytes) -> bool:
+    """Whether a folder is a Python environment, or a node's data directory."""
+    return any(os.path.exists(folder + b"/" + mark) for mark in _ENVIRONMENT_MARKS)
+
+
+def is_version_control(path: bytes) -> bool:
+    """Whether a file system might take any part of this path for a folder such as `.git`."""
+    # Some file systems ignore case, invisible characters and final dots.
+    parts = path.decode("ascii", "ignore").lower().encode().split(b"/")
+    return any(part.rstrip(b". ") in _VERSION_CONTROL or part == b"git~1" for part in parts)

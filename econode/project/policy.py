@@ -1,0 +1,102 @@
+"""Decides whether a seller's change to one path arrives, or is held for the user to accept.
+
+This is the table of docs/projects.md. The caller has ruled out conflicts with this machine's files.
+"""
+
+from dataclasses import dataclass
+from enum import Enum, IntEnum, auto
+
+from econode.project.file_kinds import FileKind
+
+
+class Hold(Enum):
+    """Why a change does not arrive. The values are stored."""
+
+    OWN_SOURCE = "own-source"
+    CODE = "code"
+    OPAQUE = "opaque"
+    UNKNOWN = "unknown"
+    USER_FILE = "user-file"
+    LINKED = "linked"
+    SET = "set"
+    CHANGED = "changed"
+    WITHHELD = "withheld"
+    OPEN = "open"
+
+    @property
+    def needs_name(self) -> bool:
+        """Whether accepting the change overwrites the user's work, so that no yes covers it."""
+        return self in (Hold.OWN_SOURCE, Hold.CHANGED, Hold.WITHHELD, Hold.OPEN)
+
+
+class Origin(Enum):
+    """Who made this machine's version of a path."""
+
+    ABSENT = auto()
+    RUN = auto()
+    RUN_THEN_USER = auto()
+    USER = auto()
+
+
+class Approval(IntEnum):
+    """How far the user's earlier yes covers a place. The values are stored."""
+
+    NONE = 0
+    RESULTS = 1
+    GENERATED_CODE = 2
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """`kind` is the riskier one of the old and the new version."""
+
+    kind: FileKind
+    origin: Origin
+    is_deletion: bool = False
+    is_own_source: bool = False
+    is_in_set: bool = False
+    is_linked: bool = False
+    """Whether the path lies outside the project, behind a link."""
+
+
+@dataclass(frozen=True, slots=True)
+class Rights:
+    """What the user allows one seller at one path."""
+
+    is_trusted: bool = False
+    is_output: bool = False
+    may_replace_data: bool = False
+    approval: Approval = Approval.NONE
+
+
+def judge(change: Change, rights: Rights) -> Hold | None:
+    """Why a change is held; None if it arrives."""
+    is_beyond_rights = change.is_linked and not rights.is_output
+    if rights.is_trusted and not is_beyond_rights:
+        return None
+    if change.is_own_source:
+        return Hold.OWN_SOURCE
+    if _is_approved(change, rights.approval):
+        return None
+    if change.kind is FileKind.CODE:
+        return Hold.CODE
+    if is_beyond_rights:
+        return Hold.LINKED
+    if change.kind is FileKind.OPAQUE:
+        return Hold.OPAQUE
+    if rights.is_output or change.origin is Origin.RUN:
+        return None
+    if change.origin is Origin.ABSENT:
+        return Hold.UNKNOWN if change.kind is FileKind.UNKNOWN else None
+    if change.kind is FileKind.DATA and rights.may_replace_data and not change.is_deletion:
+        return None
+    return Hold.USER_FILE
+
+
+def _is_approved(change: Change, approval: Approval) -> bool:
+    if change.kind is FileKind.CODE:
+        return approval is Approval.GENERATED_CODE
+    if approval is Approval.NONE:
+        return False
+    # The user's own text may be settings, or source code in a language that is not listed.
+    return change.origin is not Origin.USER or change.kind is FileKind.OPAQUE or change.is_in_set

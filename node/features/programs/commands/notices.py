@@ -1,0 +1,193 @@
+"""Says how a run's files differ from those at home: before it starts, and after it has failed."""
+
+import os
+import re
+from collections.abc import Collection, Iterator, Sequence
+
+from econode.project.filtering import RESULTS_FOLDER, Omission, judge_name
+from econode.project.ignoring import IGNORE_FILE
+from node.containers.spec import HOME, is_system_path
+from node.features.programs.commands.including import find_model_cache
+from node.features.programs.commands.paths import PathNames
+from node.features.programs.commands.reporting import list_paths
+from node.folders.baseline import UNFETCHED_TOPIC
+from node.folders.consent import Consent
+from node.folders.held import Held, get_job
+from node.folders.history import locate_history
+from node.folders.scope import Extra, ExtraKind, holds_home, is_within
+from node.folders.shipment import Shipment
+from protocols.programs.manifest import list_parents
+
+OUTPUT_TAIL_BYTES = 32 << 10
+_PATH_WORDS = (
+    re.compile(rb"""[^\s'"`=,;:<>|&()\[\]\0]+"""),
+    re.compile(rb"""['"]([^'"\n\0]+)['"]"""),
+)
+_SYSTEM_FOLDERS = (b"/dev", b"/etc", b"/proc", b"/run", b"/sys")
+_OPTIONS_SUGGESTED = 6
+
+
+class Notices:
+    """The lines about one shipment."""
+
+    def __init__(self, shipment: Shipment, consent: Consent, argv: Sequence[str]) -> None:
+        self._shipment = shipment
+        self._scan = shipment.scan
+        self._scope = shipment.scope
+        self._history = shipment.project.history
+        self._consent = consent
+        self._argv = argv
+        self._names = PathNames(shipment.scope.root, shipment.scope.working_folder)
+
+    def list_before_run(self, answered: Collection[Extra], is_first: bool) -> Iterator[str]:
+        """What stays and was not yet named, what lacks an answer, and what became of results."""
+        named = {} if is_first else self._history.read("left")
+        referenced = {self._to_path(os.fsencode(word)) for word in self._argv[1:]}
+        referenced.update(*map(list_parents, list(referenced)))
+        wanted = self._scan.wanted
+        shown = {
+            path: omission
+            for path, omission in self._scan.left.items()
+            if path in referenced
+            or (path in wanted and wanted[path] not in answered)
+            or (omission is not Omission.EDITOR and named.get(path) != omission.name.encode())
+        }
+        proposed = self._consent.proposed - self._scope.extras
+        yield from self._describe_left(shown, proposed if is_first else proposed - set(answered))
+        self._history.put("left", {path: why.name.encode() for path, why in shown.items()})
+        self._history.forget("left", named.keys() - self._scan.left.keys())
+        if is_first and self._shipment.has_empty_repository:
+            yield "the run gets an empty git repository, since DVC needs one"
+        yield from self._describe_results()
+
+    def list_lapsed(self) -> Iterator[str]:
+        if lapsed := list_paths(self._shipment.continuation.lapsed):
+            names = self._names.summarize(lapsed)
+            yield f"these held results no longer count, after a change here: {names}"
+
+    def _describe_left(self, left: dict[bytes, Omission], proposed: set[Extra]) -> Iterator[str]:
+        parts = []
+        options = []
+        for kind, path in sorted(proposed):
+            option = f"--{kind} {self._names.quote(path)}"
+            if kind is ExtraKind.OUTPUTS:
+                yield f"{self._consent.settings_file.name} counts for outputs only with {option}"
+            else:
+                lead = "the rest of " if kind is ExtraKind.ROOT else ""
+                parts.append(lead + os.fsdecode(path))
+                options.append(option)
+        if left:
+            parts.append(self._names.summarize_reasons({x: why.value for x, why in left.items()}))
+        includes = sorted(set(map(self._suggest_include, left.keys() & self._scan.wanted.keys())))
+        options += includes if len(includes) <= _OPTIONS_SUGGESTED else ["--include PATH"]
+        line = f"staying here: {'; '.join(parts)}"
+        if Omission.SECRET in left.values():
+            line += f". A line !NAME in {IGNORE_FILE} sends a supposed secret"
+        if options:
+            line += f". To send more: {' '.join(options)}"
+        if parts:
+            yield line
+
+    def _suggest_include(self, path: bytes) -> str:
+        extra = self._scan.wanted[path]
+        is_project_link = extra.kind is ExtraKind.LINK and not path.startswith(b"/")
+        return f"--include {self._names.quote(path if is_project_link else extra.path)}"
+
+    def _describe_results(self) -> Iterator[str]:
+        continuation = self._shipment.continuation
+        if paths := continuation.overlay.keys():
+            files = paths - {parent for path in paths for parent in list_parents(path)}
+            yield f"this run continues from held results: {self._names.summarize(files)}"
+        yield from self._describe_missing(continuation.missing)
+        unfetched = self._history.read(UNFETCHED_TOPIC)
+        for job in sorted(job.decode() for job, is_named in unfetched.items() if not is_named):
+            yield f"this run lacks any results of job {job}. To get them: econode job fetch {job}"
+        self._history.put(
+            UNFETCHED_TOPIC, {job: b"named" for job in unfetched if not unfetched[job]}
+        )
+        roots = [*list_parents(self._scope.root), *map(os.path.dirname, self._scan.results_folders)]
+        for root in sorted(set(roots) - {self._scope.root}):
+            folder = os.fsdecode(root)
+            if os.path.isdir(f"{folder}/{RESULTS_FOLDER}") and locate_history(folder).exists():
+                yield (
+                    f"this run lacks the held results in {folder}/{RESULTS_FOLDER}, since their"
+                    " runs had another root. `econode job fetch ID --accept` takes them"
+                )
+
+    def _describe_missing(self, missing: list[Held]) -> Iterator[str]:
+        for job in sorted({get_job(held.runs[-1]) for held in missing}):
+            paths = list_paths([held for held in missing if get_job(held.runs[-1]) == job])
+            yield (
+                f"missing in this run, since they are still held: {self._names.summarize(paths)}."
+                f" To take them: econode job fetch {job} --accept {self._names.quote(b'')}"
+            )
+
+    # --- after a failure --------------------------------------------------------------------------
+
+    def explain_failure(self, output: bytes) -> Iterator[str]:
+        """Name the paths in a failed command's output that exist here, but did not go."""
+        words = {word for pattern in _PATH_WORDS for word in pattern.findall(output)}
+        paths = {self._to_path(word.removesuffix(b".")) for word in words if word.strip(b"./")}
+        causes = {path: cause for path in paths if (cause := self._explain_absence(path))}
+        if causes:
+            reasons = self._names.summarize_reasons(causes)
+            yield f"the output names what exists here, but did not go: {reasons}"
+        if b"not a git repository" in output and b".git" in self._scan.left:
+            yield f".git did not go. A line !.git in {IGNORE_FILE} sends it, with all its history"
+        if b"huggingface" in output.lower() and (models := self._find_unsent_models(output)):
+            options = " ".join(f"--include {self._names.quote(model)}" for model in models)
+            yield f"your cache of Hugging Face did not go. To send it: {options}"
+
+    def _to_path(self, word: bytes) -> bytes:
+        """A word of the command or its output, as a scan would name that path."""
+        word = word.replace(HOME.encode(), b"~", 1)
+        if word.startswith(b"~/"):
+            word = os.path.expanduser(word)
+        location = os.path.normpath(os.path.join(self._scope.working_folder, word))
+        is_inside = is_within(location, self._scope.root)
+        return self._scope.to_relative(location) if is_inside else location
+
+    def _explain_absence(self, path: bytes) -> str:
+        location = os.path.join(self._scope.root, path)
+        if path in self._scan.included or not os.path.exists(location):
+            return ""
+        lineage = (path, *list_parents(path))
+        for part in lineage:
+            if part in self._scan.wanted:
+                return f"{self._suggest_include(part)} sends it"
+            if omission := self._scan.left.get(part):
+                return "" if omission is Omission.ENVIRONMENT else omission.value
+        if not path.startswith(b"/") or is_within(self._scope.root, path) or _is_provided(path):
+            return ""
+        # The output is the seller's text, so it must not talk the user into sending a secret.
+        if Omission.SECRET in map(judge_name, path.split(b"/")):
+            return Omission.SECRET.value
+        if is_within(path, self._consent.widest_root):
+            return f"--root {self._names.quote(self._consent.widest_root)} sends it"
+        return f"--include {self._names.quote(path)} sends it"
+
+    def _find_unsent_models(self, output: bytes) -> list[bytes]:
+        """The cached models that the command, its script or its output names; else all."""
+        cache = find_model_cache()
+        if not os.path.isdir(cache):
+            return []
+        text = output + os.fsencode(" ".join(self._argv))
+        for script in filter(os.path.isfile, self._argv):
+            if os.access(script, os.R_OK):
+                with open(script, "rb") as file:
+                    text += file.read(1 << 20)
+        cached = (cache + b"/" + name for name in sorted(os.listdir(cache)) if b"--" in name)
+        unsent = [model for model in cached if model not in self._scan.included]
+        named = [model for model in unsent if model.rpartition(b"--")[2] in text]
+        return named or ([cache] if unsent and cache not in self._scan.included else [])
+
+
+def _is_provided(location: bytes) -> bool:
+    """Whether a seller has its own version of a path, as of the system's or an environment's."""
+    if is_system_path(os.fsdecode(location)) or is_within(location, *_SYSTEM_FOLDERS):
+        return True
+    if location in (b"/tmp", b"/var/tmp") or holds_home(location):
+        return True
+    folders = (location, *list_parents(location))
+    marks = (b"/bin/python3", b"/conda-meta")
+    return any(os.path.exists(folder + mark) for folder in folders for mark in marks)

@@ -1,0 +1,10 @@
+import pytest
+
+from tests.features.programs.trips import OPENED
+
+
+@pytest.fixture(autouse=True)
+def _own_cache(tmp_path, monkeypatch):
+    monkeypatch.setenv("ECONODE_CACHE", str(tmp_path / "cache"))
+    with OPENED:
+        yield

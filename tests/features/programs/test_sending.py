@@ -1,0 +1,164 @@
+"""What goes to a seller, what needs the user's yes, and what is said about the rest."""
+
+import os
+import random
+
+import pytest
+
+from node.features.programs.commands.including import read_time_zone
+from node.problem import Problem
+from tests.features.programs.trips import COMMIT, Trip, shell
+
+REPOSITORY = f"""
+mkdir -p sub/.tool ../set; touch top.csv sub/a.csv sub/.mark sub/.tool/config ../set/b.csv; {COMMIT}
+touch sub/.tool/state sub/.notes sub/.env sub/.DS_Store ../set/id_rsa; ln -s ../../set sub/data
+"""
+PLAIN = [".mark", ".tool/config", "a.csv"]
+WHOLE = sorted(["top.csv", *(f"sub/{x}" for x in (*PLAIN, ".notes", ".tool/state", "data/b.csv"))])
+
+
+def test_without_a_question_only_the_folder_goes_and_one_line_names_the_options(tmp_path):
+    trip = Trip(tmp_path, REPOSITORY)
+    for _ in range(2):
+        assert trip.list_sent(within="sub") == PLAIN
+        options = "--root .. --include .notes --include .tool --include data"
+        assert trip.screen.read().endswith(options)
+    assert "top.csv" in trip.list_sent(within="sub", root="..")
+    assert trip.list_sent(within="sub", include="data") == [*PLAIN, "data/b.csv"]
+    assert trip.list_sent(within="sub", include=".tool") == sorted([*PLAIN, ".tool/state"])
+
+
+@pytest.mark.parametrize(("answer", "sent"), [("y", WHOLE), ("o", PLAIN)])
+def test_one_answer_is_remembered_for_one_partner(tmp_path, answer, sent):
+    trip = Trip(tmp_path, REPOSITORY + "echo 12345 > ../set/b.csv")
+    trip.screen.answer = answer
+    assert [trip.list_sent(within="sub") for _ in range(2)] == [sent, sent]
+    assert len(trip.screen.questions) == 1
+    assert f"{trip.home.parent}/set (1 file, 6 bytes), to which data links" in trip.screen.read()
+    trip.screen.answer = None
+    assert trip.list_sent(within="sub") == sent
+    assert trip.list_sent(within="sub", seller="cy") == PLAIN
+
+
+def test_a_no_sends_nothing_and_is_not_remembered(tmp_path):
+    trip = Trip(tmp_path, REPOSITORY)
+    trip.screen.answer = "n"
+    with pytest.raises(Problem, match="not sent"):
+        trip.send(within="sub")
+    trip.screen.answer = "y"
+    assert trip.list_sent(within="sub") == WHOLE
+
+
+def test_a_yes_covers_neither_a_redirected_link_nor_a_new_hidden_file(tmp_path):
+    trip = Trip(tmp_path, "mkdir ../a ../b; touch ../a/1 ../b/2; ln -s ../a data")
+    trip.screen.answer = "y"
+    assert trip.list_sent() == ["data/1"]
+    trip.screen.answer = None
+    shell(trip.home, "ln -sfn ../b data; touch .new")
+    assert trip.list_sent() == []
+
+
+def test_no_yes_sends_secrets_or_ignored_files_through_links(tmp_path):
+    script = """
+    mkdir -p ../.ssh ../store/set ../store/raw; cd ../store; touch ../.ssh/config set/a set/b raw/c
+    printf 'raw\\nset/b\\n' > .econodeignore; ln -s .. set/up; cd ../project
+    ln -s ../.ssh keys; ln -s ../store/set ../store/raw .; ln -s ../.ssh/config c.txt; ln -s / all
+    """
+    trip = Trip(tmp_path, script)
+    trip.screen.answer = "y"
+    assert trip.list_sent() == ["set/a"]
+
+
+def test_links_between_linked_files_work_at_the_seller(tmp_path):
+    script = """
+    mkdir -p ../hub/blobs ../hub/v1; echo w > ../hub/blobs/1; ln -s ../blobs/1 ../hub/v1/weights
+    ln -s ../hub/v1 model; ln -s model/weights short; ln -s $PWD/../hub/v1/weights ../hub/v1/again
+    """
+    trip = Trip(tmp_path, script)
+    trip.screen.answer = "y"
+    trip.send()
+    (trip.home.parent / "hub").rename(trip.home.parent / "gone")
+    assert shell(trip.there, "cat model/weights model/again short") == "w\n" * 3
+
+
+def test_tracked_source_is_judged_by_its_content(tmp_path):
+    script = f"""
+    mkdir secrets; touch test_password.py secrets/__init__.py secrets/prod.yaml .env server.key
+    echo -----BEGIN PRIVATE KEY----- | tee .signing keys.py; {COMMIT}; touch my_password.py
+    """
+    assert Trip(tmp_path, script).list_sent() == ["secrets/__init__.py", "test_password.py"]
+
+
+def test_each_omission_is_named_when_it_first_occurs(tmp_path):
+    trip = Trip(tmp_path, "echo '*.raw' > .econodeignore")
+    trip.send()
+    shell(trip.home, "touch a.raw")
+    for is_named in (True, False):
+        trip.send()
+        assert ("a.raw" in trip.screen.read()) == is_named
+
+
+@pytest.mark.parametrize("name", ["econode.toml", "pyproject.toml"])
+def test_a_projects_settings_reach_outside_only_after_a_question(tmp_path, name):
+    trip = Trip(tmp_path, "mkdir sub out ../set ../other; touch .a ../set/1; ln -s ../other link")
+    lines = (
+        "\ufeff[tool.econode]",
+        'root = "."',
+        'include = [".a", "../set", "link"]',
+        'outputs = ["out"]',
+    )
+    (trip.home / name).write_text("\r\n".join(lines))
+    assert trip.list_sent(within="sub") == [".a", name]
+    assert (trip.job.shipment.scan.included, trip.job.shipment.baseline.terms.outputs) == ({}, [])
+    trip.screen.answer = "y"
+    trip.send(within="sub")
+    assert bytes(trip.home.parent / "set/1") in trip.job.shipment.scan.included
+    assert trip.job.shipment.baseline.terms.outputs == [b"out/"]
+
+
+@pytest.mark.parametrize(
+    "text", ["root = 1", "yes = true", "[", "root = 'sub'", "include = ['no']"]
+)
+def test_a_mistake_in_the_settings_names_the_file(tmp_path, text):
+    trip = Trip(tmp_path, "mkdir sub")
+    (trip.home / "econode.toml").write_text(text)
+    with pytest.raises(Problem) as caught:
+        trip.send()
+    assert "econode.toml" in caught.value.render()
+
+
+def test_a_failure_is_explained_by_what_stayed(tmp_path):
+    trip = Trip(tmp_path, REPOSITORY + "touch '../my set.csv'")
+    trip.send(within="sub")
+    output = (
+        b"no '../top.csv', '../../my set.csv', data/b.csv, ../../set/id_rsa, a.csv, /usr, b.csv"
+    )
+    (line,) = trip.notices.explain_failure(output)
+    for part in ("(--root .. sends", "set.csv' sends", "(--include data sends", "id_rsa (it may"):
+        assert part in line
+    assert line.count("(") == 4
+
+
+def test_any_output_can_be_searched_for_paths(tmp_path):
+    trip = Trip(tmp_path)
+    trip.send()
+    noise = bytes(random.Random(0).choices(b"~~/'\" \0\xf8\nxy", k=100_000))
+    assert list(trip.notices.explain_failure(noise)) == []
+
+
+def test_dvc_gets_a_repository_without_any_history(tmp_path):
+    trip = Trip(tmp_path, f"mkdir .dvc; touch .dvc/config; {COMMIT}")
+    report = trip.run("git rev-parse --git-dir; git ls-files")
+    assert (trip.output, report.refused) == (".git\n", {})
+
+
+@pytest.mark.skipif(
+    not os.path.isdir("/usr/share/zoneinfo"), reason="this system has no time zones"
+)
+def test_the_systems_zone_is_found_without_a_variable(tmp_path, monkeypatch):
+    shell(tmp_path, "ln -s /usr/share/zoneinfo/Asia/Tokyo link; cp link copy")
+    for name, zone in (("link", "Asia/Tokyo"), ("copy", "JST-9")):
+        target = "node.features.programs.commands.including._LOCAL_ZONE"
+        monkeypatch.setattr(target, str(tmp_path / name))
+        assert read_time_zone(None) == (zone, "JST-9")
+    assert read_time_zone("XYZ-3") == ("XYZ-3", "")

@@ -1,0 +1,177 @@
+"""A project's way to a seller and back, through all the real parts but the nodes."""
+
+import os
+import re
+import subprocess
+import tempfile
+from contextlib import ExitStack, closing
+from dataclasses import dataclass
+from itertools import compress, count
+from pathlib import Path
+
+from node.features.programs.commands import asking
+from node.features.programs.commands.notices import Notices
+from node.features.programs.commands.reporting import Reporter
+from node.folders.accepting import Acceptance
+from node.folders.baseline import load_baseline
+from node.folders.checkout import Checkout, check_tree
+from node.folders.chunk_store import ChunkStore
+from node.folders.consent import Consent
+from node.folders.delivery import Delivery
+from node.folders.judging import Run
+from node.folders.project import Project
+from node.folders.scope import ExtraKind
+from node.folders.shipment import Shipment, pack
+from protocols.programs.manifest import count_bytes, list_keys
+
+COMMIT = "git init -q . 2>/dev/null; git add -A"
+OPENED = ExitStack()
+"""The databases that trips have opened. conftest.py closes them after each test."""
+
+
+def shell(folder, script):
+    return subprocess.check_output(["sh", "-ec", script], cwd=folder, text=True)
+
+
+def read_tree(folder):
+    """Every path with its content, apart from Econode's own and git's."""
+
+    def read(path):
+        if path.is_symlink():
+            return os.readlink(path)
+        return None if path.is_dir() else (path.read_bytes(), bool(path.stat().st_mode & 0o100))
+
+    found = {str(path.relative_to(folder)): read(path) for path in folder.rglob("*")}
+    return {
+        name: each for name, each in found.items() if not re.search(r"econode-|^\.git(/|$)", name)
+    }
+
+
+class Screen:
+    """Stands for the terminal. With an `answer` of None there is none."""
+
+    def __init__(self):
+        self.lines, self.questions, self.answer = [], [], None
+        self.print_status = self.lines.append
+
+    def can_ask(self):
+        return self.answer is not None
+
+    def ask(self, question):
+        self.questions.append(question)
+        return self.answer
+
+    def discard_typed(self):
+        pass
+
+    def read(self):
+        """The text since the last call."""
+        text = "\n".join(self.lines)
+        self.lines.clear()
+        return text
+
+
+@dataclass
+class Job:
+    id: str
+    seller: str
+    shipment: Shipment
+    checkout: Checkout
+    part: str = ""
+
+
+class Trip:
+    def __init__(self, top, script=""):
+        self.home = Path(tempfile.mkdtemp(dir=top)) / "project"
+        self.home.mkdir()
+        shell(self.home, script)
+        self.store = OPENED.enter_context(closing(ChunkStore(self.home.with_name("chunks"))))
+        self.numbers, self.asked, self.idle = count(), [], []
+        self.screen = Screen()
+        self.project = None
+
+    def _pack(self, consent, seller):
+        scope = consent.find_scope([seller])
+        if self.project is None or self.project.folder != os.fsdecode(scope.root):
+            self.project = OPENED.enter_context(closing(Project(os.fsdecode(scope.root))))
+        return pack(self.project, scope, seller, consent.settings.replace_data)
+
+    def send(self, seller="bob", within="", **options):
+        """Begin a job. Returns the bytes that the seller lacked."""
+        typed = [(ExtraKind(kind), path) for kind, path in options.items()]
+        consent = Consent(bytes(self.home / within), typed)
+        shipment = self._pack(consent, seller)
+        if asking.confirm(self.screen, consent, shipment, {seller: seller}, not self.screen.answer):
+            shipment = self._pack(consent, seller)
+        history = self.project.history
+        is_first = history.get("sellers", seller.encode()) is None
+        history.put("sellers", {seller.encode(): b""})
+        self.notices = Notices(shipment, consent, ["sh"])
+        self.screen.lines += self.notices.list_lapsed()
+        self.screen.lines += self.notices.list_before_run(consent.read_answers([seller]), is_first)
+        keys = list_keys(shipment.entries.values())
+        keys = list(compress(keys, self.store.flag_lacking(keys)))
+        chunks = shipment.open_chunks(shipment.entries.values()).read(keys)
+        self.store.put(dict(zip(keys, chunks, strict=True)))
+        self.job = Job(f"j{next(self.numbers)}", seller, shipment, self.check_out(shipment))
+        shipment.baseline.save(history, self.job.id)
+        return count_bytes(b"".join(keys))
+
+    def check_out(self, shipment):
+        folder = self.home.with_name(f"checkout{next(self.numbers)}")
+        checkout = self.idle.pop() if self.idle else Checkout(folder, self.store, None)
+        check_tree(shipment.entries)
+        checkout.prepare(shipment.entries)
+        return checkout
+
+    @property
+    def there(self):
+        return self.job.checkout.folder
+
+    def list_sent(self, **options):
+        self.send(**options)
+        return sorted(name for name, content in read_tree(self.there).items() if content)
+
+    def collect(self, script="", is_over=True):
+        self.output = shell(self.there, script)
+        recipe = self.job.checkout.collect(self.job.shipment.entries, (), 1 << 30, is_over)
+        if is_over:
+            self.idle.append(self.job.checkout)
+        return self.store.read_manifest(recipe)
+
+    def deliver(self, changes, is_trusted=False):
+        def download(keys):
+            self.asked += keys
+            return iter(self.store.get(keys))
+
+        job = self.job
+        baseline = (
+            job.shipment.baseline if job.part else load_baseline(self.project.history, job.id)
+        )
+        delivery = Delivery(self.project, Run(job.id, job.seller, is_trusted, baseline, job.part))
+        delivery.deliver(changes, download)
+        return delivery.report
+
+    def tell(self, report):
+        working_folder = self.job.shipment.scope.working_folder
+        reporter = Reporter(self.screen, self.project, self.job.id, working_folder)
+        self.screen.print_status(reporter.describe_changes(report))
+        reporter.finish(report, may_ask=True)
+        return report
+
+    def fetch(self, script="", is_over=True, is_trusted=False):
+        return self.tell(self.deliver(self.collect(script, is_over), is_trusted))
+
+    def run(self, script, is_trusted=False, **options):
+        self.send(**options)
+        return self.fetch(script, is_trusted=is_trusted)
+
+    def accept(self, *paths):
+        acceptance = Acceptance(self.project, self.job.id)
+        if not paths:
+            return acceptance.accept_all()
+        return acceptance.accept_paths({b"" if path == "." else path.encode() for path in paths})
+
+
+def list_holds(report):
+    return {held.entry.path.decode(): held.reason.value for held in report.held}
