@@ -78,7 +78,9 @@ class IgnoreRules(NamedTuple):
             for pattern in load_ignore_rules(os.path.dirname(target)).patterns
             if not link.startswith(pattern.folder) or pattern.is_anchored
         ]
-        return IgnoreRules((*above_target, *self.patterns))
+        # A project's ignore file may be a stranger's, so it forces nothing outside the project.
+        own = [pattern._replace(forced_name=b"") for pattern in self.patterns]
+        return IgnoreRules((*above_target, *own))
 
     def enter(self, folder: bytes) -> "IgnoreRules":
         """The rules within a subfolder. Raises Error if its ignore file cannot be read."""

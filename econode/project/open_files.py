@@ -25,7 +25,13 @@ def find_open_for_writing(paths: Collection[bytes]) -> set[bytes]:
     if not identities:
         return set()
     written = set(_ask_proc() if os.path.isdir("/proc/self/fd") else _ask_lsof())
-    return {path for path, identity in identities.items() if identity in written}
+    # Each connection to SQLite locks the `-shm` file, which reveals other users' programs too.
+    locked = set(_list_locked())
+    return {
+        path
+        for path, identity in identities.items()
+        if identity in written or (identity in locked and path.endswith(b"-shm"))
+    }
 
 
 def _ask_proc() -> Iterator[_Identity]:
@@ -37,7 +43,9 @@ def _ask_proc() -> Iterator[_Identity]:
                     if os.lstat(link).st_mode & stat.S_IWUSR:
                         status = os.stat(link)
                         yield status.st_dev, status.st_ino
-    # Locks show the databases of other users too, such as a server's in a container.
+
+
+def _list_locked() -> Iterator[_Identity]:
     with suppress(OSError), open("/proc/locks") as locks:
         for word in locks.read().split():
             if word.count(":") == 2:

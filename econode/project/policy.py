@@ -54,7 +54,8 @@ class Change:
     origin: Origin
     is_deletion: bool = False
     is_own_source: bool = False
-    is_in_set: bool = False
+    replaces_result: bool = False
+    """Whether the old version is a checkpoint or part of a store, whatever the seller sent."""
     is_linked: bool = False
     """Whether the path lies outside the project, behind a link."""
 
@@ -99,4 +100,4 @@ def _is_approved(change: Change, approval: Approval) -> bool:
     if approval is Approval.NONE:
         return False
     # The user's own text may be settings, or source code in a language that is not listed.
-    return change.origin is not Origin.USER or change.kind is FileKind.OPAQUE or change.is_in_set
+    return change.origin is not Origin.USER or change.replaces_result

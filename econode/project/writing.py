@@ -15,7 +15,7 @@ _NO_HARD_LINK_ERRNOS = (errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS)
 
 
 class ReplacedFiles:
-    """The backups of one delivery or Executor, in a dated folder and below their absolute paths."""
+    """The backups of one command or Executor, in a dated folder and below their absolute paths."""
 
     def __init__(self) -> None:
         self._root = find_cache() / "replaced"
@@ -25,17 +25,20 @@ class ReplacedFiles:
                 if backup.stat().st_mtime < time.time() - RETENTION_SECONDS:
                     shutil.rmtree(backup, ignore_errors=True)
 
-    def back_up(self, path: Path) -> Path:
-        """Keep a file that is about to be replaced or deleted, and return where. Raises OSError."""
+    def back_up(self, path: Path, *, stays: bool = False) -> Path:
+        """Keep a file's present version, and return where. Raises OSError.
+
+        Unless the file `stays`, it is about to be replaced or deleted, so a hard link will do.
+        """
         if not self._root.is_absolute():
             raise OSError("there is no folder for its backup; set ECONODE_CACHE")
         self._root.mkdir(mode=0o700, parents=True, exist_ok=True)
         relative = path.relative_to(path.anchor)
         copy = self._folder / relative
-        if copy.exists():
+        if copy.exists() or any(map(Path.is_file, copy.parents)):
             copy = self._folder / str(time.time_ns()) / relative
         copy.parent.mkdir(parents=True, exist_ok=True)
-        if path.stat().st_nlink == 1:  # else its other name could change the backup
+        if path.stat().st_nlink == 1 and not stays:  # else its other name could change the backup
             with suppress(OSError):  # the cache is on another disk
                 os.link(path, copy)
         if not copy.exists():

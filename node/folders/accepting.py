@@ -51,9 +51,9 @@ class Acceptance:
         """Apply the changes at or below `paths`. Only an exact name overwrites the user's work."""
 
         def is_named(held: Held) -> bool:
-            is_set_named = held.set_root and held.set_root in paths and not held.is_own_source
-            is_store_named = held.store is not None and held.store.root in paths
-            return is_set_named or is_store_named or held.entry.path in paths
+            wholes = held.set_root, held.store.root if held.store else b""
+            is_whole_named = any(root in paths for root in wholes if root)
+            return held.entry.path in paths or (is_whole_named and not held.is_own_source)
 
         return self._accept(_Choice(lambda held: is_within(held.entry.path, *paths), is_named))
 
@@ -141,8 +141,8 @@ class Acceptance:
         return {held.entry.path for held in unit}.union(*map(self._tree.list_members, stores))
 
     def _list_surplus(self, unit: list[Held]) -> set[bytes]:
-        """This machine's other files of the stores that are held whole, such as an old journal."""
-        whole = {held.store for held in unit if held.store and not held.store_rest}
+        """This machine's journals of the databases that are held whole."""
+        whole = {held.store for held in unit if held.store and _is_whole_database(held)}
         members = set[bytes]().union(*map(self._tree.list_members, whole))
         return members - {held.entry.path for held in unit}
 
@@ -163,14 +163,18 @@ class Acceptance:
             overwrites = held.reason.needs_name or self._has_changed(held)
             if (overwrites or (held.store and has_surplus)) and not choice.may_overwrite(held):
                 return "it would overwrite your work; give --accept its exact name"
-        for store, rest in {(held.store, held.store_rest) for held in unit if held.store}:
-            if rest and self._tree.digest_rest(store, paths) != rest:
-                return "its other files have changed here, so the two would mix; run it again"
+        rests = {x.store: x.store_rest for x in unit if x.store and not _is_whole_database(x)}
+        if any(self._tree.digest_rest(store, paths) != rest for store, rest in rests.items()):
+            return "it would mix with files that the run has not seen; send them, and run again"
         return ""
 
     def _is_unsent_link(self, path: bytes) -> bool:
         local = self._tree.read(path)
         return local is not None and local.kind is Kind.LINK
+
+
+def _is_whole_database(held: Held) -> bool:
+    return bool(held.store and held.store.files and not held.store_rest)
 
 
 def list_approvable(records: Collection[Held]) -> list[Held]:

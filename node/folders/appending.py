@@ -5,12 +5,12 @@ import shutil
 
 from protocols.programs.manifest import Entry, Kind, count_bytes, make_key, split_keys
 
-_LINE_FORMATS = (b".log", b".out", b".err", b".txt", b".csv", b".tsv", b".jsonl", b".ndjson")
+LINE_FORMATS = (b".log", b".out", b".err", b".txt", b".csv", b".tsv", b".jsonl", b".ndjson")
 
 
 def extends(location: bytes, start: Entry) -> bool:
     """Whether a file of lines consists of the version `start` and more. Raises OSError."""
-    if start.kind is not Kind.FILE or not start.path.endswith(_LINE_FORMATS):
+    if start.kind is not Kind.FILE or not start.path.endswith(LINE_FORMATS):
         return False
     chunk = b"\n"
     with open(location, "rb") as file:

@@ -8,7 +8,7 @@ import msgspec
 from node.folders.history import History
 from node.folders.scanning import Scan
 from node.folders.scope import ExtraKind, Scope, is_within
-from protocols.programs.manifest import Entry, Kind, decode_manifest, encode_manifest
+from protocols.programs.manifest import Entry, Kind, decode_manifest, encode_manifest, list_parents
 
 UNFETCHED_TOPIC = "job unfetched"
 """Lists the jobs whose results this folder still lacks."""
@@ -27,6 +27,9 @@ class Terms(msgspec.Struct, frozen=True):
     sent_ns: int = 0
     links: dict[bytes, bytes] = {}
     withheld: set[bytes] = set()
+
+    def is_withheld(self, path: bytes) -> bool:
+        return not self.withheld.isdisjoint((path, *list_parents(path)))
 
 
 def make_terms(scope: Scope, scan: Scan, may_replace_data: bool) -> Terms:

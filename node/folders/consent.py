@@ -129,9 +129,19 @@ class Consent:
                 unanswered = set(keys) - history.read(topic).keys()
                 history.put(topic, dict.fromkeys(unanswered, _YES if is_agreed else _NO))
 
+    def note_root(self, root: bytes) -> None:
+        """Remember that commands here, and commands within the widest root, have used a root."""
+        for folder in {self.working_folder, self.widest_root} - {root}:
+            with closing(History(os.fsdecode(folder))) as history:
+                history.put("roots", {root: b""})
+
     def list_roots(self) -> list[str]:
-        """The folders that may have been the root of an earlier command here."""
-        return sorted(map(os.fsdecode, {self.working_folder, self.widest_root}))
+        """The folders that may have been the root of an earlier command of this project."""
+        roots = {self.working_folder, self.widest_root}
+        for folder in list(roots):
+            with closing(History(os.fsdecode(folder))) as history:
+                roots.update(history.read("roots"))
+        return sorted(map(os.fsdecode, roots))
 
     def list_sellers(self) -> set[str]:
         """The sellers that have had this project."""

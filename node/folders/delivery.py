@@ -30,6 +30,7 @@ from protocols.programs.manifest import Entry, Kind, list_parents
 _RUNS_KEPT = 20
 _EDITED = "it changed here during the run, so the results do not reflect that"
 _JOINED = "several runs added lines to it, and all were kept"
+_ONE_KEPT = "several runs made it alike, and one copy is kept; to collect lines, create it first"
 _OUTSIDE = "it was written outside the project, and later runs will not find it"
 
 
@@ -205,7 +206,7 @@ class Delivery:
                 change.local = Entry(path, Kind.DELETED)
             if path in staged:
                 self._handle_appends(change, judge, placed)
-            if change.hold or self._differs(change):
+            if change.hold or self._differs(change) or self._is_right_guess(change, judge):
                 incoming[path] = change
             elif path in staged:
                 self._copy_time(change, judge)
@@ -244,6 +245,15 @@ class Delivery:
         was_changed_by_run = (entry.mode ^ sent.mode) & stat.S_IXUSR
         return bool(has_other_mode and (was_changed_by_run or self._is_own_work(entry.path)))
 
+    def _is_right_guess(self, change: Incoming, judge: Judge) -> bool:
+        """Whether a file equals a withheld one, and its absence from the next run would say so."""
+        if change.entry.kind is not Kind.FILE:
+            return False
+        if not self._baseline.terms.is_withheld(change.entry.path):
+            return False
+        judge.apply_policy(change)
+        return change.is_held_if_new
+
     def _handle_appends(self, change: Incoming, judge: Judge, placed: dict[bytes, bytes]) -> None:
         """Deal with a file that has grown both here and in the run, even by equal lines."""
         path = change.entry.path
@@ -253,6 +263,10 @@ class Delivery:
             return
         start = self._baseline.get_start(path)
         location = self._tree.locate(path)
+        is_equal = change.local_fingerprint == fingerprint(change.entry)
+        is_new_log = start.kind is Kind.DELETED and path.endswith(appending.LINE_FORMATS)
+        if self._run.part and is_equal and is_new_log and self._is_own_work(path):
+            self.report.remarks[path] = _ONE_KEPT
         if not (appending.extends(change.source, start) and appending.extends(location, start)):
             return
         if self._run.part:
@@ -260,6 +274,7 @@ class Delivery:
             joined = self._project.read_entry(path, change.source)
             change.entry = replace(joined, mode=change.entry.mode)
             placed[path] = change.local_fingerprint
+            change.is_append = True
             self.report.remarks[path] = _JOINED
         elif not self._is_own_work(path):
             change.hold = Hold.CHANGED
@@ -304,7 +319,7 @@ class Delivery:
             backup = b""
             if held.entry.kind is Kind.FILE:
                 files.append(to_path(self._results.locate(held)))
-                backup = bytes(self._placer.backups.back_up(files[-1]))
+                backup = bytes(self._project.backups.back_up(files[-1]))
             if held.run != self._run.name:
                 restorable[held.key] = msgspec.msgpack.encode((held, backup))
         self._history.put(f"job {self._run.job} superseded", restorable)
@@ -326,7 +341,9 @@ class Delivery:
                 earlier = [run for run in held.runs if run != self._run.name]
                 held.runs = [*earlier[-_RUNS_KEPT:], self._run.name]
                 held.local = self._tree.read_fingerprint(path)
-                held.sent = b"" if self._is_withheld(path) else change.local_fingerprint
+                held.sent = (
+                    b"" if self._baseline.terms.is_withheld(path) else change.local_fingerprint
+                )
                 held.set_root = change.set_root
                 held.store = change.store
                 held.store_rest = change.store_rest
@@ -337,15 +354,14 @@ class Delivery:
             self._results.save(self.report.held)
 
     def _is_conflict(self, change: Incoming, placed: dict[bytes, bytes]) -> bool:
-        """Whether this machine has a newer version, which then wins in the next run."""
+        """Whether a held change must not count in the next run, because of a version here."""
+        if change.hold is Hold.WITHHELD and change.set_root not in self._baseline.terms.withheld:
+            return not change.is_held_if_new  # its return would tell the seller what exists here
         if change.hold is not Hold.OPEN:
             return change.hold is Hold.CHANGED
         path = change.entry.path
         sent = placed.get(path, fingerprint(self._baseline.sent.get(path)))
         return change.local_fingerprint != sent
-
-    def _is_withheld(self, path: bytes) -> bool:
-        return not self._baseline.terms.withheld.isdisjoint((path, *list_parents(path)))
 
     def _take(self, change: Incoming) -> Held:
         assert change.hold is not None
@@ -360,7 +376,7 @@ class Delivery:
 
     def _place(self, changes: list[Incoming]) -> None:
         self._placer.place(
-            [Step(x.entry, x.source, x.may_execute, x.is_own_source) for x in changes]
+            [Step(x.entry, x.source, x.may_execute, x.is_own_source, x.is_append) for x in changes]
         )
         users = (Origin.USER, Origin.RUN_THEN_USER)
         self.report.replaced |= {change.entry.path for change in changes if change.origin in users}

@@ -11,7 +11,7 @@ from contextlib import suppress
 
 import msgspec
 
-from econode.project.file_kinds import Classifier, FileKind
+from econode.project.file_kinds import Classifier, FileKind, has_source_suffix
 from econode.project.file_sets import Store
 from econode.project.filtering import RESULTS_FOLDER
 from econode.project.policy import Hold
@@ -152,7 +152,7 @@ class HeldResults:
             stored = self._history.read(topic)
             records = [self._convert(location, data) for location, data in stored.items()]
             for held in records:
-                held.is_named = len(records) <= _NAMED_BY_0_4
+                held.is_named |= len(records) <= _NAMED_BY_0_4
             had_files = any(held.entry.kind is Kind.FILE for held in records)
             is_deleted = had_files and not self._tree.exists(f"{RESULTS_FOLDER}/{job}".encode())
             if not is_deleted:
@@ -169,10 +169,15 @@ class HeldResults:
         held = Held(entry=entry, reason=Hold.OPAQUE, run=run, runs=[run], location=location)
         held.sent = held.local = local
         held.counts = True
-        kind = Classifier(self._project.folder).classify(os.fsdecode(entry.path), None)
-        if kind is FileKind.CODE:
-            held.is_own_source = bool(local)
-            held.reason = Hold.OWN_SOURCE if local else Hold.CODE
+        name = os.fsdecode(entry.path)
+        kind = Classifier(self._project.folder).classify(name, None)
+        is_users = local not in (b"", self._history.get("delivered", entry.path))
+        if kind is FileKind.CODE or has_source_suffix(name):
+            held.is_own_source = is_users
+            held.reason = Hold.OWN_SOURCE if is_users else Hold.CODE
+        elif is_users:  # the record does not say whether the run had seen this version
+            held.reason = Hold.CHANGED
+            held.is_named = True
         if self.exists(held):
             held.stamp = self._read_stamp(held)
         return held

@@ -8,13 +8,13 @@ import os
 from collections import defaultdict
 from collections.abc import Mapping
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cache, cached_property
 
 from econode.project import file_kinds
 from econode.project.file_kinds import Classifier, FileKind
 from econode.project.file_sets import FileSets, Store, remove_journal_suffix
 from econode.project.policy import Approval, Change, Hold, Origin, Rights, judge
-from node.folders.approvals import Approvals
+from node.folders.approvals import Approvals, find_place
 from node.folders.baseline import Baseline
 from node.folders.local_tree import (
     UNREADABLE,
@@ -22,7 +22,7 @@ from node.folders.local_tree import (
     digest_files,
     fingerprint,
     fold_case,
-    is_litter,
+    is_member,
     to_path,
 )
 from node.folders.repository import TrackedPaths
@@ -33,16 +33,19 @@ from protocols.programs.manifest import Entry, Kind, list_parents
 class Incoming:
     """A change that differs from this machine's `local` version, with its file at `source`.
 
-    `Judge` fills in the other fields. A `hold` that is already set stays.
+    `Judge` fills in the fields from `kind` on, and the `hold`. One that is already set stays.
     """
 
     entry: Entry
     source: bytes
     local: Entry | None
     hold: Hold | None = None
+    is_append: bool = False
     kind: FileKind = FileKind.DATA
     origin: Origin = Origin.ABSENT
     is_own_source: bool = False
+    replaces_result: bool = False
+    is_held_if_new: bool = False
     may_execute: bool = False
     set_root: bytes = b""
     store: Store | None = None
@@ -92,6 +95,12 @@ class Judge:
         self._classifier = Classifier(tree.project.folder, os.fsdecode(terms.working_folder))
         self._tracked = TrackedPaths()
         self._sets = FileSets(self._exists_anywhere)
+        # A seller can make any folder look like a store, so only the user's stores widen a right.
+        self._users_sets = FileSets(self._is_users)
+        self._has_users_source = cache(self._search_users_source)
+
+    def _is_users(self, path: bytes) -> bool:
+        return self._tree.exists(path) and not self._history.get("delivered", path)
 
     def _exists_anywhere(self, path: bytes) -> bool:
         return path in self._changes or path in self._baseline.sent or self._tree.exists(path)
@@ -127,48 +136,62 @@ class Judge:
         return self._name_conflict(path)
 
     def _name_conflict(self, path: bytes) -> Hold:
-        was_sent = self._terms.withheld.isdisjoint((path, *list_parents(path)))
-        return Hold.CHANGED if was_sent else Hold.WITHHELD
+        return Hold.WITHHELD if self._terms.is_withheld(path) else Hold.CHANGED
 
     def apply_policy(self, change: Incoming) -> Hold | None:
         """Classify a change, and return why the seller's rights do not cover it."""
         path = change.entry.path
-        change.origin = self._find_origin(change)
-        change.kind = self._classify(change.entry, change.source)
+        change.origin = self._find_origin(path, change.local_fingerprint)
+        change.kind = new_kind = self._classify(change.entry, change.source)
         if change.local is not None and change.origin is not Origin.ABSENT:
             self._classify_local(change, change.local)
         approval = self._approvals.get(path)
         if approval is Approval.GENERATED_CODE and self._joins_users_folder(change):
             approval = Approval.RESULTS
-        is_journal = change.store is not None and remove_journal_suffix(path) != path
+        database = remove_journal_suffix(path)
+        is_journal = database != path and self._tree.exists(database)
+        if is_journal and change.origin in (Origin.ABSENT, Origin.RUN):
+            # Even a new journal rewrites its database, once that is opened.
+            change.origin = self._find_origin(database, self._tree.read_fingerprint(database))
         facts = Change(
             change.kind,
             change.origin,
             # A journal disappears whenever its database is closed.
             is_deletion=change.entry.kind is Kind.DELETED and not is_journal,
             is_own_source=change.is_own_source,
-            is_in_set=change.store is not None,
+            replaces_result=change.replaces_result,
             is_linked=self._tree.is_linked(path),
         )
         is_output = (path + b"/").startswith(tuple(self._terms.outputs))
         change.may_execute = self._run.is_trusted or approval is not Approval.NONE
         rights = Rights(self._run.is_trusted, is_output, self._terms.may_replace_data, approval)
+        change.is_held_if_new = judge(Change(new_kind, Origin.ABSENT), rights) is not None
         return judge(facts, rights)
 
     def _joins_users_folder(self, change: Incoming) -> bool:
-        """Whether a new file would lie beside the user's own, where tools may pick it up."""
-        parent = change.entry.path.rpartition(b"/")[0]
-        if change.origin is not Origin.ABSENT or not self._tree.exists(parent):
+        """Whether a new file would lie among the user's own, where tools may pick it up."""
+        if change.origin is not Origin.ABSENT:
             return False
-        return not self._history.get("delivered", parent)
+        path = change.entry.path
+        place = find_place(path, self._terms.working_folder)
+        folders = (folder for folder in list_parents(path) if folder.startswith(place))
+        return self._is_users(os.path.dirname(path)) or any(map(self._has_users_source, folders))
 
-    def _find_origin(self, change: Incoming) -> Origin:
-        if not change.local_fingerprint:
+    def _search_users_source(self, folder: bytes) -> bool:
+        if not os.path.isdir(self._tree.locate(folder)):
+            return False
+        paths = self._tree.list_names(folder)
+        return any(
+            file_kinds.has_source_suffix(os.fsdecode(x)) and self._is_users(x) for x in paths
+        )
+
+    def _find_origin(self, path: bytes, local_fingerprint: bytes) -> Origin:
+        if not local_fingerprint:
             return Origin.ABSENT
-        delivered = self._history.get("delivered", change.entry.path)
+        delivered = self._history.get("delivered", path)
         if not delivered:
             return Origin.USER
-        return Origin.RUN if delivered == change.local_fingerprint else Origin.RUN_THEN_USER
+        return Origin.RUN if delivered == local_fingerprint else Origin.RUN_THEN_USER
 
     def _classify(self, entry: Entry, location: bytes) -> FileKind:
         if entry.kind is Kind.DELETED:
@@ -183,11 +206,14 @@ class Judge:
         is_notebook = are_files and local.path.endswith(b".ipynb")
         if is_notebook and file_kinds.have_same_cells(to_path(location), to_path(change.source)):
             change.kind = FileKind.OPAQUE  # it was only executed
+            change.replaces_result = True
             return
         local_kind = self._classify(local, location)
         change.kind = max(change.kind, local_kind)
+        store = self._users_sets.find_store(local.path, local.kind is Kind.FOLDER)
+        change.replaces_result = local_kind is FileKind.OPAQUE or store is not None
         if change.origin is not Origin.RUN and local.kind is not Kind.FOLDER:
-            change.is_own_source = self._is_source(local, local_kind, change.store)
+            change.is_own_source = self._is_source(local, local_kind, store)
 
     def _is_source(self, local: Entry, kind: FileKind, store: Store | None) -> bool:
         name = os.fsdecode(local.path)
@@ -284,7 +310,7 @@ class Judge:
     def _list_final(self, store: Store) -> dict[bytes, Entry]:
         """The files of a store as the run has left it."""
         paths = store.files or self._paths_by_folder[store.root]
-        entries = (self._get_final(path) for path in paths if not is_litter(os.path.basename(path)))
+        entries = (self._get_final(path) for path in paths if is_member(store, path))
         return {entry.path: entry for entry in entries if entry.kind is not Kind.FOLDER}
 
     @cached_property

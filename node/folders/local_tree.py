@@ -45,7 +45,13 @@ def is_folder(location: bytes) -> bool:
     return os.path.isdir(location) and not os.path.islink(location)
 
 
-def is_litter(name: bytes) -> bool:
+def is_member(store: Store, path: bytes) -> bool:
+    """Whether a file within a store is part of its value, unlike a `.gitkeep`."""
+    name = os.path.basename(path)
+    return bool(store.files) or not (_is_litter(name) or judge_name(name) is Omission.HIDDEN)
+
+
+def _is_litter(name: bytes) -> bool:
     return judge_name(name) in (Omission.GENERATED, Omission.EDITOR)
 
 
@@ -92,7 +98,7 @@ class LocalTree:
     def list_names(self, folder: bytes) -> list[bytes]:
         """The paths within a folder, without caches and editors' files. Raises OSError."""
         names = os.listdir(self.locate(folder))
-        return [os.path.join(folder, name) for name in names if not is_litter(name)]
+        return [os.path.join(folder, name) for name in names if not _is_litter(name)]
 
     def list_members(self, store: Store) -> list[bytes]:
         """The existing files of a store. Raises OSError."""
@@ -100,14 +106,17 @@ class LocalTree:
             return []
         if store.files:
             return list(filter(self.exists, store.files))
-        members = []
-        waiting = [store.root]
+        return [path for path in self._list_files(store.root) if is_member(store, path)]
+
+    def _list_files(self, folder: bytes) -> list[bytes]:
+        files = []
+        waiting = [folder]
         while waiting:
             if is_folder(self.locate(path := waiting.pop())):
                 waiting += self.list_names(path)
-            elif path != store.root:
-                members.append(path)
-        return members
+            elif path != folder:
+                files.append(path)
+        return files
 
     def digest_rest(self, store: Store, excepted: Container[bytes]) -> bytes:
         """A digest of a store's files, apart from the `excepted` ones."""
@@ -126,7 +135,7 @@ class LocalTree:
             if not is_folder(self.locate(parent)):
                 return parent not in together
         if entry.kind in (Kind.FILE, Kind.LINK) and is_folder(self.locate(entry.path)):
-            return any(path not in together for path in self.list_members(Store(entry.path)))
+            return any(path not in together for path in self._list_files(entry.path))
         return False
 
     @cached_property

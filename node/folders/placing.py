@@ -9,13 +9,13 @@ import shutil
 import stat
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
-from functools import cached_property
 from typing import NamedTuple
 
 import msgspec
 
+from econode.project.file_sets import remove_journal_suffix
 from econode.project.filtering import CACHE_FOLDERS
-from econode.project.writing import ReplacedFiles, move_file
+from econode.project.writing import move_file
 from node.folders.held import Held
 from node.folders.local_tree import LocalTree, fingerprint, is_folder, to_path
 from node.machine.files import sync_path
@@ -68,6 +68,8 @@ class Step(NamedTuple):
     may_execute: bool = True
     is_own_source: bool = False
     """The user's source stays the user's, even after a run has changed it."""
+    is_append: bool = False
+    """Whether the new file begins with the whole old one."""
 
 
 class Former(msgspec.Struct, array_like=True):
@@ -92,19 +94,36 @@ class Placer:
         self.placed: dict[bytes, bytes] = {}
         """The fingerprint of each path that has been written."""
 
-    @cached_property
-    def backups(self) -> ReplacedFiles:
-        return ReplacedFiles()
-
     def place(self, steps: Collection[Step]) -> None:
         journal = {step.entry.path: self._make_journal_entry(step) for step in steps}
-        self._history.put(self._topic, journal)
+        self._history.put(self._topic, journal | self._back_up_databases(journal))
+        results = [step.entry.path for step in steps if not self._stays_users(step)]
         try:
             self.apply(steps)
         finally:
-            results = (step.entry.path for step in steps if not step.is_own_source)
             delivered = {path: self.placed[path] for path in results if path in self.placed}
             self._history.put("delivered", delivered)
+
+    def _stays_users(self, step: Step) -> bool:
+        """Whether a path is the user's source code, or a notebook that a run has only executed."""
+        path = step.entry.path
+        if not path.endswith(b".ipynb"):
+            return step.is_own_source
+        return self._tree.read_fingerprint(path) not in (b"", self._history.get("delivered", path))
+
+    def _back_up_databases(self, paths: Collection[bytes]) -> dict[bytes, bytes]:
+        """Copy the databases of which only a journal changes: opening one will rewrite it."""
+        entries = {}
+        for path in set(map(remove_journal_suffix, paths)).difference(paths):
+            local = self._tree.read(path)
+            if local is not None and local.kind is Kind.FILE and self.read_former(path) is None:
+                copy = self._tree.project.backups.back_up(
+                    to_path(self._tree.locate(path)), stays=True
+                )
+                delivered = self._history.get("delivered", path) or b""
+                former = Former(Kind.FILE, bytes(copy), delivered, fingerprint(local))
+                entries[path] = msgspec.msgpack.encode(former)
+        return entries
 
     def read_former(self, path: bytes) -> Former | None:
         stored = self._history.get(self._topic, path)
@@ -112,13 +131,14 @@ class Placer:
 
     def _make_journal_entry(self, step: Step) -> bytes:
         path = step.entry.path
-        former = self.back_up(path)
-        if former.kind is Kind.FILE and step.entry.kind is Kind.FILE:
+        if step.entry.kind is Kind.FILE and self._tree.exists(path):
             sync_path(to_path(step.source))
         # An undo goes back to before the job's first write, unless the user has written since.
-        earlier = self.read_former(path)
-        if earlier is not None and earlier.written == self._tree.read_fingerprint(path):
-            former = earlier
+        former = self.read_former(path)
+        if former is None or former.written != self._tree.read_fingerprint(path):
+            former = self.back_up(path)
+        elif not step.is_append:
+            self.back_up(path)
         former.written = fingerprint(step.entry)
         return msgspec.msgpack.encode(former)
 
@@ -131,7 +151,9 @@ class Placer:
             return Former(Kind.LINK, os.readlink(location), delivered)
         if os.path.isdir(location):
             return Former(Kind.FOLDER, b"", delivered)
-        return Former(Kind.FILE, bytes(self.backups.back_up(to_path(location))), delivered)
+        return Former(
+            Kind.FILE, bytes(self._tree.project.backups.back_up(to_path(location))), delivered
+        )
 
     def apply(self, steps: Iterable[Step]) -> None:
         """Write changes whose paths have been backed up."""

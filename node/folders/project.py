@@ -5,12 +5,14 @@ import stat
 import time
 from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import cached_property
 
 import msgspec
 
 from econode.project.environment_secrets import Secrets, contains_credentials
 from econode.project.filtering import judge_name
 from econode.project.ignoring import IGNORE_FILE
+from econode.project.writing import ReplacedFiles
 from node.folders import chunking
 from node.folders.chunking import READ_FLAGS, Stamp, make_stamp
 from node.folders.history import History
@@ -65,6 +67,10 @@ class Project:
         with suppress(msgspec.DecodeError):  # all files are then read again
             stored = self.history.get("index", self._version) or b""
             self._index = msgspec.msgpack.decode(stored, type=dict[bytes, _Indexed])
+
+    @cached_property
+    def backups(self) -> ReplacedFiles:
+        return ReplacedFiles()
 
     def close(self) -> None:
         self.history.close()

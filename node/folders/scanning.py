@@ -189,7 +189,7 @@ class _Scanner:
                 return Omission.OWN_OUTPUT
             return self._add_file(folder, path, location, status, is_forced)
         if stat.S_ISLNK(status.st_mode):
-            return self._add_link(folder, path, is_forced)
+            return self._add_link(folder, path)
         if not stat.S_ISDIR(status.st_mode):
             return Omission.SPECIAL
         if is_environment(location):
@@ -278,7 +278,7 @@ class _Scanner:
 
     # --- links ------------------------------------------------------------------------------------
 
-    def _add_link(self, folder: _Folder, path: bytes, is_forced: bool) -> Omission | None:
+    def _add_link(self, folder: _Folder, path: bytes) -> Omission | None:
         location = self._prefix + path
         target = os.path.realpath(location)
         if content := self._find_link_content(folder, location, target):
@@ -297,7 +297,7 @@ class _Scanner:
         self._scan.links[path] = target
         ignore_rules = folder.ignore_rules.follow_link(location, target)
         behind = folder._replace(trees=(*folder.trees, target), ignore_rules=ignore_rules)
-        return self._add(behind, path, target, os.lstat(target), is_forced)
+        return self._add(behind, path, target, os.lstat(target), is_forced=False)
 
     def _find_link_content(self, folder: _Folder, location: bytes, target: bytes) -> bytes:
         """The text with which a link reaches its target at the seller; empty if that stays."""

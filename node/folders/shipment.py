@@ -4,18 +4,13 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from functools import cached_property
 
+from node.folders import empty_repository
 from node.folders.baseline import Baseline, make_terms
 from node.folders.continuing import Continuation, find_continuation
 from node.folders.project import LocalChunks, Project
 from node.folders.scanning import Scan, scan_project
 from node.folders.scope import Scope
-from protocols.programs.manifest import Entry, Kind, make_key
-
-_GIT_HEAD = b"ref: refs/heads/main\n"
-_EMPTY_REPOSITORY = {
-    b".git/HEAD": Entry(b".git/HEAD", Kind.FILE, make_key(_GIT_HEAD), 0o644),
-    **{path: Entry(path, Kind.FOLDER) for path in (b".git", b".git/objects", b".git/refs")},
-}
+from protocols.programs.manifest import Entry
 
 
 @dataclass(frozen=True)
@@ -30,7 +25,9 @@ class Shipment:
     def entries(self) -> Mapping[bytes, Entry]:
         """The project as a run finds it."""
         entries = self.continuation.lay_over(self.scan.entries)
-        return {**entries, **_EMPTY_REPOSITORY} if self.has_empty_repository else entries
+        if self.has_empty_repository:
+            return {**entries, **empty_repository.make_entries()}
+        return entries
 
     @property
     def has_empty_repository(self) -> bool:
@@ -39,7 +36,8 @@ class Shipment:
 
     def open_chunks(self, entries: Collection[Entry]) -> LocalChunks:
         locations = self.scan.links | self.continuation.locations
-        return LocalChunks(self.project.prefix, entries, locations, [_GIT_HEAD])
+        generated = empty_repository.make_files().values()
+        return LocalChunks(self.project.prefix, entries, locations, generated)
 
     def open_included_chunks(self, _: Collection[Entry]) -> LocalChunks:
         return LocalChunks(b"", self.scan.included.values(), self.scan.links)

@@ -28,7 +28,7 @@ _TOOLS_CACHES = CACHE_FOLDERS | {
     *(b".cache", b".config", b".conda", b".cupy", b".ipython", b".java", b".jupyter", b".keras"),
     *(b".matplotlib", b".npm", b".nv", b".pytensor", b".python_history", b".triton"),
 }
-_TOOLS_TEMPORARY = (b"hsperfdata_", b"pytest-of-", b"torchinductor_", b"ompi.", b"pymp-")
+_TOOLS_TEMPORARY = (b"hsperfdata_", b"pytest-of-", b"torchinductor_", b"ompi.", b"pymp-", b"dvc")
 _NAME_BYTES = 300
 
 

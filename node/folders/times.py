@@ -28,6 +28,7 @@ def find_edits(
         try:
             modified_ns = os.lstat(tree.locate(path)).st_mtime_ns
         except OSError:
+            edits[path] = time.time_ns()  # it is gone, which dates no result
             continue
         if entry.kind is Kind.FILE and modified_ns != entry.modified_ns:
             edits[path] = modified_ns

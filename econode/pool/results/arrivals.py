@@ -22,7 +22,7 @@ from econode.pool.capture.offer_rules import OfferRules
 from econode.pool.progress import Warner
 from econode.pool.results.notes import Notes
 from econode.project.file_kinds import Classifier, FileKind, has_source_suffix
-from econode.project.file_sets import FileSets
+from econode.project.file_sets import FileSets, remove_journal_suffix
 from econode.project.filtering import is_version_control, judge_name
 from econode.project.open_files import find_open_for_writing
 from econode.project.policy import Change, Hold, Origin, Rights, judge
@@ -303,7 +303,11 @@ class FileSaver:
 def _refuse_open_and_broken_sets(call: Call, names: set[str], refusals: dict[str, str]) -> None:
     """Add the open files among a call's changes to `refusals`, and all of a set that has one."""
     prefix = os.fsencode(os.path.join(call.context.folder, ""))
-    sets = FileSets(lambda path: os.fsdecode(path) in names or os.path.lexists(prefix + path))
+
+    def exists(path: bytes) -> bool:
+        return os.fsdecode(path) in names or os.path.lexists(prefix + path)
+
+    sets = FileSets(exists)
     open_paths = find_open_for_writing([prefix + os.fsencode(name) for name in names])
     roots = {}
     for name in sorted(names):
@@ -311,8 +315,11 @@ def _refuse_open_and_broken_sets(call: Call, names: set[str], refusals: dict[str
         store = sets.find_store(path, name.endswith("/"))
         roots[name] = sets.find_set_folder(path, name.endswith("/")) or (store and store.root)
         companions = [os.fsdecode(file) for file in store.files] if store else []
+        database = remove_journal_suffix(path)
         if prefix + path in open_paths:
             refusals.setdefault(name, _OPEN_REASON)
+        elif os.fsdecode(database) not in names and database != path and exists(database):
+            refusals.setdefault(name, "would rewrite a database, once that is opened")
         elif any(_is_unseen(call, other) for other in companions if other not in names):
             refusals.setdefault(name, "has a journal here that the partner has not seen")
     broken = {root for name, root in roots.items() if root and name in refusals}

@@ -30,6 +30,8 @@ class HomeCaches:
         self._sizes: dict[str, int] = {}
         self._busy: set[str] = set()
         """The folders that a command uses, or that are being removed."""
+        self._cleared: set[str] = set()
+        """The busy folders that are removed once their commands end."""
 
     def load(self) -> None:
         """Blocks."""
@@ -56,13 +58,22 @@ class HomeCaches:
             if size:
                 self._sizes[name] = size
                 os.utime(self._folder / name)
+                await self._remove({name} & self._cleared)
+            self._cleared.discard(name)
 
     def _measure_or_remove(self, name: str) -> int:
         """A folder's size. One that is empty or cannot be measured is removed. Blocks."""
         path = self._folder / name
+        inodes = set[int]()
+
+        def is_counted(status: os.stat_result) -> bool:
+            is_further_link = status.st_ino in inodes
+            inodes.add(status.st_ino)
+            return is_further_link
+
         try:
             path.chmod(0o700)
-            size = folders.measure([path], ENTRIES_MAX)
+            size = folders.measure([path], ENTRIES_MAX, is_counted)
         except (folders.Unmeasurable, OSError):
             size = 0
         if not size:
@@ -70,6 +81,7 @@ class HomeCaches:
         return size
 
     async def clear(self, project: bytes) -> None:
+        self._cleared |= {name for name in self._busy if name.startswith(_name_project(project))}
         await self._remove(name for name in self._sizes if name.startswith(_name_project(project)))
 
     async def evict(self, unused_s: float) -> None:

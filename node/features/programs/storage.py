@@ -213,15 +213,19 @@ class Space:
 
     async def _drop_copies(self) -> None:
         await self.trim_checkouts(0)
-        running = [x.record for x in self.commands.values() if x.record.outcome is None]
-        if not running:
+        await self.trim_included(0)
+        if all(command.record.outcome for command in self.commands.values()):
             folders.empty(self.folder / "shared")
             self.shared_bytes = 0
-        unused = self.included.keys() - {record.included for record in running}
-        with trio.CancelScope(shield=True):
-            for copy in [self.included.pop(recipe) for recipe in unused]:
-                await _to_thread(folders.remove, copy.folder)
         self._cached_manifest = b"", []
+
+    async def trim_included(self, count_max: int) -> None:
+        """Keep only the newest copies of included files, besides those in use."""
+        used = {x.record.included for x in self.commands.values() if x.record.outcome is None}
+        idle = [recipe for recipe in reversed(self.included) if recipe not in used]
+        with trio.CancelScope(shield=True):
+            for copy in [self.included.pop(recipe) for recipe in idle[count_max:]]:
+                await _to_thread(folders.remove, copy.folder)
 
     def _list_needed(self) -> set[bytes]:
         """The manifests of uploads, of results, and of the commands that were not fetched."""

@@ -15,6 +15,7 @@ from node.folders.surroundings import create_surroundings
 from protocols.programs.manifest import Entry, Kind, count_bytes, is_valid_path
 from protocols.programs.messages import SHARED_BYTES_MIN, SHARED_FILES_MAX, Order
 
+_IDLE_COPIES_KEPT = 2
 _ZONES = b"/usr/share/zoneinfo/"
 _to_thread = trio.to_thread.run_sync
 
@@ -71,10 +72,12 @@ class Workspace:
         recipe = self._order.included
         entries = await _to_thread(space.read_entries, [recipe])
         if recipe not in space.included:
+            await space.trim_included(_IDLE_COPIES_KEPT)
             copy = space.make_checkout()
             missing_bytes = await _to_thread(copy.count_missing_bytes, entries)
             await self._storage.ensure_free_bytes(space, missing_bytes)
             await _to_thread(copy.prepare_or_remove, entries)
+            copy.size = missing_bytes  # empty files take room, too
             space.included[recipe] = copy
         mounts = []
         for path, target in self._order.mounts:

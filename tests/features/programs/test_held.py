@@ -44,15 +44,50 @@ def test_another_partner_gets_no_held_result_and_the_user_is_told(tmp_path):
 def test_a_yes_covers_the_same_places_at_the_same_partner_and_never_sources(tmp_path):
     trip = Trip(tmp_path, "mkdir out; touch out/plot.py out/params.yaml")
     trip.screen.answer = "y"
-    first = trip.run("mkdir out/1; echo 1 | tee out/1/a.pt out/1/run.sh out/plot.py step1.pt")
+    first = trip.run("mkdir -p runs/1; echo 1 | tee runs/1/run.sh out/new.py out/plot.py step1.pt")
     assert list_holds(first) == {"out/plot.py": "own-source"}
     trip.accept("out/plot.py")
     trip.screen.answer = None
-    covered = "out/2/a.pt out/2/run.sh step20.pt"
-    others = ["other.pt", "out/conftest.py", "out/params.yaml", "out/plot.py"]
-    report = trip.run(f"mkdir out/2; echo 2 | tee {covered} {' '.join(others)}")
+    covered = "out/2/a.pt runs/2/run.sh step20.pt"
+    others = ["other.pt", "out/2/__init__.py", "out/conftest.py", "out/params.yaml", "out/plot.py"]
+    report = trip.run(f"mkdir out/2 runs/2; echo 2 | tee {covered} {' '.join(others)}")
     assert sorted(list_holds(report)) == others
     assert list(list_holds(trip.run("echo 3 > out/2/a.pt", seller="cy"))) == ["out/2/a.pt"]
+
+
+@pytest.mark.parametrize("disguise", ["touch out/CURRENT", "echo 'PK: a.pkl' > out/a.yaml"])
+def test_a_run_cannot_pass_the_users_files_off_as_results(tmp_path, disguise):
+    trip = Trip(tmp_path, "mkdir out; echo mine | tee out/a.yaml out/a.py")
+    trip.screen.answer = "y"
+    trip.run("touch out/a.pt")
+    trip.screen.answer = None
+    trip.run(disguise)
+    assert "out/a.yaml" in list_holds(trip.run("echo 1 >> out/a.yaml"))
+    trip.run("echo 1 > out/a.py")
+    trip.accept("out")
+    assert (trip.home / "out/a.py").read_text() == "mine\n"
+
+
+def test_a_journal_counts_as_a_change_of_its_database(tmp_path):
+    trip = Trip(tmp_path, "echo mine > a.db; echo replace-data = false > econode.toml")
+    assert list_holds(trip.run("echo 1 > a.db-wal")) == {"a.db-wal": "user-file"}
+    trip.accept(".")
+    shell(trip.home, "echo checkpointed > a.db")
+    assert [x.read_text() for x in tmp_path.glob("cache/replaced/**/a.db")] == ["mine\n"]
+
+
+def test_the_next_run_does_not_tell_the_seller_what_was_withheld(tmp_path):
+    views = []
+    for script in ("", "echo 1 | tee raw/a.csv raw/a.pt", "echo 2 | tee raw/a.csv raw/a.pt"):
+        trip = Trip(tmp_path, f"mkdir raw; echo raw > .econodeignore; {script}")
+        trip.run("mkdir raw; echo 1 | tee raw/a.csv raw/a.pt")
+        views.append(trip.list_sent())
+    assert views == [["raw/a.pt"]] * 3
+
+
+def test_a_hidden_file_does_not_block_its_store(tmp_path):
+    trip = Trip(tmp_path, "mkdir a.zarr; touch a.zarr/0 a.zarr/.gitkeep")
+    assert trip.run("echo 1 > a.zarr/0", is_trusted=True).held == []
 
 
 def test_accepting_all_overwrites_only_what_a_message_has_named(tmp_path):
@@ -103,6 +138,7 @@ def test_an_executed_notebook_is_a_result_and_an_edited_one_is_source(tmp_path):
     )
     trip = Trip(tmp_path, write % ("x", ""))
     assert list_holds(trip.run(write % ("x", "1"))) == {"a.ipynb": "opaque"}
+    trip.accept(".")
     assert list_holds(trip.run(write % ("y", "1"))) == {"a.ipynb": "own-source"}
 
 

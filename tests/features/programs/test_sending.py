@@ -63,6 +63,7 @@ def test_no_yes_sends_secrets_or_ignored_files_through_links(tmp_path):
     mkdir -p ../.ssh ../store/set ../store/raw; cd ../store; touch ../.ssh/config set/a set/b raw/c
     printf 'raw\\nset/b\\n' > .econodeignore; ln -s .. set/up; cd ../project
     ln -s ../.ssh keys; ln -s ../store/set ../store/raw .; ln -s ../.ssh/config c.txt; ln -s / all
+    touch set/id_rsa; echo '!id_rsa' > .econodeignore
     """
     trip = Trip(tmp_path, script)
     trip.screen.answer = "y"
@@ -148,8 +149,8 @@ def test_any_output_can_be_searched_for_paths(tmp_path):
 
 def test_dvc_gets_a_repository_without_any_history(tmp_path):
     trip = Trip(tmp_path, f"mkdir .dvc; touch .dvc/config; {COMMIT}")
-    report = trip.run("git rev-parse --git-dir; git ls-files")
-    assert (trip.output, report.refused) == (".git\n", {})
+    report = trip.run("git fsck; git log --format=%s; git ls-files")
+    assert (trip.output, report.refused) == ("Empty\n", {})
 
 
 @pytest.mark.skipif(

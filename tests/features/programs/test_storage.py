@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from node.features.programs import storage
+from node.features.programs.caches import HomeCaches
 from node.features.programs.hosted import HostedCommand, Record
 from node.folders import chunking
 from node.folders.chunking import cut_bytes
@@ -35,6 +36,19 @@ def test_a_huge_file_has_few_chunks_and_an_insertion_changes_few(monkeypatch):
     assert len(chunks) < 130
     _, changed = cut_bytes(data[:MB] + b"inserted" + data[MB:])
     assert len(changed.keys() - chunks.keys()) < 10
+
+
+async def test_a_cache_counts_each_file_once_and_is_cleared_even_while_in_use(tmp_path):
+    caches = HomeCaches(tmp_path)
+    async with caches.lend(b"/p") as folder, caches.lend(b"/p") as other:
+        assert folder != other
+        (folder / "a").write_bytes(bytes(MB))
+        os.link(folder / "a", folder / "b")
+    assert MB < caches.count_bytes() < 2 * MB
+    async with caches.lend(b"/p") as folder:
+        await caches.clear(b"/p")
+        assert (folder / "a").exists()
+    assert (caches.count_bytes(), folder.exists()) == (0, False)
 
 
 async def test_the_quota(tmp_path, monkeypatch):

@@ -63,7 +63,10 @@ def _forget_answers(roots: list[str], peer: str) -> None:
 def _forget_root(seller: Seller, root: str) -> None:
     path = os.fsencode(root)
     try:
+        deadline_s = time.monotonic() + _TIMEOUT_SECONDS
         while not seller.ask(Forget(path), Done).is_taken:
+            if time.monotonic() > deadline_s:
+                raise seller.make_problem("it is storing other files; try again later")
             time.sleep(_RETRY_SECONDS)
     except Problem:
         if not seller.with_timeout(0).ask(Probe(b"", path, "", b""), Done).revision:

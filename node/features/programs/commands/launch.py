@@ -229,6 +229,7 @@ class Launch:
             for line in self.make_notices().list_before_run(answered, bool(new_sellers)):
                 self.display.print_status(line)
         root = self.shipment.scope.root
+        self.consent.note_root(root)
         self._environment = self._capture_environment(root, self.display.print_status)
         for bid in bids:
             if not self._revisions[bid.peer]:

@@ -77,7 +77,9 @@ class Notices:
                 parts.append(lead + os.fsdecode(path))
                 options.append(option)
         if left:
-            parts.append(self._names.summarize_reasons({x: why.value for x, why in left.items()}))
+            parts.append(
+                self._names.summarize_reasons({path: self._explain(path) for path in left})
+            )
         includes = sorted(set(map(self._suggest_include, left.keys() & self._scan.wanted.keys())))
         options += includes if len(includes) <= _OPTIONS_SUGGESTED else ["--include PATH"]
         line = f"staying here: {'; '.join(parts)}"
@@ -87,6 +89,13 @@ class Notices:
             line += f". To send more: {' '.join(options)}"
         if parts:
             yield line
+
+    def _explain(self, path: bytes) -> str:
+        extra = self._scan.wanted.get(path)
+        if extra is None or extra.kind is not ExtraKind.LINK:
+            return self._scan.left[path].value
+        folder = extra.path if os.path.isdir(extra.path) else os.path.dirname(extra.path)
+        return f"it is a link into {os.fsdecode(folder)}"
 
     def _suggest_include(self, path: bytes) -> str:
         extra = self._scan.wanted[path]
