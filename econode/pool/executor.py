@@ -59,11 +59,11 @@ from econode.pool.results.endings import CallCompleter
 from econode.pool.results.intake import Intake
 from econode.pool.results.review import Review
 from econode.pool.scheduling.model import Policy, Stage
+from econode.project.filtering import RESULTS_FOLDER
 from econode.runtime.function_call import TOLERANCE
 
 P = ParamSpec("P")
 T = TypeVar("T")
-_RESULTS = "econode-results"
 _DASK_TASKS = 256
 """The Executor's `_max_workers`. Dask reads that attribute, and submits so many tasks at once."""
 _TICK_SECONDS = 0.05
@@ -236,7 +236,7 @@ class Executor(concurrent.futures.Executor):
         )
         review = Review(self._dispatcher, options.variables, frozenset(trust), self._rules)
         arrivals = FileSaver(
-            Path(_RESULTS if folder is None else folder).absolute(),
+            Path(RESULTS_FOLDER if folder is None else folder).absolute(),
             self._rules,
             redirects_returned=folder is not None and not self._rules.roots,
             allows_writes=self._takes_files,

@@ -8,7 +8,7 @@ from node.folders.approvals import Approvals
 from node.folders.baseline import load_terms
 from node.folders.held import Held, HeldResults, get_job, group_by_unit
 from node.folders.local_tree import LocalTree, fingerprint, fold_case
-from node.folders.placing import Placer, Report, Step
+from node.folders.placing import Placer, Report, Step, name_placed_topic
 from node.folders.project import Project
 from node.folders.scope import is_within
 from protocols.programs.manifest import Entry, Kind
@@ -37,7 +37,9 @@ class Acceptance:
 
     def list_held(self) -> list[Held]:
         with self._history.lock_folder():
-            return [held for unit in self._list_units() for held in unit if self._exists(held)]
+            return [
+                held for unit in self._list_units() for held in unit if self._results.exists(held)
+            ]
 
     def note_named(self) -> None:
         """Record that the user has been shown all the job's held changes."""
@@ -82,9 +84,6 @@ class Acceptance:
             if any(self._job in map(get_job, (held.run, *held.runs)) for held in unit)
         ]
 
-    def _exists(self, held: Held) -> bool:
-        return self._results.exists(held)
-
     def _has_changed(self, held: Held) -> bool:
         harmless = held.local, fingerprint(held.entry)
         return self._tree.read_fingerprint(held.entry.path) not in harmless
@@ -92,14 +91,13 @@ class Acceptance:
     def _accept(self, choice: _Choice) -> Report:
         report = Report()
         with self._history.lock_folder():
-            units = [unit for unit in self._list_units() if any(map(self._exists, unit))]
+            units = [unit for unit in self._list_units() if any(map(self._results.exists, unit))]
             units.sort(key=lambda unit: not unit[0].counts)  # of two rivals, the first one wins
             wanted = [unit for unit in units if any(map(choice.is_wanted, unit))]
             steps, accepted = self._plan(wanted, choice, report)
             placer = Placer(self._tree, self._job, report)
             placer.place(steps.values())
-            # A later fetch of a job that still runs must not take these files for the user's.
-            self._history.put(f"job {self._job}  placed", placer.placed)
+            self._history.put(name_placed_topic(self._job), placer.placed)
             self._results.drop([x for x in accepted if x.entry.path not in report.refused])
             report.replaced = {held.entry.path for held in accepted if held.local}
         report.held = self.list_held()
@@ -113,7 +111,7 @@ class Acceptance:
         written: dict[bytes, Entry] = {}
         accepted = []
         for unit in units:
-            present = list(filter(self._exists, unit))
+            present = list(filter(self._results.exists, unit))
             obstacle = self._find_obstacle(unit, choice)
             if not open_paths.isdisjoint(self._list_affected(unit)):
                 obstacle = "it is open here; close it, and accept it again"
@@ -151,7 +149,7 @@ class Acceptance:
         has_surplus = bool(self._list_surplus(unit))
         for held in unit:
             path = held.entry.path
-            if not self._exists(held):
+            if not self._results.exists(held):
                 # An interrupted acceptance has moved the file already, or the user has deleted it.
                 if held.store and self._tree.read_fingerprint(path) != fingerprint(held.entry):
                     return "one of its held files is gone; `econode job fetch` brings it again"

@@ -98,9 +98,8 @@ class Checkout:
         stale = {path for path, entry in self._entries.items() if wanted.get(path) != entry}
         for path in sorted(stale, reverse=True):
             self._remove(path)
-        new = [
-            wanted[path] for path in sorted(wanted) if path in stale or path not in self._entries
-        ]
+        new_paths = (wanted.keys() - self._entries.keys()) | (wanted.keys() & stale)
+        new = [wanted[path] for path in sorted(new_paths)]
         chunks = read_chunks(read or self._store.get, new)
         for entry in new:
             target = self._prefix + entry.path

@@ -22,7 +22,7 @@ from node.folders import appending, times
 from node.folders.held import INERT_SUFFIX, Held, HeldResults
 from node.folders.judging import Incoming, Judge, Run
 from node.folders.local_tree import LocalTree, fingerprint, fold_case, is_folder, to_path
-from node.folders.placing import Placer, Report, Step
+from node.folders.placing import Placer, Report, Step, name_placed_topic
 from node.folders.project import LocalChunks, Project
 from node.folders.staging import Download, stage
 from protocols.programs.manifest import Entry, Kind, list_parents
@@ -46,7 +46,7 @@ class Delivery:
         self._results = HeldResults(project)
         self.report = Report()
         self._placer = Placer(self._tree, run.job, self.report)
-        self._placed_topic = f"job {run.job} {run.part} placed"
+        self._placed_topic = name_placed_topic(run.job, run.part)
 
     def deliver(self, reported: Sequence[Entry], download: Download) -> None:
         placed = self._history.read(self._placed_topic)
@@ -166,6 +166,8 @@ class Delivery:
         if former := self._placer.read_former(path):
             return former.written == self._tree.read_fingerprint(path)
         start = self._baseline.overlay.get(path)
+        if self._run.part:  # another part may have rewritten it with the same content
+            start = self._baseline.get_start(path)
         return start is not None and fingerprint(start) == self._tree.read_fingerprint(path)
 
     def _list_local_chunks(self, files: list[Entry], known: set[bytes]) -> LocalChunks:
@@ -206,6 +208,7 @@ class Delivery:
                 change.local = Entry(path, Kind.DELETED)
             if path in staged:
                 self._handle_appends(change, judge, placed)
+                self._note_permissions(entry)
             if change.hold or self._differs(change) or self._is_right_guess(change, judge):
                 incoming[path] = change
             elif path in staged:
@@ -244,6 +247,11 @@ class Delivery:
         has_other_mode = (entry.mode ^ change.local.mode) & stat.S_IXUSR
         was_changed_by_run = (entry.mode ^ sent.mode) & stat.S_IXUSR
         return bool(has_other_mode and (was_changed_by_run or self._is_own_work(entry.path)))
+
+    def _note_permissions(self, entry: Entry) -> None:
+        sent = self._baseline.sent.get(entry.path)
+        if sent and sent.kind is Kind.FILE and (sent.mode ^ entry.mode) & stat.S_IWUSR:
+            self.report.remarks[entry.path] = "the run's chmod was not applied"
 
     def _is_right_guess(self, change: Incoming, judge: Judge) -> bool:
         """Whether a file equals a withheld one, and its absence from the next run would say so."""
@@ -336,6 +344,7 @@ class Delivery:
                 path = change.entry.path
                 held = carried.get(path) or self._take(change)
                 assert change.hold is not None
+                held.is_named &= held.reason is change.hold
                 held.reason = change.hold
                 held.is_own_source = change.is_own_source
                 earlier = [run for run in held.runs if run != self._run.name]

@@ -83,6 +83,11 @@ class Former(msgspec.Struct, array_like=True):
     """The fingerprint of what the job has put there."""
 
 
+def name_placed_topic(job: str, part: str = "") -> str:
+    """The history's topic for what Econode has written for a run. A fetch may replace that."""
+    return f"job {job} {part} placed"
+
+
 class Placer:
     """Applies the changes of one job. The caller has the folder's lock. Methods raise OSError."""
 
@@ -151,6 +156,8 @@ class Placer:
             return Former(Kind.LINK, os.readlink(location), delivered)
         if os.path.isdir(location):
             return Former(Kind.FOLDER, b"", delivered)
+        if os.stat(location).st_nlink > 1:
+            self._report.remarks[path] = "its other hard links keep the old content"
         return Former(
             Kind.FILE, bytes(self._tree.project.backups.back_up(to_path(location))), delivered
         )
@@ -162,6 +169,8 @@ class Placer:
             # The last check, since an earlier step may have made a link under another spelling.
             if self._tree.is_behind_link(path):
                 self._report.refused[path] = "a folder above it is a link here"
+            elif step.entry.kind is Kind.DELETED and not self._tree.exists(path):
+                self.placed[path] = b""
             elif self._clear(step.entry):
                 self._write(step)
                 self.placed[path] = fingerprint(step.entry)

@@ -3,7 +3,7 @@
 import os
 import stat
 import time
-from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
 
@@ -67,6 +67,7 @@ class Project:
         with suppress(msgspec.DecodeError):  # all files are then read again
             stored = self.history.get("index", self._version) or b""
             self._index = msgspec.msgpack.decode(stored, type=dict[bytes, _Indexed])
+        self.has_index = bool(self._index)
 
     @cached_property
     def backups(self) -> ReplacedFiles:
@@ -75,17 +76,23 @@ class Project:
     def close(self) -> None:
         self.history.close()
 
-    def save_index(self, present: Container[bytes]) -> None:
+    def save_index(self, *present: Iterable[bytes]) -> None:
         if self._is_index_changed:
             self._is_index_changed = False
-            kept = {path: known for path, known in self._index.copy().items() if path in present}
+            self.has_index = True
+            index = self._index
+            kept = {path: index[path] for paths in present for path in paths if path in index}
             self.history.forget("index")
             self.history.put("index", {self._version: msgspec.msgpack.encode(kept)})
 
-    def has_plain_name(self, path: bytes) -> bool:
-        """Whether the index knows that a file's name passes the filter, which is slow."""
+    def find_plain(self, path: bytes, status: os.stat_result) -> Entry | None:
+        """A file's entry, if the index knows that neither its name nor its content is private."""
         indexed = self._index.get(path)
-        return indexed is not None and indexed.has_plain_name
+        if indexed is None or indexed.has_secret or not indexed.has_plain_name:
+            return None
+        if indexed.stamp != make_stamp(status) or indexed.secrets_digest != self._secrets_digest:
+            return None
+        return _make_entry(path, indexed.recipe, status)
 
     def read_entry(self, path: bytes, location: bytes) -> Entry:
         """What is at a location now. Raises OSError."""
@@ -115,9 +122,7 @@ class Project:
             indexed.has_secret = contains_credentials(head, self._secrets)
             indexed.secrets_digest = self._secrets_digest
             self._is_index_changed = True
-        mode = status.st_mode & 0o777
-        entry = Entry(path, Kind.FILE, indexed.recipe, mode, max(0, status.st_mtime_ns))
-        return entry, indexed.has_secret
+        return _make_entry(path, indexed.recipe, status), indexed.has_secret
 
     def _index_file(
         self, path: bytes, location: bytes, status: os.stat_result, on_read: Callable[[int], None]
@@ -148,6 +153,10 @@ class Project:
         return indexed
 
 
+def _make_entry(path: bytes, recipe: bytes, status: os.stat_result) -> Entry:
+    return Entry(path, Kind.FILE, recipe, status.st_mode & 0o777, max(0, status.st_mtime_ns))
+
+
 class LocalChunks:
     """Reads chunks from files below `prefix`, or at the `locations` of those that lie elsewhere.
 
@@ -166,6 +175,9 @@ class LocalChunks:
         self._generated = {manifest.make_key(chunk): chunk for chunk in generated}
         self.offsets: dict[bytes, tuple[bytes, int]] = {}
         for entry in entries:
+            if len(entry.recipe) == manifest.KEY_BYTES:  # most files are one chunk
+                self.offsets[entry.content] = entry.path, 0
+                continue
             offset = 0
             for key in manifest.split_keys(entry.recipe):
                 self.offsets[key] = entry.path, offset

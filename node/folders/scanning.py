@@ -3,11 +3,11 @@
 import os
 import stat
 import time
-from collections import ChainMap, Counter
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -72,7 +72,7 @@ def scan_project(
 ) -> Scan:
     """List and hash the files to send. `on_read` gets each chunk's size. Raises Problem."""
     scan = _Scanner(project, scope, on_read).run()
-    project.save_index(ChainMap[bytes, Any](scan.entries, scan.included, scan.left))
+    project.save_index(scan.entries, scan.included, scan.left)
     return scan
 
 
@@ -142,7 +142,7 @@ class _Scanner:
     def _visit_waiting(self) -> None:
         while self._waiting:
             folder = self._waiting.pop()
-            for name in self._list_names(folder):
+            for name in self._add_plain_files(folder, self._list_names(folder)):
                 try:
                     self._visit(folder, name)
                 except FileNotFoundError:  # it was deleted meanwhile
@@ -158,13 +158,37 @@ class _Scanner:
             raise Problem("too-large", detail, remedy=f"name some in {IGNORE_FILE}")
         return names
 
+    def _add_plain_files(self, folder: _Folder, names: list[bytes]) -> list[bytes]:
+        """Add the unchanged ordinary files by a short way, and return the other names."""
+        rules = folder.ignore_rules
+        if not (names and self._project.has_index) or folder.restriction or rules.is_folder_ignored:
+            return names
+        others = []
+        descriptor = os.open(self._prefix + folder.prefix, os.O_RDONLY)
+        try:
+            for name in names:
+                path = folder.prefix + name
+                status = os.lstat(name, dir_fd=descriptor)
+                entry = self._project.find_plain(path, status)
+                if rules.patterns and rules.judge(self._prefix + path, False) is Verdict.IGNORED:
+                    entry = None
+                if entry is None or (status.st_dev, status.st_ino) in self._own_outputs:
+                    others.append(name)
+                else:
+                    self._entries[path] = entry
+        except OSError:  # the long way names the file, or skips it if it is gone
+            return names
+        finally:
+            os.close(descriptor)
+        return others
+
     def _visit(self, folder: _Folder, name: bytes) -> None:
         path = folder.prefix + name
         location = self._prefix + path
         status = os.lstat(location)
         verdict = folder.ignore_rules.judge(location, stat.S_ISDIR(status.st_mode))
         is_forced = verdict is Verdict.FORCED
-        omission = None if self._project.has_plain_name(path) else _judge_path(path, name)
+        omission = _judge_path(path, name)
         if omission is Omission.GENERATED:
             if name == RESULTS_FOLDER.encode():
                 self._scan.results_folders.append(location)
@@ -331,6 +355,9 @@ class _Surveyor(_Scanner):
         super().__init__(project, scope, lambda _: None)
         self._open_extras = sorted(open_extras, key=lambda extra: -len(extra.path))
         self.survey = Survey()
+
+    def _add_plain_files(self, folder: _Folder, names: list[bytes]) -> list[bytes]:
+        return names
 
     def _has_consent(self, path: bytes, extra: Extra) -> bool:
         if extra not in self._scope.extras:

@@ -10,7 +10,10 @@ from econode.project.secret_files import to_utf8
 from node.problem import Problem
 
 _Path = Annotated[str, msgspec.Meta(pattern=r"^[^\x00]+$")]
-_REMEDY = "correct it; the keys are root, include, outputs, cores, memory and replace-data"
+_REMEDY = (
+    'these can be set: root = ".", include = ["../data"], outputs = ["out"], cores = 4,'
+    ' memory = "8GiB", replace-data = false'
+)
 
 
 class Settings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="kebab"):

@@ -2,8 +2,8 @@
 
 import os
 import time
-from collections.abc import Callable, Collection
-from contextlib import suppress
+from collections.abc import Callable, Collection, Iterator
+from contextlib import contextmanager, suppress
 
 from msgspec.structs import replace
 
@@ -24,16 +24,19 @@ def find_edits(
     recent_ns = baseline.terms.sent_ns - _COARSEST_TICK_NS
     edits = {}
     changed_folders = [b""]
-    for path, entry in baseline.sent.items():
-        try:
-            modified_ns = os.lstat(tree.locate(path)).st_mtime_ns
-        except OSError:
-            edits[path] = time.time_ns()  # it is gone, which dates no result
-            continue
-        if entry.kind is Kind.FILE and modified_ns != entry.modified_ns:
-            edits[path] = modified_ns
-        elif entry.kind is Kind.FOLDER and modified_ns >= recent_ns:
-            changed_folders.append(path)
+    with _open_folder(tree.locate(b"")) as root:  # short paths are found sooner
+        for path, entry in baseline.sent.items():
+            try:
+                modified_ns = os.lstat(tree.links.get(path, path), dir_fd=root).st_mtime_ns
+            except OSError:
+                edits[path] = time.time_ns()  # it is gone, which dates no result
+                continue
+            if modified_ns == entry.modified_ns:
+                continue
+            if entry.kind is Kind.FILE:
+                edits[path] = modified_ns
+            elif entry.kind is Kind.FOLDER and modified_ns >= recent_ns:
+                changed_folders.append(path)
     for folder in changed_folders if seeks_new else ():
         with suppress(OSError):
             for name in os.listdir(tree.locate(folder)):
@@ -46,6 +49,15 @@ def find_edits(
         for path, edited_ns in edits.items()
         if edited_ns >= recent_ns and not is_delivered(path)
     }
+
+
+@contextmanager
+def _open_folder(location: bytes) -> Iterator[int]:
+    descriptor = os.open(location, os.O_RDONLY)
+    try:
+        yield descriptor
+    finally:
+        os.close(descriptor)
 
 
 def correct_times(entries: Collection[Entry], edits: Collection[int]) -> list[Entry]:

@@ -11,7 +11,7 @@ from econode.project.writing import PARTIAL_PREFIX
 from node.folders.baseline import load_terms
 from node.folders.held import INERT_SUFFIX, Held, HeldResults, get_job
 from node.folders.local_tree import LocalTree, fingerprint, is_folder
-from node.folders.placing import Former, Placer, Report, Step
+from node.folders.placing import Former, Placer, Report, Step, name_placed_topic
 from node.folders.project import Project
 from protocols.programs.manifest import Entry, Kind
 
@@ -45,6 +45,8 @@ def undo(project: Project, job: str) -> Report:
         finally:
             history.put("delivered", {path: journal[path].delivered for path in placer.placed})
             history.forget(topic, placer.placed)
+            restored = {path: tree.read_fingerprint(path) for path in placer.placed}
+            history.put(name_placed_topic(job), restored)
         _restore_held(project, job, report)
     return report
 
@@ -94,7 +96,7 @@ def _restore_held(project: Project, job: str, report: Report) -> None:
             held.runs = [run for run in held.runs if get_job(run) != job] or [held.run]
         elif held.counts:
             held.counts = False
-            report.remarks[held.entry.path] = "it stays held, and later runs do not start from it"
+            report.remarks[held.entry.path] = "this job's version stays held, but no longer counts"
     taken = {held.entry.path for held in records if held.counts}
     topic = f"job {job} superseded"
     for data in project.history.read(topic).values():

@@ -108,23 +108,29 @@ def decode_manifest(data: bytes) -> list[Entry]:
         raise InvalidSchema(f"the manifest cannot be read: {error}") from None
     previous = b""
     leaves = set[bytes]()
+    checked_folder = b""
     for entry in entries:
         if entry.path <= previous or not is_valid_path(entry.path):
             raise InvalidSchema(f"expected sorted relative paths, got {entry.path[:80]!r}")
         previous = entry.path
         count_bytes(entry.recipe)  # raises for a malformed recipe
-        has_valid_target = (
-            0 < len(entry.content) <= _TARGET_BYTES_MAX and b"\0" not in entry.content
-        )
-        if entry.kind is Kind.LINK and not has_valid_target:
+        if entry.kind is Kind.LINK and not _is_valid_target(entry.content):
             raise InvalidSchema(f"the link {entry.path[:80]!r} has no valid target")
-        if entry.kind is not Kind.DELETED and not leaves.isdisjoint(list_parents(entry.path)):
-            raise InvalidSchema(f"{entry.path[:80]!r} lies below a file or a link")
+        # A folder sorts before its entries, so one check holds for all that follow in it.
+        folder = entry.path.rpartition(b"/")[0]
+        if folder != checked_folder and entry.kind is not Kind.DELETED:
+            if not leaves.isdisjoint(list_parents(entry.path)):
+                raise InvalidSchema(f"{entry.path[:80]!r} lies below a file or a link")
+            checked_folder = folder
         if entry.kind in (Kind.FILE, Kind.LINK):
             leaves.add(entry.path)
         elif entry != Entry(entry.path, entry.kind):
             raise InvalidSchema(f"{entry.path[:80]!r} is no file, but has a file's fields")
     return entries
+
+
+def _is_valid_target(target: bytes) -> bool:
+    return 0 < len(target) <= _TARGET_BYTES_MAX and b"\0" not in target
 
 
 def list_parents(path: bytes) -> list[bytes]:

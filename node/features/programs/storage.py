@@ -61,6 +61,7 @@ class Space:
         self.last_used_at = time.time()
         self.shared_bytes = 0
         self._cached_manifest: tuple[bytes, list[Entry]] = b"", []
+        self._cached_tree: tuple[tuple[bytes, ...], Entries] = (), {}
 
     def load(self) -> None:
         """Read the commands of earlier starts, and delete the files that none needs. Blocks."""
@@ -109,10 +110,14 @@ class Space:
 
     def read_entries(self, manifests: Sequence[bytes]) -> Entries:
         """Blocks. Raises OSError or InvalidBytes."""
+        cached_manifests, entries = self._cached_tree
+        if cached_manifests == tuple(manifests):
+            return entries
         entries = {
             entry.path: entry for recipe in manifests for entry in self.read_manifest(recipe)
         }
         check_tree(entries)
+        self._cached_tree = tuple(manifests), entries
         return entries
 
     def tidy_after(self, command: HostedCommand) -> None:
@@ -218,6 +223,7 @@ class Space:
             folders.empty(self.folder / "shared")
             self.shared_bytes = 0
         self._cached_manifest = b"", []
+        self._cached_tree = (), {}
 
     async def trim_included(self, count_max: int) -> None:
         """Keep only the newest copies of included files, besides those in use."""

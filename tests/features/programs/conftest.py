@@ -1,3 +1,5 @@
+"""Gives each test its own record of projects."""
+
 import pytest
 
 from tests.features.programs.trips import OPENED

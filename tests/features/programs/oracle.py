@@ -133,7 +133,7 @@ class Oracle:
                 is_file = isinstance(before.get(path), tuple)
                 assert not is_file or now.get(path) == before[path], f"lost update of {path}"
         # The line about what was written must not count as naming a difference.
-        warnings = text[re.search("held in|note:|not delivered|$", text).start() :]
+        warnings = text[re.search("held in|out of date|note:|not delivered|$", text).start() :]
         assert [x for x in differences if not is_named(x, warnings)] == [], "unnamed difference"
         for store in STORES:
             old, new, present = (

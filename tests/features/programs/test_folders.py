@@ -142,12 +142,14 @@ def test_only_changed_chunks_travel_in_both_directions(tmp_path):
         ("data/\n!note.txt", "a.log note.txt"),
     ],
 )
-def test_what_stays_behind(tmp_path, lines, sent):
+def test_what_stays_behind(tmp_path, monkeypatch, lines, sent):
+    monkeypatch.setattr("node.folders.project._SETTLED_NS", -1)
     files = ".git/config env/pyvenv.cfg .Rprofile a.log data/b.csv data/.env data/id_rsa"
     trip = Trip(tmp_path, f"mkdir .git env data; touch {files}; ln -s .. up; mkfifo pipe")
     (trip.home / "note.txt").write_text(KEY)
     (trip.home / ".econodeignore").write_text(lines)
     for _ in range(2):  # the second scan uses the index
+        trip.project = None
         trip.send()
         assert sorted(trip.job.shipment.entries) == sent.encode().split()
 

@@ -5,6 +5,7 @@ import shutil
 import pytest
 
 from econode.project import open_files
+from node.folders.baseline import note_delivered
 from node.folders.undoing import undo
 from tests.features.programs.trips import Trip, list_holds, read_tree, shell
 
@@ -158,6 +159,26 @@ def test_after_an_undo_the_next_run_starts_where_that_one_did(tmp_path):
     assert [train(trip), train(trip)] == [1, 2]
     undo(trip.project, trip.job.id)
     assert train(trip) == 2
+
+
+def test_a_fetch_after_an_undo_delivers_again(tmp_path):
+    trip = Trip(tmp_path, "echo 1 > a.csv")
+    trip.send()
+    trip.deliver(changes := trip.collect("echo 2 >> a.csv"))
+    note_delivered(trip.project.history, trip.job.id)
+    undo(trip.project, trip.job.id)
+    assert (trip.deliver(changes).held, (trip.home / "a.csv").read_text()) == ([], "1\n2\n")
+
+
+def test_small_differences_are_named_and_a_no_is_not_asked_again(tmp_path):
+    trip = Trip(tmp_path, "mkdir d; touch a.csv c.csv d/e.csv; ln a.csv b.csv")
+    trip.send()
+    trip.screen.answer = "n"
+    report = trip.fetch("echo 1 >> a.csv; chmod -w c.csv; rm -r d; touch d")
+    assert sorted(report.remarks) == [b"a.csv", b"c.csv"]
+    trip.run("true")
+    assert "out of date here: d, d/e.csv." in trip.screen.lines[-1]
+    assert len(trip.screen.questions) == 1
 
 
 def test_the_umask_applies(tmp_path, monkeypatch):

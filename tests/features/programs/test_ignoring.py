@@ -29,7 +29,8 @@ def draw_lines(chance):
 
 
 @pytest.mark.skipif(not shutil.which("git"), reason="no git")
-def test_both_filters_agree_with_git(tmp_path):
+def test_both_filters_agree_with_git(tmp_path, monkeypatch):
+    monkeypatch.setattr("node.folders.project._SETTLED_NS", -1)
     top = Trip(tmp_path, "git init -q . 2>/dev/null; mkdir -p d/e e/d").home
     for name in FILES:
         (top / name).touch()

@@ -55,7 +55,7 @@ def confirm(
         if new_sellers:
             answer = display.ask("Send it all? (o sends only the folder) [y/N]")
         else:
-            answer = display.ask("Send those too? [y/N]")
+            answer = display.ask("Allow that too? [y/N]")
         if answer in (*YES, *_ONLY) or not new_sellers:
             consent.record(recipients, extras, answer in YES)
             return answer in YES

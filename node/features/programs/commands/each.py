@@ -515,8 +515,10 @@ class EachRunner:
         """Add a run's delivery to the job's, and return why its input has failed, if it has."""
         with self._display.lock:
             self._report.add(report)
-        if not failure and any(held.reason is Hold.CHANGED for held in report.held):
-            return "it changed a file that another run has changed too"
+        clashes = [held.entry.path for held in report.held if held.reason is Hold.CHANGED]
+        if clashes and not failure:
+            name = os.fsdecode(os.path.basename(clashes[0]))
+            return f"another run has written {name} too (a shared log must exist beforehand)"
         return failure
 
     def _give_up_if_idle(self, seller: Seller, began_s: float, unreachable_s: float) -> None:

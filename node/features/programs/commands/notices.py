@@ -71,7 +71,7 @@ class Notices:
         for kind, path in sorted(proposed):
             option = f"--{kind} {self._names.quote(path)}"
             if kind is ExtraKind.OUTPUTS:
-                yield f"{self._consent.settings_file.name} counts for outputs only with {option}"
+                yield f"the setting `outputs` needs your yes on a terminal, or {option}"
             else:
                 lead = "the rest of " if kind is ExtraKind.ROOT else ""
                 parts.append(lead + os.fsdecode(path))

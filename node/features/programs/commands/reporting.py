@@ -21,13 +21,13 @@ OWN_FAILURE_EXIT_CODE = 125
 """The exit code if Econode itself has failed, as with `docker run` and `timeout`."""
 _HEADINGS = {
     Hold.OWN_SOURCE: "your own source code",
-    Hold.CODE: "source code, or a name that tools obey",
+    Hold.CODE: "source code, or a name that tools obey or misread",
     Hold.OPEN: "open for writing here",
     Hold.CHANGED: "also changed here, or by another run",
-    Hold.WITHHELD: "the run had not seen your version",
+    Hold.WITHHELD: "you have this or its folder here, and it was not sent",
     Hold.USER_FILE: "replaces or deletes a file of yours",
     Hold.LINKED: "outside the project, behind a link",
-    Hold.OPAQUE: "checkpoints, binaries or tools' state, which can carry code",
+    Hold.OPAQUE: "checkpoints, binaries, links or tools' state, which can carry code",
     Hold.UNKNOWN: "of an unknown kind, which can carry code",
     Hold.SET: "belongs together with those",
 }
@@ -45,7 +45,8 @@ def has_failed(report: Report) -> bool:
 def list_paths(records: Collection[Held]) -> set[bytes]:
     """The paths of held changes, without the folders that their files imply."""
     paths = {held.entry.path for held in records}
-    return paths - {parent for path in paths for parent in list_parents(path)}
+    files = {held.entry.path for held in records if held.entry.kind in (Kind.FILE, Kind.LINK)}
+    return files | (paths - {parent for path in paths for parent in list_parents(path)})
 
 
 class Reporter:
@@ -70,12 +71,18 @@ class Reporter:
             parts.append(f"{format_count(len(list_paths(report.held)), 'change')} held")
         return "; ".join(parts) or "no file changed"
 
-    def finish(self, report: Report, may_ask: bool) -> None:
-        """Print all that follows a job's summary. If the user then accepts, `report` is updated."""
+    def finish(self, report: Report, may_ask: bool, repeats: bool = False) -> None:
+        """Print all that follows a job's summary. If the user then accepts, `report` is updated.
+
+        Unless it `repeats`, held changes are listed in full only if one of them is new.
+        """
         if report.replaced:
             self._display.print_status(f"to take that back: econode job undo {self._job}")
         self._print_notes(report)
         if not report.held:
+            return
+        if not repeats and all(held.is_named for held in report.held):
+            self._display.print_status(self._describe_outdated(report.held))
             return
         for line in self._describe_held(report.held):
             self._display.print_status(line)
@@ -136,10 +143,11 @@ class Reporter:
         self._display.discard_typed()
         places = self._names.summarize(self._list_places(approvable))
         exception = " What would overwrite your own work stays held." if leaves_some else ""
-        self._display.print_status(
-            f"held files can carry code, which would run as you. A yes also covers {places} in"
-            f" later runs at this partner.{exception}"
-        )
+        if any(held.entry.kind is not Kind.DELETED for held in approvable):
+            self._display.print_status(
+                f"a yes also covers {places} in later runs at this partner. Its files there can"
+                f" carry code, which would run as you.{exception}"
+            )
         return self._display.ask("Accept them? [y/N]") in YES
 
     def _describe_outdated(self, records: list[Held]) -> str:
@@ -148,6 +156,8 @@ class Reporter:
             line += " Close what is open."
         command = f"econode job fetch {self._job} --accept"
         places = self._list_places(list_approvable(records))
+        if all(held.reason is Hold.WITHHELD for held in records):
+            return f"{line} Copy what you need from {self._names.show(RESULTS_FOLDER.encode())}"
         if not places:
             return f"{line} To overwrite your version of one: {command} PATH"
         if len(places) > _PLACES_SUGGESTED:

@@ -104,7 +104,7 @@ def fetch(prefix: str, accepts: bool, paths: Sequence[str], home: Path | None) -
                     report.add(acceptance.accept_all())
                 report.held = acceptance.list_held()
                 reporter = _summarize(display, project, short_id, state, report)
-                reporter.finish(report, may_ask=not accepts)
+                reporter.finish(report, may_ask=not accepts, repeats=not accepts)
     return OWN_FAILURE_EXIT_CODE if has_failed(report) else 0
 
 
@@ -122,7 +122,8 @@ def undo(prefix: str, home: Path | None) -> int:
         if report == Report():
             detail = f"job {short_id} has no delivery left to undo in {project.folder}"
             raise Problem("not-found", detail, remedy="see `econode job list`")
-        _summarize(display, project, short_id, "undone", report)
+        state = "not wholly undone" if report.refused else "undone"
+        _summarize(display, project, short_id, state, report)
     for heading, reasons in (("note", report.remarks), ("not undone", report.refused)):
         if reasons:
             display.print_status(f"{heading}: {names.summarize_reasons(reasons)}")
