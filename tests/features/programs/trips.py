@@ -10,7 +10,7 @@ from itertools import compress, count
 from pathlib import Path
 
 from node.features.programs.commands import asking
-from node.features.programs.commands.notices import Notices
+from node.features.programs.commands.failure_hints import FailureHints
 from node.features.programs.commands.reporting import Reporter
 from node.folders.accepting import Acceptance
 from node.folders.baseline import load_baseline
@@ -106,7 +106,7 @@ class Trip:
         history = self.project.history
         is_first = history.get("sellers", seller.encode()) is None
         history.put("sellers", {seller.encode(): b""})
-        self.notices = Notices(shipment, consent, ["sh"])
+        self.notices = FailureHints(shipment, consent, ["sh"])
         self.screen.lines += self.notices.list_lapsed()
         self.screen.lines += self.notices.list_before_run(consent.read_answers([seller]), is_first)
         keys = list_keys(shipment.entries.values())

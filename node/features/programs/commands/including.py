@@ -3,7 +3,6 @@
 import os
 from contextlib import suppress
 
-from node.containers.spec import find_mount_obstacle
 from node.folders.scope import is_within
 from node.folders.shipment import Shipment
 from node.problem import Problem
@@ -34,6 +33,10 @@ def find_model_cache() -> bytes:
 
 def list_mounts(shipment: Shipment) -> tuple[tuple[bytes, bytes], ...]:
     """Each included path of the manifest, with each place where it appears. Raises Problem."""
+    if not shipment.scan.included:
+        return ()
+    from node.containers.spec import find_mount_obstacle  # slow to import
+
     home = os.path.abspath(os.path.expanduser(b"~"))
     sources = {}
     for path in shipment.scope.list_outside_includes():

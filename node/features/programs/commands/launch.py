@@ -226,7 +226,7 @@ class Launch:
         history.put("sellers", dict.fromkeys(new_sellers, b""))
         if bids:
             answered = self.consent.read_answers(recipients)
-            for line in self.make_notices().list_before_run(answered, bool(new_sellers)):
+            for line in self._make_notices().list_before_run(answered, bool(new_sellers)):
                 self.display.print_status(line)
         root = self.shipment.scope.root
         self.consent.note_root(root)
@@ -251,13 +251,13 @@ class Launch:
             self.consent.settings.replace_data,
             Meter(self.display, "reading").add,
         )
-        for line in self.make_notices().list_lapsed():
+        for line in self._make_notices().list_lapsed():
             self.display.print_status(line)
 
     def rescan(self) -> None:
         self._pack(self.shipment.scope)
 
-    def make_notices(self) -> Notices:
+    def _make_notices(self) -> Notices:
         return Notices(self.shipment, self.consent, self.options.argv)
 
     def make_reporter(self) -> Reporter:

@@ -14,7 +14,6 @@ from node.features.jobs.routes import SHOW
 from node.features.programs.commands import returning, transfer
 from node.features.programs.commands.launch import Launch, describe_cost, explain_no_seller
 from node.features.programs.commands.link import Seller
-from node.features.programs.commands.notices import OUTPUT_TAIL_BYTES
 from node.features.programs.commands.remote import RemoteCommand
 from node.features.programs.commands.reporting import OWN_FAILURE_EXIT_CODE, has_failed
 from node.features.programs.schemas import CommandBid
@@ -26,6 +25,7 @@ from protocols.programs.messages import BATCH_BYTES, STDOUT, Done, Input, Interr
 
 _BID_SECONDS = 2.0
 _BIDS_BEFORE_QUEUEING = 30
+_OUTPUT_TAIL_BYTES = 32 << 10
 _SCANS_MAX = 3
 _PIPE_SECONDS = 1.0
 _GATHER_SECONDS = 0.002
@@ -234,7 +234,7 @@ def _run_in_foreground(launch: Launch, command: RemoteCommand, order: Order) -> 
         if not tail:  # it has begun, so it may have results even if this process is killed
             note_unfetched(history, launch.job)
         tail.extend(data)
-        del tail[:-OUTPUT_TAIL_BYTES]
+        del tail[:-_OUTPUT_TAIL_BYTES]
         display.write(stream, data)
 
     if order.has_input:
@@ -267,7 +267,10 @@ def _run_in_foreground(launch: Launch, command: RemoteCommand, order: Order) -> 
     reporter = launch.make_reporter()
     display.print_status(f"{ending}; {reporter.describe_changes(report)}")
     if outcome.exit_code and not forwarder.interrupts:
-        for line in launch.make_notices().explain_failure(bytes(tail)):
+        from node.features.programs.commands.failure_hints import FailureHints  # slow to import
+
+        hints = FailureHints(launch.shipment, launch.consent, launch.options.argv)
+        for line in hints.explain_failure(bytes(tail)):
             display.print_status(line)
     reporter.finish(report, may_ask=not launch.options.is_confirmed)
     if has_failed(report):
