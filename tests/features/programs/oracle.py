@@ -134,7 +134,8 @@ class Oracle:
                 assert not is_file or now.get(path) == before[path], f"lost update of {path}"
         # The line about what was written must not count as naming a difference.
         warnings = text[re.search("held in|out of date|note:|not delivered|$", text).start() :]
-        assert [x for x in differences if not is_named(x, warnings)] == [], "unnamed difference"
+        unnamed = [path for path in differences if not is_named(path, warnings)]
+        assert not unnamed, f"unnamed difference: {unnamed}\n{text}"
         for store in STORES:
             old, new, present = (
                 {x: tree[x] for x in tree if x.startswith(store)} for tree in (before, result, now)

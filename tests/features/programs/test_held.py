@@ -181,6 +181,13 @@ def test_small_differences_are_named_and_a_no_is_not_asked_again(tmp_path):
     assert len(trip.screen.questions) == 1
 
 
+def test_the_last_line_never_hides_source_code_in_a_folders_count(tmp_path):
+    trip = Trip(tmp_path, "mkdir out; touch out/plot.py")
+    trip.run("cd out; echo 1 | tee plot.py $(seq -f %g.pt 9)")
+    trip.run("true")
+    assert trip.screen.lines[-1].startswith("out of date here: out/plot.py, out/ (9 files).")
+
+
 def test_the_umask_applies(tmp_path, monkeypatch):
     monkeypatch.setattr("node.folders.placing.UMASK", 0o027)
     trip = Trip(tmp_path)

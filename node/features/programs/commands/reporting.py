@@ -130,7 +130,10 @@ class Reporter:
     def _list(self, records: list[Held]) -> str:
         """Name each file that holds code or the user's text, and summarize the others."""
         each = {held.entry.path for held in records if _needs_own_mention(held)}
-        others = {held.entry.path for held in records} - each
+        return self._name(each, {held.entry.path for held in records})
+
+    def _name(self, each: set[bytes], paths: set[bytes]) -> str:
+        others = paths - each
         return ", ".join(filter(None, (self._names.list_each(each), self._names.summarize(others))))
 
     def _list_places(self, records: Collection[Held]) -> list[bytes]:
@@ -151,7 +154,8 @@ class Reporter:
         return self._display.ask("Accept them? [y/N]") in YES
 
     def _describe_outdated(self, records: list[Held]) -> str:
-        line = f"out of date here: {self._names.summarize(list_paths(records))}."
+        sources = {held.entry.path for held in records if held.is_own_source}
+        line = f"out of date here: {self._name(sources, list_paths(records))}."
         if any(held.reason is Hold.OPEN for held in records):
             line += " Close what is open."
         command = f"econode job fetch {self._job} --accept"
