@@ -101,6 +101,7 @@ def test_ci_stops_early_only_for_the_installation_and_the_quick_checks(tmp_path,
     environment = {"PATH": f"{folder}:{os.environ['PATH']}"}
     done = subprocess.run([folder / "run"], env=environment, capture_output=True, text=True)
     assert (tmp_path / "made").read_text().split()[-1] == last
+    assert (tmp_path / "made").read_text().startswith("test\nsetup-all\n")
     assert (done.returncode, f"FAILED: make {failing}" in done.stderr) == (
         (1, True) if failing else (0, False)
     )
