@@ -17,6 +17,7 @@ end. Bytes are `application/octet-stream`.
 _RIGHTS = {
     "anyone": "Needs no token.",
     "read": "Needs a token that may `read`.",
+    "models": "Needs a token for `models`, or one that may `trade`.",
     "trade": "Needs a token that may `trade`.",
     "operate": "Needs a token that may `operate`.",
     "owner": "Needs the owner's token, the one in `api.token`.",

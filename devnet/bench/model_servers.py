@@ -101,7 +101,7 @@ def sell_model(lab: Lab, seller: str, model: Endpoint) -> Endpoint:
 
 
 def make_token(lab: Lab, node: str, name: str) -> Endpoint:
-    made = lab.type(node, "token", "new", name, "--may", "trade", "--spend", "500/day")
+    made = lab.type(node, "token", "new", name, "--may", "models", "--spend", "500/day")
     with open_client(lab.folder / node) as client:
         return Endpoint(f"{client.info.api_url}/openai/v1", made["secret"])
 

@@ -85,9 +85,7 @@ class _Route:
         if {"proof", "cursor"} & inspect.signature(self.handler).parameters.keys():
             statuses.add(409)
         if self.right != "anyone":
-            statuses.add(401)
-        if self.right not in ("anyone", "read"):
-            statuses.add(403)
+            statuses.update((401, 403))
         has_path_parameter = "{" in self.path
         if has_path_parameter or "committee" in inspect.signature(self.handler).parameters:
             statuses.add(404)

@@ -164,7 +164,7 @@ class Tokens:
             raise Problem(
                 "not-allowed",
                 "the owner's token is not accepted on the port for models",
-                remedy="make another: econode token new NAME --may trade --spend 500/day",
+                remedy="make another: econode token new NAME --may models --spend 500/day",
                 status=403,
             )
         if scope["path"].startswith(MODEL_APIS):

@@ -1,7 +1,7 @@
 """Checks that a request's access token has the right that the request's route needs."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, get_args
+from typing import TYPE_CHECKING
 
 from starlette.routing import BaseRoute, Match, Route
 from starlette.types import Scope
@@ -9,16 +9,27 @@ from starlette.types import Scope
 from econode.legacy import find_former
 from node.grants.records import Grant
 from node.grants.words import explain_right
-from node.routes.route import Right
+from node.routes.route import MODEL_APIS, Right
 from node.routes.table import get_right
 from node.schemas.tokens import May
 
-_RIGHTS_ASCENDING: tuple[Right, ...] = get_args(Right)
+_INCLUDED_RIGHTS: dict[May, set[Right]] = {
+    "read": {"anyone", "read"},
+    "models": {"anyone", "models"},
+    "trade": {"anyone", "read", "models", "trade"},
+    "operate": {"anyone", "read", "models", "trade", "operate"},
+}
+"""`models` lacks `read`, because reading reaches the owner's files and results."""
 
 
 def includes(may: May, right: Right) -> bool:
-    """Whether a token with the access level `may` has `right`. Levels include all lower ones."""
-    return _RIGHTS_ASCENDING.index(right) <= _RIGHTS_ASCENDING.index(may)
+    """Whether a token with the access level `may` has `right`."""
+    return right in _INCLUDED_RIGHTS[may]
+
+
+def _may_use(may: May, path: str, right: Right) -> bool:
+    lists_models = right == "read" and path.startswith(MODEL_APIS)
+    return includes(may, right) or (lists_models and includes(may, "models"))
 
 
 class Gate:
@@ -35,7 +46,7 @@ class Gate:
         for route in self._routes:
             if isinstance(route, Route) and route.matches(scope)[0] == Match.FULL:
                 right = get_right(scope["method"], route.path)
-                if not includes(grant.may, right):
+                if not _may_use(grant.may, route.path, right):
                     raise explain_right(grant, right)
                 return
 

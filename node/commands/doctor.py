@@ -22,9 +22,9 @@ debug_app = make_app("Collect diagnostics for a support request.")
 def doctor(home: HomeOption = None, json: JsonOption = False) -> None:
     """Diagnose problems and suggest fixes.
 
-    Checks permissions, configuration, genesis, versions, disk, databases, ports, the announced
-    address, the clock and peers. Changes nothing. Exits with 1 if a check fails, but not for
-    warnings. More checks are possible while the node is running.
+    Checks permissions, configuration, genesis, versions, disk, databases, API tokens, ports, the
+    announced address, the clock and peers. Changes nothing. Exits with 1 if a check fails, but not
+    for warnings. More checks are possible while the node is running.
 
     \b
     Example:

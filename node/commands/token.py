@@ -54,16 +54,23 @@ _AgentOption = Annotated[
 _ModelOption = Annotated[
     str | None, typer.Option(metavar="NAME", help="The model in those settings. [the only one]")
 ]
-May = Literal["read", "trade", "operate"]
+May = Literal["read", "models", "trade", "operate"]
 PERIODS = ("hour", "day", "week")
 EXPIRES_MS_MAX = 3_650 * DAY_MS
 """`May`, PERIODS and EXPIRES_MS_MAX are copied from `node.schemas.tokens`, a slow import."""
+_CODE_WARNING = (
+    "run code on other machines, with all that they grant to this node;"
+    " a client of models needs only --may models"
+)
 
 
 @app.command("new")
 def make_token(
     name: NameArgument,
-    may: Annotated[May, typer.Option("--may", help="The token's access level.")] = "read",
+    may: Annotated[
+        May | None,
+        typer.Option("--may", help="The token's access level. [read; with --for, models]"),
+    ] = None,
     spend: Annotated[
         str | None,
         typer.Option(
@@ -94,22 +101,25 @@ def make_token(
 ) -> None:
     """Create an access token for this node's API and print it; it cannot be shown again.
 
-    --may sets the token's rights. read: view everything except secrets. trade: also submit tasks,
-    auctions, bids, payments and data. operate: also manage bonds, membership and committees. Only
-    the owner's token can create tokens and stop the node. In the spaces that it names, read may
-    search notes, and trade may also write them.
+    --may sets the token's rights. models: only list and call models. read: view everything except
+    secrets. trade: both, and also run code on other machines, and submit auctions, bids, payments
+    and data. operate: also manage bonds, membership and committees. Only the owner's token can
+    create tokens and stop the node. In the spaces that it names, read may search notes, and trade
+    may also write them.
 
     \b
     Example:
       econode token new shop --may trade --spend 500/day --expires 30d
-      econode token new coder --may trade --spend 500/day --for codex
+      econode token new coder --spend 500/day --for codex
     """
     limit, period = (None, None) if spend is None else _parse_spending_limit(spend)
     duration_ms = None if expires is None else parse_duration(expires, most_ms=EXPIRES_MS_MAX)
     spaces = tuple(space or ())
     origins = tuple(map(_parse_origin, origin or ()))
+    if may is None:
+        may = "models" if agent else "read"
     if agent and may == "read":
-        raise typer.BadParameter("calling models needs --may trade, got read", param_hint="--for")
+        raise typer.BadParameter("calling models needs --may models, got read", param_hint="--for")
     if model and not agent:
         raise typer.BadParameter("expected --for with it, got none", param_hint="--model")
     wants_model = model or (agent and AGENTS[agent].needs_model)
@@ -121,6 +131,8 @@ def make_token(
         _show_settings(agent, created, chosen, info, json)
     else:
         show(created, json, lambda: _render_usage(created, info.api_url))
+    if _runs_code(created.token):
+        hint(f"this token can {_CODE_WARNING}", json)
     hint("anyone who has the token has these rights; it is not shown again", json)
 
 
@@ -159,12 +171,14 @@ def _show_settings(
         hint("in a container or on another machine, put this machine's address in the URL", json)
     else:
         hint("for a container or another machine, set [api] models_port in config.toml", json)
-    hint(f"the token may {created.token.may}, and spend {_render_limit(created.token)}", json)
+    limit = _render_limit(created.token)
+    hint(f"the token has the right `{created.token.may}`, and may spend {limit}", json)
 
 
 def _render_usage(created: "TokenMade", url: str) -> list[str]:
     pairs = [("token", created.secret), *_describe(created.token)]
-    use = f'curl -H "Authorization: Bearer {created.secret}" {url}/v1/status'
+    path = "/openai/v1/models" if created.token.may == "models" else "/v1/status"
+    use = f'curl -H "Authorization: Bearer {created.secret}" {url}{path}'
     lines = list(render_pairs([*pairs, ("use it", use)]))
     if created.token.may != "read":
         lines += ["", "For Anthropic's clients:", f"ANTHROPIC_BASE_URL={url}/anthropic"]
@@ -186,7 +200,7 @@ def list_tokens(home: HomeOption = None, json: JsonOption = False) -> None:
     """
     with open_client(home) as client:
         listing = client.tokens.list()
-    head = ("name", "may", "limit", "spent", "reserved", "expires", "last used")
+    head = ("name", "may", "limit", "spent", "reserved", "expires", "last used", "runs code")
     rows = [
         (
             token.name,
@@ -196,10 +210,20 @@ def list_tokens(home: HomeOption = None, json: JsonOption = False) -> None:
             token.reserved,
             "expired" if token.expired else tell_day(token.expires_ms),
             tell_day(token.used_ms),
+            "yes" if _runs_code(token) else "no",
         )
         for token in listing.tokens
     ]
     show(listing, json, lambda: render_table(head, rows) if rows else ["no tokens but yours"])
+    if any(map(_runs_code, listing.tokens)):
+        hint(f"tokens that may trade or operate can {_CODE_WARNING}", json)
+
+
+def _runs_code(token: "Token") -> bool:
+    from node.schemas.tokens import RUNS_CODE
+
+    # A node of an earlier release does not send `runs_code`.
+    return token.may in RUNS_CODE and not token.expired
 
 
 @app.command("revoke")

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import msgspec
-from msgspec.structs import astuple
+from msgspec.structs import astuple, replace
 
 from node.grants.records import Grant, Hold
 from node.machine.database import explain_damage, open_private
@@ -47,6 +47,13 @@ _LIST_FIELDS = ("spaces", "origins")
 earlier releases, which lack these fields, can still read the file.
 """
 _LIST_TABLE = "CREATE TABLE IF NOT EXISTS {} (holder INTEGER NOT NULL, name TEXT NOT NULL) STRICT"
+_DIGEST_BYTES = 32
+_MODELS_MARK = b"models"
+"""A token for models is stored with the level `read`, and with this mark after its digest.
+
+Releases up to 0.4.0 do not start on a file with an unknown level. They keep a marked token and can
+revoke it, but match no secret with it, so it gains no right there.
+"""
 HoldKey = tuple[bytes, int]
 """An operation's digest, and the index of a hold within it."""
 
@@ -85,7 +92,7 @@ class GrantStore:
                     query = f"SELECT name FROM {table} WHERE holder = ?"
                     fields[table] = [name for (name,) in self._db.execute(query, (fields["id"],))]
             return (
-                [msgspec.convert(fields, Grant) for fields in grant_fields],
+                [_from_stored(msgspec.convert(fields, Grant)) for fields in grant_fields],
                 [msgspec.convert(_name(Hold, row), Hold, strict=False) for row in holds],
             )
         except (sqlite3.Error, msgspec.ValidationError) as error:
@@ -103,7 +110,7 @@ class GrantStore:
             self._db.executemany(
                 "DELETE FROM holds WHERE operation = ? AND item = ?", deleted_holds
             )
-            updated = [grant for grant in changes.grants.values() if grant]
+            updated = [_to_stored(grant) for grant in changes.grants.values() if grant]
             stored_field_count = Grant.__struct_fields__.index("reserved")
             self._replace("grants", [astuple(grant)[:stored_field_count] for grant in updated])
             changed_ids = [(id_,) for id_ in changes.grants]
@@ -129,6 +136,18 @@ class GrantStore:
 
     def _explain(self, error: Exception) -> Problem:
         return explain_damage(error, self._path, "tokens", "econode token new")
+
+
+def _to_stored(grant: Grant) -> Grant:
+    if grant.may == "models":
+        return replace(grant, may="read", digest=grant.digest + _MODELS_MARK)
+    return grant
+
+
+def _from_stored(grant: Grant) -> Grant:
+    if grant.digest[_DIGEST_BYTES:] == _MODELS_MARK:
+        return replace(grant, may="models", digest=grant.digest[:_DIGEST_BYTES])
+    return grant
 
 
 def _name(kind: type[msgspec.Struct], row: Sequence[object]) -> dict[str, object]:

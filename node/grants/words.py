@@ -33,15 +33,21 @@ def explain_end(grant: Grant) -> Problem:
 def explain_right(grant: Grant, needed: str) -> Problem:
     """The error for a token that lacks the right `needed`: see node/api/rights.py."""
     needed_token = (
-        "the owner's token, in api.token" if needed == "owner" else f"one that may {needed}"
+        "the owner's token, in api.token"
+        if needed == "owner"
+        else f"one that may {_name_right(needed)}"
     )
     return Problem(
         "not-allowed",
-        f"the API token {grant.name!r} has only the right to {grant.may};"
+        f"the API token {grant.name!r} has only the right to {_name_right(grant.may)};"
         f" this request needs {needed_token}",
         remedy="ask the node's owner",
         status=403,
     )
+
+
+def _name_right(right: str) -> str:
+    return "call models" if right == "models" else right
 
 
 def explain_foreign(grant: Grant, subject: str) -> Problem:
@@ -86,6 +92,6 @@ def explain_origin() -> Problem:
     return Problem(
         "foreign-origin",
         "this page's origin may not call models with this token",
-        remedy="make a token for it: econode token new NAME --may trade --origin ORIGIN",
+        remedy="make a token for it: econode token new NAME --may models --origin ORIGIN",
         status=403,
     )

@@ -25,6 +25,7 @@ from node.maintenance.doctor import (
     read_config,
 )
 from node.maintenance.doctor_clock import check_clock
+from node.maintenance.doctor_tokens import check_tokens
 from node.problem import Problem
 from node.schemas.service import Status
 from node.text.causes import name_cause
@@ -242,6 +243,7 @@ CHECKS: tuple[tuple[str, Check], ...] = (
     ("versions", check_versions),
     ("disk", check_disk),
     ("databases", check_databases),
+    ("tokens", check_tokens),
     ("ports", check_ports),
     ("reachable", check_reachable),
     ("clock", check_clock),

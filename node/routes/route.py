@@ -18,8 +18,8 @@ Such a request lasts until the seller has done the work, so these paths have the
 limits.
 """
 
-Right = Literal["anyone", "read", "trade", "operate", "owner"]
-"""The access right that a route requires of a token. Each right includes those before it.
+Right = Literal["anyone", "read", "models", "trade", "operate", "owner"]
+"""The access right that a route requires of a token. node/api/rights.py says who has it.
 
 `anyone` needs no token, and `owner` needs the owner's token from the file api.token.
 """

@@ -7,8 +7,13 @@ import msgspec
 from identity.schema import Positive
 from node.schemas.answer import Answer
 
-May = Literal["read", "trade", "operate"]
-"""A token's access level. Each level includes the ones before it."""
+May = Literal["read", "models", "trade", "operate"]
+"""A token's access level. `trade` and `operate` include the levels before them.
+
+`models` only lists and calls models, and does not include `read`.
+"""
+RUNS_CODE: tuple[May, ...] = ("trade", "operate")
+"""The levels that can run code on other machines, with all that those grant to this node."""
 Period = Literal["hour", "day", "week"]
 PERIODS_MS: dict[Period, int] = {"hour": 3_600_000, "day": 86_400_000, "week": 604_800_000}
 RIGHTS: tuple[May, ...] = get_args(May)
@@ -44,7 +49,8 @@ class Token(Answer, frozen=True):
     """Describes an API access token and the credits that it has spent, without its secret.
 
     `spent` counts from the start of the current period, `began_ms`. `reserved` is the most that
-    pending requests may still cost. Both count against `limit`.
+    pending requests may still cost. Both count against `limit`. With `runs_code`, its level allows
+    running code on other machines, with all that those grant to this node.
     """
 
     name: str
@@ -60,6 +66,7 @@ class Token(Answer, frozen=True):
     expired: bool = False
     spaces: tuple[str, ...] = ()
     origins: tuple[str, ...] = ()
+    runs_code: bool = False
 
 
 class TokenMade(Answer, frozen=True):

@@ -1,16 +1,15 @@
-"""Tokens of the local API: what each may do, when it ends, and that none gets in another's way."""
+"""Tokens of the local API: how they begin and end, and that none gets in another's way."""
 
 import httpx
 import pytest
 
 from identity import keys
 from node.api import server
-from node.api.guard import TARGET_BYTES_MAX, Limits
+from node.api.guard import Limits
 from node.api.server import Api, bind
 from node.grants import book
 from node.routes.table import RIGHTS
 from node.schemas.answer import KEY_HEADER
-from node.schemas.tokens import RIGHTS as KINDS
 from tests.api.streams import open_stream
 from tests.waiting import until
 
@@ -38,23 +37,6 @@ async def test_every_route_says_what_it_needs(served):
         for method in route.methods - {"HEAD"}
     ]
     assert sorted(listed) == sorted(served_routes)
-
-
-@pytest.mark.parametrize("right", RIGHTS)
-@pytest.mark.parametrize("may", KINDS)
-async def test_a_token_may_do_what_its_right_says_on_every_route(served, may, right):
-    """What it may do is refused for its length, after the right was looked at: nothing is done."""
-    headers, order = await make(served, "one", may), list(RIGHTS)
-    wanted = 414 if order.index(right) <= order.index(may) else 403
-    for route in RIGHTS[right]:
-        method, path = route.split()
-        path = path.replace("{prefix}", "abcd").replace("{name}", "main.js")
-        path = path.replace("{operation}", "ab" * 32).replace("{id}", "ab" * 32)
-        path = path.replace("{position}", "1") + "?" + "x" * TARGET_BYTES_MAX
-        answer = await served.client.request(method, path, headers=headers)
-        assert answer.status_code == wanted, route
-        nobody = await served.client.request(method, path, headers={"authorization": ""})
-        assert nobody.status_code == (414 if right == "anyone" else 401), route
 
 
 async def test_the_refusal_says_what_is_needed(served):
@@ -155,6 +137,7 @@ async def test_a_secret_is_told_once_and_kept_nowhere(served, caplog):
         ({"name": "a b"}, "$.name"),
         ({"name": ""}, "$.name"),
         ({"may": "everything"}, "$.may"),
+        ({"may": "models", "spaces": ["lab"]}, "spaces"),
         ({"limit": 5}, "limit"),
         ({"may": "trade", "limit": 0}, "$.limit"),
         ({"may": "trade", "limit": 1 << 64}, "$.limit"),

@@ -27,6 +27,17 @@ def test_a_token_is_made_used_listed_and_revoked(running):
     running.fail("not-found", "token", "revoke", "shop")
 
 
+def test_a_token_for_a_client_of_models_runs_no_code_unless_asked_to(running):
+    assert "run code" not in running.run("token", "new", "chat", "--for", "open-webui").err
+    wide = running.run("token", "new", "wide", "--for", "open-webui", "--may", "trade")
+    assert "can run code" in wide.err
+    running.do("token", "new", "eyes")
+    listed = [(each["may"], each["runs_code"]) for each in running.do("token", "list")["tokens"]]
+    assert listed == [("models", False), ("read", False), ("trade", True)]
+    rows = running.run("token", "list").out.splitlines()[-3:]
+    assert [row.split()[-1] for row in rows] == ["no", "no", "yes"]
+
+
 def test_without_a_limit_it_says_what_that_means(running):
     assert "all of this node's credits" in running.run("token", "new", "a", "--may", "trade").out
     made = running.do("token", "new", "b", "--may", "operate", "--spend", "1 000")

@@ -1,5 +1,6 @@
 """The file of the tokens, and the sums in it: it outlives a crash, and says what is wrong."""
 
+import hashlib
 import sqlite3
 import stat
 from contextlib import closing
@@ -10,6 +11,8 @@ import trio
 from node.grants import book as grant_book
 from node.grants.book import open_book
 from node.grants.records import Hold
+from node.home.folder import Home
+from node.maintenance import doctor_tokens
 from node.problem import Problem
 from node.schemas.tokens import TokenOrder
 
@@ -159,3 +162,30 @@ def test_a_file_of_a_newer_release_and_a_damaged_one_are_refused(tmp_path):
         pass
     assert caught.value.where == str(path)
     assert "move the file away" in caught.value.remedy
+
+
+async def test_a_token_for_models_is_kept_in_a_form_that_earlier_releases_refuse(tmp_path):
+    path = tmp_path / "grants.sqlite3"
+    with open_book(path) as book:
+        secret, _ = await book.make(TokenOrder(name="chat", may="models"))
+    with open_book(path) as book:
+        assert book.find(secret.encode()).may == "models"
+    with closing(sqlite3.connect(path)) as database:
+        may, digest = database.execute("SELECT may, digest FROM grants").fetchone()
+    assert may == "read"
+    assert digest != hashlib.sha256(secret.encode()).digest()
+
+
+async def test_doctor_names_the_valid_tokens_that_run_code(tmp_path, monkeypatch):
+    home = Home(tmp_path)
+    assert [finding.level for finding in doctor_tokens.check_tokens(home)] == ["ok"]
+    with open_book(home.grants_path) as book:
+        for may in ("models", "read", "trade", "operate"):
+            await book.make(TokenOrder(name=may, may=may))
+        await book.make(TokenOrder(name="revoked", may="trade"))
+        await book.revoke("revoked")
+        _, expired = await book.make(TokenOrder(name="expired", may="trade", duration_ms=HOUR_MS))
+    monkeypatch.setattr(doctor_tokens, "read_clock_ms", lambda: expired.expires_ms)
+    (finding,) = doctor_tokens.check_tokens(home)
+    assert finding.level == "warn"
+    assert finding.message.endswith(": operate, trade")

@@ -356,6 +356,10 @@ async def test_a_token_keeps_its_limits(door, network, binding):
     async with connect(door, reader.secret, binding, streaming=False) as client:
         with pytest.raises(errors.UnsupportedOperationError, match="one that may trade"):
             await send(client, ask("x"))
+    chat = Holder(network.nodes[0], f"chat-{name}", "models")
+    async with connect(door, chat.secret, binding, streaming=False) as client:
+        with pytest.raises(errors.UnsupportedOperationError, match="only the right to call models"):
+            await send(client, ask("x"))
     for secret in ("", "wrong"):
         async with connect(door, secret, binding, streaming=False) as client:
             with pytest.raises(A2AClientError, match="401"):

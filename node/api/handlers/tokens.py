@@ -15,7 +15,7 @@ from node.machine.clock import read_clock_ms
 from node.pages import cut_page
 from node.problem import Problem
 from node.routes import core as routes
-from node.schemas.tokens import Token, TokenMade, TokenOrder, Tokens
+from node.schemas.tokens import RUNS_CODE, Token, TokenMade, TokenOrder, Tokens
 
 TokenName = Annotated[str, Path(min_length=1, max_length=64, description="The token's name.")]
 
@@ -36,6 +36,7 @@ class TokenHandlers(Handlers):
         """
         order = parse(await request.body(), TokenOrder)
         _check_spending_limit(order)
+        _check_spaces(order)
         spaces = tuple(self._node.services[SpaceLookup].identify(space) for space in order.spaces)
         secret, grant = await self._node.grants.make(replace(order, spaces=spaces))
         return answer(TokenMade(secret=secret, token=_describe(grant)))
@@ -66,13 +67,23 @@ def _check_spending_limit(order: TokenOrder) -> None:
             "invalid-request",
             "a read-only API token cannot spend credits, so it cannot have a spending limit",
             where="limit",
-            remedy="leave the limit out, or let it `trade` or `operate`",
+            remedy="leave the limit out, or give it the right `models`, `trade` or `operate`",
         )
     if order.limit is None and order.period is not None:
         raise Problem(
             "invalid-request",
             "a period needs a limit: give the credits that the API token may spend in each period",
             where="period",
+        )
+
+
+def _check_spaces(order: TokenOrder) -> None:
+    if order.spaces and order.may == "models":
+        raise Problem(
+            "invalid-request",
+            "an API token for models cannot use the notes of a space",
+            where="spaces",
+            remedy="leave the spaces out, and make a second token for them that may read or trade",
         )
 
 
@@ -91,4 +102,5 @@ def _describe(grant: Grant) -> Token:
         expired=grant.has_expired(read_clock_ms()),
         spaces=grant.spaces,
         origins=grant.origins,
+        runs_code=grant.may in RUNS_CODE,
     )

@@ -15,7 +15,7 @@ def _declare(path: str, base: str = BASE) -> Route[bytes]:
         "POST",
         f"{base}/{path}",
         bytes,
-        right="trade",
+        right="models",
         repeat="adds",
         replay="never",
         body=dict,

@@ -82,4 +82,4 @@ class Overview(Answer, frozen=True):
 class Access(Answer, frozen=True):
     """The right of the request's token. Each right includes those before it."""
 
-    right: Literal["read", "trade", "operate", "owner"]
+    right: Literal["read", "models", "trade", "operate", "owner"]

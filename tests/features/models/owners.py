@@ -22,7 +22,7 @@ def lab(tmp_path_factory):
 def make_client(lab, name, *options):
     """A client of the buyer's node, with the README's token unless `options` describe another."""
     made = lab.type(
-        "buyer", "token", "new", name, "--may", "trade", *options or ("--spend", "500/day")
+        "buyer", "token", "new", name, "--may", "models", *options or ("--spend", "500/day")
     )
     url = Home(lab.folder / "buyer").load_info().api_url
     client = httpx.Client(base_url=f"{url}/openai/v1", timeout=120, trust_env=False)

@@ -84,7 +84,7 @@ def test_aliases_keep_their_requirements_and_are_listed_if_they_work(client):
 
 def test_a_token_comes_with_an_agents_settings(lab, client):
     def make(agent, *more):
-        words = "token", "new", agent, "--may", "trade", "--for", agent
+        words = "token", "new", agent, "--for", agent
         return lab.type("buyer", *words, *more)["settings"]
 
     context = list_models(client)["coder:latest"]["context_length"]
