@@ -1,7 +1,7 @@
 """Asks STUN servers (RFC 8489) for this machine's outside address, using aioice's codec."""
 
 import struct
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 import trio
 from aioice import stun
@@ -22,11 +22,14 @@ async def ask_servers(servers: Sequence[str]) -> ExternalAddress:
     causes = dict.fromkeys(servers, "no answer")
 
     async def ask(server: str) -> None:
+        def note_cause(error: Exception) -> None:
+            causes[server] = name_cause(error)
+
         try:
-            answers.append(await _ask_server(server))
+            answers.append(await _ask_server(server, note_cause))
             nursery.cancel_scope.cancel()
         except (OSError, ValueError) as error:
-            causes[server] = name_cause(error)
+            note_cause(error)
 
     with trio.move_on_after(_TIMEOUT_SECONDS):
         async with trio.open_nursery() as nursery:
@@ -44,7 +47,7 @@ async def ask_servers(servers: Sequence[str]) -> ExternalAddress:
     )
 
 
-async def _ask_server(server: str) -> ExternalAddress:
+async def _ask_server(server: str, on_stray: Callable[[Exception], None]) -> ExternalAddress:
     _, _, host, _, port, *_ = read_address(server).split("/")
     request = stun.Message(stun.Method.BINDING, stun.Class.REQUEST)
     with trio.socket.socket(trio.socket.AF_INET, trio.socket.SOCK_DGRAM) as socket:
@@ -53,11 +56,22 @@ async def _ask_server(server: str) -> ExternalAddress:
         while mapped is None:
             await socket.send(bytes(request))
             with trio.move_on_after(_REPEAT_SECONDS):
-                mapped = parse_response(await socket.recv(_PACKET_BYTES), request.transaction_id)
+                mapped = await _receive_response(socket, request.transaction_id, on_stray)
         outside = classify_nat(socket.getsockname(), mapped)
     if outside is None:
         raise ValueError(f"it sees {mapped[0]}, which is no IPv4 address on the internet")
     return outside
+
+
+async def _receive_response(
+    socket: trio.socket.SocketType, transaction: bytes, on_stray: Callable[[Exception], None]
+) -> tuple[str, int]:
+    """Wait for the response to a request. Other packets are skipped: anybody can forge them."""
+    while True:
+        try:
+            return parse_response(await socket.recv(_PACKET_BYTES), transaction)
+        except ValueError as error:
+            on_stray(error)
 
 
 def parse_response(data: bytes, transaction: bytes) -> tuple[str, int]:
