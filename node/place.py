@@ -31,7 +31,7 @@ from node.home.config import Config
 from node.home.contacts import CONTACT_ADDRESSES_MAX, REPLY_VALID_MS, KeptContact
 from node.home.distance import choose_varied, find_distance
 from node.home.folder import Home
-from node.home.interfaces import expand_wildcards
+from node.home.interfaces import add_lan_address, expand_wildcards
 from node.ledger.epoch_ends import seek_ends
 from node.ledger.ledger import Ledger
 from node.ledger.replay import Replayed, replay
@@ -235,7 +235,7 @@ class NodeContext:
 
     def _list_own_direct_addresses(self) -> tuple[str, ...]:
         if self.config.network.announce:
-            return tuple(self.config.network.announce)
+            return add_lan_address(self.config.network.announce, self.transport.listen_addresses())
         listening = (*self.transport.listen_addresses(), *self.transport.ipv6_addresses)
         local = expand_wildcards(listening)
         if self.outside_address:

@@ -41,7 +41,8 @@ class Network(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             max_length=ADDRESSES_MAX,
             description="Addresses at which peers reach this node, shown by `econode id`. Empty:"
             " the listening addresses, with 0.0.0.0 replaced by this machine's addresses. Set it"
-            " if a router forwards a port to this node, or a proxy its WebSocket connections.",
+            " if a router forwards a port to this node, or a proxy its WebSocket connections."
+            " Beside a public IPv4 address or a name, peers also learn this node's LAN address.",
         ),
     ] = ()
     open_port: Annotated[

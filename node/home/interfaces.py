@@ -1,6 +1,6 @@
 """Lists this machine's addresses that are worth telling to peers. Nothing here sends a packet."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from ipaddress import IPv6Address, ip_address
 from pathlib import Path
@@ -8,7 +8,7 @@ from pathlib import Path
 import ifaddr
 
 from node.home.addresses import format_tcp_address, is_wildcard, list_dialable
-from node.home.distance import Distance, find_host_distance
+from node.home.distance import Distance, find_distance, find_host_distance
 
 _IPV6_ADDRESSES = Path("/proc/thread-self/net/if_inet6")
 _DEVICES = Path("/sys/class/net")
@@ -65,6 +65,22 @@ def expand_wildcards(listening: Iterable[str]) -> tuple[str, ...]:
         if address in listening or not address.startswith("/ip4/127.")
     ]
     return tuple(dict.fromkeys([*outward, *on_interfaces]))
+
+
+def add_lan_address(announced: Sequence[str], listening: Iterable[str]) -> tuple[str, ...]:
+    """The announced multiaddrs and, if they may be a router's, this machine's address in its LAN.
+
+    Many routers do not forward connections from inside, so neighbours need the second address.
+    """
+    if not {Distance.IPV4, Distance.NAME}.intersection(map(find_distance, announced)):
+        return tuple(announced)
+    in_lan = [
+        address
+        for address in expand_wildcards(listening)
+        if find_distance(address) is Distance.LAN
+        and not ip_address(address.split("/")[2]).is_loopback
+    ]
+    return tuple(dict.fromkeys([*announced, *in_lan[:1]]))
 
 
 def _rank(host: str) -> tuple[int, bool, str]:

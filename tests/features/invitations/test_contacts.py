@@ -2,7 +2,10 @@
 
 from unittest.mock import Mock
 
+import pytest
+
 from node.features.invitations import service
+from node.place import NodeContext
 
 PUBLIC, LOCAL, WEB = "/ip4/11.0.0.1/tcp/1", "/ip4/10.0.0.1/tcp/1", "/dns4/a.example/tcp/443/wss"
 
@@ -27,3 +30,21 @@ def test_a_public_address_comes_first_and_with_a_local_one(monkeypatch):
 def test_nodes_of_the_local_network_do_not_crowd_out_a_public_one(monkeypatch):
     named = list_named(monkeypatch, *[[LOCAL]] * service.CONTACTS_MAX, [PUBLIC])
     assert named == [LOCAL, PUBLIC, LOCAL, LOCAL]
+
+
+@pytest.mark.parametrize(
+    ("announced", "listening", "added"),
+    [
+        ([PUBLIC], LOCAL, [LOCAL]),
+        (["/dns4/a.example/tcp/2"], LOCAL, [LOCAL]),
+        ([PUBLIC, LOCAL], LOCAL, []),
+        ([PUBLIC], "/ip4/127.0.0.1/tcp/1", []),
+        (["/ip4/100.64.0.1/tcp/1"], LOCAL, []),
+        ([WEB], LOCAL, []),
+    ],
+)
+def test_a_routers_address_comes_with_the_one_in_the_lan(announced, listening, added):
+    node = Mock()
+    node.config.network.announce = announced
+    node.transport.listen_addresses.return_value = [listening]
+    assert NodeContext._list_own_direct_addresses(node) == (*announced, *added)
