@@ -48,11 +48,21 @@ def _list_secrets(name: str, value: str) -> list[str]:
         in_url = url[0]
         password = url[1]
         return [in_url, password] if len(password) >= _CHARS_MIN else [in_url]
-    is_path = value.startswith(("/", "~")) and os.path.exists(os.path.dirname(value))
     is_secret = _SECRET_NAME.search(name.upper()) or _RANDOM.search(value)
-    if is_secret and not is_path and len(value) >= _CHARS_MIN:
+    if is_secret and not _is_path(value) and len(value) >= _CHARS_MIN:
         return [value]
     return []
+
+
+def _is_path(value: str) -> bool:
+    return value.startswith(("/", "~")) and os.path.exists(os.path.dirname(value))
+
+
+def is_secret_variable(name: str, value: str, secrets: Secrets) -> bool:
+    """Whether a variable may travel only if the user names it. Even a short password counts."""
+    if value and _SECRET_NAME.search(name.upper()) and not _is_path(value):
+        return True
+    return bool(_list_secrets(name, value)) or contains_credentials(os.fsencode(value), secrets)
 
 
 def contains_credentials(content: bytes, secrets: Secrets) -> bool:

@@ -1,8 +1,10 @@
 """Captures the buyer's environment. Each `econode exec` loads this, so it imports little."""
 
+import json
 from collections.abc import Callable, Mapping
 
 from econode.errors import Error
+from econode.project.environment_secrets import Secrets, is_secret_variable
 from node.environments.choosing import choose
 from node.environments.memo import Watch, get_or_compute
 from node.problem import Problem
@@ -45,4 +47,23 @@ def capture(
         return b""
     for warning in warnings:
         warn(warning)
-    return description.encode()
+    return _drop_secrets(description, Secrets(variables), root, warn).encode()
+
+
+def _drop_secrets(
+    description: str, secrets: Secrets, root: str, warn: Callable[[str], None]
+) -> str:
+    """Remove a description's secret variables. This is not cached, since `secrets` can change."""
+    fields = json.loads(description)
+    # The project's path may look random, and the seller learns it anyway.
+    names = [
+        name
+        for name, value in fields.get("variables", {}).items()
+        if is_secret_variable(name, value.replace(root, ""), secrets)
+    ]
+    if not names:
+        return description
+    for name in names:
+        del fields["variables"][name]
+    warn(f"variables that may hold a secret travel only by --env NAME: {', '.join(names)}")
+    return json.dumps(fields, ensure_ascii=False, separators=(",", ":"))

@@ -232,7 +232,8 @@ class Programs:
         """
         settings = read_settings(self._options.variables, bool(reach.names & _READS_ARGV))
         find_secret = self._packer.secrets.find
-        if secret := find_secret(os.fsencode(" ".join(settings.argv))):
+        zone_name, _ = settings.zone
+        if secret := find_secret(os.fsencode(" ".join([*settings.argv, zone_name]))):
             reach.needs.obstacle = explain_secret(secret)
         sent = tuple(
             (name, data) for name, data in settings.libraries if data and not find_secret(data)

@@ -3,6 +3,7 @@
 import os
 from contextlib import suppress
 
+from econode.project.environment_secrets import Secrets, is_secret_variable
 from node.folders.scope import is_within
 from node.folders.shipment import Shipment
 from node.problem import Problem
@@ -77,4 +78,6 @@ def read_time_zone(variable: str | None) -> tuple[str, str]:
             rule = content.split(b"\n")[-2][:200].decode("ascii", "ignore")
     if name.startswith("/"):
         name = os.path.realpath(path).partition("/zoneinfo/")[2] or rule or "UTC0"
+    elif not rule and is_secret_variable("TZ", name, Secrets(os.environ)):
+        name = "UTC0"  # as the C library reads a value that names no zone
     return name, rule
