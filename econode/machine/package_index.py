@@ -11,6 +11,7 @@ import sys
 import tomllib
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 from econode.errors import Error
 
@@ -25,6 +26,7 @@ UV_WORKING_FOLDER = "/"
 """The working folder for uv. Anywhere else, uv might obey a project's `uv.toml` in that folder or
 above it."""
 
+_TRUE = ("1", "true", "yes", "on")
 _UV_INDEX_KEYS = (
     "index",
     "default-index",
@@ -91,7 +93,7 @@ def make_command(
         for key in _UV_VARIABLE_BY_PIP_KEY.keys() & pip.keys():
             separator = "," if key == "find-links" else " "
             environment.setdefault(_UV_VARIABLE_BY_PIP_KEY[key], separator.join(pip[key].split()))
-        if pip.get("no-index", "").lower() in ("1", "true", "yes", "on"):
+        if pip.get("no-index", "").lower() in _TRUE:
             command.append("--no-index")
     return command, environment
 
@@ -106,15 +108,33 @@ def _list_config_folders() -> list[Path]:
 def _has_uv_index() -> bool:
     if any(os.environ.get(f"UV_{key.upper().replace('-', '_')}") for key in _UV_INDEX_KEYS):
         return True
-    paths = [folder / "uv" / "uv.toml" for folder in _list_config_folders()]
-    if config_file := os.environ.get("UV_CONFIG_FILE"):
-        paths = [Path(config_file)]
-    for path in paths:
-        with suppress(OSError, ValueError):  # uv itself reports a damaged file
-            settings = tomllib.loads(path.read_text())
-            if {*settings, *settings.get("pip", ())}.intersection(_UV_INDEX_KEYS):
-                return True
+    with suppress(Error):  # uv itself reports a damaged file
+        return any(table.keys() & _UV_INDEX_KEYS for _, table in read_uv_settings())
     return False
+
+
+def read_uv_settings() -> list[tuple[Path, dict[str, Any]]]:
+    """The tables that `uv pip` obeys, each with its file's folder. Earlier ones take precedence.
+
+    Raises Error.
+    """
+    *system, user = (folder / "uv" / "uv.toml" for folder in _list_config_folders())
+    paths = [user, *list(filter(os.path.isfile, system))[:1]]
+    if config_file := os.environ.get("UV_CONFIG_FILE"):
+        paths = [Path(UV_WORKING_FOLDER, config_file)]
+    elif os.environ.get("UV_NO_CONFIG", "").lower() in _TRUE:
+        paths = []
+    tables = []
+    for path in paths:
+        if not (config_file or os.path.isfile(path)):
+            continue
+        try:
+            settings = tomllib.loads(path.read_text())
+            tables += [(path.parent, dict(settings.get("pip", {}))), (path.parent, settings)]
+        except (OSError, ValueError, TypeError) as error:
+            detail = f"uv's settings in {path} cannot be read: {error}"
+            raise Error("invalid-config", detail, remedy="see `uv pip list`") from None
+    return tables
 
 
 def _read_pip_settings() -> dict[str, str]:

@@ -222,7 +222,7 @@ _UntrustOption = Annotated[
 _GrantOption = Annotated[
     str | None,
     typer.Option(
-        metavar="PEERID", help="Give this buyer what the next four options name.", parser=read_peer
+        metavar="PEERID", help="Give this buyer what the next five options name.", parser=read_peer
     ),
 ]
 _RevokeOption = Annotated[
@@ -274,6 +274,7 @@ def peers(
     free: Annotated[bool, typer.Option("--free", help="Free functions and commands.")] = False,
     network: Annotated[bool, typer.Option("--network", help="The public internet.")] = False,
     gpu: Annotated[bool, typer.Option("--gpu", help="This machine's GPUs.")] = False,
+    index: Annotated[bool, typer.Option("--index", help="Your private package indexes.")] = False,
     read: _ReadOption = None,
     revoke: _RevokeOption = None,
     rights: Annotated[bool, typer.Option("--rights", help="List trust and grants.")] = False,
@@ -290,7 +291,8 @@ def peers(
     """
     from node.commands import machines, partners
 
-    granted = [key for key, is_on in (("free", free), ("network", network), ("gpu", gpu)) if is_on]
+    flags = {"free": free, "network": network, "gpu": gpu, "index": index}
+    granted = [key for key, is_on in flags.items() if is_on]
     rights_options = (trust, untrust, grant, revoke, rights)
     actions = (records or forgive, mine or remove, usage, block, unblock, *rights_options)
     if sum(map(bool, actions)) > 1:
@@ -298,7 +300,9 @@ def peers(
     if invited and block is None:
         raise typer.BadParameter("--with-invited widens a block: add --block PEERID")
     if bool(grant) != bool(granted or read):
-        raise typer.BadParameter("give --grant PEERID with --free, --network, --gpu or --read")
+        raise typer.BadParameter(
+            "give --grant PEERID with --free, --network, --gpu, --index or --read"
+        )
     if any(rights_options):
         keys = ["trusted"] if trust or untrust else granted
         _change_rights(trust or grant, untrust or revoke, keys, read or [], home, json)

@@ -15,6 +15,7 @@ from node.home.config_file import load_config
 from node.home.config_sharing import FOLDER_NAME, GRANT_KEYS, Sharing
 from node.problem import Problem
 
+_EVERYONE = "*"
 _EFFECTS = {
     "trusted": "may change any file of the folders that you run commands in, and its pickles are"
     " loaded unchecked: it can run any code as you",
@@ -23,6 +24,7 @@ _EFFECTS = {
     " router forwards, but not this machine or your LAN",
     "gpu": "can use your GPUs once they pass a self-test: it reaches their driver, and all"
     " their memory",
+    "index": "can install and copy any package of your private indexes, by your credentials",
 }
 
 
@@ -37,6 +39,8 @@ def _list_rights(sharing: Sharing) -> Iterator[tuple[str, str, str]]:
     for key, effect in _EFFECTS.items():
         for peer in getattr(sharing, key):
             yield peer, key, effect
+    if sharing.index_for_all:
+        yield _EVERYONE, "index", f"{_EFFECTS['index']}: [sharing] index_for_all is set"
     for peer in dict.fromkeys(entry.partition(":")[0] for entry in sharing.folders):
         for name, folder in sharing.list_folders(peer).items():
             yield peer, "read", f"can read and copy all of {folder}, as /shared/{name}"
@@ -47,7 +51,7 @@ def show_rights(home: Path | None, as_json: bool, peer: str | None = None) -> No
     configured = _load_sharing(home)
     _, roster = read_machines(node_home)
     sharing = apply_roster(configured, roster, node_home.load_public_key())
-    rows = [row for row in _list_rights(sharing) if peer in (None, row[0])]
+    rows = [row for row in _list_rights(sharing) if peer is None or row[0] in (peer, _EVERYONE)]
     head = ("peer", "right", "effect")
     nothing = f"{peer} has no special rights" if peer else "nobody has special rights"
     document = {"rights": [dict(zip(head, row, strict=True)) for row in rows]}

@@ -34,10 +34,12 @@ class Grants(NamedTuple):
     folders: frozenset[Mount] = frozenset()
     has_network: bool = False
     gpus: frozenset[str] = frozenset()
+    has_index: bool = False
 
     def covers(self, other: "Grants") -> bool:
         has_parts = self.folders >= other.folders and self.gpus >= other.gpus
-        return has_parts and (self.has_network or not other.has_network)
+        has_flags = self.has_network >= other.has_network and self.has_index >= other.has_index
+        return has_parts and has_flags
 
 
 @dataclass(frozen=True, kw_only=True)

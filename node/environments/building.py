@@ -1,10 +1,10 @@
 """Builds buyers' environments at the seller, as mounts and variables for a container."""
 
-import hashlib
 import os
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import lru_cache, partial
+from math import inf
 from pathlib import Path
 from typing import NamedTuple
 
@@ -49,7 +49,9 @@ class _Request(NamedTuple):
     lock: Lock | None
     buyer: bytes
     report: _Report
+    warn: _Report
     stack: AsyncExitStack
+    with_credentials: bool
 
     def leave_out(self, names: set[str]) -> "_Request":
         if not (self.lock and names):
@@ -61,7 +63,8 @@ class _Request(NamedTuple):
     def name_folder(self, python: Interpreter) -> str:
         """The name in the cache of a folder for this buyer and description alone."""
         content = replace(self.wanted, variables={}, aliases=[], is_optional=False).encode()
-        return hashlib.sha256(ascii((self.buyer, python)).encode() + content).hexdigest()
+        owner = ascii((self.buyer, python)).encode()
+        return wheels.name_in_cache(owner + content, self.with_credentials)
 
 
 @lru_cache(8)
@@ -107,8 +110,8 @@ class Builder:
         self._executor = executor
         self._cache = find_native(executor.list_runners()).environments
         self._compiler = Compiler(self._cache)
-        self._missing_wheels: dict[str, float] = {}
-        """The wheels that this machine's index lacks, each with the time to ask again."""
+        self._missing_wheels: dict[str, tuple[float, str]] = {}
+        """The wheels that the index lacks, each with the time to ask again and the reason."""
         downloads = home.absolute() / NATIVE_NAME / python_downloads.FOLDER
         self._pythons = pythons.Pythons(downloads, config.storage.environment_bytes_max)
 
@@ -148,11 +151,18 @@ class Builder:
 
     @asynccontextmanager
     async def hold(
-        self, description: bytes, buyer: bytes, path: str, report: _Report
+        self,
+        description: bytes,
+        buyer: bytes,
+        path: str,
+        report: _Report,
+        warn: _Report,
+        with_credentials: bool,
     ) -> AsyncIterator[PreparedEnvironment]:
         """Build an environment if necessary, and keep it during the block. Raises RunFailed.
 
-        `path` is the buyer's folder. `report` receives lines for the buyer.
+        `path` is the buyer's folder. `report` receives progress for the buyer, and `warn` warnings.
+        `with_credentials` says whether the buyer may use the credentials of the indexes.
         """
         async with AsyncExitStack() as stack:
             prepared = PreparedEnvironment([], {})
@@ -160,50 +170,51 @@ class Builder:
                 environment, lock = _decode(description)
                 if not _can_mount(environment.prefix, [path]):
                     environment = replace(environment, prefix=NEUTRAL_PREFIX)
-                request = _Request(environment, lock, buyer, report, stack)
+                request = _Request(environment, lock, buyer, report, warn, stack, with_credentials)
                 try:
                     prepared = await self._prepare(request, path)
                 except RunFailed as failure:
                     if not environment.is_optional:
                         raise
-                    report(f"running without your Python: {failure}")
+                    warn(f"running without your Python: {failure}")
             yield prepared
 
     async def _prepare(self, request: _Request, path: str) -> PreparedEnvironment:
         _check_machine(request.wanted)
         self._cache.priority = self._executor.guests.priority
         prepare = self._prepare_conda if request.wanted.conda else self._prepare_virtualenv
-        missing = self._list_missing(request.lock)
+        missing = self._list_missing(request)
         while True:
             try:
-                prepared = await prepare(request.leave_out(missing), path)
+                prepared = await prepare(request.leave_out(set(missing)), path)
                 break
             except RunFailed:
-                if self._list_missing(request.lock) <= missing:
+                if self._list_missing(request).keys() <= missing.keys():
                     raise
-                missing |= self._list_missing(request.lock)
+                missing |= self._list_missing(request)
         if missing:
-            request.report(describe_left_out(dict.fromkeys(missing, "not in the seller's index")))
+            request.warn(describe_left_out(missing))
         return prepared
 
-    def _list_missing(self, lock: Lock | None) -> set[str]:
+    def _list_missing(self, request: _Request) -> dict[str, str]:
+        """The names of the packages that are known to be missing, each with the reason."""
+        lock = request.lock
         if not (lock and self._missing_wheels):
-            return set()
-        now_s = trio.current_time()
-        names = {
-            wheels.compute_cache_key(package, lock.python): package.name
-            for package in lock.packages
-        }
-        return {
-            name for wheel, name in names.items() if self._missing_wheels.get(wheel, now_s) > now_s
-        }
+            return {}
+        missing = {}
+        for package in lock.packages:
+            wheel = wheels.compute_cache_key(package, lock.python, request.with_credentials)
+            retry_at_s, reason = self._missing_wheels.get(wheel, (-inf, ""))
+            if retry_at_s > trio.current_time():
+                missing[package.name] = reason
+        return missing
 
     async def _unpack_or_record_missing(self, name: str, unpack: Fill, target: Path) -> None:
         try:
             await unpack(target)
-        except RunFailed as failure:
-            if wheels.is_missing(failure):
-                self._missing_wheels[name] = trio.current_time() + _MISSING_WHEEL_RETRY_SECONDS
+        except wheels.MissingWheel as failure:
+            retry_at_s = trio.current_time() + _MISSING_WHEEL_RETRY_SECONDS
+            self._missing_wheels[name] = (retry_at_s, failure.summary)
             if len(self._missing_wheels) > MISSING_WHEELS_MAX:
                 del self._missing_wheels[next(iter(self._missing_wheels))]
             raise
@@ -211,16 +222,19 @@ class Builder:
     async def _hold_cached_folder(self, request: _Request, python: Interpreter, fill: Fill) -> Path:
         environment = request.wanted
         lock = request.lock
+        with_credentials = request.with_credentials
 
         def plan() -> Plan:
-            parts = conda.plan_downloads(self._cache, environment)
+            parts = conda.plan_downloads(self._cache, environment, with_credentials)
             if lock:
-                for name, unpack in self._cache.plan_wheels(lock, python.executable).items():
+                unpackers = self._cache.plan_wheels(lock, python.executable, with_credentials)
+                for name, unpack in unpackers.items():
                     parts[name] = partial(self._unpack_or_record_missing, name, unpack)
             if missing := sum(not self._cache.locate_part(name).exists() for name in parts):
                 noun = "packages" if missing > 1 else "package"
                 request.report(f"installing {missing} {noun}")
-            return Plan(parts, fill, list(map_bytecode_names(lock).values()) if lock else [])
+            bytecode = map_bytecode_names(lock, with_credentials) if lock else {}
+            return Plan(parts, fill, list(bytecode.values()))
 
         holding = self._cache.hold_folder(request.name_folder(python), plan)
         return await request.stack.enter_async_context(holding)
@@ -228,7 +242,7 @@ class Builder:
     def _write_site(self, request: _Request, site: Path, scripts: Path) -> None:
         prefixes.write_editable(site, request.wanted)  # first, so that it writes no shared file
         if request.lock:
-            self._cache.link_wheels(request.lock, site)
+            self._cache.link_wheels(request.lock, request.with_credentials, site)
         prefixes.write_scripts(scripts, site, request.wanted)
 
     async def _prepare_virtualenv(self, request: _Request, path: str) -> PreparedEnvironment:
@@ -247,7 +261,8 @@ class Builder:
         root = await self._hold_cached_folder(
             request, python, lambda root: trio.to_thread.run_sync(write, root)
         )
-        await self._compiler.request(root, root / site, lock, python.executable)
+        names = map_bytecode_names(lock, request.with_credentials)
+        await self._compiler.request(root, root / site, names, python.executable)
         mounts = [
             Mount(root / "prefix", environment.prefix),
             *pythons.list_mounts(python, root / "empty"),
@@ -270,7 +285,8 @@ class Builder:
         def write(root: Path) -> None:
             (root / "empty").mkdir()
             self._write_site(request, root / "inputs/site", root / "inputs/bin")
-            for name in map(conda.name_archive, environment.conda):
+            for package in environment.conda:
+                name = conda.name_archive(package, request.with_credentials)
                 wheels.link_tree(self._cache.locate_part(name), root / "inputs/archives")
             prefixes.make_readable(root)
 

@@ -24,16 +24,19 @@ _WAIT_SECONDS = 5.0
 
 
 class _Job(NamedTuple):
-    lock: Lock
+    names: dict[str, str]
     executable: str
     site: Path
     wait_deadline_s: float
     done: trio.Event
 
 
-def map_bytecode_names(lock: Lock) -> dict[str, str]:
+def map_bytecode_names(lock: Lock, with_credentials: bool) -> dict[str, str]:
     """The names in the cache of a lock's wheels, each with that of its bytecode."""
-    names = (wheels.compute_cache_key(package, lock.python) for package in lock.packages)
+    names = (
+        wheels.compute_cache_key(package, lock.python, with_credentials)
+        for package in lock.packages
+    )
     return {name: hashlib.sha256(f"bytecode {name}".encode()).hexdigest() for name in names}
 
 
@@ -45,15 +48,18 @@ class Compiler:
         self._jobs: dict[Path, _Job] = {}
         self._job_sender, self._job_receiver = trio.open_memory_channel[Path](WAITING_MAX)
 
-    async def request(self, root: Path, site: Path, lock: Lock, executable: str) -> None:
-        """Have `site` compiled, which is below the cache's folder `root`; wait briefly for it."""
+    async def request(self, root: Path, site: Path, names: dict[str, str], executable: str) -> None:
+        """Have `site` compiled, which is below the cache's folder `root`; wait briefly for it.
+
+        `names` comes from `map_bytecode_names`.
+        """
         if (root / "compiled").exists():
             return
         if root not in self._jobs:
             if len(self._jobs) == WAITING_MAX:
                 return  # the next command asks again
             wait_deadline_s = trio.current_time() + _WAIT_SECONDS
-            self._jobs[root] = _Job(lock, executable, site, wait_deadline_s, trio.Event())
+            self._jobs[root] = _Job(names, executable, site, wait_deadline_s, trio.Event())
             self._job_sender.send_nowait(root)
         with trio.move_on_at(self._jobs[root].wait_deadline_s):
             await self._jobs[root].done.wait()
@@ -72,7 +78,7 @@ class Compiler:
                     self._jobs.pop(root).done.set()
 
     async def _compile(self, job: _Job) -> None:
-        for wheel, name in map_bytecode_names(job.lock).items():
+        for wheel, name in job.names.items():
             fill = partial(self._compile_wheel, job.executable, wheel)
             try:
                 compiled = await self._cache.make_part(name, fill)

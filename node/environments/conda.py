@@ -1,6 +1,5 @@
 """Rebuilds a conda environment. Archives are downloaded here, and opened only in a container."""
 
-import hashlib
 import os
 import sys
 from functools import partial
@@ -21,7 +20,7 @@ from node.environments.description import (
     Description,
     decode_variables,
 )
-from node.native import folders
+from node.native import anonymous_index, folders, wheels
 from node.native.environments import Environments, Fill
 from node.native.interpreters import Interpreter
 from node.native.uv_process import BUILD_SECONDS_MAX
@@ -44,14 +43,18 @@ def find_installer() -> Path:
     return Path(module_spec.origin).parent
 
 
-def name_archive(package: CondaPackage) -> str:
+def name_archive(package: CondaPackage, with_credentials: bool) -> str:
     """The name in the cache of a package's archive."""
-    return hashlib.sha256(f"conda {package.path} {package.sha256}".encode()).hexdigest()
+    return wheels.name_in_cache(f"conda {package.path} {package.sha256}".encode(), with_credentials)
 
 
-def plan_downloads(cache: Environments, description: Description) -> dict[str, Fill]:
+def plan_downloads(
+    cache: Environments, description: Description, with_credentials: bool
+) -> dict[str, Fill]:
+    download = partial(_download, cache, with_credentials)
     return {
-        name_archive(package): partial(_download, cache, package) for package in description.conda
+        name_archive(package, with_credentials): partial(download, package)
+        for package in description.conda
     }
 
 
@@ -64,12 +67,17 @@ def _find_channel() -> str:
     return Channel("conda-forge").base_url.rstrip("/")
 
 
-async def _download(cache: Environments, package: CondaPackage, target: Path) -> None:
+async def _download(
+    cache: Environments, with_credentials: bool, package: CondaPackage, target: Path
+) -> None:
     channel = await trio.to_thread.run_sync(_find_channel)
+    if anonymous_index.has_credentials(channel) and not with_credentials:
+        raise wheels.PrivateMirror
     path = target / os.path.basename(package.path)
-    command = [sys.executable, "-IS", download_tool.__file__]
-    command += [f"{channel}/{package.path}", str(path), package.sha256]
-    await cache.run_tool(command, package_index.make_environment(), target)
+    command = [sys.executable, "-IS", download_tool.__file__, str(path), package.sha256]
+    variables = package_index.make_environment()
+    variables[download_tool.URL_VARIABLE] = f"{channel}/{package.path}"
+    await cache.run_tool(command, variables, target)
 
 
 async def install(cache: Environments, root: Path, prefix: str, python: Interpreter) -> None:

@@ -4,15 +4,29 @@ import hashlib
 import os
 import shutil
 import sys
+from base64 import b64encode
 from http.client import HTTPException
+from urllib.parse import unquote_to_bytes, urlsplit
 from urllib.request import Request, urlopen
 
+URL_VARIABLE = "DOWNLOAD_URL"
+"""The URL may hold a password, and all of the machine's users can read arguments."""
 _SOCKET_TIMEOUT_SECONDS = 120
+
+
+def _make_request(url: str) -> Request:
+    parts = urlsplit(url)
+    login, _, host = parts.netloc.rpartition("@")
+    request = Request(parts._replace(netloc=host).geturl(), headers={"User-Agent": "econode"})
+    if login:  # urllib would take it for a part of the host, and print it in its error
+        pair = unquote_to_bytes(f"{parts.username}:{parts.password or ''}")
+        request.add_unredirected_header("Authorization", f"Basic {b64encode(pair).decode()}")
+    return request
 
 
 def _download(url: str, path: str, expected: str) -> None:
     name = os.path.basename(path)
-    request = Request(url, headers={"User-Agent": "econode"})
+    request = _make_request(url)
     try:
         with urlopen(request, timeout=_SOCKET_TIMEOUT_SECONDS) as source, open(path, "x+b") as file:
             shutil.copyfileobj(source, file)
@@ -25,4 +39,4 @@ def _download(url: str, path: str, expected: str) -> None:
 
 
 if __name__ == "__main__":
-    _download(*sys.argv[1:])
+    _download(os.environ[URL_VARIABLE], *sys.argv[1:])

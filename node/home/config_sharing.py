@@ -9,7 +9,7 @@ LIST_ENTRIES_MAX = 1_024
 _TIME_OF_DAY_PATTERN = "([01][0-9]|2[0-3]):[0-5][0-9]"
 _Accounts = tuple[Annotated[str, Meta(max_length=64)], ...]
 FOLDER_NAME = r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}"
-GRANT_KEYS = ("free", "network", "gpu")
+GRANT_KEYS = ("free", "network", "gpu", "index")
 
 
 class Sharing(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -98,6 +98,21 @@ class Sharing(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             description="PeerIds of accounts whose containers may use this machine's GPUs.",
         ),
     ] = ()
+    index: Annotated[
+        _Accounts,
+        Meta(
+            max_length=LIST_ENTRIES_MAX,
+            description="PeerIds of accounts whose packages are fetched with this machine's"
+            " credentials. They can copy any package of your private indexes.",
+        ),
+    ] = ()
+    index_for_all: Annotated[
+        bool,
+        Meta(
+            description="Fetch every buyer's packages with this machine's credentials. Set it if"
+            " your mirror needs them, and none of your indexes holds a private package."
+        ),
+    ] = False
     folders: Annotated[
         tuple[Annotated[str, Meta(pattern=rf"^\w+:{FOLDER_NAME}=/", max_length=4_096)], ...],
         Meta(

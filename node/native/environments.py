@@ -6,9 +6,10 @@ bytecode for each buyer that used it, which only that buyer's sandboxes write an
 
 Environments consist of hard links to parts, such as unpacked wheels. A part is downloaded and
 counted once, and stays at least as long as an environment has it.
+
+Buyers who may use the credentials of this machine's index share no folder with the other buyers.
 """
 
-import hashlib
 import os
 import re
 import stat
@@ -29,6 +30,7 @@ from econode.machine.folder_layout import remove_entries
 from econode.selling.calling import RunFailed, append_limit
 from node.machine.priority import NORMAL
 from node.native import folders, python_downloads, wheels
+from node.native.anonymous_index import has_credentials, list_sources
 from node.native.uv_process import BUILD_SECONDS_MAX, run_uv
 
 BUILDS_MAX = 2
@@ -101,6 +103,8 @@ class Environments:
         self._running = trio.Lock()
         self.priority = NORMAL
         """The scheduling priority of the builds that begin from now on."""
+        self.has_private_mirror = False
+        """Whether the default index is known to need credentials."""
 
     async def run(self) -> None:
         """Build requested environments until cancelled.
@@ -111,6 +115,7 @@ class Environments:
         async with self._running, trio.open_nursery() as nursery:
             if not self._loaded.is_set():
                 self._entries = await trio.to_thread.run_sync(self._load)
+                self.has_private_mirror = await trio.to_thread.run_sync(_has_private_mirror)
                 await self._evict(0)
                 self._loaded.set()
             for _ in range(BUILDS_MAX):
@@ -144,19 +149,21 @@ class Environments:
                 )
         return None
 
-    async def hold(self, lock: Lock, executable: str, buyer: bytes) -> HeldEnvironment:
+    async def hold(
+        self, lock: Lock, executable: str, buyer: bytes, with_credentials: bool
+    ) -> HeldEnvironment:
         """Return the environment of `lock`, built if necessary, and protect it until `release`.
 
         The environment's scripts start the Python `executable`. Raises RunFailed.
         """
 
         async def fill(target: Path) -> None:
-            await trio.to_thread.run_sync(self.link_wheels, lock, target)
+            await trio.to_thread.run_sync(self.link_wheels, lock, with_credentials, target)
 
         def plan() -> Plan:
-            return Plan(self.plan_wheels(lock, executable), fill)
+            return Plan(self.plan_wheels(lock, executable, with_credentials), fill)
 
-        name = hashlib.sha256(lock.encode()).hexdigest()
+        name = wheels.name_in_cache(lock.encode(), with_credentials)
         async with self.hold_folder(name, plan) as packages:
             held = HeldEnvironment(packages, self._folder / f"{name}-{buyer.hex()}")
             for path in (held.bytecode, packages.parent):
@@ -187,20 +194,20 @@ class Environments:
         finally:
             self._drop_user(path)
 
-    def plan_wheels(self, lock: Lock, executable: str) -> dict[str, Fill]:
+    def plan_wheels(self, lock: Lock, executable: str, with_credentials: bool) -> dict[str, Fill]:
         """The parts for a lock's wheels."""
         unpack = partial(wheels.unpack, self.run_tool, lock.python, executable)
-        return {
-            wheels.compute_cache_key(package, lock.python): partial(unpack, package)
-            for package in lock.packages
-        }
+        parts: dict[str, Fill] = {}
+        for package in lock.packages:
+            name = wheels.compute_cache_key(package, lock.python, with_credentials)
+            parts[name] = partial(unpack, package, with_credentials)
+        return parts
 
-    def link_wheels(self, lock: Lock, target: Path) -> None:
+    def link_wheels(self, lock: Lock, with_credentials: bool, target: Path) -> None:
         """Link the parts of `plan_wheels` into the site folder `target`. Blocks."""
         for package in lock.packages:
-            wheels.link_tree(
-                self.locate_part(wheels.compute_cache_key(package, lock.python)), target
-            )
+            name = wheels.compute_cache_key(package, lock.python, with_credentials)
+            wheels.link_tree(self.locate_part(name), target)
 
     def locate_part(self, name: str) -> Path:
         return self._parts / name / "packages"
@@ -251,6 +258,7 @@ class Environments:
                 build.failure = f"it took more than {BUILD_SECONDS_MAX:.0f} s; try again to go on"
             except (RunFailed, Error, folders.Unmeasurable) as error:
                 build.failure = _URL_OR_PATH.sub("…", str(error))
+                self.has_private_mirror |= isinstance(error, wheels.PrivateMirror)
             except OSError as error:
                 build.failure = error.strerror or type(error).__name__
             finally:
@@ -364,6 +372,12 @@ class Environments:
             del entries[path]
             await _discard(path)
         return True
+
+
+def _has_private_mirror() -> bool:
+    with suppress(Error):  # a build reports it
+        return any(source.is_default and has_credentials(source.url) for source in list_sources())
+    return False
 
 
 async def _discard(path: Path) -> None:

@@ -18,6 +18,10 @@ _OUTPUT_BYTES_MAX = 1 << 14
 _Check = Callable[[], Awaitable[object]]
 
 
+class ToolFailed(RunFailed):
+    """The tool has failed by itself, within its limits. The detail is its output."""
+
+
 async def run_uv(
     command: list[str],
     environment: dict[str, str],
@@ -52,7 +56,7 @@ async def run_uv(
         if process.returncode:
             words = os.pread(output.fileno(), _OUTPUT_BYTES_MAX, 0).decode(errors="replace").split()
             message = " ".join(words).removeprefix("error: ") or "uv was killed"
-            raise RunFailed("unreachable", message)
+            raise ToolFailed("unreachable", message)
 
 
 async def _wait_within_limits(process: trio.Process, folder: Path, check: _Check) -> None:

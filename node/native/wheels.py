@@ -9,6 +9,9 @@ from pathlib import Path
 from econode.machine import package_index
 from econode.machine.environments import Package, list_torch_options
 from econode.selling.calling import RunFailed
+from node.native import anonymous_index
+from node.native.anonymous_index import REMEDY
+from node.native.uv_process import ToolFailed
 
 _ANY_PATCH = 99
 """The patch version of Python that uv is told to assume.
@@ -16,23 +19,55 @@ _ANY_PATCH = 99
 A lock was resolved for the buyer's patch version, which may be later than this machine's. Wheels
 fit all patch versions, so this one is chosen to meet every lower bound.
 """
+_Install = Callable[[list[str]], Awaitable[None]]
 RunTool = Callable[[list[str], dict[str, str], Path], Awaitable[None]]
 
 
-def compute_cache_key(package: Package, python: str) -> str:
+class MissingWheel(RunFailed):
+    """The indexes have answered, and have no such wheel. `summary` says so in a few words."""
+
+    summary = "not in the seller's index"
+
+
+class MissingPublicWheel(MissingWheel):
+    """A wheel is missing, and an index that needs credentials could not be asked."""
+
+    summary = f"not in the seller's public indexes; for its private one, {REMEDY}"
+
+
+class PrivateMirror(RunFailed):
+    """The default index needs credentials, which this buyer may not use."""
+
+    def __init__(self) -> None:
+        super().__init__("unreachable", f"its package index needs credentials; {REMEDY}")
+
+
+def name_in_cache(content: bytes, with_credentials: bool) -> str:
+    """The name of a cached folder. Folders that were filled without credentials have own names.
+
+    The plain digest is for the others, since releases up to 0.4.0 always used credentials.
+    """
+    return hashlib.sha256(content if with_credentials else b"anonymous " + content).hexdigest()
+
+
+def compute_cache_key(package: Package, python: str, with_credentials: bool) -> str:
     """The name in the cache of a package's wheel for a minor version of Python."""
-    return hashlib.sha256(ascii((*package, python)).encode()).hexdigest()
+    return name_in_cache(ascii((*package, python)).encode(), with_credentials)
 
 
-def is_missing(failure: RunFailed) -> bool:
-    """Whether `unpack` failed because the index answered, and has no such wheel."""
-    return "No solution found" in str(failure)
+def _is_missing(failure: RunFailed) -> bool:
+    return "No solution found" in failure.detail
 
 
 async def unpack(
-    run: RunTool, python: str, executable: str, package: Package, target: Path
+    run: RunTool,
+    python: str,
+    executable: str,
+    package: Package,
+    with_credentials: bool,
+    target: Path,
 ) -> None:
-    """Download a wheel, check its hash, and unpack it into `target`."""
+    """Download a wheel, check its hash, and unpack it into `target`. Raises RunFailed and Error."""
     staging = target.parent.parent
     hashes = " ".join(f"--hash=sha256:{digest}" for digest in package.hashes)
     (staging / "lock.txt").write_text(f"{package.name}=={package.version} {hashes}")
@@ -42,13 +77,61 @@ async def unpack(
     command += ["--require-hashes", "--no-deps", "--no-compile-bytecode"]
     command += ["--link-mode=hardlink", f"--cache-dir={staging}/cache"]
     command += [f"--target={target}", "-r", f"{staging}/lock.txt"]
+    command.append("--reinstall")  # an earlier attempt may have left a part of the wheel
+    if not with_credentials:
+        environment = anonymous_index.make_environment(environment, staging / "home")
+
+    async def install(options: list[str]) -> None:
+        further = [option for option in options if option not in command]
+        await run([*command, *further], environment, target)
+
+    ask = _ask_as_owner if with_credentials else _ask_anonymously
     try:
-        await run(command, environment, target)
-    except RunFailed as failure:
+        await ask(install, [])
+    except MissingWheel:
         options = list_torch_options(package.name, package.version)
-        if not options or not is_missing(failure):
+        if not options:
             raise
-        await run([*command, *options], environment, target)
+        await ask(install, options)
+
+
+async def _ask_as_owner(install: _Install, options: list[str]) -> None:
+    try:
+        await install(options)
+    except ToolFailed as failure:
+        if _is_missing(failure):
+            raise MissingWheel("unreachable", failure.detail) from None
+        raise
+
+
+async def _ask_anonymously(install: _Install, options: list[str]) -> None:
+    """Ask one source at a time: given all, uv would give up at the first that demands a login."""
+    private = []
+    failures = []
+    for source in anonymous_index.list_sources():
+        if anonymous_index.has_credentials(source.url):
+            private.append(source)
+            continue
+        try:
+            await install([*source.list_options(), *options])
+            return
+        except ToolFailed as failure:
+            if "401 Unauthorized" in failure.detail:
+                private.append(source)
+            else:
+                failures.append(failure)
+    if any(source.is_default for source in private):
+        raise PrivateMirror
+    # Neither of these two proves that credentials would help.
+    is_forbidden = any("403 Forbidden" in failure.detail for failure in failures)
+    may_need_grant = bool(private) or is_forbidden or "SSL_CLIENT_CERT" in os.environ
+    errors = [failure for failure in failures if not _is_missing(failure)]
+    detail = (errors or failures)[-1].detail if failures else "it has no public index"
+    if may_need_grant:
+        detail = f"its private index was not used ({REMEDY}): {detail}"
+    if errors:
+        raise RunFailed("unreachable", detail)
+    raise (MissingPublicWheel if may_need_grant else MissingWheel)("unreachable", detail)
 
 
 def link_tree(source: Path, target: Path) -> None:

@@ -3,8 +3,11 @@
 import json
 import os
 import subprocess
+import threading
 import venv
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, contextmanager
+from functools import partial
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 
 import trio
 
@@ -54,9 +57,11 @@ class Seller:
         self.copy.mkdir(parents=True, exist_ok=True)
         self.builder = Builder(Executor([], Limits(), 1, home / "x", home, quota), home, Config())
         self.reports = []
+        self.has_index = False
 
     def hold(self, description):
-        return self.builder.hold(description, b"a" * 32, self.path, self.reports.append)
+        report = self.reports.append
+        return self.builder.hold(description, b"a" * 32, self.path, report, report, self.has_index)
 
     async def run(self, description, script):
         """The lines that a shell script prints in the environment."""
@@ -91,3 +96,21 @@ async def selling(buyer, quota=1 << 30):
             nursery.cancel_scope.cancel()
     finally:
         os.umask(umask)
+
+
+class _PrivateFiles(SimpleHTTPRequestHandler):
+    def send_head(self):
+        if self.headers["Authorization"] != "Basic dTpw":
+            return self.send_error(401)
+        return super().send_head()
+
+
+@contextmanager
+def serve_privately(folder):
+    """Serve a folder to the user `u` with the password `p`. Yields the host and its port."""
+    with ThreadingHTTPServer(("127.0.0.1", 0), partial(_PrivateFiles, directory=folder)) as server:
+        threading.Thread(target=server.serve_forever, args=[0.01]).start()
+        try:
+            yield f"127.0.0.1:{server.server_port}"
+        finally:
+            server.shutdown()

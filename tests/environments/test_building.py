@@ -15,7 +15,7 @@ from node.environments.description import NEUTRAL_PREFIX, decode_description
 from node.native import wheels
 from node.problem import Problem
 from tests.containers.conftest import _require_bubblewrap
-from tests.environments.sides import selling
+from tests.environments.sides import selling, serve_privately
 from tests.waiting import until
 
 __all__ = ["_require_bubblewrap"]
@@ -145,3 +145,32 @@ def test_other_conda_channels_are_refused(buyer, conda_record):
     conda_record.write_text(conda_record.read_text().replace("conda-forge", "other"))
     with pytest.raises(Problem, match="other builds of hello"):
         buyer.capture("sh")
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        ("DB_PASSWORD", "abc"),
+        ("DATABASE", "postgres://ann:hunter2@db/x"),
+        ("HUB", "hf_" + "aB" * 17),
+        ("OPTIONS", "--login correct-horse"),
+    ],
+)
+def test_secret_conda_variables_stay_at_home(buyer, conda_record, name, value):
+    plain = {"TOKENIZERS_PARALLELISM": "false"}
+    conda_record.with_name("state").write_text(json.dumps({"env_vars": {name: value, **plain}}))
+    buyer.capture("sh")  # the cache must not bypass the filter
+    buyer.variables["API_KEY"] = "correct-horse"
+    assert decode_description(buyer.capture("sh")).variables == plain
+    assert name in buyer.warnings[-1]
+
+
+async def test_a_private_conda_mirror_needs_the_grant(buyer, conda_record, tmp_path, monkeypatch):
+    with serve_privately(tmp_path) as host:
+        monkeypatch.setenv("CONDA_CHANNEL_ALIAS", f"http://u:p@{host}")
+        async with selling(buyer) as seller:
+            seller.has_index = True
+            assert "hello you" in await seller.run(buyer.capture("sh"), "hello")
+            seller.has_index = False
+            with pytest.raises(RunFailed, match="index_for_all"):
+                await seller.run(buyer.capture("sh"), "hello")

@@ -25,6 +25,7 @@ from node.native.interpreters import OWN, Interpreter
 from node.native.sandbox import CHECK_INTERVAL_S, Bounds, Sandbox, make_variables
 from node.native.tether import Tether
 from node.work.limits import NO_CPU_LIMIT, Limits
+from node.work.runners.native import WITHDRAWN
 
 _MOUNT_ROOT = "/run/function"
 _FALLBACK_WORK_PATH = f"{_MOUNT_ROOT}/work"
@@ -184,8 +185,7 @@ class ContainedSandbox(Sandbox):
     async def _look(self) -> None:
         current_grants = self._terms.read_grants()
         if current_grants is None or not current_grants.covers(self._terms.grants):
-            detail = "its owner has withdrawn a right that the function had"
-            raise RunFailed("unreachable", detail, is_passing=True)
+            raise RunFailed("unreachable", WITHDRAWN, is_passing=True)
         self._check_usage(has_replied=False)
 
     def _check_usage(self, has_replied: bool) -> None:

@@ -12,7 +12,15 @@ from node.containers.container import Container
 from node.folders.checkout import Checkout
 from node.machine.files import write_atomic
 from node.machine.turn import Turn
-from protocols.programs.messages import BATCH_BYTES, LOG_HEAD, Input, Leftovers, Outcome, split_log
+from protocols.programs.messages import (
+    BATCH_BYTES,
+    LOG_HEAD,
+    STDERR,
+    Input,
+    Leftovers,
+    Outcome,
+    split_log,
+)
 
 INPUT_AHEAD_BYTES_MAX = 2 << 20
 """The most unread standard input that is buffered for a command. Spooled input is exempt."""
@@ -75,6 +83,10 @@ class HostedCommand:
     def set_phase(self, phase: str) -> None:
         self._phase = phase
         self.notify_change()
+
+    def warn(self, text: str) -> None:
+        """Add a line to the command's standard error. The buyer may never see a short phase."""
+        self.append_log(STDERR, f"econode: {text}\n".encode(errors="replace"))
 
     def notify_change(self) -> None:
         self.news.set()

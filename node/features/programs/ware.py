@@ -2,7 +2,7 @@
 
 import os
 import secrets
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -33,6 +33,7 @@ from node.home.folder import SCRATCH_NAME
 from node.machine.beat import await_beat
 from node.machine.clock import read_clock_ms, read_elapsed_ms
 from node.machine.turn import Turn
+from node.native.anonymous_index import REMEDY
 from node.place import NodeContext
 from node.work.context import RunContext
 from node.work.guests import Visit
@@ -90,7 +91,9 @@ class CommandSales:
         self._gpus: list[str] | None = None
         self._sales: set[_Sale] = set()
         node.services[Wares].derived[WARE] = self._make_ware
-        find_native(node.executor.list_runners()).find_containers = self._find_containers
+        self._native = find_native(node.executor.list_runners())
+        self._native.find_containers = self._find_containers
+        self._native.has_index_grant = self._has_index_grant
 
     @property
     def _has_working_containers(self) -> bool:
@@ -106,10 +109,14 @@ class CommandSales:
             while True:
                 await self._test_containers()
                 for sale in self._sales:
-                    if not (self._is_enabled and self._read_grants(sale.buyer).covers(sale.grants)):
-                        sale.visit.ended_by = "its owner has withdrawn a right that the command had"
-                        sale.visit.scope.cancel()
+                    self._end_if_revoked(sale)
+                self._native.end_revoked_calls()
                 await await_beat(1.0)
+
+    def _end_if_revoked(self, sale: _Sale) -> None:
+        if not (self._is_enabled and self._read_grants(sale.buyer).covers(sale.grants)):
+            sale.visit.ended_by = "its owner has withdrawn a right that the command had"
+            sale.visit.scope.cancel()
 
     async def _test_containers(self) -> None:
         is_due = (
@@ -122,12 +129,16 @@ class CommandSales:
         if self._has_working_containers and self._gpus is None and self._offers.sharing.gpu:
             self._gpus = await fitness.list_working_gpus(self._scratch)
 
-    def list_warnings(self) -> list[str]:
+    def list_warnings(self) -> Iterator[str]:
+        sharing = self._offers.sharing
         if self._is_enabled and self._obstacle:
-            return [f"this machine runs no commands for others: {self._obstacle}"]
-        if self._offers.sharing.gpu and self._gpus == []:
-            return ["no GPU has passed the self-test, so none is granted; see `econode doctor`"]
-        return []
+            yield f"this machine runs no commands for others: {self._obstacle}"
+        if sharing.gpu and self._gpus == []:
+            yield "no GPU has passed the self-test, so none is granted; see `econode doctor`"
+        is_index_granted = bool(sharing.index) or sharing.index_for_all
+        is_index_closed = self._native.environments.has_private_mirror and not is_index_granted
+        if is_index_closed and self._offers.offers_functions():
+            yield f"buyers get no packages, since this machine's index needs credentials; {REMEDY}"
 
     def _make_ware(self, functions: Ware) -> Ware | str:
         if not self._is_enabled:
@@ -154,7 +165,14 @@ class CommandSales:
             frozenset(Mount(Path(folder), f"/shared/{name}") for name, folder in shared_folders),
             peer in sharing.network,
             frozenset(working_gpus if peer in sharing.gpu else ()),
+            self._has_index_grant(buyer),
         )
+
+    def _has_index_grant(self, buyer: bytes) -> bool:
+        sharing = self._offers.sharing
+        if sharing.index_for_all or buyer == self._node.key.public:
+            return True
+        return bool(buyer and sharing.index) and compute_peer_id(buyer) in sharing.index
 
     # --- one command ------------------------------------------------------------------------------
 
@@ -239,7 +257,12 @@ class CommandSales:
         path = os.fsdecode(order.path)
         try:
             async with self.builder.hold(
-                order.environment, sale.buyer, path, command.set_phase
+                order.environment,
+                sale.buyer,
+                path,
+                command.set_phase,
+                command.warn,
+                sale.grants.has_index,
             ) as prepared:
                 command.set_phase("it waits for free cores")
                 async with self._executor.occupy(sale.needs):
@@ -249,6 +272,7 @@ class CommandSales:
                     async with workspace.lend_surroundings() as writable:
                         spec = await self._prepare_container_spec(sale, prepared, shared)
                         await sale.turn.wait_until_thawed()
+                        self._end_if_revoked(sale)
                         return await self._run_container(sale, replace(spec, caches=writable))
         except (RunFailed, InvalidBytes) as error:
             return Outcome(failure=str(getattr(error, "detail", error))[:2_000])

@@ -49,6 +49,7 @@ from node.work.runners.native_inputs import fetch_lock, find_layout, prepare_tur
 
 logger = logging.getLogger("econode.executor")
 
+WITHDRAWN = "its owner has withdrawn a right that the function had"
 IDLE_SECONDS_MAX = 120.0
 SPARE_IDLE_MAX = 4
 """The most idle sandboxes that are kept, in addition to one for each worker."""
@@ -79,6 +80,7 @@ class _ReuseKey(NamedTuple):
     bounds: Bounds
     interpreter: Interpreter
     containers: Containers | None
+    with_credentials: bool
 
 
 @dataclass(slots=True, eq=False)
@@ -123,6 +125,10 @@ class Native(Runner):
         """The idle sandboxes, the oldest first."""
         self.find_containers: Callable[[bytes], Containers | None] = lambda _buyer: None
         """Gives a buyer's containers; None while this node runs none."""
+        self.has_index_grant: Callable[[bytes], bool] = lambda _buyer: False
+        """Whether a buyer may use the credentials of this machine's package indexes."""
+        self._granted_calls: dict[trio.CancelScope, bytes] = {}
+        """The running calls that began with that grant, each with its buyer."""
 
     def handles(self, spec: CapabilitySpec) -> bool:
         return spec.target == TARGET
@@ -157,6 +163,28 @@ class Native(Runner):
         return (await self.call_several(run, [data]))[0]
 
     async def call_several(self, run: Run, items: Sequence[bytes]) -> list[RunResult]:
+        buyer = run.context.buyer
+        if not self.has_index_grant(buyer):
+            return await self._call_several(run, items, with_credentials=False)
+        with trio.CancelScope() as scope:
+            self._granted_calls[scope] = buyer
+            try:
+                results = await self._call_several(run, items, with_credentials=True)
+            finally:
+                del self._granted_calls[scope]
+            if self.has_index_grant(buyer):
+                return results
+        return [RunFailed("unreachable", WITHDRAWN, is_passing=True)]
+
+    def end_revoked_calls(self) -> None:
+        """End the calls whose buyers have lost the grant of the index."""
+        for scope, buyer in self._granted_calls.items():
+            if not self.has_index_grant(buyer):
+                scope.cancel()
+
+    async def _call_several(
+        self, run: Run, items: Sequence[bytes], with_credentials: bool
+    ) -> list[RunResult]:
         limits = run.limits
         context = run.context
         items = list(takewhile(lambda data: len(data) <= limits.input_bytes_max, items))
@@ -171,7 +199,15 @@ class Native(Runner):
             (lock, function), calls, sources = await prepare_turn(items, context)
             layout = await find_layout(sources)
             containers = self.find_containers(context.buyer) if bounds.programs else None
-            key = _ReuseKey(context.buyer, lock, function, bounds, run.spec.interpreter, containers)
+            key = _ReuseKey(
+                context.buyer,
+                lock,
+                function,
+                bounds,
+                run.spec.interpreter,
+                containers,
+                with_credentials,
+            )
             warm = await self._take_idle(key, calls[0], layout)
             if warm is None:
                 warm = await self._start_sandbox(key, context)
@@ -223,7 +259,9 @@ class Native(Runner):
         buyer_folder = _read_buyers_folder(function)
         executable = key.interpreter.executable
         self.environments.priority = key.bounds.priority
-        environment = await self.environments.hold(lock, executable, key.buyer)
+        environment = await self.environments.hold(
+            lock, executable, key.buyer, key.with_credentials
+        )
 
         async def start(make: Callable[[Path, Bounds], Sandbox]) -> _WarmSandbox:
             sandbox = make(self._runs_folder / token_hex(8), key.bounds)

@@ -312,8 +312,10 @@ def test_grants_hold_until_they_are_revoked(lab, user, tmp_path):
     (models := tmp_path / "models").mkdir()
     (models / "weights").write_text("begun\n")
     buyer = lab.peer_ids["buyer"]
-    rights = lab.type("seller", "peers", "--grant", buyer, "--free", "--read", f"m={models}")
-    assert [each["right"] for each in rights["rights"]] == ["free", "read"]
+    rights = lab.type(
+        "seller", "peers", "--grant", buyer, "--free", "--index", "--read", f"m={models}"
+    )
+    assert [each["right"] for each in rights["rights"]] == ["free", "index", "read"]
     process = user.begin("! touch /shared/m/x && cat /shared/m/weights; sleep 999")
     assert lab.type("seller", "peers", "--revoke", buyer) == {"rights": []}
     assert b"withdrawn" in process.communicate(timeout=60)[1]
