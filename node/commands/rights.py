@@ -1,11 +1,13 @@
 """The options of `econode peers` that trust a seller, or grant a buyer further rights."""
 
+import os
 import re
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 
 import typer
 
+from econode.project.secret_folders import describe_secrets, is_in_key_folder
 from identity.keys import parse_peer_id
 from node.commands.common import hint, open_home, render_table, show
 from node.commands.partners import check_other, store_sharing
@@ -20,8 +22,8 @@ _EFFECTS = {
     "trusted": "may change any file of the folders that you run commands in, and its pickles are"
     " loaded unchecked: it can run any code as you",
     "free": "pays nothing for functions and commands here",
-    "network": "can reach the public internet from your address, and so any port that your"
-    " router forwards, but not this machine or your LAN",
+    "network": "can reach the public internet from your address, but not this machine, your"
+    " LAN, or your router's outside address once the node knows it (`econode up --stun`)",
     "gpu": "can use your GPUs once they pass a self-test: it reaches their driver, and all"
     " their memory",
     "index": "can install and copy any package of your private indexes, by your credentials",
@@ -70,9 +72,11 @@ def grant_rights(
         detail = f"{peer} was removed from your machines, and can get no rights"
         raise Problem("invalid-request", detail, remedy="let it join with a new home")
     changed = {key: list(dict.fromkeys([*getattr(sharing, key), peer])) for key in keys}
-    folders_by_name = sharing.list_folders(peer) | dict(
-        _parse_folder_grant(entry, home) for entry in folders
-    )
+    new_folders = dict(_parse_folder_grant(entry, home) for entry in folders)
+    for folder in new_folders.values():
+        if warning := describe_secrets(Path(folder)):
+            hint(f"warning: {warning}; the buyer can read all of it", as_json=False)
+    folders_by_name = sharing.list_folders(peer) | new_folders
     peer_entries = [f"{peer}:{name}={folder}" for name, folder in folders_by_name.items()]
     store_sharing(
         open_home(home), changed | {"folders": _without_peer(sharing.folders, peer) + peer_entries}
@@ -115,6 +119,8 @@ def _parse_folder_grant(text: str, home: Path | None) -> tuple[str, str]:
     holds_keys = any(
         private.is_relative_to(folder) for private in (node_home, Path.home().resolve())
     )
+    holds_keys |= is_in_key_folder(folder) or is_in_key_folder(Path(os.path.normpath(path)))
+    holds_keys |= folder.is_relative_to("/proc")  # it shows the arguments of all processes
     if holds_keys or folder.is_relative_to(node_home) or (folder / "token").is_file():
         remedy = "grant a folder that holds only the data; of Hugging Face's cache, hub/"
         raise Problem("invalid-request", f"{folder} holds keys or tokens of yours", remedy=remedy)

@@ -42,6 +42,14 @@ def is_public(text: str) -> bool:
     return _takes_default_route(address) and not _is_on_site(address)
 
 
+def is_same_site(text: str, own_text: str) -> bool:
+    """Whether two numeric addresses are equal, or share a site's IPv6 prefix."""
+    own = ip_address(own_text)
+    if isinstance(own, IPv6Address):
+        return ip_address(text) in ip_network((own.packed, _SITE_BITS), strict=False)
+    return ip_address(text) == own
+
+
 def _takes_default_route(address: IPv4Address | IPv6Address) -> bool:
     """Whether the kernel's route to the address is the default route; see rtnetlink(7).
 
@@ -70,4 +78,4 @@ def _is_on_site(address: IPv6Address) -> bool:
     with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as probe:
         probe.connect((str(address), 1))
         own = probe.getsockname()[0]
-    return address in ip_network((own, _SITE_BITS), strict=False)
+    return is_same_site(str(address), own)

@@ -82,6 +82,7 @@ class Bubblewrap:
                 "owner": get_container_uid_gid(),
                 "groups": list({device.stat().st_gid for device in layout.devices} - {0}),
                 "sources": layout.sources,
+                "overlays": layout.overlays,
                 "files_max": spec.limits.files_max,
                 "file_bytes_max": spec.limits.file_bytes_max,
             }

@@ -10,7 +10,7 @@ from functools import partial
 import trio
 
 from econode.selling.calling import RunFailed, make_timeout_failure
-from node.containers import proxy
+from node.containers import granted_folders, proxy
 from node.containers.bubblewrap import Bubblewrap
 from node.containers.cores import reserve_cpus
 from node.containers.disk import DiskQuota
@@ -233,7 +233,9 @@ async def _start(spec: Spec, streams: Sequence[int], stack: AsyncExitStack) -> C
     await trio.to_thread.run_sync(_set_priority, spec.priority._replace(cpus=cpus), init_pid)
     if spec.has_network:
         listener = await stack.enter_async_context(await proxy.listen_inside(init_pid))
-        container.services.append(partial(proxy.serve, listener))
+        container.services.append(partial(proxy.serve, listener, spec.list_own_hosts))
+    if layout.unshielded:
+        container.services.append(partial(granted_folders.watch, layout.unshielded))
     bubblewrap.release()
     return container
 

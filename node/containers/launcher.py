@@ -12,27 +12,61 @@ import sys
 
 STAGE = "/tmp"
 """The folder in which bubblewrap finds a root node's private files, each under its index."""
+TRY_OVERLAY = "--try-overlay"
+"""With this argument and two folders, the script only tries to mount an overlay."""
 _CLONE_NEWNS = 0x20000
+_CLONE_NEWUSER = 0x10000000
+_MS_RDONLY = 1
 _MS_BIND = 0x1000
 _MS_REC = 0x4000
 _MS_SLAVE = 0x80000
 
 
-def _stage(sources: list[str]) -> None:
-    """Mount `sources` where any user reaches them, in a mount namespace of this process alone."""
+def _call_libc(action: str, name: str, *arguments: bytes | int) -> None:
     import ctypes
 
-    libc = ctypes.CDLL(None, use_errno=True)
+    values = [ctypes.c_ulong(value) if isinstance(value, int) else value for value in arguments]
+    if getattr(ctypes.CDLL(None, use_errno=True), name)(*values):
+        raise OSError(f"cannot {action}: {os.strerror(ctypes.get_errno())}")
 
-    def mount(source: str, target: str, flags: int) -> None:
-        if libc.mount(source.encode(), target.encode(), b"tmpfs", ctypes.c_ulong(flags), None):
-            raise OSError(f"cannot mount {target}: {os.strerror(ctypes.get_errno())}")
 
-    if libc.unshare(_CLONE_NEWNS):
-        raise OSError(f"cannot create a mount namespace: {os.strerror(ctypes.get_errno())}")
-    mount("none", "/", _MS_REC | _MS_SLAVE)
+def _mount(source: str, target: str, flags: int, kind: bytes = b"", options: bytes = b"") -> None:
+    paths = map(os.fsencode, (source, target))
+    _call_libc(f"mount {target}", "mount", *paths, kind, flags, options)
+
+
+def _unshare_mounts() -> None:
+    """Enter a mount namespace of this process alone. Only root needs no user namespace for it."""
+    user = os.geteuid()
+    group = os.getegid()
+    _call_libc(
+        "create a mount namespace", "unshare", _CLONE_NEWNS | (_CLONE_NEWUSER if user else 0)
+    )
+    if user:
+        texts = {
+            "setgroups": "deny",
+            "uid_map": f"{user} {user} 1",
+            "gid_map": f"{group} {group} 1",
+        }
+        for name, text in texts.items():
+            with open(f"/proc/self/{name}", "wb") as file:
+                file.write(text.encode())
+    _mount("none", "/", _MS_REC | _MS_SLAVE)
+
+
+def _overlay(source: str, empty: str) -> None:
+    """Show `source` at the folder `empty`, which is also the second layer that overlayfs needs."""
+    layers = [os.open(path, os.O_PATH) for path in (source, empty)]
+    options = b"lowerdir=" + b":".join(b"/proc/self/fd/%d" % layer for layer in layers)
+    _mount("overlay", empty, _MS_RDONLY, b"overlay", options)
+    for layer in layers:
+        os.close(layer)
+
+
+def _stage(sources: list[str]) -> None:
+    """Mount `sources` where any user reaches them."""
     opened = [os.open(source, os.O_PATH) for source in sources]
-    mount("tmpfs", STAGE, 0)
+    _mount("tmpfs", STAGE, 0, b"tmpfs")
     for index, descriptor in enumerate(opened):
         source = f"/proc/self/fd/{descriptor}"
         target = f"{STAGE}/{index}"
@@ -40,7 +74,7 @@ def _stage(sources: list[str]) -> None:
             os.mkdir(target)
         else:
             os.mknod(target)
-        mount(source, target, _MS_BIND | _MS_REC)
+        _mount(source, target, _MS_BIND | _MS_REC)
         os.close(descriptor)
 
 
@@ -74,6 +108,10 @@ def _launch() -> None:
     with open("/proc/self/oom_score_adj", "wb") as score:
         score.write(b"1000")
     os.umask(0o022)
+    if plan["owner"] or plan["overlays"]:
+        _unshare_mounts()
+    for source, empty in plan["overlays"]:
+        _overlay(source, empty)
     if plan["owner"]:
         user, group = plan["owner"]
         _stage(plan["sources"])
@@ -91,6 +129,10 @@ def _launch() -> None:
 
 if __name__ == "__main__":
     try:
-        _launch()
+        if sys.argv[1] == TRY_OVERLAY:
+            _unshare_mounts()
+            _overlay(*sys.argv[2:])
+        else:
+            _launch()
     except OSError as error:
         sys.exit(str(error))

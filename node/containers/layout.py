@@ -8,7 +8,7 @@ from contextlib import ExitStack
 from pathlib import Path, PurePosixPath
 
 from econode.selling.calling import RunFailed
-from node.containers import gpus
+from node.containers import gpus, granted_folders
 from node.containers.cores import render_cpu_files
 from node.containers.launcher import STAGE
 from node.containers.mount_points import chown_to_container, prepare_mount_point
@@ -62,6 +62,10 @@ class Layout:
         self.options: list[str] = []
         self.sources: list[str] = []
         """The host's paths that the launcher must stage, on a root node."""
+        self.overlays: list[tuple[str, str]] = []
+        """The granted folders, each with the place at which the launcher mounts its overlay."""
+        self.unshielded: list[Mount] = []
+        """The granted folders without an overlay, which must be watched for sockets and pipes."""
         self.temporary = [spec.scratch / name for name in _TEMPORARY]
         self.devices = gpus.list_devices(spec.gpus)
         _check(spec)
@@ -142,7 +146,22 @@ class Layout:
             enclosing = (mounts_by_target[path] for path in parents if path in mounts_by_target)
             if outer := next(enclosing, None):
                 prepare_mount_point(mount, outer, cleanup if outer in writable else None)
-            self._bind("--bind" if mount in writable else "--ro-bind", mount)
+            if mount in spec.granted_folders:
+                self._bind_granted(mount)
+            else:
+                self._bind("--bind" if mount in writable else "--ro-bind", mount)
+
+    def _bind_granted(self, mount: Mount) -> None:
+        source = mount.source.resolve(strict=True)
+        overlay = self._spec.scratch.resolve() / f"overlay-{len(self.overlays)}"
+        overlay.mkdir(exist_ok=True)
+        if granted_folders.can_overlay(source, overlay):
+            self.overlays.append((str(source), str(overlay)))
+            self._bind("--ro-bind", Mount(overlay, mount.target))
+        else:
+            granted_folders.check(mount)
+            self.unshielded.append(mount)
+            self._bind("--ro-bind", mount)
 
 
 def _write(path: Path, text: str) -> None:

@@ -7,6 +7,7 @@ import os
 import re
 import socket
 import sys
+from collections.abc import Collection
 from contextlib import suppress
 from http import HTTPStatus
 from pathlib import Path
@@ -15,8 +16,9 @@ from typing import NamedTuple
 import trio
 
 from econode.selling.calling import RunFailed
-from node.containers.addresses import is_public
+from node.containers.addresses import is_public, is_same_site
 from node.containers.script import PROXY_PORT
+from node.containers.spec import ListHosts
 from node.machine import open_files
 
 CONNECTIONS_MAX = 128
@@ -82,14 +84,14 @@ async def listen_inside(pid: int) -> trio.SocketListener:
     return trio.SocketListener(trio.socket.socket(fileno=descriptors[0]))
 
 
-async def serve(listener: trio.SocketListener) -> None:
+async def serve(listener: trio.SocketListener, list_own_hosts: ListHosts) -> None:
     """Answer a container's connections until cancelled. Raises RunFailed."""
     slots = trio.Semaphore(CONNECTIONS_MAX)
     lookups = trio.CapacityLimiter(_LOOKUPS)
 
     async def answer(client: trio.SocketStream) -> None:
         with suppress(OSError, trio.BrokenResourceError), client.socket:
-            await _serve_connection(client, lookups)
+            await _serve_connection(client, lookups, list_own_hosts)
         slots.release()
 
     async with trio.open_nursery() as nursery:
@@ -104,12 +106,15 @@ async def serve(listener: trio.SocketListener) -> None:
     raise RunFailed("crashed", f"the container's proxy has failed: {cause}")
 
 
-async def _serve_connection(client: trio.SocketStream, lookups: trio.CapacityLimiter) -> None:
+async def _serve_connection(
+    client: trio.SocketStream, lookups: trio.CapacityLimiter, list_own_hosts: ListHosts
+) -> None:
     try:
         with trio.move_on_after(OPENING_SECONDS_MAX) as opening:
             head, body = await _read_head(client)
             request = parse_request(head)
-            server = await _connect(await _resolve(request.host, lookups), request.port)
+            addresses = await _resolve(request.host, lookups, list_own_hosts())
+            server = await _connect(addresses, request.port)
         if opening.cancelled_caught:
             raise Refused(504, f"no connection within {OPENING_SECONDS_MAX:.0f} s")
     except Refused as refusal:
@@ -143,15 +148,37 @@ async def _read_head(client: trio.SocketStream) -> tuple[bytes, bytes]:
     return head, body
 
 
-async def _resolve(host: bytes, lookups: trio.CapacityLimiter) -> list[str]:
+def _look_up(host: bytes) -> list[str]:
+    records = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+    return [str(sockaddr[0]) for _, _, _, _, sockaddr in records]
+
+
+def _look_up_own(host: str) -> list[str]:
+    try:
+        return _look_up(host.encode())
+    except socket.gaierror as error:
+        if error.errno in (socket.EAI_NONAME, socket.EAI_NODATA):
+            return []
+        detail = f"cannot look up the seller's own name {host}: {error.strerror}"
+        raise Refused(502, f"{detail}; try again, or have its [network] announce fixed") from None
+
+
+async def _resolve(
+    host: bytes, lookups: trio.CapacityLimiter, own_hosts: Collection[str]
+) -> list[str]:
     """The public addresses of `host`. The refusal does not reveal whether a local name exists."""
 
     def look_up() -> list[str]:
+        own_addresses = [address for name in own_hosts for address in _look_up_own(name)]
         try:
-            records = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+            addresses = _look_up(host)
         except socket.gaierror:
             return []
-        return list(filter(is_public, (str(sockaddr[0]) for _, _, _, _, sockaddr in records)))
+        return [
+            address
+            for address in filter(is_public, addresses)
+            if not any(is_same_site(address, own) for own in own_addresses)
+        ]
 
     if addresses := await trio.to_thread.run_sync(look_up, abandon_on_cancel=True, limiter=lookups):
         return addresses

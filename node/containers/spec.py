@@ -1,7 +1,7 @@
 """Describes a container, and checks the paths and programs that a buyer may name."""
 
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
@@ -19,6 +19,7 @@ START_SCRIPT = "/run/container/start"
 _RESERVED = (*SYSTEM_FOLDERS, "/etc", "/proc", "/sys", "/dev", "/run/container")
 _LONGEST_PATH = 2_048
 _LONGEST_NAME = 255
+ListHosts = Callable[[], Collection[str]]
 
 
 class Mount(NamedTuple):
@@ -58,6 +59,8 @@ class Spec:
     scratch: Path
     """A folder for /tmp and HOME, which is created at the start and removed at the end."""
     mounts: Sequence[Mount] = ()
+    granted_folders: Collection[Mount] = ()
+    """Those of `mounts` in which the owner's programs may have sockets and named pipes."""
     cores: int
     memory_bytes: int
     disk_bytes: int
@@ -65,6 +68,8 @@ class Spec:
     limits: Limits
     priority: Priority
     has_network: bool = False
+    list_own_hosts: ListHosts = tuple
+    """Gives the names and addresses of the seller on the internet, which the proxy refuses."""
     gpus: Sequence[str] = ()
     caches: Sequence[Mount] = ()
     """Further writable folders, which count towards `disk_bytes`. They may replace /tmp or HOME."""

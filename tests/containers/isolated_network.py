@@ -84,3 +84,19 @@ async def test_only_public_servers_are_reached(tmp_path, host):
 async def test_there_is_no_way_beside_the_proxy(tmp_path, has_network):
     command = python(f"socket.create_connection(('{PUBLIC[0]}', 8000))")
     assert "unreachable" in await run(tmp_path, command, 1, has_network=has_network)
+
+
+@pytest.mark.parametrize(
+    ("host", "own", "status"),
+    [
+        (PUBLIC[0], "11.0.0.2", "403"),
+        ("184549378", "11.0.0.2", "403"),
+        (PUBLIC[0], "11.0.0.3", "200"),
+        (PUBLIC[1], "2a00:2:0:7::1", "403"),
+        (PUBLIC[1], "2a00:2:1::1", "200"),
+    ],
+)
+async def test_the_sellers_outside_address_is_refused(tmp_path, host, own, status):
+    command = python(CLIENT.replace("HOST", host).replace("SIZE", "0"))
+    found = await run(tmp_path, command, has_network=True, list_own_hosts=lambda: [own])
+    assert found.split() == [status, status]

@@ -18,7 +18,15 @@ import node
 from econode.selling.calling import RunFailed
 from node.containers.container import Container, open_container
 from node.containers.script import PROXY_PORT
-from node.containers.spec import HOME, Grants, Mount, Spec, find_mount_obstacle, is_within
+from node.containers.spec import (
+    HOME,
+    Grants,
+    ListHosts,
+    Mount,
+    Spec,
+    find_mount_obstacle,
+    is_within,
+)
 from node.environments import pythons
 from node.native.access_watch import ContainerWatch
 from node.native.interpreters import OWN, Interpreter
@@ -40,6 +48,7 @@ class FunctionContainers:
 
     grants: Grants
     read_grants: Callable[[], Grants | None] = field(compare=False)
+    list_own_hosts: ListHosts = field(default=tuple, compare=False)
 
     def make_sandbox(
         self, path: str, nursery: trio.Nursery, folder: Path, bounds: Bounds
@@ -126,6 +135,7 @@ class ContainedSandbox(Sandbox):
             path=path,
             scratch=self._folder / "scratch",
             mounts=mounts,
+            granted_folders=grants.folders,
             caches=[Mount(bytecode, f"{_MOUNT_ROOT}/bytecode")],
             cores=bounds.cores,
             memory_bytes=bounds.memory_bytes,
@@ -139,6 +149,7 @@ class ContainedSandbox(Sandbox):
             ),
             priority=bounds.priority,
             has_network=grants.has_network,
+            list_own_hosts=self._terms.list_own_hosts,
             gpus=sorted(grants.gpus),
             is_added_by_node=self.files.is_laid_out,
             is_pinned=False,

@@ -15,6 +15,7 @@ from crdt.facts.resources import Needs
 from crdt.facts.tasks import TaskTerms
 from econode.formats.direct_packs import decode_input
 from econode.formats.pack_format import InvalidPack
+from econode.project.secret_folders import is_in_key_folder
 from econode.selling.calling import RunFailed
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
@@ -29,6 +30,7 @@ from node.features.programs.hosted import HostedCommand, Record
 from node.features.programs.storage import COMMANDS_MAX, CommandStorage, Space
 from node.features.programs.streams import Streams
 from node.features.programs.workspace import Workspace, list_variables
+from node.features.router.outside import OutsideWatch
 from node.home.folder import SCRATCH_NAME
 from node.machine.beat import await_beat
 from node.machine.clock import read_clock_ms, read_elapsed_ms
@@ -83,6 +85,7 @@ class CommandSales:
         self._executor = node.executor
         self._offers = node.services[Offers]
         self._storage = node.services[CommandStorage]
+        self._outside = node.services[OutsideWatch]
         self._scratch = node.home.path / SCRATCH_NAME
         self.builder = Builder(node.executor, node.home.path, node.config)
         self._obstacle: str | None = None
@@ -135,6 +138,11 @@ class CommandSales:
             yield f"this machine runs no commands for others: {self._obstacle}"
         if sharing.gpu and self._gpus == []:
             yield "no GPU has passed the self-test, so none is granted; see `econode doctor`"
+        for grant in sharing.folders:
+            peer = grant.partition(":")[0]
+            folder = Path(grant.partition("=")[2])
+            if is_in_key_folder(folder):
+                yield f"a buyer can read the keys in {folder}; run `econode peers --revoke {peer}`"
         is_index_granted = bool(sharing.index) or sharing.index_for_all
         is_index_closed = self._native.environments.has_private_mirror and not is_index_granted
         if is_index_closed and self._offers.offers_functions():
@@ -150,7 +158,7 @@ class CommandSales:
         grants = read_grants()
         if grants is None:
             return None
-        return FunctionContainers(grants, read_grants)
+        return FunctionContainers(grants, read_grants, self._outside.list_own_hosts)
 
     def _find_function_grants(self, buyer: bytes) -> Grants | None:
         has_containers = self._has_working_containers and self._offers.sharing.commands == "on"
@@ -304,12 +312,14 @@ class CommandSales:
             umask=order.umask,
             scratch=self._scratch / secrets.token_hex(8),
             mounts=mounts,
+            granted_folders=sale.grants.folders,
             cores=sale.needs.cores,
             memory_bytes=sale.needs.memory_bytes or limits.memory_bytes,
             disk_bytes=free_bytes // 2,  # results are stored once more
             limits=replace(limits, wall_s=min(limits.wall_s, sale.limit_s)),
             priority=self._executor.guests.priority,
             has_network=sale.grants.has_network,
+            list_own_hosts=self._outside.list_own_hosts,
             gpus=sorted(sale.grants.gpus),
         )
 

@@ -84,6 +84,10 @@ class PortKeeper:
                 extra=about("port_mapping_left"),
             )
 
+    @property
+    def outside_host(self) -> str:
+        return self._mapping.host
+
     def list_warnings(self) -> Iterator[str]:
         if self.state is not None and self.state.state == "failed":
             yield f"{self.state.detail}; {self.state.remedy}"

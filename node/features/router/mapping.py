@@ -44,12 +44,15 @@ class PortMapping:
         self._lease_s = lease_s
         self.port: int | None = None
         """The outside port that the router forwards, or was last asked to."""
+        self.host = ""
+        """The outside address that the router last reported, even if it forwards nothing."""
         self.is_permanent = False
         """Whether the router allows only mappings that never expire."""
 
     async def renew(self, router: "Router") -> str:
         """Make or renew the mapping. Returns the multiaddr at which it is reached."""
         host = _parse_public_address(router.route.gateway, await router.read_outside_address())
+        self.host = str(host)
         if self.port is None:
             ports = await self._reclaim_and_list_ports(router)
         elif await self._is_still_mapped(router, self.port):

@@ -1,10 +1,13 @@
 """Follows the router's outside address, as peers or STUN servers see it."""
 
+from collections import deque
 from collections.abc import Iterator
 
 import trio
 
+from node.features.router.keeper import PortKeeper
 from node.home.addresses import find_dialable, find_outward_port, format_tcp_address
+from node.home.interfaces import list_hosts
 from node.links.observed import ExternalAddress
 from node.machine.beat import await_beat
 from node.place import NodeContext
@@ -14,6 +17,7 @@ from node.schemas.service import OutsideAddress
 POLL_SECONDS = 2.0
 STUN_INTERVAL_SECONDS = 300.0
 STUN_RETRY_SECONDS = 30.0
+OBSERVED_HOSTS_MAX = 64
 
 
 class OutsideWatch:
@@ -21,6 +25,8 @@ class OutsideWatch:
         self._node = node
         self._network = node.config.network
         self._outside: ExternalAddress | None = None
+        self._stun_host = ""
+        self._observed_hosts = deque[str](maxlen=OBSERVED_HOSTS_MAX)
         self._next_stun_at = 0.0
         self._last_local_address = ""
         self._failure: Problem | None = None
@@ -41,6 +47,8 @@ class OutsideWatch:
             elif observed != last_observed:
                 self._outside = observed
                 self._failure = None
+                if observed.host not in self._observed_hosts:
+                    self._observed_hosts.append(observed.host)
             last_observed = observed
 
     async def refresh(self) -> None:
@@ -51,6 +59,17 @@ class OutsideWatch:
 
     def describe(self) -> OutsideAddress | None:
         return None if self._outside is None else OutsideAddress(*self._outside)
+
+    def list_own_hosts(self) -> set[str]:
+        """All names and addresses that may lead to this machine or its router.
+
+        A peer's report replaces no other, since the peer may lie.
+        """
+        direct = (address for address in self._network.announce if "/p2p-circuit" not in address)
+        hosts = {address.split("/")[2] for address in direct}
+        hosts.update(self._observed_hosts, list_hosts())
+        hosts.update((self._stun_host, self._node.services[PortKeeper].outside_host))
+        return hosts - {""}
 
     def list_warnings(self) -> Iterator[str]:
         if self._failure is not None:
@@ -73,6 +92,7 @@ class OutsideWatch:
         self._last_local_address = local
         try:
             self._outside = await ask_servers(self._network.stun_servers)
+            self._stun_host = self._outside.host
             self._failure = None
         except Problem as problem:
             self._failure = problem

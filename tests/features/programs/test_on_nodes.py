@@ -316,6 +316,10 @@ def test_grants_hold_until_they_are_revoked(lab, user, tmp_path):
         "seller", "peers", "--grant", buyer, "--free", "--index", "--read", f"m={models}"
     )
     assert [each["right"] for each in rights["rights"]] == ["free", "index", "read"]
+    os.mkfifo(models / "pipe")
+    (models / "pipe").chmod(0o666)
+    with open(models / "pipe", "r+b", buffering=0):
+        user.sh("echo x | dd of=/shared/m/pipe oflag=nonblock", code=1)
     process = user.begin("! touch /shared/m/x && cat /shared/m/weights; sleep 999")
     assert lab.type("seller", "peers", "--revoke", buyer) == {"rights": []}
     assert b"withdrawn" in process.communicate(timeout=60)[1]
