@@ -3,7 +3,8 @@
 Any account may hold one reservation (a "place"), and may open a circuit, a relayed connection, to a
 peer that holds one. Committee members come first: reservations and circuits of other accounts
 ("guests") give way to theirs, and all guests share one bandwidth limit. There is at most one
-circuit from one peer to another, so nobody can use up another peer's circuits.
+circuit from one peer to another, so nobody can use up another peer's circuits. A standalone
+relay also serves keys that it does not know as accounts, and those give way to accounts.
 
 The library's relay (py-libp2p 0.8.1) does not fit: see docs/adr/0033-relays.md.
 """
@@ -12,6 +13,7 @@ import logging
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from enum import IntEnum
 from typing import Any
 from weakref import WeakValueDictionary
 
@@ -70,12 +72,16 @@ def read_limits(settings: RelaySection) -> RelayLimits:
     )
 
 
+class _Rank(IntEnum):
+    STRANGER = 0
+    GUEST = 1
+    MEMBER = 2
+
+
 @dataclass(eq=False, slots=True)
 class _Circuit:
     source: bytes
     target: bytes
-    is_guest: bool
-    """Whether the source or the target is not a committee member."""
     scope: trio.CancelScope = field(default_factory=trio.CancelScope)
 
 
@@ -86,6 +92,7 @@ class Relay:
         is_member: whose places and circuits come first.
         allow: who may have a place, and connect to those who have one.
         is_dialable: whether others can dial this node, as they must.
+        is_account: which of the allowed keys come next after members.
     """
 
     def __init__(
@@ -96,10 +103,12 @@ class Relay:
         is_member: Callable[[bytes], bool],
         allow: Callable[[bytes], bool],
         is_dialable: Callable[[], bool],
+        is_account: Callable[[bytes], bool] = lambda _peer: True,
     ) -> None:
         self._host = host
         self._limits = limits
         self._is_member = is_member
+        self._is_account = is_account
         self._allow = allow
         self._is_dialable = is_dialable
         self._reservations: dict[bytes, float] = {}  # when each reservation expires
@@ -124,6 +133,14 @@ class Relay:
             with shield_for(RESET_SECONDS_MAX):
                 await stream.close()
 
+    def _rank(self, peer: bytes) -> _Rank:
+        if self._is_member(peer):
+            return _Rank.MEMBER
+        return _Rank.GUEST if self._is_account(peer) else _Rank.STRANGER
+
+    def _rank_circuit(self, circuit: _Circuit) -> _Rank:
+        return min(self._rank(circuit.source), self._rank(circuit.target))
+
     # -- reservations ----------------------------------------------------------------------
 
     async def _reserve(self, stream: Any, peer: bytes) -> None:
@@ -139,16 +156,14 @@ class Relay:
         await _send_status(stream, Status.OK, reservation=reservation, limit=self._make_limit())
 
     def _make_room_for_reservation(self, peer: bytes) -> bool:
-        """Whether the peer can have a reservation. A member displaces a guest if necessary."""
+        """Whether the peer can have a reservation, if necessary that of a lower rank."""
         if peer in self._reservations or len(self._reservations) < self._limits.places:
             return True
-        guest = next(
-            (key for key in reversed(self._reservations) if not self._is_member(key)), None
-        )
-        if guest is None or not self._is_member(peer):
+        lowest = min(reversed(self._reservations), key=self._rank, default=None)
+        if lowest is None or self._rank(lowest) >= self._rank(peer):
             return False
-        del self._reservations[guest]
-        for circuit in [existing for existing in self._circuits if existing.target == guest]:
+        del self._reservations[lowest]
+        for circuit in [existing for existing in self._circuits if existing.target == lowest]:
             self._close_circuit(circuit)
         return True
 
@@ -167,8 +182,7 @@ class Relay:
         if target is None or not self._has_reservation(target):
             await _send_status(stream, Status.NO_RESERVATION)
             return
-        is_guest = not (self._is_member(source) and self._is_member(target))
-        circuit = _Circuit(source, target, is_guest)
+        circuit = _Circuit(source, target)
         if not self._make_room_for_circuit(circuit):
             await _send_status(stream, Status.RESOURCE_LIMIT_EXCEEDED)
             return
@@ -184,7 +198,8 @@ class Relay:
         """Make room for the circuit `new_circuit`, and return whether that succeeded.
 
         An earlier circuit with the same source and target is closed. If either peer is at its limit
-        of circuits, that peer's oldest guest circuit is closed, too.
+        of circuits, its oldest circuit of the lowest rank is closed, too, unless that one is
+        between members or outranks the new one.
         """
         for other in tuple(self._circuits):
             if (other.source, other.target) == (new_circuit.source, new_circuit.target):
@@ -196,10 +211,11 @@ class Relay:
                 if peer in (existing.source, existing.target)
             ]
             if len(in_use) >= self._limits.circuits:
-                guests = [existing for existing in in_use if existing.is_guest]
-                if not guests:
+                lowest = min(in_use, key=self._rank_circuit)
+                rank = self._rank_circuit(lowest)
+                if rank is _Rank.MEMBER or rank > self._rank_circuit(new_circuit):
                     return False
-                self._close_circuit(guests[0])
+                self._close_circuit(lowest)
         return True
 
     def _close_circuit(self, circuit: _Circuit) -> None:

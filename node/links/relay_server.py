@@ -9,6 +9,7 @@ from node.links.circuit import HOP_PROTOCOL
 from node.links.host import Host
 from node.links.ipv6 import serve_ipv6
 from node.links.relay import Relay, RelayLimits
+from node.links.relay_accounts import ACCOUNTS_PROTOCOL, ListedAccounts
 from node.links.relay_pass import PASS_PROTOCOL, PassCheck
 
 
@@ -22,17 +23,32 @@ async def serve_relay(
 ) -> None:
     """Relay until cancelled. Reports the addresses listened on. Raises ListenError, in a group."""
     passes = PassCheck(key.public, networks)
+    listed = ListedAccounts(networks)
+
+    def is_served(peer: bytes) -> bool:
+        return passes.has_pass(peer) or listed.is_account(peer)
+
     host = Host(
-        key.seed, is_reserved=lambda _: False, on_inbound=lambda _: None, is_account=passes.has_pass
+        key.seed,
+        is_reserved=lambda _: False,
+        on_inbound=lambda _: None,
+        is_account=is_served,
+        is_bonded=listed.is_account,  # their connections displace those of other keys
     )
     relay = Relay(
-        host, limits, is_member=lambda _: False, allow=passes.has_pass, is_dialable=lambda: True
+        host,
+        limits,
+        is_member=lambda _: False,
+        allow=is_served,
+        is_dialable=lambda: True,
+        is_account=listed.is_account,
     )
     async with trio.open_nursery() as nursery:
         try:
             nursery.start_soon(host.run)
             await host.has_started.wait()
             host.serve(PASS_PROTOCOL, passes.answer)
+            host.serve(ACCOUNTS_PROTOCOL, listed.answer)
             host.serve(HOP_PROTOCOL, relay.serve)
             await host.listen(list(listen))
             ipv6 = await nursery.start(serve_ipv6, host)

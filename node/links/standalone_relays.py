@@ -8,6 +8,7 @@ import trio
 from node.links.circuit import write_circuit
 from node.links.host import DialError, Host
 from node.links.link import compute_retry
+from node.links.relay_accounts import AccountList, send_accounts
 from node.links.relayed import reserve
 
 _BACKOFF_STEPS_AFTER_SUCCESS = 3
@@ -25,6 +26,15 @@ class StandaloneRelays:
         """The address of each relay."""
         self.errors: dict[bytes, str] = {}
         """Why the last attempt at a relay failed."""
+        self._accounts: AccountList | None = None
+        self.list_errors: dict[bytes, str] = {}
+        """Why a relay did not take the list of accounts."""
+
+    def set_accounts(self, accounts: AccountList) -> None:
+        """On a founder: send this list to the relays now, and before each later reservation."""
+        if accounts != self._accounts:
+            self._accounts = accounts
+            self._changed.set()
 
     def set_wanted(self, relays: Mapping[bytes, str]) -> None:
         if relays != self.wanted:
@@ -50,14 +60,27 @@ class StandaloneRelays:
                     nursery.start_soon(self._maintain_reservation, relay, address)
                 await self._changed.wait()
                 nursery.cancel_scope.cancel()
-            self._connections.clear()
+            for relay in self._connections.keys() - self.wanted.keys():
+                del self._connections[relay]
             self.errors.clear()
+            self.list_errors.clear()
+
+    async def _send_accounts(self, relay: bytes, connection: Any) -> None:
+        if self._accounts is None:
+            return
+        try:
+            await send_accounts(self._host, connection, self._accounts)
+        except DialError as error:  # a relay of an earlier release still relays
+            self.list_errors[relay] = str(error)
+        else:
+            self.list_errors.pop(relay, None)
 
     async def _maintain_reservation(self, relay: bytes, address: str) -> None:
         backoff_steps = 0
         while True:
             try:
                 connection = self._host.get_direct(relay) or await self._host.dial(relay, address)
+                await self._send_accounts(relay, connection)
                 renewal_s = await reserve(self._host, connection)
             except DialError as error:
                 self._connections.pop(relay, None)

@@ -53,7 +53,7 @@ class Stream:
 class Peers:
     """The relay's host, and the peers that are connected to it."""
 
-    def __init__(self, nursery, limits=LIMITS, *, is_dialable=True):
+    def __init__(self, nursery, limits=LIMITS, *, is_dialable=True, allowed=ACCOUNTS):
         self.connected, self.silent = {*ACCOUNTS, STRANGER}, set()
         self._nursery, self._called = nursery, {}
         self.libp2p = SimpleNamespace(get_addrs=list)
@@ -61,7 +61,8 @@ class Peers:
             self,
             limits,
             is_member=MEMBERS.__contains__,
-            allow=ACCOUNTS.__contains__,
+            allow=allowed.__contains__,
+            is_account=ACCOUNTS.__contains__,
             is_dialable=lambda: is_dialable,
         )
 
@@ -146,6 +147,18 @@ async def test_a_circuit_to_a_guest_gives_way_to_one_between_members(nursery):
     _, near, far = await peers.connect(B, GUEST)
     assert (await peers.connect(B, A))[0] == Status.OK
     assert not await is_open(near, far)
+
+
+async def test_a_key_without_an_account_gives_way_and_displaces_nobody(nursery):
+    limits = RelayLimits(places=1, circuits=1, bytes_per_s=1 << 20, seconds=60)
+    peers = Peers(nursery, limits, allowed=PEERS)
+    for peer in (STRANGER, GUEST):
+        assert await peers.reserve(peer) == Status.OK
+    assert await peers.reserve(STRANGER) == Status.RESERVATION_REFUSED
+    assert (await peers.connect(STRANGER, GUEST))[0] == Status.OK
+    _, near, far = await peers.connect(A, GUEST)
+    assert (await peers.connect(STRANGER, GUEST))[0] == Status.RESOURCE_LIMIT_EXCEEDED
+    assert await is_open(near, far)
 
 
 async def test_a_node_that_cannot_be_dialled_is_no_relay(nursery):
