@@ -75,11 +75,10 @@ class _Root(Group):
         return [*super().list_commands(ctx), *sorted(_find_plugins())]
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
-        built_in = super().get_command(ctx, cmd_name)
-        plugin = _find_plugins().get(cmd_name)
-        if built_in is not None or plugin is None:
+        if (built_in := super().get_command(ctx, cmd_name)) is not None:
             return built_in
-        return _load_plugin(plugin)
+        plugin = _find_plugins().get(cmd_name)  # this reads every installed package's metadata
+        return None if plugin is None else _load_plugin(plugin)
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
         """List the commands in titled groups, below the "Commands" line that programs look for."""

@@ -22,6 +22,7 @@ import msgspec
 
 from devnet.founding import found, generate_keys, write_home
 from devnet.manifest import choose_addresses
+from devnet.polling import poll_for
 from devnet.processes import NodeProcess, build_environment
 from devnet.warm import WarmProcess, can_start
 from identity import schema
@@ -47,14 +48,12 @@ BOND, FREE = 10_000, 1_000_000
 
 def wait_until(is_done: Callable[[], Any], what: str, s_max: float = WAIT_S_MAX) -> Any:
     """The first true value of `is_done`; a Problem counts as not yet."""
-    deadline = time.monotonic() + s_max
-    while True:
+    for _ in poll_for(s_max):
         with contextlib.suppress(Problem):
             value = is_done()
             if value:
                 return value
-        assert time.monotonic() < deadline, f"not within {s_max:.0f} s: {what}"
-        time.sleep(POLL_S)
+    raise AssertionError(f"not within {s_max:.0f} s: {what}")
 
 
 def wait_reached(node: "RealNode", position: int, committee: str | None = None) -> None:
@@ -108,14 +107,6 @@ def econode(
         return Done(code, out.read(), err.read())
 
 
-def _read_namespace() -> str:
-    """The network that this thread is in; `tests/system/namespaces.py` has others."""
-    return os.readlink("/proc/thread-self/ns/net")
-
-
-_NAMESPACE = _read_namespace()
-
-
 def start_process(
     arguments: Sequence[object],
     out: IO[bytes],
@@ -127,8 +118,7 @@ def start_process(
     """`econode ARGUMENTS` in a session of its own; see `econode` and `devnet/warm.py`."""
     words = [str(argument) for argument in arguments]
     told = make_environment(root) | environment
-    is_home = _read_namespace() == _NAMESPACE  # a warm process would start elsewhere
-    if root == ROOT and not prefix and is_home and can_start(environment):
+    if root == ROOT and not prefix and can_start(environment):
         return WarmProcess(words, told, out, err)
     return subprocess.Popen(
         [*prefix, sys.executable, "-m", "node.cli", *words],

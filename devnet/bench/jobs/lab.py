@@ -8,7 +8,6 @@ import json
 import re
 import subprocess
 import tempfile
-import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from os import environ
 from pathlib import Path
@@ -16,6 +15,7 @@ from typing import Any
 
 import econode
 from devnet.manifest import choose_ports
+from devnet.polling import poll_for
 from devnet.processes import NodeProcess, build_environment, stop_all
 from devnet.warm import WarmProcess, can_start
 from econode.connection import Connection
@@ -225,15 +225,13 @@ class Lab:
         """Poll a node until `holds` is true of it. Raises Problem on a timeout, or if a process
         ends.
         """
-        deadline = time.monotonic() + START_S_MAX
-        while time.monotonic() < deadline:
+        for _ in poll_for(START_S_MAX):
             for process in (*self.nodes.values(), *self.sellers.values()):
                 if not process.is_running():
                     raise Problem("bench-jobs", f"{process.name} ended:\n{process.read_log_end()}")
             with contextlib.suppress(econode.Error), self.visit(name) as node:
                 if holds(node):
                     return
-            time.sleep(POLL_S)
         raise Problem("bench-jobs", f"node {name} did not {what} in {START_S_MAX:.0f} s")
 
 
