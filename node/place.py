@@ -81,7 +81,9 @@ class NodeContext:
     observed_address: str | None = None
     """The outside address of a router that forwards nothing; the same feature sets it."""
     own_machines: frozenset[bytes] = frozenset()
-    """The owner's other machines; `node/features/machines/` sets them."""
+    """The owner's other machines; `node/features/sharing/` sets them."""
+    lost_machines: frozenset[bytes] = frozenset()
+    """Those that were removed, or wait after a restore. No direct work goes there."""
 
     def __init__(
         self,

@@ -59,6 +59,7 @@ from econode.pool.results.endings import CallCompleter
 from econode.pool.results.intake import Intake
 from econode.pool.results.review import Review
 from econode.pool.scheduling.model import Policy, Stage
+from econode.pool.trust import Trust
 from econode.project.filtering import RESULTS_FOLDER
 from econode.runtime.function_call import TOLERANCE
 
@@ -175,8 +176,7 @@ class Executor(concurrent.futures.Executor):
             self._local_workers, absence = finish(
                 setup.open_market_and_count_workers(self._market, needs, local)
             )
-            trust = [*trust, *finish(self._market.list_trusted())]
-            self._rules = self._rules._replace(trusted=frozenset(trust))
+            listed = self._list_trusted()
             requirements = setup.read_packages(packages)
             result_cache = (
                 Cache(find_cache() / "results", checks, tolerance, avoid) if cache else None
@@ -188,18 +188,23 @@ class Executor(concurrent.futures.Executor):
         store = Store(partial(client.files.put, sealed=sealed), self._scratch)
         seeks_files = cache or bool(self._rules.roots)
         is_checked = checks != "none"
-        options = Options(requirements, sorted(env), bool(trust), is_checked, seeks_files, pool)
+        policy = self._make_policy(needs, checks, cache, [*trust, *listed])
+        self._dispatcher = _make_dispatcher(policy, tolerance)
+        trusted = Trust(trust, listed, self._list_trusted, self._dispatcher)
+        self._rules = self._rules._replace(trusted=trusted)
+        options = Options(requirements, sorted(env), bool(trusted), is_checked, seeks_files, pool)
         options = options._replace(
             machine=self._market.machine, has_cache=cache, sends_folder_path=self._takes_files
         )
-        policy = self._make_policy(needs, checks, cache, trust)
-        self._dispatcher = _make_dispatcher(policy, tolerance)
-        self._prepare_calls(options, store, result_cache, trust, folder)
+        self._prepare_calls(options, store, result_cache, folder)
         record = JobRecord(caller, name=name, kind="executor", budget=budget)
         self._prepare_buying(caller, record, Offer(self._rules, store, env), progress)
         if absence is not None and not finish(self._direct.has_sellers()):
             self._network.warn_working_alone(absence)
         self._start(policy.workers, tolerance)
+
+    def _list_trusted(self) -> list[str]:
+        return finish(self._market.list_trusted())
 
     def _make_policy(
         self, needs: Mapping[str, Any] | None, checks: str, cache: bool, trust: Sequence[str]
@@ -223,7 +228,6 @@ class Executor(concurrent.futures.Executor):
         options: Options,
         store: Store,
         cache: Cache | None,
-        trust: Sequence[str],
         folder: str | os.PathLike[str] | None,
     ) -> None:
         """Make the parts that turn functions into calls, and outcomes into results."""
@@ -234,7 +238,7 @@ class Executor(concurrent.futures.Executor):
         self._programs = Programs(
             options, store, self._warn, self._pool if self._local_workers else None
         )
-        review = Review(self._dispatcher, options.variables, frozenset(trust), self._rules)
+        review = Review(self._dispatcher, options.variables, self._rules.trusted, self._rules)
         arrivals = FileSaver(
             Path(RESULTS_FOLDER if folder is None else folder).absolute(),
             self._rules,

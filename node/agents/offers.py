@@ -219,6 +219,9 @@ class Offers:
             if capability in (id_, self._judges[id_])
         )
 
+    def serves_functions(self, buyer: bytes) -> bool:
+        return any(self.is_function(id_) and self.serves(id_, buyer) for id_ in self._specs)
+
     def close(self) -> None:
         """Withdraw all offers, because the node is stopping."""
         self.is_closed = True

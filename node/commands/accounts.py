@@ -5,13 +5,14 @@ confirm such a match before a command relies on it. See docs/adr/0115-short-name
 """
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from functools import cache
 
 from node.commands.asking import ask_yes, is_attended
 from node.commands.hints import hint
 from node.commands.naming import get_noted_home
-from node.home.names import CLAIMED_NAMES_FILE, fold_name, read_names
+from node.home import known_names
+from node.home.names import CLAIMED_NAMES_FILE, fold_name, is_peer_id, read_names
 from node.problem import Problem
 from node.text.quantities import Unclear
 
@@ -67,14 +68,32 @@ def find_account(text: str, claims: Claims) -> str | None:
     return matches[0] if matches else None
 
 
+def resolve_recipient(text: str, fetch_claims: Callable[[], Claims]) -> str | None:
+    """The account that gets work or data addressed to `text`, or None. Raises Problem.
+
+    Nobody is asked, so `text` keeps the account of its first use. At that use it must fit exactly
+    one account of `fetch_claims`, and no other that the home has heard of.
+    """
+    if is_peer_id(text):
+        return text
+    home = get_noted_home().path
+    if peer := known_names.find_known(home, text):
+        return peer
+    candidates = fetch_claims()
+    peer = find_account(text, {**candidates, **read_names(home, CLAIMED_NAMES_FILE)})
+    if peer is None or peer not in candidates:
+        return None
+    return known_names.remember(home, text, peer)
+
+
 def resolve_confirmed(text: str) -> str:
     """The PeerId that `text` stands for, once the user has confirmed it.
 
     A plain word that fits no account, such as `all`, is returned. Raises Unclear and Problem.
     """
     claims = list_candidates(text)
-    if peer := find_account(text, claims):
-        confirm_account(text, peer, claims[peer])
+    if peer := known_names.find_known(get_noted_home().path, text) or find_account(text, claims):
+        confirm_account(text, peer, claims.get(peer, ""))
         return peer
     if text.startswith((_PEER_START, "…", "...")):
         raise Unclear(

@@ -228,6 +228,7 @@ def _show_restored(
     document = _describe(manifest) | {
         "home": str(node_home.path),
         "observes": not votes_are_current,
+        "unconfirmed": node_home.unconfirmed_path.exists(),
     }
     flags = {
         node_home.grants_path: "--with-tokens",
@@ -248,6 +249,11 @@ def _show_restored(
         hint(
             "unfinished graphs are not resumed: they may have been paid for since the backup", json
         )
+        hint("repeat any block, pause or `share off` that came after the backup", json)
+    if document["unconfirmed"]:
+        from node.features.sharing.unconfirmed import NOTICE
+
+        hint(NOTICE, json)
     _hint_start(json, is_current=votes_are_current)
 
 

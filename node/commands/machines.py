@@ -30,6 +30,10 @@ def remove_machine(text: str, home: Path | None, as_json: bool) -> None:
         risk = f"{peer} loses all rights on your machines, and can return only with a new home."
         confirm(risk, "Remove it?", is_confirmed=False)
         _show(client.call(routes.REMOVE, peer=peer), client.info.peer_id, as_json)
+    for victim, remover in before.removed_by.items():
+        if remover == peer != victim:
+            remedy = f"econode peers --reinstate {victim}"
+            hint(f"it has removed a machine; if that was not you: {remedy}", as_json)
     if any(machine.invited_by == peer for machine in before.machines):
         hint("the listed machines that it has invited stay: remove any that is not yours", as_json)
     if any(machine.peer_id == peer and not machine.connected for machine in before.machines):
@@ -40,6 +44,20 @@ def remove_machine(text: str, home: Path | None, as_json: bool) -> None:
             " have no quorum, docs/reference/successor.md",
             as_json,
         )
+
+
+def reinstate_machine(text: str, home: Path | None, as_json: bool) -> None:
+    with open_client(home) as client:
+        before = client.call(routes.LIST)
+        peer = _find_machine(before, text)
+        if remover := before.removed_by.get(peer):
+            risk = (
+                f"{peer} can then run any code as you again, so it must be in your hands."
+                f" {remover}, which has removed it, is removed in its place."
+            )
+            confirm(risk, "Reinstate it?", is_confirmed=False)
+        _show(client.call(routes.REINSTATE, peer=peer), client.info.peer_id, as_json)
+    hint("remove any listed machine that is not yours, and renew any `peers --grant`", as_json)
 
 
 def hand_over(client: NodeClient, text: str, is_confirmed: bool, as_json: bool) -> None:
@@ -85,7 +103,7 @@ def _show(listing: OwnMachines, me: str, as_json: bool) -> None:
     if not all(machine.knows_removals for machine in listing.machines):
         hint(
             "a machine confirms a removal when it connects to this one; if it stays unconfirmed in"
-            " `econode peers --mine`, repeat the removal there",
+            " `econode peers --mine`, repeat the removal there, and see `econode status`",
             as_json,
         )
 

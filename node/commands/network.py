@@ -249,6 +249,14 @@ _RecordsOption = Annotated[
 _UsageOption = Annotated[
     bool, typer.Option("--usage", help="Show who ran how much here, and for you, by day.")
 ]
+_ReinstateOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="PEERID",
+        help="Take back a machine of yours that a lost one has removed here.",
+        parser=read_peer_part,
+    ),
+]
 _RemoveOption = Annotated[
     str | None,
     typer.Option(
@@ -280,6 +288,10 @@ def peers(
     rights: Annotated[bool, typer.Option("--rights", help="List trust and grants.")] = False,
     mine: Annotated[bool, typer.Option("--mine", help="List your own machines.")] = False,
     remove: _RemoveOption = None,
+    reinstate: _ReinstateOption = None,
+    confirm: Annotated[
+        bool, typer.Option("--confirm", help="Put the rights of a restored backup in force.")
+    ] = False,
 ) -> None:
     """List, trust or block peers.
 
@@ -289,13 +301,13 @@ def peers(
       econode peers --block PEERID --with-invited
       econode peers --grant PEERID --free
     """
-    from node.commands import machines, partners
+    from node.commands import confirming, machines, partners
 
     flags = {"free": free, "network": network, "gpu": gpu, "index": index}
     granted = [key for key, is_on in flags.items() if is_on]
     rights_options = (trust, untrust, grant, revoke, rights)
     actions = (records or forgive, mine or remove, usage, block, unblock, *rights_options)
-    if sum(map(bool, actions)) > 1:
+    if sum(map(bool, (*actions, reinstate, confirm))) > 1:
         raise typer.BadParameter("give only one of --records, --usage, --block and the like")
     if invited and block is None:
         raise typer.BadParameter("--with-invited widens a block: add --block PEERID")
@@ -308,6 +320,10 @@ def peers(
         _change_rights(trust or grant, untrust or revoke, keys, read or [], home, json)
     elif remove is not None:
         machines.remove_machine(remove, home, json)
+    elif reinstate is not None:
+        machines.reinstate_machine(reinstate, home, json)
+    elif confirm:
+        confirming.confirm_rights(home, json)
     elif mine:
         machines.show_machines(home, json)
     elif usage:

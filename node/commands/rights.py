@@ -13,6 +13,7 @@ from node.commands.common import hint, open_home, render_table, show
 from node.commands.partners import check_other, store_sharing
 from node.features.machines.file import read_machines
 from node.features.machines.rights import apply_roster, list_other_machines
+from node.features.sharing.unconfirmed import NOTICE
 from node.home.config_file import load_config
 from node.home.config_sharing import FOLDER_NAME, GRANT_KEYS, Sharing
 from node.problem import Problem
@@ -54,6 +55,8 @@ def show_rights(home: Path | None, as_json: bool, peer: str | None = None) -> No
     _, roster = read_machines(node_home)
     sharing = apply_roster(configured, roster, node_home.load_public_key())
     rows = [row for row in _list_rights(sharing) if peer is None or row[0] in (peer, _EVERYONE)]
+    if node_home.unconfirmed_path.exists():
+        rows = [(holder, "unconfirmed", effect) for holder, _, effect in rows]
     head = ("peer", "right", "effect")
     nothing = f"{peer} has no special rights" if peer else "nobody has special rights"
     document = {"rights": [dict(zip(head, row, strict=True)) for row in rows]}
@@ -82,6 +85,8 @@ def grant_rights(
         open_home(home), changed | {"folders": _without_peer(sharing.folders, peer) + peer_entries}
     )
     show_rights(home, as_json, peer)
+    if open_home(home).unconfirmed_path.exists():
+        hint(NOTICE, as_json=False)
     option = "--untrust" if "trusted" in keys else "--revoke"
     hint(f"to take that back: econode peers {option} {peer}", as_json)
 
@@ -91,9 +96,9 @@ def revoke_rights(peer: str, is_trust: bool, home: Path | None, as_json: bool) -
     sharing = _load_sharing(home)
     check_other(peer, open_home(home))
     keys = ("trusted",) if is_trust else (*GRANT_KEYS, "folders")
-    store_sharing(
-        open_home(home), {key: _without_peer(getattr(sharing, key), peer) for key in keys}
-    )
+    # An empty list is not written, since earlier releases refuse a key that they do not know.
+    lists = {key: getattr(sharing, key) for key in keys if getattr(sharing, key)}
+    store_sharing(open_home(home), {key: _without_peer(lists[key], peer) for key in lists})
     show_rights(home, as_json, peer)
     node_home = open_home(home)
     peer_key = parse_peer_id(peer)

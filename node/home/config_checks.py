@@ -15,6 +15,7 @@ from identity.errors import EconodeError
 from node.home.addresses import has_port_zero
 from node.home.buyers import parse_buyers
 from node.home.config import MEMORY_BYTES_MIN, ApiSection, Capability, Config, Sell, Want
+from node.home.config_sharing import GRANT_KEYS
 from node.machine.installation import check_extra
 from node.machine.programs import find_flaw
 from node.native import promise as native
@@ -61,7 +62,7 @@ def check_config(config: Config, place: Place) -> None:
         _check_peer_id(peer, ("network", "peers", peer), place, remedy)
     _check_api(config.api, place)
     _check_growth(config, place)
-    for key in ("blocked", "blocked_with_invited", "trusted", "free", "network", "gpu"):
+    for key in ("blocked", "blocked_with_invited", "trusted", *GRANT_KEYS):
         for number, peer in enumerate(getattr(config.sharing, key)):
             remedy = "give PeerIds, as `econode id` prints them"
             _check_peer_id(peer, ("sharing", key, number), place, remedy)

@@ -36,6 +36,7 @@ from protocols.genesis import (
 HOME_VARIABLE = "ECONODE_HOME"
 SCRATCH_NAME = "scratch"
 NATIVE_NAME = "native"
+UNCONFIRMED_FILE = "rights.unconfirmed"
 HOME_MODE = 0o700
 TOKEN_BYTES = 32
 SMALL_FILE_BYTES_MAX = 64 * 1024
@@ -90,6 +91,7 @@ class Home:
         self.hooks_path = path / "hooks.sqlite3"
         self.actors_path = path / "actors.sqlite3"
         self.invitations_path = path / "invitations.json"
+        self.unconfirmed_path = path / UNCONFIRMED_FILE
         self.asked_path = path / "share.asked"
         self.info_path = path / "node.json"
         self.port_path = path / "api.port"

@@ -9,6 +9,8 @@ import json
 import os
 import re
 import unicodedata
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from node.machine.files import write_atomic
@@ -103,9 +105,7 @@ def set_name(home: Path, peer: str, name: str | None) -> None:
             f" with a letter, and is none of {', '.join(_RESERVED)}; got {name[:64]!r}"
         )
         raise Problem("invalid-name", detail, remedy="choose one such as ann or lab-2")
-    folder = os.open(home, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        fcntl.flock(folder, fcntl.LOCK_EX)  # commands and the node both write
+    with lock_names(home):
         names = {
             account: nickname for account, nickname in read_names(home).items() if account != peer
         }
@@ -113,6 +113,15 @@ def set_name(home: Path, peer: str, name: str | None) -> None:
             _check_free(names, name)
             names[peer] = name
         write_names(home / FILE, names)
+
+
+@contextmanager
+def lock_names(home: Path) -> Iterator[None]:
+    """Exclude other writers of names: commands and the node both write."""
+    folder = os.open(home, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        fcntl.flock(folder, fcntl.LOCK_EX)
+        yield
     finally:
         os.close(folder)
 

@@ -24,8 +24,10 @@ from identity.errors import EconodeError, InvalidBytes, InvalidKey
 from node.client.unanswered import Unanswered
 from node.consensus.vote_log import mark_restored
 from node.features import import_from_features
+from node.features.machines.file import TICKET_FILE
 from node.features.recovery.record import read_record, write_record
 from node.features.seats.file import FILE as SEATS_FILE
+from node.features.sharing.unconfirmed import mark_unconfirmed
 from node.home.folder import HOME_MODE, Home, read_genesis
 from node.ledger import funding_notes
 from node.ledger.migrations import LEDGER as LEDGER_SCHEMA
@@ -61,8 +63,8 @@ def restore_backup(
 
     `key` is the key file, needed if the backup has none. `votes_are_current` asserts that nothing
     was signed with that key since the backup. If it is false, API tokens and hooks are restored
-    only `with_tokens`, and actors only `with_actors`, since they may have changed. Raises Problem;
-    then nothing is left behind.
+    only `with_tokens`, and actors only `with_actors`, since they may have changed. Rights
+    wait for the owner. Raises Problem; then nothing is left behind.
     """
     with open_new_home(home) as new_home:
         _check_free_space(source, home.path.parent)
@@ -72,6 +74,8 @@ def restore_backup(
         _prepare_vote_log(new_home, manifest, votes_are_current)
         if not votes_are_current:
             stop_own_work(new_home)
+            mark_unconfirmed(new_home)
+            (new_home.path / TICKET_FILE).unlink(missing_ok=True)
             # Drop the owner's saved choices about committee membership, which may be outdated.
             (new_home.path / SEATS_FILE).unlink(missing_ok=True)
             _drop_stale_actors(new_home, manifest, source, with_actors)

@@ -11,13 +11,13 @@ def is_committee_unavailable(place: Place) -> bool:
 
 
 def may_sell_directly(place: Place, account: bytes) -> bool:
-    """Whether the account is not banned, and is bonded or one of the owner's machines.
+    """Whether the account is neither banned nor lost, and is bonded or one of the owner's machines.
 
     Nobody can bond while the committee is away. Holding the credits for a bond is enough then,
     since they cannot move to another key either.
     """
     state = place.chain.state
-    if state.is_banned(account):
+    if state.is_banned(account) or account in place.node.lost_machines:
         return False
     bond_shortfall = state.parameters.bond_min - state.get_standing_bond(account)
     if bond_shortfall <= 0 or account in place.node.own_machines:

@@ -41,6 +41,7 @@ _PAUSE = "pause"
 _OWNERS_LOAD = "load"
 _POLL_SECONDS = 0.1
 _KEEPS_BUSY = "the machine's owner keeps it busy"
+_NOT_FREE = "its owner has withdrawn the right to free work"
 _NEEDS_MEMORY = "the machine's owner needs the memory"
 
 
@@ -57,6 +58,8 @@ class Visit:
     ended_by: str = ""
     is_repeatable: bool = True
     """Whether its buyer would simply run it again elsewhere."""
+    is_free: bool = False
+    """Whether its buyer had the right to free work when it began."""
 
     @property
     def may_freeze(self) -> bool:
@@ -148,6 +151,7 @@ class Guests:
         self.absence = ""
         """The reason why guests' runs are refused at present; empty if they are accepted."""
         self._memory_bytes_max = self._reserve_bytes = 0
+        self._free_buyers = frozenset[bytes]()
         self._visits: set[Visit] = set()
         self._watches: list[_Watch] = []
         """The calls that are being metered, the oldest first."""
@@ -184,6 +188,7 @@ class Guests:
     @contextmanager
     def receive(self, visit: Visit) -> Iterator[None]:
         """Track a run and its wait for a worker. The block is cancelled if it is handed back."""
+        visit.is_free = visit.context.buyer in self._free_buyers
         self._visits.add(visit)
         try:
             with visit.scope:
@@ -206,6 +211,11 @@ class Guests:
         self.absence = ""
         for visit in self._visits:
             visit.set_paused(False)
+
+    def set_free_buyers(self, buyers: frozenset[bytes]) -> None:
+        """End the free runs of all other accounts, since those have agreed to no price."""
+        self._free_buyers = buyers
+        self.hand_back(_NOT_FREE, lambda visit: visit.is_free and visit.context.buyer not in buyers)
 
     def hand_back(self, why: str, is_meant: Callable[[Visit], bool] = lambda _: True) -> None:
         """End the guests' runs that `is_meant` selects, with the reason `why`."""

@@ -5,7 +5,7 @@ its signer belongs. A lost machine can still add others at a machine that has no
 removal. The removal undoes that, since it lists the machines that its signer knew.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Set
 from typing import NamedTuple
 
 import msgspec
@@ -31,6 +31,12 @@ class Addition(NamedTuple):
     invitation: bytes
 
 
+class Removal(NamedTuple):
+    signer: bytes
+    position: int
+    """The number of records before it."""
+
+
 class Roster:
     """A group's machines after `records`. Raises InvalidBytes."""
 
@@ -40,12 +46,17 @@ class Roster:
         """The records that had an effect. Applying them in this order gives the same roster."""
         self.machines: dict[bytes, tuple[Addition, ...]] = {group.first: ()}
         """Each present machine, with its own addition, that of its inviter, and so on."""
-        self.removed: set[bytes] = set()
+        self.removals: dict[bytes, Removal] = {}
+        """The first removal of each removed machine."""
         self.former: dict[bytes, int] = {}
         """Each machine that was removed or dropped, with the number of records up to its end."""
         self._additions: list[Addition] = []
         for data in records:
             self.apply(data)
+
+    @property
+    def removed(self) -> Set[bytes]:
+        return self.removals.keys()
 
     @property
     def is_full(self) -> bool:
@@ -71,7 +82,7 @@ class Roster:
         if isinstance(change, MachineAdded):
             has_effect = self._add(signer, change)
         else:
-            has_effect = self._remove(change)
+            has_effect = self._remove(signer, change)
         if has_effect:
             self.records.append(data)
 
@@ -86,11 +97,11 @@ class Roster:
         self.former.pop(change.machine, None)
         return True
 
-    def _remove(self, change: MachineRemoved) -> bool:
+    def _remove(self, signer: bytes, change: MachineRemoved) -> bool:
         if change.machine not in self.machines and change.machine not in self.former:
             return False
         is_new = change.machine not in self.removed
-        self.removed.add(change.machine)
+        self.removals.setdefault(change.machine, Removal(signer, len(self.records)))
         leaving = [machine for machine in self.machines if self._must_leave(machine, change)]
         for machine in leaving:
             del self.machines[machine]

@@ -114,7 +114,7 @@ class Offer:
         """A supplied call's input. For a trusted seller it also has files that the call may open
         next, which saves round trips. Raises Error."""
         program = call.program
-        if seller not in self.rules.trusted or not program.missed or program.needs_single_files:
+        if not program.missed or program.needs_single_files or seller not in self.rules.trusted:
             return call.data
         with self._lock:
             files, body = decode_with_files(call.data)

@@ -6,7 +6,7 @@ environments and what an `.econodeignore` names are left out.
 """
 
 import os
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from functools import lru_cache
 from typing import NamedTuple
@@ -27,7 +27,7 @@ class OfferRules(NamedTuple):
     folder: str = ""
     roots: tuple[str, ...] = ()
     outputs: tuple[str, ...] = ()
-    trusted: frozenset[str] = frozenset()
+    trusted: Collection[str] = frozenset()
 
     def is_replaceable(self, path: str) -> bool:
         """Whether some seller may replace the file at this absolute path."""

@@ -20,10 +20,10 @@ from econode.errors import Error
 from econode.jobs.record import InputLocation
 from econode.pool.calls import OWN, Call, Outcome
 from econode.pool.progress import warn
-from econode.pool.scheduling.model import BY_BUYER, UNCHECKED
+from econode.pool.scheduling.model import BY_BUYER, TRUSTED, UNCHECKED
 
 UNUSED_SECONDS_MAX = 30 * 86_400
-CHECK_RANKS = {"none": 1, "spot": 2, BY_BUYER: 2, "all": 3, OWN: 4}
+CHECK_RANKS = {"none": 1, "spot": 2, TRUSTED: 2, BY_BUYER: 2, "all": 3, OWN: 4}
 """The rank of each kind of check, from no check at all to a run on this machine (`OWN`).
 
 A result is reused only if its checks rank at least as high as the requested ones.
@@ -105,7 +105,8 @@ class Cache:
     def store(self, call: Call, outcome: Outcome) -> None:
         """Record a call's outcome, with copies of its files."""
         names = json.dumps([path.name for path in outcome.files])
-        checks = outcome.checks if outcome.checks in (OWN, BY_BUYER, UNCHECKED) else self._checks
+        is_labelled = outcome.checks in (OWN, BY_BUYER, TRUSTED, UNCHECKED)
+        checks = outcome.checks if is_labelled else self._checks
         result = outcome.executor, names, outcome.body
         with self._warning_on_failure():
             if outcome.files:  # first drop the old row, which must not point to half-written copies
@@ -124,9 +125,9 @@ class Cache:
 
     def invalidate_seller(self, executor: str) -> None:
         """Stop using a seller's cached results that had only spot checks, or none."""
-        query = "UPDATE calls SET checks = '' WHERE executor = ? AND checks IN (?, ?, ?)"
+        query = "UPDATE calls SET checks = '' WHERE executor = ? AND checks IN (?, ?, ?, ?)"
         with self._warning_on_failure():
-            self._execute(query, executor, "spot", BY_BUYER, UNCHECKED)
+            self._execute(query, executor, "spot", BY_BUYER, TRUSTED, UNCHECKED)
 
     def close(self) -> None:
         with self._lock:

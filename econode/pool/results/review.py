@@ -30,6 +30,7 @@ from econode.pool.results.partner_failures import (
     judge_write,
 )
 from econode.pool.scheduling.events import Cause, KeptHome, Returned, SellerExcluded, WaitingFailed
+from econode.pool.scheduling.model import TRUSTED
 from econode.runtime.surroundings import (
     FAILED,
     FOLDER,
@@ -78,6 +79,9 @@ class Review:
         Raises FunctionFailed if the reply must not be used, and this machine runs no calls.
         """
         program = call.program
+        if outcome.checks == TRUSTED and not self.trusts(outcome):  # nobody has checked it
+            self._dispatch(Returned(call))
+            return False
         if reply.missing is not None:
             return self._review_unsent_files(call, reply)
         if (

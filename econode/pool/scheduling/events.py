@@ -118,6 +118,10 @@ class SellerBanned(NamedTuple):
     is_outvoted: bool = True
 
 
+class TrustEnded(NamedTuple):
+    peer: str
+
+
 class SellerExcluded(NamedTuple):
     workload: Workload
     peer: str
@@ -209,6 +213,7 @@ Event = (
     | LineChanged
     | SellerBanned
     | SellerExcluded
+    | TrustEnded
     | PackEnded
     | TaskWanted
     | TasksRefused

@@ -69,6 +69,7 @@ class Scheduler:
             events.LineChanged: self._on_line_changed,
             events.SellerBanned: self._on_seller_banned,
             events.SellerExcluded: self._on_seller_excluded,
+            events.TrustEnded: self._on_trust_ended,
             events.PackEnded: self._on_pack_ended,
             events.TaskWanted: self._on_task_wanted,
             events.TasksRefused: self._on_tasks_refused,
@@ -247,6 +248,10 @@ class Scheduler:
 
     def _on_seller_excluded(self, event: events.SellerExcluded) -> None:
         self._roster.exclude(self.state.get_account(event.workload, event.peer), event.reason)
+
+    def _on_trust_ended(self, event: events.TrustEnded) -> None:
+        policy = self.state.policy
+        self.state.policy = policy._replace(trusted=policy.trusted - {event.peer})
 
     def _on_pack_ended(self, event: events.PackEnded) -> None:
         pack = event.pack

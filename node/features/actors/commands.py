@@ -23,7 +23,6 @@ from node.commands.reading import (
     read_peer,
     read_peer_part,
     read_text,
-    resolve_peer,
 )
 from node.problem import Problem
 from node.text.shell import repeat_command
@@ -368,8 +367,11 @@ def move(
     Example:
       econode actor move shopping
     """
+    from node.commands.accounts import list_candidates, resolve_recipient
+
     with open_client(home) as client:
-        done = client.actors.move(actor, to and resolve_peer(client, to))
+        host = to and (resolve_recipient(to, lambda: list_candidates(to)) or to)
+        done = client.actors.move(actor, host)
     show(done, json, lambda: [f"runs on {done.holder}, fence {done.fence}"])
 
 

@@ -233,6 +233,8 @@ class Sellers:
         rates = record.rates if record else None
         if not price:
             obstacle = "it has flat prices"
+        elif seller in self._node.lost_machines:
+            obstacle = "it no longer counts as one of your machines"
         elif not self._buyer.scout.allows(seller):
             obstacle = "[calls] in config.toml rules it out"
         elif not self._wire.can_reach(seller):

@@ -15,6 +15,7 @@ from node.machine.json_files import write_json
 from node.place import NodeContext
 from node.problem import Problem, not_found
 from protocols.machines.records import Change, MachineRemoved, sign_change
+from protocols.machines.reinstating import reinstate
 from protocols.machines.roster import MachineGroup, Roster
 
 logger = logging.getLogger("econode.machines")
@@ -38,6 +39,13 @@ class MachineBook:
         self.on_change: Callable[[], None] = lambda: None
         self._load_error: Problem | None = None
         self._written = self.stored
+        self._rivals: dict[bytes, Roster] = {}
+        """The rosters of removed machines that hold their own removal to be void."""
+
+    @property
+    def others(self) -> frozenset[bytes]:
+        """The other machines on the roster, also while their rights are suspended."""
+        return list_other_machines(self.roster, self._me)
 
     async def load(self) -> None:
         try:
@@ -45,7 +53,9 @@ class MachineBook:
         except Problem as problem:
             self._load_error = problem
         self._written = self.stored
-        self._node.own_machines = list_other_machines(self.roster, self._me)
+        if self._node.home.unconfirmed_path.exists():  # they may have been revoked since the backup
+            self.stored = self.stored.end_invitations()
+        self.on_change()
 
     def list_alarms(self) -> list[str]:
         if self._load_error:
@@ -54,18 +64,42 @@ class MachineBook:
 
     def list_warnings(self) -> list[str]:
         if self.roster and self._me in self.roster.former.keys() - self.roster.removed:
-            return [
+            return self._list_doubts() or [
                 (
                     "this machine was dropped from yours: it joined while another machine was"
                     " removed; join by a new line from `econode invite --mine`"
                 )
             ]
-        return [
+        return self._list_doubts() + [
             f"your machine {machine.peer_id} has not confirmed a removal:"
             " see `econode peers --mine`"
             for machine in self.describe().machines
             if not machine.knows_removals
         ]
+
+    def _list_doubts(self) -> list[str]:
+        """Warn of each removal that a thief may have signed."""
+        removals = self.roster.removals if self.roster else {}
+        doubts = []
+        for machine, (signer, _) in removals.items():
+            if signer in (self._me, machine) or machine in self.stored.upheld:
+                continue
+            if machine == self._me or machine in self._rivals or signer in removals:
+                peer = compute_peer_id(machine)
+                name = "this machine" if machine == self._me else peer
+                doubts.append(
+                    f"{name} was removed by {compute_peer_id(signer)}. If you did that, confirm it:"
+                    f" `econode peers --remove {peer}`. If a thief did:"
+                    f" `econode peers --reinstate {peer}`"
+                )
+        return doubts
+
+    def note_rival(self, machine: bytes, roster: Roster) -> None:
+        """Keep the roster that a removed machine has sent, if its remover has left that one."""
+        assert self.roster is not None
+        remover = self.roster.removals[machine].signer
+        if machine in roster.machines and remover not in roster.machines:
+            self._rivals[machine] = roster
 
     def get_current(self) -> Roster | None:
         """The roster, if this machine is on it."""
@@ -74,9 +108,14 @@ class MachineBook:
         return None
 
     def describe(self) -> OwnMachines:
-        removed = tuple(sorted(map(compute_peer_id, self.roster.removed if self.roster else ())))
+        removals = self.roster.removals if self.roster else {}
+        removed_by = {
+            compute_peer_id(key): compute_peer_id(removal.signer)
+            for key, removal in removals.items()
+        }
+        removed = tuple(sorted(removed_by))
         if (roster := self.get_current()) is None:
-            return OwnMachines((), removed)
+            return OwnMachines((), removed, removed_by)
         connected = self._node.transport.list_connected()
         machines = tuple(
             OwnMachine(
@@ -88,7 +127,7 @@ class MachineBook:
             )
             for key, additions in roster.machines.items()
         )
-        return OwnMachines(machines, removed)
+        return OwnMachines(machines, removed, removed_by)
 
     def ensure_group(self) -> Roster:
         """Return this machine's group, and begin a new one if it has none."""
@@ -98,12 +137,12 @@ class MachineBook:
 
     def remove(self, machine: bytes) -> None:
         if self.roster is not None and machine in self.roster.removed:
-            self.save()
+            self.change(upheld=self.stored.upheld | {machine})
             return
         roster = self.get_current()
         if roster is None or machine not in roster.machines:
             raise not_found("machine", compute_peer_id(machine), "see `econode peers --mine`")
-        others = self._node.own_machines
+        others = self.others
         if (
             machine == self._me
             and others
@@ -115,7 +154,31 @@ class MachineBook:
                 remedy="start one of them; or, if all are gone, remove each of them instead",
                 status=409,
             )
-        self.sign(MachineRemoved(machine, tuple(key for key in roster.machines if key != machine)))
+        # Former machines are listed, too. If a thief has removed them here, they belong elsewhere.
+        known = [*roster.machines, *roster.former]
+        self.sign(MachineRemoved(machine, tuple(key for key in known if key != machine)))
+
+    def reinstate(self, machine: bytes) -> None:
+        roster = self.roster
+        if roster is not None and machine in roster.machines:
+            self.save()
+            return
+        peer = compute_peer_id(machine)
+        if roster is None or machine not in roster.removed:
+            raise not_found("removed machine", peer, "see `econode peers --mine`")
+        if roster.removals[machine].signer in (self._me, machine):
+            detail = f"{peer} has left by itself, or you have removed it here"
+            raise Problem("invalid-request", detail, remedy="join with a new home", status=409)
+        rival = self._rivals.get(machine)
+        repaired = reinstate(roster, machine, self._node.key, rival.records if rival else ())
+        if self._me not in repaired.machines:
+            remedy = "reinstate this one first, or join by a new line from `econode invite --mine`"
+            raise Problem(
+                "invalid-request", "this is none of your machines", remedy=remedy, status=409
+            )
+        self._rivals.pop(machine, None)
+        self.stored = replace(self.stored, upheld=self.stored.upheld & set(repaired.removed))
+        self.adopt(repaired)
 
     def sign(self, change: Change) -> None:
         assert self.roster is not None
@@ -134,11 +197,12 @@ class MachineBook:
         stored = replace(self.stored, group=roster.group, records=tuple(roster.records))
         if self.roster and _has_lost_machines(self.roster, roster):
             # A lost machine may have seen any invitation.
-            ended = {id_: replace(terms, expires_ms=0) for id_, terms in stored.invitations.items()}
-            stored = replace(stored, invitations=ended, informed=frozenset())
+            stored = replace(stored.end_invitations(), informed=frozenset())
+        others_before = self.others
         self.roster = roster
         self.stored = stored
-        self._set_others(list_other_machines(roster, self._me))
+        self._log_changes(others_before)
+        self.on_change()
         self.save()
 
     def change(self, **fields: object) -> None:
@@ -152,8 +216,9 @@ class MachineBook:
                 delete_removed(self._node.home.config_path, self.roster)
             self._written = self.stored
 
-    def _set_others(self, others: frozenset[bytes]) -> None:
-        for key in others ^ self._node.own_machines:
+    def _log_changes(self, others_before: frozenset[bytes]) -> None:
+        others = self.others
+        for key in others ^ others_before:
             peer = compute_peer_id(key)
             logger.info(
                 "%s is %s one of your machines",
@@ -161,5 +226,3 @@ class MachineBook:
                 "now" if key in others else "no longer",
                 extra=about("machines_changed", peer=peer),
             )
-        self._node.own_machines = others
-        self.on_change()

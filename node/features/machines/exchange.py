@@ -76,7 +76,7 @@ class MachineExchange:
                     self._sent[connection] = message
 
     def _dial_and_request_join(self) -> None:
-        peers = set(self._node.own_machines)
+        peers = set(self._book.others)
         if (ticket := self._joining.ticket) is not None:
             peers.add(ticket.inviter)
             proof = messages.compute_proof(ticket.secret, self._node.key.public)
@@ -120,13 +120,14 @@ class MachineExchange:
         self._joining.handle_records(peer, message)
         if book.roster is None or book.roster.group.id != message.group:
             return
-        if peer in book.roster.removed:
-            return
         group = book.roster.group
-        if peer not in self._node.own_machines:  # it may have joined while this machine was off
+        if peer not in book.others:  # it may have joined while this machine was off
             await self._rate_limiter.wait(len(message.records) + len(book.roster.records))
+        if peer in book.roster.removed:
+            book.note_rival(peer, Roster(group, message.records))
+            return
         book.merge(message.records)
-        awaits_confirmation = peer in self._node.own_machines and peer not in book.stored.informed
+        awaits_confirmation = peer in book.others and peer not in book.stored.informed
         if awaits_confirmation and book.roster.removed <= Roster(group, message.records).removed:
             book.change(informed=book.stored.informed | {peer})
             self._forget_sent(peer)  # a new machine has ignored records that came before its own

@@ -7,6 +7,7 @@ which the node reads, so that the command works whether or not the node runs.
 from typing import Annotated
 
 import msgspec
+from msgspec.structs import replace
 
 from identity.errors import InvalidBytes
 from identity.schema import U63, Key
@@ -39,6 +40,12 @@ class MachinesFile(msgspec.Struct, frozen=True, kw_only=True):
     invitations: dict[str, Terms] = {}
     informed: frozenset[Key] = frozenset()
     """The machines that have confirmed every removal in `records`."""
+    upheld: frozenset[Key] = frozenset()
+    """The machines whose removal the owner has repeated here, which ends any doubt about it."""
+
+    def end_invitations(self) -> "MachinesFile":
+        ended = {id_: replace(terms, expires_ms=0) for id_, terms in self.invitations.items()}
+        return replace(self, invitations=ended)
 
 
 def read_machines(home: Home) -> tuple[MachinesFile, Roster | None]:

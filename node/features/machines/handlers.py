@@ -1,4 +1,4 @@
-"""The HTTP handlers that list and remove the owner's machines."""
+"""The HTTP handlers that list, remove and reinstate the owner's machines."""
 
 from typing import Annotated
 
@@ -21,6 +21,14 @@ class MachineHandlers(Handlers):
     async def _list(self) -> Response:
         """List the machines that `econode join --mine` has joined with this one."""
         return answer(self._node.services[MachineBook].describe())
+
+    @handles(routes.REINSTATE)
+    async def _reinstate(self, peer: _Machine) -> Response:
+        """Take back a machine that a lost one has removed here, and remove that one."""
+        book = self._node.services[MachineBook]
+        book.reinstate(read_peer_id(peer, "peer"))
+        self._node.services[MachineExchange].send_records()
+        return answer(book.describe())
 
     @handles(routes.REMOVE)
     async def _remove(self, peer: _Machine) -> Response:

@@ -1,5 +1,7 @@
 """The API's responses about the owner's machines."""
 
+import msgspec
+
 from node.schemas.answer import Answer
 
 
@@ -15,7 +17,9 @@ class OwnMachine(Answer, frozen=True):
 
 
 class OwnMachines(Answer, frozen=True):
-    """The owner's machines, this one included, and the PeerIds of those that were `removed`."""
+    """The owner's machines, this one included, and the PeerIds of those that were `removed`.
+    `removed_by` has the machine that signed each of those removals."""
 
     machines: tuple[OwnMachine, ...]
     removed: tuple[str, ...]
+    removed_by: dict[str, str] = msgspec.field(default_factory=dict)

@@ -45,24 +45,30 @@ def _set(
 
 @app.command("remove")
 def _remove(
-    name: Annotated[str, typer.Argument(metavar="NAME", help="A name that you have set.")],
+    name: Annotated[str, typer.Argument(metavar="NAME", help="A name that you have set or used.")],
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Remove a name.
+    """Remove a nickname, or forget whom a name meant at its first use.
 
     \b
     Example:
       econode name remove ann
     """
+    from node.home import known_names
     from node.home.names import find_peer_by_name, read_names, set_name
     from node.problem import not_found
 
     path = open_home(home).path
-    if (peer := find_peer_by_name(read_names(path), name)) is None:
+    nicknamed = find_peer_by_name(read_names(path), name)
+    peer = nicknamed or known_names.find_known(path, name)
+    if peer is None:
         raise not_found("name", name, "`econode name list` shows your names")
-    set_name(path, peer, None)
-    show({"peer_id": peer, "name": None}, json, lambda: [f"{peer} has no name now"])
+    known_names.forget(path, name)
+    if nicknamed:
+        set_name(path, peer, None)
+    effect = f"{peer} has no name now" if nicknamed else f"{name} is no longer bound to {peer}"
+    show({"peer_id": peer, "name": None}, json, lambda: [effect])
 
 
 @app.command("list")

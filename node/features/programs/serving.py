@@ -14,7 +14,7 @@ from node.features.calls.wares import Wares
 from node.features.programs.channel import Channel
 from node.features.programs.hosted import HostedCommand
 from node.features.programs.storage import CommandStorage, Space
-from node.features.programs.ware import CommandSales
+from node.features.programs.ware import LOST_MACHINE, CommandSales
 from node.place import NodeContext
 from protocols.programs import manifest, messages
 from protocols.programs.manifest import CHUNK_BYTES_MAX, count_bytes, make_key, split_keys
@@ -57,6 +57,8 @@ class CommandServer:
         self._channel.serve = self._serve
 
     async def _serve(self, buyer: bytes, job: bytes, data: bytes) -> bytes:
+        if buyer in self._node.lost_machines:  # its folders and results here are the owner's
+            return messages.encode(Refusal(LOST_MACHINE))
         try:
             request: Request = messages.decode(data, Request)
             if isinstance(request, Probe | Offer | Chunks):

@@ -45,6 +45,7 @@ from protocols.calls.timed import TimeMeter
 from protocols.programs import messages
 from protocols.programs.messages import WARE, Order, Outcome
 
+LOST_MACHINE = "it no longer counts this machine as one of its owner's"
 _NOT_AGREED = "its owner has not agreed to run commands, and can by `econode share --commands`"
 _RETEST_SECONDS = 60.0
 _to_thread = trio.to_thread.run_sync
@@ -117,7 +118,8 @@ class CommandSales:
                 await await_beat(1.0)
 
     def _end_if_revoked(self, sale: _Sale) -> None:
-        if not (self._is_enabled and self._read_grants(sale.buyer).covers(sale.grants)):
+        is_served = self._is_enabled and self._offers.serves_functions(sale.buyer)
+        if not (is_served and self._read_grants(sale.buyer).covers(sale.grants)):
             sale.visit.ended_by = "its owner has withdrawn a right that the command had"
             sale.visit.scope.cancel()
 
@@ -224,6 +226,8 @@ class CommandSales:
         )
 
     def _find_refusal(self, work: Work, order: Order, needs: Needs) -> str:
+        if work.buyer in self._node.lost_machines:
+            return LOST_MACHINE
         if not work.run or len(order.job) != 32:
             return "the command has no id"
         if len(self._storage.open_space(work.buyer).commands) >= COMMANDS_MAX:

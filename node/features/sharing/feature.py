@@ -6,11 +6,12 @@ from node.feature import Feature
 from node.features.sharing import blocking
 from node.features.sharing.handlers import SharingHandlers
 from node.features.sharing.service import Sharing
+from node.home.folder import UNCONFIRMED_FILE
 
 FEATURE = Feature(
     handlers=SharingHandlers,
     per_node=(blocking.Blocking, Sharing),
-    files={blocking.FILE: blocking.FILE_BYTES_MAX},
-    on_cut={blocking.FILE: blocking.Blocking},
+    files={blocking.FILE: blocking.FILE_BYTES_MAX, UNCONFIRMED_FILE: 1 << 10},
+    on_cut={blocking.FILE: blocking.Blocking, UNCONFIRMED_FILE: "waits for the owner"},
     works_light=True,
 )

@@ -8,14 +8,17 @@ from datetime import datetime
 import trio
 from msgspec.structs import replace
 
+from identity.keys import parse_peer_id
 from node.agents.lone_seller import add_accepted_native
 from node.agents.offers import Offers
 from node.features.machines.book import MachineBook
 from node.features.machines.rights import apply_roster
 from node.features.pythons.service import OtherPythons
+from node.features.sharing import unconfirmed
 from node.features.sharing.blocking import Blocking
 from node.features.sharing.schedule import find_absence, is_paused, read_on_battery
 from node.features.sharing.schemas import PauseOrder
+from node.home import config_sharing
 from node.home.config import Config
 from node.home.config_edits import set_keys
 from node.home.config_file import load_config
@@ -26,6 +29,7 @@ from node.native.promise import TARGET
 from node.place import NodeContext
 from node.problem import Problem
 from node.schemas.service import SharingState
+from node.work.guests import Visit
 from node.work.limits import count_workers
 
 logger = logging.getLogger("econode.agent")
@@ -40,9 +44,7 @@ _SWITCHES = (
     "blocked_with_invited",
     "commands",
     "trusted",
-    "free",
-    "network",
-    "gpu",
+    *config_sharing.GRANT_KEYS,
     "folders",
 )
 _AGENT_KEYS = ("workers", "cores", "memory_bytes")
@@ -63,11 +65,13 @@ class Sharing:
         """config.toml as it was last read. It shows which keys have changed at a reload, so that a
         value given as a flag of `econode start` stays in force until its key is edited.
         """
+        self._applied: config_sharing.Sharing | None = None
         self._is_on_battery = False
         self._lock = trio.Lock()
         self._offers.is_blocked = self._blocking.is_blocked
         self._guests.owner = node.key.public
         self._guests.configure(node.config)
+        self._is_unconfirmed = node.home.unconfirmed_path.exists()
         self._machines = node.services[MachineBook]
         self._machines.on_change = self._apply_rights
 
@@ -77,7 +81,7 @@ class Sharing:
             # node was starting.
             self._stored = await trio.to_thread.run_sync(load_config, self._node.home.config_path)
             self._settings = self._merge(self._stored)
-            self._blocking.configure(self._settings.sharing)
+        self._is_unconfirmed = self._node.home.unconfirmed_path.exists()
         if not self._settings.sharing.functions:
             await self._offers.switch_functions(())
         await self._follow_schedule()
@@ -86,6 +90,9 @@ class Sharing:
         while True:
             await await_beat(_POLL_SECONDS)
             await self._follow_schedule()
+
+    def list_warnings(self) -> list[str]:
+        return [unconfirmed.NOTICE] if self._is_unconfirmed else []
 
     def describe(self) -> SharingState:
         settings = self._settings
@@ -126,7 +133,7 @@ class Sharing:
             before = self._settings
             self._settings = self._merge(stored)
             self._stored = stored
-            self._blocking.configure(self._settings.sharing)
+            self._is_unconfirmed = self._node.home.unconfirmed_path.exists()
             await self._follow_schedule()
             while self._settings.sharing.blocked_with_invited and await self._blocking.trace_new():
                 pass
@@ -176,14 +183,29 @@ class Sharing:
         if had_functions and not entries:
             self._guests.hand_back(_ENDED, lambda visit: self._offers.is_function(visit.capability))
             await self._node.executor.end_idle_processes()
+        self._guests.hand_back(_ENDED, self._is_unserved_function)
         self._node.services[OtherPythons].configure(stored)
+
+    def _is_unserved_function(self, visit: Visit) -> bool:
+        is_function = self._offers.is_function(visit.capability)
+        return is_function and not self._offers.serves(visit.capability, visit.context.buyer)
 
     def _apply_rights(self) -> None:
         node = self._node
         offers = self._offers
-        offers.sharing = apply_roster(
-            self._settings.sharing, self._machines.roster, node.key.public
-        )
+        me = node.key.public
+        roster = self._machines.roster
+        sharing = apply_roster(self._settings.sharing, roster, me)
+        node.own_machines = self._machines.others
+        node.lost_machines = frozenset(roster.removed if roster else ()) - {me}
+        if self._is_unconfirmed:
+            sharing = unconfirmed.suspend_rights(self._stored or self._settings, sharing, me)
+            node.lost_machines |= node.own_machines
+            node.own_machines = frozenset()
+        if sharing != self._applied:
+            self._applied = offers.sharing = sharing
+            self._blocking.configure(sharing)
+            self._guests.set_free_buyers(frozenset(map(parse_peer_id, sharing.free)))
         if removed := offers.own_machines - node.own_machines:
             self._guests.hand_back(_ENDED, lambda visit: visit.context.buyer in removed)
         offers.own_machines = node.own_machines

@@ -11,7 +11,7 @@ from typing import Any
 
 from econode.pool.termination import start_thread
 from econode.project.filtering import is_environment
-from node.commands.accounts import match_accounts
+from node.commands.accounts import resolve_recipient
 from node.commands.common import make_printable, shorten
 from node.commands.naming import find_peer, get_noted_home
 from node.commands.sharing_words import format_peer_name
@@ -145,16 +145,23 @@ class Launch:
         # This node's own name means a partner with the same host name.
         if nicknamed != partner and nicknamed != get_noted_home().load_peer_id():
             partner = nicknamed
-        is_peer_id = partner.startswith("12D3KooW") and len(partner) == 52
-        bids = self.link.call(routes.BIDS, seller=partner if is_peer_id else None).bids
-        # A name that a peer claims will do, since the user is shown who runs the command.
-        matches = [bid for bid in bids if _matches_name(bid, partner)]
-        if len(matches) != 1:
+        peer = resolve_recipient(partner, self._fetch_sellers_names)
+        bids = self.link.call(routes.BIDS, seller=peer).bids
+        if matches := [bid for bid in bids if bid.peer == peer]:
+            return matches
+        detail = f"expected one sharing partner named {self.options.on!r}, found 0"
+        remedy = "see `econode status`"
+        if peer is None:
             sellers = ", ".join(format_peer_name(bid.peer, bid.name) for bid in bids) or "none"
-            detail = f"expected one sharing partner named {self.options.on!r}, found {len(matches)}"
-            remedy = "see `econode status`" if is_peer_id else f"name one of these: {sellers}"
-            raise Problem("no-seller", detail, remedy=remedy)
-        return matches
+            remedy = f"name one of these: {sellers}"
+        elif peer != partner:
+            detail = f"{partner!r} has meant {peer} since its first use, which does not share now"
+            remedy += f"; if its owner has a new key: econode name remove {shlex.quote(partner)}"
+        raise Problem("no-seller", detail, remedy=remedy)
+
+    def _fetch_sellers_names(self) -> dict[str, str]:
+        bids = self.link.call(routes.BIDS).bids
+        return {bid.peer: (bid.name or "").removeprefix("~") for bid in bids}
 
     def make_seller(self, bid: CommandBid) -> Seller:
         return Seller(self.link, bid.peer, format_peer_name(bid.peer, bid.name))
@@ -329,8 +336,3 @@ def _guess_mistake(program: str) -> str:
     if program.startswith("."):
         return f"{program} is not in your folder either"
     return ""
-
-
-def _matches_name(bid: CommandBid, text: str) -> bool:
-    name = (bid.name or "").removeprefix("~")
-    return bool(match_accounts(text, {bid.peer: name}))
