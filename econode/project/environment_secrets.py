@@ -55,7 +55,9 @@ def _list_secrets(name: str, value: str) -> list[str]:
 
 
 def _is_path(value: str) -> bool:
-    return value.startswith(("/", "~")) and os.path.exists(os.path.dirname(value))
+    folder = os.path.dirname(value)
+    # The root folder proves nothing: a key in base64 may begin with a slash.
+    return value.startswith(("/", "~")) and os.path.exists(folder if folder.strip("/") else value)
 
 
 def is_secret_variable(name: str, value: str, secrets: Secrets) -> bool:

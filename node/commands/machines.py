@@ -74,7 +74,10 @@ def hand_over(client: NodeClient, text: str, is_confirmed: bool, as_json: bool) 
 
 def _find_machine(listing: OwnMachines, text: str) -> str:
     """The PeerId of the one machine that `text` means: by a part of its id, or by its name."""
-    known = [*(machine.peer_id for machine in listing.machines), *listing.removed]
+    known = [
+        *(machine.peer_id for machine in listing.machines),
+        *{*listing.removed, *listing.removed_by},
+    ]
     part = text.lstrip("….")
     matches = [peer for peer in known if len(part) >= _PART_CHARS_MIN and part in peer]
     if not matches:

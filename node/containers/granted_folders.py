@@ -10,12 +10,14 @@ import re
 import stat
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
+from itertools import islice
 from pathlib import Path
 
 import trio
 
+from econode.project.secret_folders import walk_breadth_first
 from econode.selling.calling import RunFailed
 from node.containers import launcher
 from node.containers.spec import Mount
@@ -23,6 +25,7 @@ from node.containers.spec import Mount
 _SCAN_PAUSE_S = 1.0
 _SCAN_SHARE = 0.05
 """The share of the time that repeated scans may take."""
+_STAMPED_FOLDERS, _STAMPED_ENTRIES = 2_000, 100_000
 
 
 def can_overlay(folder: Path, empty: Path) -> bool:
@@ -44,6 +47,30 @@ def _has_mounts_inside(folder: Path) -> bool:
     escaped = re.sub(rb"[ \t\n\\]", lambda match: b"\\%03o" % ord(match[0]), bytes(folder))
     lines = Path("/proc/self/mounts").read_bytes().split(b"\n")
     return any(line.partition(b" ")[2].startswith(escaped + b"/") for line in lines)
+
+
+def stamp(mounts: Iterable[Mount]) -> dict[str, int]:
+    """The change times of these folders and of their subfolders, the upper ones first. Blocks.
+
+    An overlay remembers each name that it has looked up, so it misses a later file of that name.
+    """
+    folders = []
+    for mount in mounts:
+        entries = islice(walk_breadth_first(mount.source), _STAMPED_ENTRIES)
+        subfolders = (entry.path for entry in entries if entry.is_dir(follow_symlinks=False))
+        folders += [str(mount.source), *islice(subfolders, _STAMPED_FOLDERS)]
+    return {folder: _read_change_time(folder) for folder in folders}
+
+
+def has_changed(stamps: Mapping[str, int]) -> bool:
+    """Whether a file was added, replaced or deleted since `stamp`. Blocks."""
+    return any(_read_change_time(folder) != time_ns for folder, time_ns in stamps.items())
+
+
+def _read_change_time(folder: str) -> int:
+    with suppress(OSError):
+        return os.stat(folder).st_ctime_ns
+    return 0
 
 
 def check(mount: Mount) -> None:

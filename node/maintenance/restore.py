@@ -24,7 +24,7 @@ from identity.errors import EconodeError, InvalidBytes, InvalidKey
 from node.client.unanswered import Unanswered
 from node.consensus.vote_log import mark_restored
 from node.features import import_from_features
-from node.features.machines.file import TICKET_FILE
+from node.features.machines.file import end_joining
 from node.features.recovery.record import read_record, write_record
 from node.features.seats.file import FILE as SEATS_FILE
 from node.features.sharing.unconfirmed import mark_unconfirmed
@@ -75,7 +75,7 @@ def restore_backup(
         if not votes_are_current:
             stop_own_work(new_home)
             mark_unconfirmed(new_home)
-            (new_home.path / TICKET_FILE).unlink(missing_ok=True)
+            end_joining(new_home)
             # Drop the owner's saved choices about committee membership, which may be outdated.
             (new_home.path / SEATS_FILE).unlink(missing_ok=True)
             _drop_stale_actors(new_home, manifest, source, with_actors)

@@ -30,8 +30,11 @@ _SETTINGS = (
     *("http-proxy", "https-proxy", "no-proxy", "exclude-newer", "exclude-newer-package"),
 )
 _URL = re.compile(r"(?!file:)\w+://(?P<authority>[^/?]*)(?P<rest>.*)", re.IGNORECASE)
-_TOKEN = re.compile(r"[?@]|/t/|(?=[a-z]*[A-Z0-9])[A-Za-z0-9]{16}")
-"""Matches a query, conda's /t/TOKEN, or a long word that has digits or capitals."""
+_LOGIN = re.compile(r"[?@]|/t/")
+"""Matches a query, or conda's /t/TOKEN."""
+_LONG_PART = re.compile(r"[\w-]{16,}")
+_WORD = re.compile(r"([a-z]*([A-Z][a-z]{2,})*|[A-Z]{1,8}|PyPI)[0-9]{0,4}")
+"""A word as people write it, such as pypi, PythonProxy or cu121. A token has others."""
 _INDEX_NAME = re.compile(r"^[\w.-]+=")
 
 
@@ -51,7 +54,12 @@ class Source(NamedTuple):
 def has_credentials(url: str) -> bool:
     """Whether a URL has a user, a password, or what may be a token."""
     parts = _URL.match(url)
-    return parts is not None and ("@" in parts["authority"] or bool(_TOKEN.search(parts["rest"])))
+    if parts is None:
+        return False
+    if "@" in parts["authority"] or _LOGIN.search(parts["rest"]):
+        return True
+    words = (word for part in _LONG_PART.findall(parts["rest"]) for word in re.split("[-_]", part))
+    return not all(map(_WORD.fullmatch, words))
 
 
 def list_sources() -> list[Source]:

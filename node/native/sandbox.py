@@ -221,6 +221,10 @@ class Sandbox(ABC):
     async def start(self, packages: Path, bytecode: Path, executable: str) -> None:
         """Start the Python `executable`. Raises OSError or RunFailed."""
 
+    async def is_outdated(self) -> bool:
+        """Whether a new sandbox could see other files than this one."""
+        return False
+
     @abstractmethod
     def is_alive(self) -> bool:
         """Whether the process still exists. It may have been killed while idle."""

@@ -188,7 +188,8 @@ class Guests:
     @contextmanager
     def receive(self, visit: Visit) -> Iterator[None]:
         """Track a run and its wait for a worker. The block is cancelled if it is handed back."""
-        visit.is_free = visit.context.buyer in self._free_buyers
+        is_direct = visit.context.turn is not None  # a task is always paid
+        visit.is_free = is_direct and visit.context.buyer in self._free_buyers
         self._visits.add(visit)
         try:
             with visit.scope:

@@ -5,7 +5,7 @@ its signer belongs. A lost machine can still add others at a machine that has no
 removal. The removal undoes that, since it lists the machines that its signer knew.
 """
 
-from collections.abc import Iterable, Set
+from collections.abc import Iterable
 from typing import NamedTuple
 
 import msgspec
@@ -46,17 +46,14 @@ class Roster:
         """The records that had an effect. Applying them in this order gives the same roster."""
         self.machines: dict[bytes, tuple[Addition, ...]] = {group.first: ()}
         """Each present machine, with its own addition, that of its inviter, and so on."""
+        self.removed: set[bytes] = set()
         self.removals: dict[bytes, Removal] = {}
-        """The first removal of each removed machine."""
+        """For each former machine, the first record that removed it, or else that dropped it."""
         self.former: dict[bytes, int] = {}
         """Each machine that was removed or dropped, with the number of records up to its end."""
         self._additions: list[Addition] = []
         for data in records:
             self.apply(data)
-
-    @property
-    def removed(self) -> Set[bytes]:
-        return self.removals.keys()
 
     @property
     def is_full(self) -> bool:
@@ -95,16 +92,21 @@ class Roster:
         self._additions.append(addition)
         self.machines[change.machine] = (addition, *self.machines[inviter])
         self.former.pop(change.machine, None)
+        self.removals.pop(change.machine, None)
         return True
 
     def _remove(self, signer: bytes, change: MachineRemoved) -> bool:
         if change.machine not in self.machines and change.machine not in self.former:
             return False
         is_new = change.machine not in self.removed
-        self.removals.setdefault(change.machine, Removal(signer, len(self.records)))
+        removal = Removal(signer, len(self.records))
+        if is_new:
+            self.removed.add(change.machine)
+            self.removals[change.machine] = removal
         leaving = [machine for machine in self.machines if self._must_leave(machine, change)]
         for machine in leaving:
             del self.machines[machine]
+            self.removals[machine] = removal
             self.former[machine] = len(self.records) + 1
         return is_new or bool(leaving)
 

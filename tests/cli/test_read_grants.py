@@ -38,3 +38,10 @@ def test_a_folder_of_keys_is_refused(grant, tmp_path, name):
     (tmp_path / ".aws").symlink_to("dotfiles")
     with pytest.raises(Problem, match="holds keys"):
         grant(tmp_path / name)
+
+
+@pytest.mark.parametrize("name", [".config/gcloud", ".config", ".local", ".local/share/keyrings"])
+def test_folders_with_logins_are_refused(grant, tmp_path, name):
+    (tmp_path / name).mkdir(parents=True)
+    with pytest.raises(Problem, match="holds keys"):
+        grant(tmp_path / name)

@@ -124,3 +124,16 @@ def test_damaged_settings_do_not_lead_to_pypi(index, tmp_path, text):
     (tmp_path / "uv.toml").write_text(text)
     with pytest.raises(Error, match=r"uv\.toml"):
         list_sources()
+
+
+@pytest.mark.parametrize(
+    ("path", "is_token"),
+    [
+        ("3f2b8c1e-7d4a-4e9b-a1c6-5d8e2f7b9a03", True),
+        ("1aB2c-3dE4fG5hI6jK7l", True),
+        ("PythonPackagesProxy", False),
+        ("pypi-remote-cache-cu121", False),
+    ],
+)
+def test_a_token_in_a_path_is_told_from_words(path, is_token):
+    assert has_credentials(f"https://index.invalid/{path}/simple") == is_token

@@ -99,6 +99,7 @@ def pay(w: Walk) -> None:
     w.ask("DELETE /v1/invitations/{id}", b"", "paid", at=made["id"])
     own = w.me.client.invitations.make(100, HOUR_MS, machines=1)
     w.me.client.invitations.take_back(own.invitation.id)
+    w.ask("PUT /v1/machines/{peer}", at=w.me.peer_id)
     w.ask("DELETE /v1/machines/{peer}", b"", w.count("/v1/machines", "removed"), at=w.me.peer_id)
 
 

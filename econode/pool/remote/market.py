@@ -223,9 +223,12 @@ class Market:
         return f"{capability}@{version}"
 
     async def list_trusted(self) -> list[str]:
-        with suppress(Refused):  # the node runs release 0.3.0
+        try:
             return list((await self._caller.ask_json("GET", "/v1/trusted"))["peers"])
-        return []
+        except Refused as refused:
+            if refused.status != 404:
+                raise
+            return []  # the node runs release 0.3.0
 
     async def count_cores(self) -> int:
         """The cores of the sellers that are there now."""

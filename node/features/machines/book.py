@@ -53,8 +53,6 @@ class MachineBook:
         except Problem as problem:
             self._load_error = problem
         self._written = self.stored
-        if self._node.home.unconfirmed_path.exists():  # they may have been revoked since the backup
-            self.stored = self.stored.end_invitations()
         self.on_change()
 
     def list_alarms(self) -> list[str]:
@@ -64,11 +62,12 @@ class MachineBook:
 
     def list_warnings(self) -> list[str]:
         if self.roster and self._me in self.roster.former.keys() - self.roster.removed:
-            return self._list_doubts() or [
+            return [
+                *self._list_doubts(),
                 (
                     "this machine was dropped from yours: it joined while another machine was"
                     " removed; join by a new line from `econode invite --mine`"
-                )
+                ),
             ]
         return self._list_doubts() + [
             f"your machine {machine.peer_id} has not confirmed a removal:"
@@ -113,7 +112,7 @@ class MachineBook:
             compute_peer_id(key): compute_peer_id(removal.signer)
             for key, removal in removals.items()
         }
-        removed = tuple(sorted(removed_by))
+        removed = tuple(sorted(map(compute_peer_id, self.roster.removed if self.roster else ())))
         if (roster := self.get_current()) is None:
             return OwnMachines((), removed, removed_by)
         connected = self._node.transport.list_connected()
@@ -136,11 +135,12 @@ class MachineBook:
         return roster
 
     def remove(self, machine: bytes) -> None:
-        if self.roster is not None and machine in self.roster.removed:
+        roster = self.get_current()
+        is_former = self.roster is not None and machine in self.roster.former
+        if is_former and (roster is None or machine in roster.removed):
             self.change(upheld=self.stored.upheld | {machine})
             return
-        roster = self.get_current()
-        if roster is None or machine not in roster.machines:
+        if roster is None or not (is_former or machine in roster.machines):
             raise not_found("machine", compute_peer_id(machine), "see `econode peers --mine`")
         others = self.others
         if (
@@ -164,7 +164,7 @@ class MachineBook:
             self.save()
             return
         peer = compute_peer_id(machine)
-        if roster is None or machine not in roster.removed:
+        if roster is None or machine not in roster.former:
             raise not_found("removed machine", peer, "see `econode peers --mine`")
         if roster.removals[machine].signer in (self._me, machine):
             detail = f"{peer} has left by itself, or you have removed it here"
@@ -177,7 +177,6 @@ class MachineBook:
                 "invalid-request", "this is none of your machines", remedy=remedy, status=409
             )
         self._rivals.pop(machine, None)
-        self.stored = replace(self.stored, upheld=self.stored.upheld & set(repaired.removed))
         self.adopt(repaired)
 
     def sign(self, change: Change) -> None:
@@ -194,7 +193,10 @@ class MachineBook:
         if self._load_error is not None and (self._node.home.path / FILE).exists():
             raise self._load_error
         self._load_error = None
-        stored = replace(self.stored, group=roster.group, records=tuple(roster.records))
+        upheld = self.stored.upheld.intersection(roster.former)
+        stored = replace(
+            self.stored, group=roster.group, records=tuple(roster.records), upheld=upheld
+        )
         if self.roster and _has_lost_machines(self.roster, roster):
             # A lost machine may have seen any invitation.
             stored = replace(stored.end_invitations(), informed=frozenset())

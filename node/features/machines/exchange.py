@@ -4,12 +4,14 @@ Each side sends all its records when a connection begins and when they change, a
 idle. Peers of earlier releases decline the stream.
 """
 
+from contextlib import suppress
 from typing import Any
 from weakref import WeakKeyDictionary
 
 import trio
 
 from identity import schema
+from identity.errors import InvalidBytes
 from node.features.machines.admission import Admission
 from node.features.machines.book import MachineBook
 from node.features.machines.joining import Joining
@@ -20,6 +22,7 @@ from node.machine.beat import await_beat
 from node.place import NodeContext
 from node.problem import Problem
 from protocols.machines import messages
+from protocols.machines.records import MachineRemoved, verify_change
 from protocols.machines.roster import Roster
 
 CHECKED_PER_SECOND_MAX = 512
@@ -36,6 +39,7 @@ class MachineExchange:
         self._joining = node.services[Joining]
         self._sent: WeakKeyDictionary[Any, messages.MachinesRecords] = WeakKeyDictionary()
         """By connection: the records that were last sent over it."""
+        self._withheld: dict[bytes, messages.MachinesRecords] = {}
         self._rate_limiter = Pace(CHECKED_PER_SECOND_MAX)
         self._alarm = ""
         self._started = trio.Event()
@@ -54,6 +58,7 @@ class MachineExchange:
                 try:
                     self._book.save()
                     self._joining.reload_ticket()
+                    await self._apply_withheld()
                     self._alarm = ""
                 except Problem as problem:
                     self._set_alarm(problem)
@@ -123,15 +128,31 @@ class MachineExchange:
         group = book.roster.group
         if peer not in book.others:  # it may have joined while this machine was off
             await self._rate_limiter.wait(len(message.records) + len(book.roster.records))
-        if peer in book.roster.removed:
+        if peer in book.roster.former:
             book.note_rival(peer, Roster(group, message.records))
+        if peer in book.roster.removed:
             return
-        book.merge(message.records)
+        book.merge(self._withhold_additions(peer, message))
         awaits_confirmation = peer in book.others and peer not in book.stored.informed
         if awaits_confirmation and book.roster.removed <= Roster(group, message.records).removed:
             book.change(informed=book.stored.informed | {peer})
             self._forget_sent(peer)  # a new machine has ignored records that came before its own
         self.send_records()
+
+    def _withhold_additions(self, peer: bytes, message: messages.MachinesRecords) -> list[bytes]:
+        """The records to apply now. After a restore any peer may be a lost machine, so new machines
+        wait until the owner has repeated its removals."""
+        if not self._node.home.unconfirmed_path.exists():
+            return list(message.records)
+        if peer in self._book.others:
+            self._withheld[peer] = message
+        changes = ((data, verify_change(data, message.group)[1]) for data in message.records)
+        return [data for data, change in changes if isinstance(change, MachineRemoved)]
+
+    async def _apply_withheld(self) -> None:
+        while self._withheld and not self._node.home.unconfirmed_path.exists():
+            with suppress(InvalidBytes):  # its sender was blamed when it arrived
+                await self._handle_records(*self._withheld.popitem())
 
     def _apply_for_seat(self, peer: bytes) -> None:
         if peer in self._node.own_machines and self._node.main.committee.members == (peer,):

@@ -1,7 +1,7 @@
 """The files about the owner's machines.
 
-Only the node writes `machines.json`. `econode join --mine` writes its ticket to a second file,
-which the node reads, so that the command works whether or not the node runs.
+In an existing home, only the node writes `machines.json`. `econode join --mine` writes its ticket
+to a second file, which the node reads, so that the command works whether or not the node runs.
 """
 
 from typing import Annotated
@@ -58,6 +58,17 @@ def read_machines(home: Home) -> tuple[MachinesFile, Roster | None]:
         detail = f"{FILE} cannot be read: {error}"
         remedy = f"move it away: {_EFFECT_OF_DAMAGE}"
         raise Problem("damaged-file", detail, where=str(path), remedy=remedy, status=409) from None
+
+
+def end_joining(home: Home) -> None:
+    """End the lines and the ticket in a restored home. Raises Problem."""
+    (home.path / TICKET_FILE).unlink(missing_ok=True)
+    try:
+        stored, _ = read_machines(home)
+    except Problem:  # the node reports a damaged file, and admits nobody by it
+        return
+    if stored.invitations:
+        write_json(home.path / FILE, stored.end_invitations())
 
 
 def read_ticket(home: Home) -> MachineTicket | None:

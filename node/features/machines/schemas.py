@@ -18,7 +18,7 @@ class OwnMachine(Answer, frozen=True):
 
 class OwnMachines(Answer, frozen=True):
     """The owner's machines, this one included, and the PeerIds of those that were `removed`.
-    `removed_by` has the machine that signed each of those removals."""
+    `removed_by` has the remover of each, and of each machine that was dropped with one."""
 
     machines: tuple[OwnMachine, ...]
     removed: tuple[str, ...]

@@ -16,6 +16,7 @@ import trio
 import econode
 import node
 from econode.selling.calling import RunFailed
+from node.containers import granted_folders
 from node.containers.container import Container, open_container
 from node.containers.script import PROXY_PORT
 from node.containers.spec import (
@@ -77,6 +78,7 @@ class ContainedSandbox(Sandbox):
         self._container: Container | None = None
         self._ended = trio.Event()
         self._exit_code = 0
+        self._stamps: dict[str, int] = {}
 
     async def start(self, packages: Path, bytecode: Path, executable: str) -> None:
         spec = await trio.to_thread.run_sync(self._make_spec, packages, bytecode, executable)
@@ -98,6 +100,7 @@ class ContainedSandbox(Sandbox):
     def _make_spec(self, packages: Path, bytecode: Path, executable: str) -> Spec:
         bounds = self._bounds
         grants = self._terms.grants
+        self._stamps = granted_folders.stamp(grants.folders)
         code = self.function_path.parent
         bytecode.mkdir(mode=0o700, exist_ok=True)
         python, mounts, aliases = self._prepare_python(executable)
@@ -182,6 +185,11 @@ class ContainedSandbox(Sandbox):
                     self._failure = self._failure or failed
         finally:
             self._ended.set()
+
+    async def is_outdated(self) -> bool:
+        if not self._stamps:
+            return False
+        return await trio.to_thread.run_sync(granted_folders.has_changed, self._stamps)
 
     def is_alive(self) -> bool:
         return self._failure is None and not self._ended.is_set()

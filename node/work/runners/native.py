@@ -248,7 +248,12 @@ class Native(Runner):
                 (idle for idle in fitting if idle.key == key and idle.sandbox.is_alive()), None
             ):
                 self._idle.remove(warm)
-                if suspended is None or warm.sandbox.files.can_resume(layout):
+                if suspended is not None:
+                    is_fit = warm.sandbox.files.can_resume(layout)
+                else:
+                    with trio.CancelScope(shield=True):  # nobody else would close the sandbox
+                        is_fit = not await warm.sandbox.is_outdated()
+                if is_fit:
                     return warm
                 await self._close_sandbox(warm)
         return None

@@ -6,9 +6,12 @@ import pytest
 
 from identity.keys import compute_peer_id
 from node.features.machines.book import MachineBook
-from node.features.machines.file import Terms
+from node.features.machines.exchange import MachineExchange
+from node.features.machines.file import Terms, end_joining
+from node.features.machines.joining import Joining
 from node.home.folder import Home
 from node.problem import Problem
+from protocols.machines.messages import MachinesRecords
 from protocols.machines.roster import Roster
 from tests.features.machines.test_roster import GROUP, KEYS, add, remove
 
@@ -22,7 +25,7 @@ def book(tmp_path):
     node = SimpleNamespace(
         key=KEYS["b"],
         home=Home(tmp_path),
-        transport=SimpleNamespace(list_connected=dict),
+        transport=SimpleNamespace(list_connected=dict, open_side=lambda *_: None),
         main=SimpleNamespace(committee=SimpleNamespace(is_member=lambda _: False)),
     )
     book = MachineBook(node)
@@ -39,6 +42,7 @@ THEFTS = {
     "removes all": [remove("x", "c", ""), remove("x", "a", ""), remove("x", "b", "")],
     "adds a key later": [remove("x", "c", "abx"), add("x", "y", 3), remove("y", "a", "bxy")],
     "acts by another key": [add("x", "y", 3), add("x", "z", 3), remove("y", "c", "abxyz")],
+    "drops the owner": [add("x", "y", 3), remove("x", "x", "aby")],
     "takes turns": [add("x", "y", 3), remove("x", "c", "abxy"), remove("y", "a", "bxy")],
     "leaves a key behind": [add("x", "y", 3), remove("x", "c", "abxy"), remove("y", "x", "aby")],
 }
@@ -90,6 +94,21 @@ def test_a_removal_that_was_made_here_is_final(book):
 
 async def test_a_restore_ends_the_open_lines(book, tmp_path):
     book.change(invitations={"00": Terms(8, 1 << 60)})
-    Home(tmp_path).unconfirmed_path.touch()
+    end_joining(Home(tmp_path))
     await book.load()
     assert book.stored.invitations == {"00": Terms(8, 0)}
+
+
+async def test_a_restored_home_adds_machines_only_after_the_owners_removals(book):
+    node = book._node
+    node.services = {MachineBook: book}
+    node.services[Joining] = Joining(node)
+    exchange = MachineExchange(node)
+    node.home.unconfirmed_path.touch()
+    for peer, record in {X: add("x", "y", 3), C: add("c", "z", 4)}.items():
+        await exchange._handle_records(peer, MachinesRecords(GROUP.id, (*BEGUN, record)))
+    book.remove(X)
+    assert book.others == {A, C}
+    node.home.unconfirmed_path.unlink()
+    await exchange._apply_withheld()
+    assert book.others == {A, C, KEYS["z"].public}

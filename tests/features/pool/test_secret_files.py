@@ -139,3 +139,9 @@ def test_a_prefix_among_many_like_ids_is_chance():
     assert not stays(f"{ids}\nsk-{draw(29)}")
     assert stays(f"{ids}\nsk-{draw(48)}")
     assert stays("\n".join(f"sk-{draw(29, seed=i)}" for i in range(500)))
+
+
+def test_a_key_that_begins_with_a_slash_is_no_path():
+    secrets = Secrets({"STORE_KEY": "/made0up1key2for3this4test", "KEY_FILE": "/usr/made-up.pem"})
+    assert secrets.find(b"/usr/made-up.pem") == ""
+    assert secrets.find(b"/made0up1key2for3this4test") == "STORE_KEY"

@@ -176,3 +176,16 @@ def test_a_running_executor_notices_the_end_of_trust(house, tmp_path, monkeypatc
         repeated = pool.submit(abs, number)
         assert repeated.result(120) == number
         assert repeated.checks not in ("trusted", "spot")
+
+
+def test_a_later_call_sees_the_owners_change_to_a_granted_folder(house, tmp_path):
+    holder = Holder(house, tmp_path, "read")
+    holder.give()
+    path = house.folder / "data/deep/table"
+    path.parent.mkdir()
+    with econode.Executor(node=house.connect("partner"), local=0, checks="none") as pool:
+        for size in (1, 2, 3):
+            path.unlink(missing_ok=True)
+            path.write_bytes(bytes(size))
+            assert pool.submit(os.path.getsize, "/shared/data/deep/table").result(120) == size
+    holder.take()
