@@ -16,7 +16,8 @@ from node.problem import Problem
 
 NOTICE = (
     "trust, grants and your own machines are suspended since a restore, and their holders can buy"
-    " nothing here; review them: econode peers --confirm"
+    " nothing here. `econode peers --rights` lists them; to put them in force:"
+    " econode peers --confirm"
 )
 _RIGHT_KEYS = ("trusted", "folders", *GRANT_KEYS)
 

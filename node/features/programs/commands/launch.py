@@ -156,7 +156,7 @@ class Launch:
             remedy = f"name one of these: {sellers}"
         elif peer != partner:
             detail = f"{partner!r} has meant {peer} since its first use, which does not share now"
-            remedy += f"; if its owner has a new key: econode name remove {shlex.quote(partner)}"
+            remedy += "; if its owner has a new key: econode name set NAME PEERID"
         raise Problem("no-seller", detail, remedy=remedy)
 
     def _fetch_sellers_names(self) -> dict[str, str]:
