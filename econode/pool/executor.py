@@ -234,7 +234,8 @@ class Executor(concurrent.futures.Executor):
         self._is_checked = options.is_checked
         self._repeats = Counter[bytes]()
         self._warn = self._dispatcher.warn
-        self._pool = OwnPool(options.pool, store.keep, self._rules, options.is_checked)
+        picklable_rules = self._rules._replace(trusted=frozenset(self._rules.trusted))
+        self._pool = OwnPool(options.pool, store.keep, picklable_rules, options.is_checked)
         self._programs = Programs(
             options, store, self._warn, self._pool if self._local_workers else None
         )

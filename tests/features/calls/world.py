@@ -216,6 +216,7 @@ class Simulation:
             transport=SimpleNamespace(open_side=open_side),
             services=services,
             own_machines=frozenset(),
+            lost_machines=frozenset(),
             ledger=SimpleNamespace(flush=trio.lowlevel.checkpoint),
             dial=lambda *_: None,
         )
