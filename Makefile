@@ -8,9 +8,9 @@ ARGS =
 NAME =
 NODES = $(if $(filter best_value ensemble federated,$(NAME)),8,4)
 # More workers than cores, since many tests wait for timers and processes.
-WORKERS = 3
+WORKERS = 4
 PYTEST = $(BIN)/python -m pytest -n $(WORKERS) --dist loadfile
-# A marker whose tests `make test` and `make test-networks` leave out, since they have run already.
+# A marker whose tests `make test` and `make test-networks` leave out, since another target runs them.
 WITHOUT =
 SHORT = not full$(if $(WITHOUT), and not $(WITHOUT))
 # Without bytecode, each of hundreds of processes would compile its modules anew.
@@ -144,13 +144,24 @@ registries: WORKERS = 2
 registries: setup-dev
 	@$(PYTEST) -m "not full and registry" --tb=short $(ARGS)
 
-test: setup-dev ## Run the tests that start no node; ARGS="-k word" chooses
+test: WORKERS = 3
+test: WITHOUT = registry
+test: setup-dev ## Run the short tests, and the main uses on two real nodes; ARGS="-k word" chooses
 	@$(PYTEST) -m "$(SHORT) and not networks" $(ARGS)
 
 .PHONY: test-networks
-test-networks: WORKERS = 2
 test-networks: setup-dev .venv/browser.stamp .venv/functions.stamp .venv/agents.stamp ## Run the tests of real and simulated networks, and of the dashboard
 	@$(PYTEST) -m "$(SHORT) and networks" $(ARGS)
+
+.PHONY: test-changed test-sample
+SINCE = HEAD
+test-changed: setup-all ## Run the tests near your uncommitted changes; SINCE=main adds those of a branch
+	@files=$$($(BIN)/python -m tests.changed "$(SINCE)") && $(PYTEST) -m "not full" $$files $(ARGS)
+
+SEED = $(shell git rev-parse --short=12 'HEAD^{tree}' 2>/dev/null || date +%F)
+test-sample: WORKERS = 2
+test-sample: setup-all ## Run a few of the long tests, which the commit chooses; SEED=word draws others
+	$(PYTEST) -vv --sample $(SEED) $(ARGS)
 
 test-networks test-full: .venv/examples.stamp
 test-full: WORKERS = 2
@@ -179,7 +190,7 @@ api-test: setup-dev ## Ask the local API more than 2,000 made-up requests; ECONO
 types: setup-dev .venv/agents.stamp ## Check types
 	@$(BIN)/mypy
 
-check: test lint types ## Tests, style and types
+check: test quick ## Tests, style and types
 
 devnet: setup ## Run the main job on a local network; ARGS="--nodes 7 --exit"
 	@$(BIN)/econode devnet $(ARGS)

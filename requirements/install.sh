@@ -27,6 +27,15 @@ install_locked() {
     install --require-hashes --only-binary :all: --no-binary varint --no-binary python-baseconv "$@"
 }
 
+# Prints the system's Python of the same version if $1 was built without optimisations, as pyenv's
+# are. The tests then take a third less time.
+prefer_optimised() {
+    system=$("$1" -I -c 'import sys, sysconfig
+is_optimised = "--enable-optimizations" in sysconfig.get_config_var("CONFIG_ARGS")
+print(sys.argv[1] if is_optimised else "/usr/bin/python3.%d" % sys.version_info[1])' "$1")
+    PYTHON=$system sh requirements/python.sh 2>/dev/null || echo "$1"
+}
+
 remove_trio_stubs() {
     # trio-typing brings stubs of an old trio that would hide trio's own types from mypy.
     rm -rf "$VENV"/lib/python3.*/site-packages/trio-stubs
@@ -44,6 +53,9 @@ check)
     ;;
 run)
     python=$(sh requirements/python.sh)
+    if [ -z "${PYTHON:-}${ECONODE_VENV:-}" ]; then
+        python=$(prefer_optimised "$python")
+    fi
     echo "setup: $("$python" --version), $(grep -c '==' requirements/requirements.lock)" \
         "locked packages into $VENV (about a minute)"
     rm -rf "$VENV"

@@ -9,7 +9,7 @@ from hypothesis import settings
 
 import node.links  # noqa: F401  (lets libp2p load on Python 3.14)
 
-pytest_plugins = ("tests.placing", "tests.skips", "tests.timing")
+pytest_plugins = ("tests.placing", "tests.sampling", "tests.skips", "tests.timing")
 
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     # Whoever runs the tests in the background ignores Ctrl-C, and processes inherit that.

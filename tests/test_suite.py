@@ -1,4 +1,4 @@
-"""The suite's own guards: unlisted skips fail in CI, and `make test` starts no node."""
+"""The suite's own guards: unlisted skips fail in CI, and no test or target is left out."""
 
 import os
 import re
@@ -8,8 +8,10 @@ import sys
 
 import pytest
 
+from tests.changed import select_tests
 from tests.placing import TESTS
 from tests.registries import REMEDIES
+from tests.sampling import draw_files
 from tests.skips import find_unlisted
 from tests.system.network import RealNode
 
@@ -105,3 +107,48 @@ def test_ci_stops_early_only_for_the_installation_and_the_quick_checks(tmp_path,
     assert (done.returncode, f"FAILED: make {failing}" in done.stderr) == (
         (1, True) if failing else (0, False)
     )
+
+
+def test_each_target_belongs_to_a_workflow():
+    root = TESTS.parent
+    scripts = [root / ".ci/run", *root.glob(".github/workflows/*.yml")]
+    text = "".join(re.sub("#.*", "", path.read_text()) for path in scripts)
+    targets = set(re.findall(r"(?m)^(?!setup)([a-z-]+):.*## ", (root / "Makefile").read_text()))
+    tools = {"help", "clean", "generate", "guest", "lock"}
+    parts_of_others = {"api-test", "browser-test", "examples-test", "example", "bench", "fuzz"}
+    combinations = {"check", "quick", "test-changed"}
+    assert (
+        targets - set(re.findall(r"make ([a-z-]+)", text)) == tools | parts_of_others | combinations
+    )
+
+
+def test_the_commit_decides_which_long_tests_run():
+    assert draw_files.__wrapped__("a") == draw_files("a") != draw_files("b")
+
+
+@pytest.mark.parametrize(
+    ("changed", "selected"),
+    [
+        ("node/near.py", "unit"),
+        ("node/deep.py", "unit"),
+        ("node/features/chat/service.py", "chat"),
+        ("node/gone.py", "page"),
+        ("tests/helper.py", "chat unit"),
+        ("tests/features/conftest.py", "chat"),
+        ("tests/test_page.py", "page"),
+        ("docs/guide.md", "page"),
+    ],
+)
+def test_a_change_selects_the_nearest_tests(changed, selected):
+    sources = {
+        "node/deep.py": "",
+        "node/near.py": "import node.deep",
+        "node/features/chat/service.py": "import node.near",
+        "tests/helper.py": "",
+        "tests/test_unit.py": "from node import near; import tests.helper",
+        "tests/test_page.py": "import node.gone; open('guide.md')",
+        "tests/features/conftest.py": "import tests.helper",
+        "tests/features/chat/test_chat.py": "",
+    }
+    found = " ".join(select_tests([changed], sources))
+    assert sorted(re.findall(r"test_(\w+)", found)) == selected.split()

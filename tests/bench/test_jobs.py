@@ -6,15 +6,15 @@ from devnet.bench.jobs import command, media
 from devnet.bench.jobs.lab import Lab
 from node.problem import Problem
 from tests.system.network import econode
+from tests.variations import keep_in_ci
 
 JOB_S_MAX = 1_200
+IN_CI = "pair", "chat", "overnight", "study", "club"
 
 
-@pytest.mark.full
 @pytest.mark.timeout(JOB_S_MAX + 60)
-@pytest.mark.parametrize("name", command.NAMES)
+@pytest.mark.parametrize("name", keep_in_ci(command.NAMES, IN_CI))
 def test_a_job_keeps_its_promises(name, tmp_path):
-    """.ci/run has only some of the jobs."""
     if name == "media" and not media.has_ffmpeg():
         pytest.skip("there is no ffmpeg")
     done = econode("bench", "jobs", name, "--directory", tmp_path, "--json", s_max=JOB_S_MAX)

@@ -45,6 +45,7 @@ from protocols.actors.step import NOTHING_YET, Standing
 from protocols.economy.operations.operation import TaskSpec
 from protocols.genesis import Genesis
 from protocols.step import Persist
+from tests.archives import extract
 from tests.ledger.network import MEMBERS, Network
 from tests.ledger.test_migrations import FIXTURES
 from tests.ledger.test_states import write
@@ -285,7 +286,7 @@ def test_an_older_backup_is_migrated_as_it_is_marked(home: Home, tmp_path: Path)
     for path in (old.votes_path, old.ledger_path):
         path.unlink()
     with tarfile.open(FIXTURES / "schema-1.tar.gz") as tar:
-        tar.extractall(old.path, filter="data")
+        extract(tar, old.path)
     path, manifest = make(old, tmp_path / "old.backup", with_key=True)
     assert manifest.schemas == {"votes.sqlite3": 1, "ledger.sqlite3": 1}
     made = restore(path, tmp_path / "new")

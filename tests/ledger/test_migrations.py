@@ -13,6 +13,7 @@ from node.consensus.vote_log import VoteLog, VoteLogError
 from node.ledger import migrations
 from node.ledger.ledger import Ledger, LedgerError
 from protocols.step import Persist
+from tests.archives import extract
 from tests.ledger.network import MEMBERS, Network
 
 FIXTURES = Path(__file__).with_name("fixtures")
@@ -56,7 +57,7 @@ def network() -> Network:
 def old(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
     """A folder with both files of an earlier version."""
     with tarfile.open(FIXTURES / f"schema-{request.param}.tar.gz") as tar:
-        tar.extractall(tmp_path, filter="data")
+        extract(tar, tmp_path)
     return tmp_path
 
 

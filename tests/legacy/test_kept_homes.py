@@ -20,6 +20,7 @@ from node.ledger.ledger import Ledger
 from node.ledger.replay import replay
 from node.ledger.states import read_checkpoint
 from protocols.economy.chain import Chain
+from tests.archives import extract
 from tests.legacy.make_homes import FOLDER, LIGHT, MEMBERS
 
 COMMITS = ("4485652", "270ddf4", "f276da20", "55ff459b", "b6d4dc9e", "c43813e5")
@@ -29,7 +30,7 @@ CHANGED = "a final rule has changed: give it a new version in protocols/economy/
 @pytest.fixture(params=COMMITS)
 def homes(request, tmp_path):
     with tarfile.open(FOLDER / f"{request.param}.tar.xz") as tar:
-        tar.extractall(tmp_path, filter="data")
+        extract(tar, tmp_path)
     return {name: Home(tmp_path / name) for name in (*MEMBERS, LIGHT)}
 
 

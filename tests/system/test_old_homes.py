@@ -11,6 +11,7 @@ import pytest
 from devnet.manifest import choose_ports
 from node.home.config_file import load_config
 from node.schemas.service import TaskRequest
+from tests.archives import extract
 from tests.system.fixtures.make_old_homes import OFFER
 from tests.system.network import Network, RealNode, read_place, wait_until
 from tests.system.releases import unpack_release
@@ -24,7 +25,7 @@ OLD_COMMIT = "a0f79c0"
 @pytest.fixture
 def nodes(tmp_path):
     with tarfile.open(HOMES) as tar:
-        tar.extractall(tmp_path, filter="data")
+        extract(tar, tmp_path)
     nodes = [RealNode(tmp_path / f"node-{number}") for number in range(NODES)]
     move(nodes)
     yield nodes

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+import econode
 from devnet.namespaces import Access, Internet
 from tests.system.homes import await_value, open_homes
 
@@ -43,10 +44,14 @@ def test_each_pairing_with_a_third_node(tmp_path, ann, bob):
         homes.wait_link("bob", "ann", "direct" if expected == "direct" else None)
 
 
-def test_two_homes_without_an_open_port_connect(tmp_path):
+def test_two_homes_without_an_open_port_connect_and_run_a_function(tmp_path):
     with open_homes(tmp_path, ann=Access.KEEPS_PORTS, bob=Access.KEEPS_PORTS) as homes:
-        assert homes.join("bob", "ann", homes.found_with("ann", "--stun"), "--stun") == "reply"
-        homes.wait_link("ann", "bob", "direct")
+        line = homes.found_with("ann", "--stun", "--share")
+        assert homes.join("bob", "ann", line, "--stun") == "reply"
+        homes.wait_link("bob", "ann", "direct")
+        homes.wait_offer("bob", "native", homes.peer_ids["ann"])
+        with homes.visit("bob"), econode.Executor(node=homes.connect("bob"), local=0) as pool:
+            assert pool.submit(pow, 6, 2).result(120) == 36
 
 
 @pytest.mark.full
@@ -78,7 +83,6 @@ def test_two_homes_meet_by_a_reply_and_again_after_restarts_and_a_move(tmp_path)
         homes.wait_link("ann", "bob", "direct")
 
 
-@pytest.mark.full
 def test_partners_find_each_other_after_a_restart_while_the_founder_is_off(tmp_path):
     with open_homes(tmp_path, ann=Access.KEEPS_PORTS, bob=Access.KEEPS_PORTS) as homes:
         homes.join("ann", "server", homes.found_with("server"), "--offer", "file-stats")
@@ -91,7 +95,6 @@ def test_partners_find_each_other_after_a_restart_while_the_founder_is_off(tmp_p
         homes.wait_link("bob", "ann", "direct")
 
 
-@pytest.mark.full
 def test_a_relay_without_an_account_joins_homes_with_random_ports(tmp_path):
     access = dict.fromkeys(("ann", "bob", "cy"), Access.RANDOM_PORTS)
     with open_homes(tmp_path, **access) as homes:

@@ -165,7 +165,6 @@ def test_six_machines_join_by_one_line_and_need_neither_founder_nor_credits(hous
     house.wait_warning("f", "removed for good")
 
 
-@pytest.mark.full
 def test_a_partner_gains_nothing_by_lines_that_are_not_valid_for_it(house):
     line = house.invite_own("laptop", "--uses", "1")
     house.launch("a", "join", line, "--mine")
@@ -222,7 +221,6 @@ def test_a_long_free_run_goes_on_beside_a_paid_call(house):
     assert pool.spent == 0
 
 
-@pytest.mark.full
 def test_the_machines_hold_one_seat_which_the_laptop_hands_over(house):
     def list_applicants(node):
         return node.ask("GET", "/v1/members")["applicants"]
