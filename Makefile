@@ -8,7 +8,7 @@ ARGS =
 NAME =
 NODES = $(if $(filter best_value ensemble federated,$(NAME)),8,4)
 # More workers than cores, since many tests wait for timers and processes.
-WORKERS = 4
+WORKERS = 5
 PYTEST = $(BIN)/python -m pytest -n $(WORKERS) --dist loadfile
 # A marker whose tests `make test` and `make test-networks` leave out, since another target runs them.
 WITHOUT =
@@ -32,7 +32,7 @@ help: ## List these targets
 setup: .venv/project.stamp $(EXTRAS) ## Make .venv with the locked dependencies and the command econode
 	@:
 
-setup-dev: .venv/project.stamp .venv/dev.stamp .venv/mcp.stamp .venv/a2a.stamp .venv/otel.stamp .venv/dask.stamp .venv/scripts.stamp .venv/native.stamp .venv/meaning.stamp ## The same, with the tools for tests and checks
+setup-dev: .venv/tools.stamp ## The same, with the tools for tests and checks
 	@:
 
 setup-market: .venv/project.stamp .venv/market.stamp ## The same as setup, with the solver CP-SAT for auctions of bundles
@@ -130,7 +130,14 @@ setup-all: .venv/all.stamp ## Install every extra and all that .ci/run needs, in
 .venv/all.stamp: .venv/project.stamp $(LISTS:%=requirements/requirements-%.lock)
 	@sh requirements/install.sh together $(LISTS)
 	@$(BIN)/python -m node.scripts.prepare
-	@touch $@ && touch -r $@ $(LISTS:%=.venv/%.stamp)
+	@touch $@ && touch -r $@ .venv/tools.stamp $(LISTS:%=.venv/%.stamp)
+
+TOOLS = dev mcp a2a otel dask scripts native meaning
+.venv/tools.stamp: .venv/project.stamp $(TOOLS:%=requirements/requirements-%.lock)
+	@sh requirements/install.sh together $(TOOLS)
+	@$(BIN)/python -m node.scripts.prepare
+	@$(BIN)/python -m compileall -qq -j 0 econode identity crdt protocols node devnet
+	@touch $@ && touch -r $@ $(TOOLS:%=.venv/%.stamp)
 
 .venv/project.stamp: .venv/run.stamp pyproject.toml
 	@sh requirements/install.sh project

@@ -29,7 +29,14 @@ from devnet.launcher import bind_to
 from devnet.namespaces import OWN_NAMESPACE, switch_to
 from node.machine.installation import make_command
 
-_PRELOADED = ("node.cli", "node.main", "node.client.client", "httpcore")
+_PRELOADED = (
+    "node.cli",
+    "node.main",
+    "node.client.client",
+    "httpcore",
+    "pydantic.v1",
+    "anyio._backends._trio",
+)
 _REQUEST_BYTES_MAX = 128 * 1024
 _POLL_S = 0.005
 _COMMAND_BYTES_MAX = 512

@@ -36,6 +36,12 @@ print(sys.argv[1] if is_optimised else "/usr/bin/python3.%d" % sys.version_info[
     PYTHON=$system sh requirements/python.sh 2>/dev/null || echo "$1"
 }
 
+# pip would write bytecode on one core, and for the packages' own tests too. Like pip, this passes
+# over files that are not valid in this version of Python.
+compile_packages() {
+    "$VENV"/bin/python -W ignore -m compileall -qq -j 0 -x /tests/ "$VENV"/lib || :
+}
+
 remove_trio_stubs() {
     # trio-typing brings stubs of an old trio that would hide trio's own types from mypy.
     rm -rf "$VENV"/lib/python3.*/site-packages/trio-stubs
@@ -61,7 +67,8 @@ run)
     rm -rf "$VENV"
     "$python" -m venv "$VENV"
     install_locked -r requirements/build.lock
-    install_locked -r requirements/requirements.lock
+    install_locked --no-compile -r requirements/requirements.lock
+    compile_packages
     ;;
 dev)
     echo "setup: tools for tests and checks"
@@ -77,9 +84,7 @@ together)
     done
     install_locked --no-binary pysyncobj --no-compile "$@"
     remove_trio_stubs
-    # pip would write bytecode on one core, and for the packages' own tests too. Like pip, this
-    # passes over files that are not valid in this version of Python.
-    "$VENV"/bin/python -W ignore -m compileall -qq -j 0 -x /tests/ "$VENV"/lib || :
+    compile_packages
     ;;
 market)
     echo "setup: the extra solver"

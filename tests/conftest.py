@@ -19,6 +19,7 @@ os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
 os.environ.pop("COLUMNS", None)  # xdist sets it, and what no terminal shows has no width
 os.environ["OTEL_INSTRUMENTATION_A2A_SDK_ENABLED"] = "false"  # it warns of its own old tracing
+gc.set_threshold(20_000)  # imports and simulations make many objects, and few cycles
 
 
 def pytest_collection_finish() -> None:

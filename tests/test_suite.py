@@ -89,11 +89,8 @@ def test_a_test_without_the_marker_cannot_start_a_node(tmp_path):
     assert node.process is None
 
 
-@pytest.mark.parametrize(
-    ("failing", "last"),
-    [("setup-all", "setup-all"), ("quick", "quick"), ("test", "jobs"), ("", "jobs")],
-)
-def test_ci_stops_early_only_for_the_installation_and_the_quick_checks(tmp_path, failing, last):
+@pytest.mark.parametrize("failing", ["setup-all", "quick", "test", "test-networks", ""])
+def test_ci_stops_early_only_for_the_installation(tmp_path, failing):
     """A copy of the script runs with a stand-in for make, which fails for one target."""
     (folder := tmp_path / ".ci").mkdir()
     shutil.copy(TESTS.parent / ".ci" / "run", folder)
@@ -102,7 +99,8 @@ def test_ci_stops_early_only_for_the_installation_and_the_quick_checks(tmp_path,
         (folder / name).chmod(0o700)
     environment = {"PATH": f"{folder}:{os.environ['PATH']}"}
     done = subprocess.run([folder / "run"], env=environment, capture_output=True, text=True)
-    assert (tmp_path / "made").read_text().split()[-1] == last
+    made = set((tmp_path / "made").read_text().split())
+    assert made.issuperset(["test-networks", "test-sample"]) == (failing != "setup-all")
     assert (tmp_path / "made").read_text().startswith("test\nsetup-all\n")
     assert (done.returncode, f"FAILED: make {failing}" in done.stderr) == (
         (1, True) if failing else (0, False)
@@ -115,8 +113,17 @@ def test_each_target_belongs_to_a_workflow():
     text = "".join(re.sub("#.*", "", path.read_text()) for path in scripts)
     targets = set(re.findall(r"(?m)^(?!setup)([a-z-]+):.*## ", (root / "Makefile").read_text()))
     tools = {"help", "clean", "generate", "guest", "lock"}
-    parts_of_others = {"api-test", "browser-test", "examples-test", "example", "bench", "fuzz"}
-    combinations = {"check", "quick", "test-changed"}
+    parts_of_others = {
+        "api-test",
+        "browser-test",
+        "examples-test",
+        "example",
+        "bench",
+        "fuzz",
+        "lint",
+        "types",
+    }
+    combinations = {"check", "test-changed"}
     assert (
         targets - set(re.findall(r"make ([a-z-]+)", text)) == tools | parts_of_others | combinations
     )

@@ -76,18 +76,18 @@ class AddRoute(Protocol):
 class _Route:
     method: str
     path: str
-    handler: Callable[..., Any]
+    parameters: frozenset[str]
     right: Right
 
     def list_problems(self, extra: Sequence[int]) -> list[int]:
         """The error statuses that this route can return as problem+json, including `extra`."""
         statuses = {*_COMMON_STATUSES, *extra}
-        if {"proof", "cursor"} & inspect.signature(self.handler).parameters.keys():
+        if {"proof", "cursor"} & self.parameters:
             statuses.add(409)
         if self.right != "anyone":
             statuses.update((401, 403))
         has_path_parameter = "{" in self.path
-        if has_path_parameter or "committee" in inspect.signature(self.handler).parameters:
+        if has_path_parameter or "committee" in self.parameters:
             statuses.add(404)
         if self.method in CHANGES:
             statuses |= {404, 409, 422}
@@ -115,7 +115,8 @@ class Contract:
         others: Sequence[int] = (),
     ) -> None:
         """Add a route. `AddRoute` explains the arguments."""
-        route = _Route(method, path, handler, self._get_right(method, path))
+        parameters = frozenset(inspect.signature(handler).parameters)
+        route = _Route(method, path, parameters, self._get_right(method, path))
         responses: dict[int | str, dict[str, Any]] = {
             status: {
                 "description": PROBLEMS[status],
@@ -124,7 +125,7 @@ class Contract:
             for status in route.list_problems(problems)
         }
         responses[200] = _describe_response(kind, media)
-        if "proof" in inspect.signature(handler).parameters:
+        if "proof" in parameters:
             _add_proof(responses[200]["content"])
         for status in others:
             responses[status]["content"] |= responses[200]["content"]

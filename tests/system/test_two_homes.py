@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 import econode
+from devnet.bench.jobs.sites import replace_index
 from devnet.namespaces import Access, Internet
 from tests.system.homes import await_value, open_homes
 
@@ -44,8 +45,12 @@ def test_each_pairing_with_a_third_node(tmp_path, ann, bob):
         homes.wait_link("bob", "ann", "direct" if expected == "direct" else None)
 
 
-def test_two_homes_without_an_open_port_connect_and_run_a_function(tmp_path):
-    with open_homes(tmp_path, ann=Access.KEEPS_PORTS, bob=Access.KEEPS_PORTS) as homes:
+def test_two_homes_without_an_open_port_connect_and_run_a_function(tmp_path, monkeypatch):
+    monkeypatch.setenv("ECONODE_CACHE", str(tmp_path / "cache"))
+    with (
+        replace_index(tmp_path / "wheels"),
+        open_homes(tmp_path, ann=Access.KEEPS_PORTS, bob=Access.KEEPS_PORTS) as homes,
+    ):
         line = homes.found_with("ann", "--stun", "--share")
         assert homes.join("bob", "ann", line, "--stun") == "reply"
         homes.wait_link("bob", "ann", "direct")

@@ -89,12 +89,12 @@ def open_routers(
     """Put each machine behind a NAT router. Raises Problem without network namespaces."""
     with closing(Internet(names, lines)) as internet:
         internet.build()
-        with _replace_index(folder / "wheels"):
+        with replace_index(folder / "wheels"):
             yield Routers(internet, reachable)
 
 
 @contextmanager
-def _replace_index(folder: Path) -> Iterator[None]:
+def replace_index(folder: Path) -> Iterator[None]:
     """During the block, make uv install from a local folder instead of a package index.
 
     No index can be reached from behind the routers. The folder holds cloudpickle, the one package
