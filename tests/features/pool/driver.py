@@ -12,7 +12,7 @@ from multiprocessing import get_context
 from pathlib import Path
 from types import ModuleType
 
-import numpy  # noqa: F401 (imported once for all scripts)
+from forked_scripts import preload
 from placing import keep_calls_home, send_calls_away, wait_for_direct_sellers
 
 from econode import Executor
@@ -49,6 +49,7 @@ def run_script(way, folder):
 
 
 def main(way, *folders):
+    preload("numpy")
     for number, folder in enumerate(folders):
         if number >= AT_ONCE:
             os.wait()

@@ -46,6 +46,7 @@ def open_pool(way, main):
 
 
 def run(way):
+    sys.dont_write_bytecode = True
     sys.path[0] = os.getcwd()
     main = sys.modules["__main__"] = ModuleType("__main__")
     exec(PRELUDE, vars(main))

@@ -14,6 +14,7 @@ import pytest
 import econode
 from devnet.bench.jobs.lab import Lab
 from tests.features.native.seller import needs_landlock
+from tests.features.pool.forked_scripts import run_script
 from tests.features.pool.sandboxes import SANDBOXES, choose_sandbox
 from tests.system.network import make_environment
 from tests.variations import keep_in_ci
@@ -64,16 +65,15 @@ def run(lab, folder, name, way):
     folder.mkdir()
     (folder / "main.py").write_text(PROGRAMS[name])
     places = {"ECONODE_HOME": lab.folder / "buyer", "ECONODE_CACHE": lab.folder / "cache"}
-    command = [sys.executable, "-B", HERE / "effects_driver.py", way]
-    output = subprocess.check_output(
-        command, cwd=folder, env=make_environment() | lab.environment | places
-    )
+    variables = make_environment() | lab.environment | places
+    done = run_script([HERE / "effects_driver.py", way], folder, variables, preloaded=("numpy",))
+    assert done.returncode == 0, done.stderr
     files = {
         str(path.relative_to(folder)): path.is_file() and path.read_bytes()
         for path in folder.rglob("*")
         if "__pycache__" not in path.parts
     }
-    return SimpleNamespace(files=files, **json.loads(output))
+    return SimpleNamespace(files=files, **json.loads(done.stdout))
 
 
 @pytest.mark.parametrize("name", keep_in_ci(PROGRAMS, PROGRAMS.keys() - VARIATIONS))

@@ -1,12 +1,11 @@
 """The own machine is a process pool, however its processes start. Each case is a real script, whose
 Executor talks to a node that knows no seller."""
 
-import subprocess
-import sys
 import textwrap
 
 import pytest
 
+from tests.features.pool.forked_scripts import run_script
 from tests.system.network import make_environment
 
 pytestmark = pytest.mark.networks
@@ -22,8 +21,7 @@ def run(tmp_path):
     def run(source, **modules):
         for name, text in {**modules, "main": HEAD + textwrap.dedent(source)}.items():
             (tmp_path / f"{name}.py").write_text(text)
-        command, variables = [sys.executable, "main.py"], make_environment()
-        done = subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True)
+        done = run_script(["main.py"], tmp_path, make_environment())
         assert done.returncode == 0, done.stderr
         return done.stdout.splitlines(), done.stderr
 

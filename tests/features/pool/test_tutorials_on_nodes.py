@@ -11,6 +11,7 @@ import pytest
 
 from devnet.bench.jobs.lab import Lab
 from tests.features.native.seller import needs_landlock
+from tests.features.pool.forked_scripts import run_script
 from tests.features.pool.sandboxes import SANDBOXES, choose_sandbox
 from tests.features.pool.test_plain_python_on_nodes import split
 from tests.system.network import ROOT, make_environment
@@ -44,9 +45,12 @@ def run(way, folder, environment):
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(text)
     variables = make_environment() | environment | {"WAY": way}
-    done = subprocess.run(
-        [sys.executable, "main.py"], cwd=folder, env=variables, capture_output=True, text=True
-    )
+    if way in ("plain", "defaults"):  # these start exactly as a user's program does
+        done = subprocess.run(
+            [sys.executable, "main.py"], cwd=folder, env=variables, capture_output=True, text=True
+        )
+    else:
+        done = run_script(["main.py"], folder, variables)
     paths = (x for x in folder.rglob("*") if x.name != "main.py" and "__pycache__" not in x.parts)
     files = {str(x.relative_to(folder)): x.is_dir() or x.read_bytes() for x in paths}
     return (done.returncode, done.stdout, files), done.stderr
