@@ -13,7 +13,8 @@ import trio
 
 from econode import values
 from econode.formats.file_list import NamedFile, decode_with_files, encode_with_files
-from econode.machine.environments import make_lock
+from econode.machine.environments import Lock, Package, make_lock
+from econode.machine.package_index import MACHINE, PYTHON
 from econode.runtime.function_call import RETURNED
 from econode.runtime.sandbox import append_folder
 from econode.selling.calling import RunFailed
@@ -58,12 +59,21 @@ class Seller:
 
         return RunContext(buyer, fetch=fetch, keep=keep)
 
+    def _lock(self, packages) -> bytes:
+        """Most tests need only the cloudpickle of the fixture `index`, which needs no resolver."""
+        wheel = next(self.home.parent.glob("wheels/cloudpickle-*"), None)
+        if packages or wheel is None:
+            return make_lock(packages)
+        digest = hashlib.sha256(wheel.read_bytes()).hexdigest()
+        package = Package("cloudpickle", cloudpickle.__version__, (digest,))
+        return Lock(PYTHON, MACHINE, (package,)).encode()
+
     def make_items(self, function, calls, packages=(), files=(), lock=None) -> list[bytes]:
         cloudpickle.register_pickle_by_value(sys.modules[function.__module__])
         pickled = cloudpickle.dumps(function)
         if self.buyers_folder:
             pickled = append_folder(pickled, self.buyers_folder)
-        code = [self.put(lock or make_lock(packages)), self.put(pickled)]
+        code = [self.put(lock or self._lock(packages)), self.put(pickled)]
         return [encode_with_files([*code, *files], pickle.dumps((each, {}))) for each in calls]
 
     async def execute(self, item: bytes, buyer: bytes = ALICE):

@@ -643,6 +643,9 @@ def test_the_walls_hold_for_an_ordinary_user(tmp_path):
         pytest.skip("no user namespaces")
     chosen = "(reach and oldest) or folder or killed_node"
     command = [sys.executable, "-m", "pytest", __file__, "-k", chosen, f"--basetemp={tmp_path}/as"]
+    # The other plugins, and the fixtures of outer folders, take seconds to import.
+    command += ["--disable-plugin-autoload", "-p", "pytest_trio.plugin", "-p", "pytest_timeout"]
+    command.append(f"--confcutdir={Path(__file__).parent}")
     done = subprocess.run([*enter, *command], cwd=ROOT, capture_output=True, text=True)
     assert "5 passed" in done.stdout, done.stdout
 
