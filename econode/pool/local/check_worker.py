@@ -6,6 +6,7 @@ folder of its own, and only the part of the buyer's state that is sent to seller
 replies are like those of `own_worker.py`.
 """
 
+import gc
 import os
 import shutil
 import sys
@@ -125,4 +126,5 @@ def _list_touched(layout: Layout) -> Mapping[str, Stamp | None]:
 
 def work(channel: Any) -> None:
     """Answer the requests on a `multiprocessing` connection until the pool ends the process."""
+    gc.freeze()  # the imported modules stay, so collections and the exit need not walk them
     serve(channel, _Checker().answer)
