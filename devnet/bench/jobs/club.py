@@ -181,7 +181,8 @@ def _run_step(
     seconds = time.monotonic() - began_s
     burned, ledger_faults = owners.audit()
     failures = [failure for _, failed in trades for failure in failed]
-    faults += [*failures, *ledger_faults, *[f"{burned} credits burned"] * bool(burned)]
+    faults += [*failures, *ledger_faults, *(f"credits burned: {x}" for x in owners.list_burns())]
+    faults += [f"{burned} credits burned in all"] * bool(burned)
     return Part(
         job="club",
         name=title,

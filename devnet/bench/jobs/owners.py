@@ -6,7 +6,7 @@ nodes' clocks ahead.
 
 import re
 import time
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from itertools import permutations
 from pathlib import Path
 from typing import Any
@@ -164,6 +164,15 @@ class Owners:
         alarms = ((name, x) for name in online for x in self._read_status(name)["alarms"])
         faults += [f"{name}: {x}" for name, x in alarms if CLOCK_FILE_VARIABLE not in x]
         return stakes[0]["burned"], faults
+
+    def list_burns(self) -> Iterator[str]:
+        """Yield each fact of the ledger that has burned credits."""
+        with self.lab.visit(self.list_online()[0]) as node:
+            position = 1
+            while entries := node.ask("GET", "/v1/facts", params={"from": position})["entries"]:
+                position = entries[-1]["position"] + 1
+                facts = (fact for entry in entries for fact in entry["facts"])
+                yield from (str(fact) for fact in facts if "burned" in str(fact.get("moves")))
 
     def count_credits(self, name: str, witness: str) -> int:
         """An owner's free and bonded credits, by the ledger of the node `witness`. Those in escrow
