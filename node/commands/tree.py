@@ -199,6 +199,8 @@ def choose_branch(arguments: Sequence[str]) -> typer.Typer:
     ]
     if branch.registered_commands or branch.registered_groups:
         return branch
+    if arguments and arguments[0] in _find_plugins():
+        return branch
     return app
 
 
