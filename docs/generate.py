@@ -6,6 +6,7 @@ python docs/generate.py --check  end with 1 if one is not current
 """
 
 import ast
+import gc
 import importlib.util
 import json
 import sys
@@ -211,7 +212,10 @@ kind ([list](../spec/protocol-operations.md)): a task goes through `task_opened`
 def find_log_calls() -> Iterator[tuple[str, str, str, str]]:
     """Event, level, fields and message of each log call with a fixed event."""
     for path in sorted((ROOT / "node").rglob("*.py")):
-        for call in ast.walk(ast.parse(path.read_text())):
+        text = path.read_text()
+        if "extra=" not in text:  # most files log nothing, and parsing them takes seconds
+            continue
+        for call in ast.walk(ast.parse(text)):
             if not isinstance(call, ast.Call):
                 continue
             given = {word.arg: word.value for word in call.keywords}
@@ -326,4 +330,5 @@ def main() -> int:
 
 
 if __name__ == "__main__":
+    gc.disable()  # nearly all objects belong to modules, which stay until the end
     sys.exit(main())

@@ -141,6 +141,11 @@ def _parse(module: str) -> ast.Module:
     return ast.parse(Path(importlib.util.find_spec(module).origin).read_bytes())
 
 
+@cache
+def _list_imports(module: str) -> list[ast.ImportFrom]:
+    return [each for each in ast.walk(_parse(module)) if isinstance(each, ast.ImportFrom)]
+
+
 def find(module: str, name: str) -> Entry | None:
     """Return the definition of `name`, following imports. None for constants and foreign names."""
     body = _parse(module).body
@@ -154,8 +159,8 @@ def find(module: str, name: str) -> Entry | None:
                     return None
                 text = ast.literal_eval(after.value) if isinstance(after, ast.Expr) else ""
                 return Entry(name, f"{module}.{name}", module, statement, text)
-    for each in ast.walk(_parse(module)):
-        if isinstance(each, ast.ImportFrom) and each.module.startswith("econode."):
+    for each in _list_imports(module):
+        if each.module.startswith("econode."):
             for alias in each.names:
                 if (alias.asname or alias.name) == name:
                     return find(each.module, alias.name)

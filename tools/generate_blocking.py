@@ -97,13 +97,18 @@ class Module:
         """Return the docstring of `owner` as it is written, with its quotes."""
         if ast.get_docstring(owner) is None:
             raise SystemExit(f"{self.name}:{owner.lineno}: {owner.name} needs a docstring")
-        return ast.get_source_segment(self.text, owner.body[0]) or ""
+        # `ast.get_source_segment` would split the whole module again, character by character.
+        docstring = owner.body[0]
+        lines = self.text.encode().splitlines()[docstring.lineno - 1 : docstring.end_lineno]
+        lines[-1] = lines[-1][: docstring.end_col_offset]
+        return b"\n".join(lines)[docstring.col_offset :].decode()
 
 
 @cache
 def list_blocking_functions() -> frozenset[str]:
     """Return each name `f` for which the client defines a function or method `f_blocking`."""
-    trees = (ast.parse(each.read_bytes()) for each in PACKAGE.rglob("*.py") if each != TARGET)
+    sources = (each.read_bytes() for each in PACKAGE.rglob("*.py") if each != TARGET)
+    trees = (ast.parse(source) for source in sources if SUFFIX.encode() in source)
     return frozenset(
         node.name.removesuffix(SUFFIX)
         for tree in trees
