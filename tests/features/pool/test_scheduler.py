@@ -3,13 +3,14 @@
 import ast
 from collections import Counter
 from dataclasses import replace
+from functools import cache
 from pathlib import Path
 
 import pytest
 
 from devnet.sim.pool.market import Market, Result
 from devnet.sim.pool.plan import Plan, SellerPlan
-from devnet.sim.pool.run import run_seeds
+from devnet.sim.pool.run import Report, run_seeds
 from devnet.sim.pool.world import World
 from econode.pool import explaining, scheduling
 from econode.pool.scheduling import actions, checking, home, sampling, state
@@ -42,10 +43,28 @@ def list_excluded(world):
     return [peer for peer, x in world.workload.accounts.items() if x.fitness is Fitness.EXCLUDED]
 
 
+def run_seed(seed):
+    return run_seeds(range(seed, seed + 1))
+
+
+run_seed_without_defect = cache(run_seed)
+
+
+def sum_up(reports):
+    """Join the reports of single seeds, up to the first with a violation."""
+    total = Report()
+    for report in reports:
+        total.over_home |= report.over_home
+        total.violations |= report.violations
+        if total.violations:
+            break
+    return total
+
+
 @pytest.mark.timeout(1_800)
 @pytest.mark.parametrize("count", [400, pytest.param(10_000, marks=pytest.mark.full)])
 def test_seeded_jobs_keep_the_invariants_and_are_no_slower_than_at_home(count):
-    report = run_seeds(range(count))
+    report = sum_up(map(run_seed_without_defect, range(count)))
     assert report.violations == {}
     assert report.has_passed, report.slower
 
@@ -69,9 +88,9 @@ DEFECTS = {
 def test_the_simulation_finds_a_planted_defect(monkeypatch, defect):
     monkeypatch.setattr(*DEFECTS[defect])
     blocks = (range(first, first + 25) for first in range(0, 250, 25))
-    failing = next(block for block in blocks if not run_seeds(block).has_passed)
+    failing = next(block for block in blocks if not sum_up(map(run_seed, block)).has_passed)
     monkeypatch.undo()
-    assert run_seeds(failing).has_passed
+    assert sum_up(map(run_seed_without_defect, failing)).has_passed
 
 
 def test_the_scheduler_imports_no_clock_thread_or_client():
