@@ -1,8 +1,10 @@
 """The normative schema: current, whole, and of one mind with the program about every vector."""
 
 import importlib
+import logging
 import pkgutil
 import re
+from functools import cache
 from pathlib import Path
 from typing import get_args
 
@@ -61,7 +63,19 @@ OUTSIDE_THE_SCHEMA = {
 
 @pytest.fixture(scope="module")
 def schema():
-    return Validator(TARGET)
+    """The checker. It locates and logs each alternative of a choice that does not fit, which would
+    take a third of its time."""
+    validator = Validator(TARGET)
+    validator._parser.rule_location = cache(validator._parser.rule_location)
+    logger = logging.getLogger("cddl_verifier")
+    logger.setLevel(logging.CRITICAL)
+    yield validator
+    logger.setLevel(logging.NOTSET)
+
+
+@pytest.fixture(scope="module")
+def files():
+    return list(read_folder(FOLDER))
 
 
 def test_it_is_what_the_program_says():
@@ -116,9 +130,9 @@ def test_every_label_of_hashed_bytes_is_in_the_pages():
         ),
     ],
 )
-def test_it_judges_every_vector_like_the_program(schema, check):
+def test_it_judges_every_vector_like_the_program(schema, files, check):
     seen = 0
-    for file in read_folder(FOLDER):
+    for file in files:
         if file.check != check or not file.setting.rule:
             continue
         for test in file.tests:
@@ -163,9 +177,9 @@ def test_every_operation_and_fact_of_the_traces_is_of_it(schema):
     assert facts >= {"auction_ended", "delivery_ended", "settled", "slashed", "epoch_began"}
 
 
-def test_the_states_of_the_vectors_are_of_it(schema):
+def test_the_states_of_the_vectors_are_of_it(schema, files):
     states = {}
-    for file in read_folder(FOLDER):
+    for file in files:
         for test in file.tests if file.check == "step" else ():
             case = cbor.decode(bytes.fromhex(test.data), size_max=FRAME_BYTES_MAX)
             data = case.get("state_after", case["state"])
@@ -188,9 +202,8 @@ def test_it_knows_no_other_kind(schema):
 
 
 @pytest.mark.parametrize("check", ENVELOPES)
-def test_it_knows_the_form_of_envelopes(schema, check):
-    files = [file for file in read_folder(FOLDER) if file.check == check]
-    for test in (test for file in files for test in file.tests):
+def test_it_knows_the_form_of_envelopes(schema, files, check):
+    for test in (test for file in files if file.check == check for test in file.tests):
         data = bytes.fromhex(test.data)
         result = schema.validate(data, "statement", require_deterministic=True)
         if test.verdict == "valid":
@@ -210,8 +223,8 @@ def test_it_knows_the_form_of_envelopes(schema, check):
         ("view_change", "statement"),
     ],
 )
-def test_it_knows_the_form_of_proofs(schema, check, rule):
-    for file in read_folder(FOLDER):
+def test_it_knows_the_form_of_proofs(schema, files, check, rule):
+    for file in files:
         for test in file.tests:
             if file.check == check and test.verdict == "valid":
                 assert schema.validate(bytes.fromhex(test.data), rule), test.id
