@@ -9,6 +9,7 @@ import functools
 import io
 import re
 import tokenize
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 from pathlib import PurePosixPath
 
@@ -119,7 +120,7 @@ def _is_pure(path: PurePosixPath) -> bool:
 
 def _imports(tree: ast.AST) -> Iterator[tuple[int, str]]:
     """(line, dotted name) of everything imported, inside functions too."""
-    for node in _list_nodes(tree):
+    for node in _list_nodes(tree, ast.Import, ast.ImportFrom):
         if isinstance(node, ast.Import):
             for alias in node.names:
                 yield node.lineno, alias.name
@@ -134,8 +135,22 @@ def _parse(text: str) -> ast.Module:
 
 
 @functools.lru_cache(maxsize=1)
-def _list_nodes(tree: ast.AST) -> list[ast.AST]:
-    return list(ast.walk(tree))
+def _group_nodes(tree: ast.AST) -> dict[type, list[ast.AST]]:
+    """All nodes by their class."""
+    groups = defaultdict(list)
+    waiting = [tree]
+    for each in waiting:
+        if type(each) is list:
+            waiting += each
+        elif isinstance(each, ast.AST):
+            groups[type(each)].append(each)
+            for name in each._fields:
+                waiting.append(getattr(each, name))
+    return groups
+
+
+def _list_nodes(tree: ast.AST, *kinds: type) -> list[ast.AST]:
+    return [node for kind in kinds for node in _group_nodes(tree)[kind]]
 
 
 def check_arrows(path: PurePosixPath, text: str) -> list[str]:
@@ -182,8 +197,8 @@ def check_relative_imports(path: PurePosixPath, text: str) -> list[str]:
     """Imports are absolute, so that `check_arrows` sees all of them."""
     return [
         f"{path}:{node.lineno}: relative import"
-        for node in _list_nodes(_parse(text))
-        if isinstance(node, ast.ImportFrom) and node.level
+        for node in _list_nodes(_parse(text), ast.ImportFrom)
+        if node.level
     ]
 
 
@@ -201,8 +216,8 @@ def check_purity(path: PurePosixPath, text: str) -> list[str]:
         and name not in allowed
         and not (name == root and root in allowed_modules)
     ]
-    for node in _list_nodes(tree):
-        if isinstance(node, ast.Attribute) and isinstance(node.value, ast.Name):
+    for node in _list_nodes(tree, ast.Attribute):
+        if isinstance(node.value, ast.Name):
             name = f"{node.value.id}.{node.attr}"
             if node.value.id in allowed_modules and name not in allowed:
                 found.append(f"{path}:{node.lineno}: uses {name}")
@@ -223,7 +238,7 @@ def _get_last_name(node: ast.expr) -> str:
 def check_broad_except(path: PurePosixPath, text: str) -> list[str]:
     """A broad `except` has a comment with its reason: on its line, above it, or first inside."""
     found = []
-    for node in _list_nodes(_parse(text)):
+    for node in _list_nodes(_parse(text), ast.ExceptHandler, ast.Call):
         if isinstance(node, ast.ExceptHandler):
             caught = node.type.elts if isinstance(node.type, ast.Tuple) else [node.type]
             places = range(node.lineno - 1, node.body[0].lineno)
@@ -255,15 +270,15 @@ def check_sleeps(path: PurePosixPath, text: str) -> list[str]:
         return []
     tree = _parse(text)
     polled, jumped = set[int](), set[int]()
-    for outer in _list_nodes(tree):
+    for outer in _list_nodes(tree, ast.While, ast.AsyncFunctionDef):
         if isinstance(outer, ast.While):
             polled |= {id(inner) for inner in ast.walk(outer)}
         elif isinstance(outer, ast.AsyncFunctionDef) and outer.name.startswith("test_"):
             names = [argument.arg for argument in outer.args.args]
             jumped |= {id(inner) for inner in ast.walk(outer) if "autojump_clock" in names}
     found = []
-    for node in _list_nodes(tree):
-        if not (isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute)):
+    for node in _list_nodes(tree, ast.Call):
+        if _get_last_name(node.func) != "sleep":
             continue
         name = ast.unparse(node.func)
         is_checkpoint = bool(node.args) and ast.unparse(node.args[0]) == "0"
@@ -281,10 +296,8 @@ def check_print(path: PurePosixPath, text: str) -> list[str]:
         return []
     return [
         f"{path}:{node.lineno}: print"
-        for node in _list_nodes(_parse(text))
-        if isinstance(node, ast.Call)
-        and isinstance(node.func, ast.Name)
-        and node.func.id == "print"
+        for node in _list_nodes(_parse(text), ast.Call)
+        if isinstance(node.func, ast.Name) and node.func.id == "print"
     ]
 
 
@@ -314,7 +327,7 @@ def check_integers(path: PurePosixPath, text: str) -> list[str]:
     if not str(path).startswith(INTEGER_PLACES) or str(path).startswith(ESTIMATES):
         return []
     found = []
-    for node in _list_nodes(_parse(text)):
+    for node in _list_nodes(_parse(text), ast.Constant, ast.BinOp, ast.AugAssign, ast.Name):
         if isinstance(node, ast.Constant) and isinstance(node.value, float | complex):
             found.append(f"{path}:{node.lineno}: the float {node.value}")
         elif isinstance(node, ast.BinOp | ast.AugAssign) and isinstance(node.op, ast.Div):
@@ -328,7 +341,7 @@ def check_hidden_types(path: PurePosixPath, text: str) -> list[str]:
     """No method hides a type that annotations of its class name, as `def list(self) -> list[int]`
     does: from Python 3.14 on they are evaluated when the class is complete."""
     found = []
-    for class_ in (node for node in _list_nodes(_parse(text)) if isinstance(node, ast.ClassDef)):
+    for class_ in _list_nodes(_parse(text), ast.ClassDef):
         methods = [x for x in class_.body if isinstance(x, ast.FunctionDef | ast.AsyncFunctionDef)]
         names = {method.name for method in methods}
         hints = [x.annotation for x in class_.body if isinstance(x, ast.AnnAssign)]

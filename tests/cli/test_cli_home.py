@@ -11,10 +11,11 @@ import pytest
 
 from crdt.facts.upgrades import SEMANTICS_MAX
 from identity import keys
+from node import cli
 from node.commands import upgrade
 from node.home.folder import Home
 from node.problem import Problem
-from tests.cli.people import ROOT, Person, make_environment, run, run_forked
+from tests.cli.people import ROOT, Person, make_environment, run
 
 OTHER = keys.compute_peer_id(keys.PrivateKey(bytes(31) + b"\1").public)
 
@@ -212,13 +213,19 @@ def test_a_genesis_is_settled_once_the_node_has_run(founder, tmp_path):
     assert founder.list_files() == before
 
 
-def test_help_has_an_example_for_every_verb_and_fits_narrow_terminals():
+def test_help_has_an_example_for_every_verb_and_fits_narrow_terminals(capsys):
+    def read_help(*path):
+        assert cli.run([*path, "--help"]) == cli.DONE, path
+        return capsys.readouterr().out
+
     root = run("--help", "--all", COLUMNS="40").out
     assert max(map(len, root.splitlines())) <= 40
     for verb in _list_verbs(root):
-        text = run_forked(verb, "--help").out
-        for path in [[verb, child] for child in _list_verbs(text)] or [[verb]]:
-            assert "Example:" in run_forked(*path, "--help").out, path
+        text = read_help(verb)
+        children = _list_verbs(text)
+        assert children or "Example:" in text, verb
+        for child in children:
+            assert "Example:" in read_help(verb, child), (verb, child)
 
 
 def _list_verbs(text):

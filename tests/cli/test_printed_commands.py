@@ -5,6 +5,7 @@ import os
 import re
 import shlex
 import subprocess
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -23,10 +24,10 @@ PAGES = [ROOT / "README.md", *MANUAL]
 WRITTEN = {"cli.md"}  # from the help texts, which are looked at themselves
 
 
-def list_texts(source):
+def list_texts(code):
     """Every text in a module, with X for what it fills in."""
     inner = set()
-    for node in ast.walk(ast.parse(source.read_text())):
+    for node in ast.walk(ast.parse(code)):
         if isinstance(node, ast.JoinedStr):
             inner |= {id(part) for part in node.values}
             yield "".join(p.value if isinstance(p, ast.Constant) else "X" for p in node.values)
@@ -40,7 +41,10 @@ def list_mentions():
     """(place, words behind `econode`) of each mention of a command in a message or help text."""
     for folder in ("node", "devnet"):
         for source in sorted((ROOT / folder).rglob("*.py")):
-            for text in list_texts(source):
+            code = source.read_text()
+            if not re.search(r"econode(?![\w./])", code):  # saves parsing most files
+                continue
+            for text in list_texts(code):
                 for found in re.finditer(
                     r"\beconode ((?:[a-z][a-z-]*|--[a-z-]+)\b[^`;,()\n]*)", text
                 ):
@@ -48,11 +52,16 @@ def list_mentions():
                     yield source.name, [word.strip(".:") for word in words]
 
 
+@cache  # a plugin's commands are built anew each time
+def find_child(group, name):
+    return group.get_command(None, name)
+
+
 def find_command(words):
     """The command that the words name, and what stands behind its name."""
     command = TREE
     while hasattr(command, "list_commands") and words:
-        following = command.get_command(None, words[0])
+        following = find_child(command, words[0])
         if following is None:
             break
         command, words = following, words[1:]
@@ -91,7 +100,7 @@ def list_examples():
 
 def list_help_examples(command):
     for name in command.list_commands(None) if hasattr(command, "list_commands") else ():
-        yield from list_help_examples(command.get_command(None, name))
+        yield from list_help_examples(find_child(command, name))
     for line in (command.help or "").replace("\\\n", " ").splitlines():
         if line.strip().startswith("econode "):
             yield "help", line.strip()

@@ -128,12 +128,16 @@ TRIED_ELSEWHERE = {
 """Readers of a few kinds that they name, with what only tests of their own have."""
 
 
-def list_functions():
-    """Every function of the product: its file, the class it is in, and itself."""
+def list_functions(needed):
+    """Every function in those files of the product in which the pattern `needed` occurs: its file,
+    the class it is in, and itself."""
     for folder in ("crdt", "protocols/anomalies", "protocols/auction", "node", "devnet"):
         pattern = "**/*.py" if folder == "node" else "*.py"
         for path in sorted((ROOT / folder).glob(pattern)):
-            tree = ast.parse(path.read_text())
+            text = path.read_text()
+            if not re.search(needed, text):
+                continue
+            tree = ast.parse(text)
             for owner in (each for each in ast.walk(tree) if isinstance(each, ast.ClassDef)):
                 for node in owner.body:
                     if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
@@ -145,7 +149,7 @@ def list_functions():
 
 def list_readers():
     """Where functions begin that are given a fact, or a batch with its facts."""
-    for path, _, node in list_functions():
+    for path, _, node in list_functions(r"Fact\b|Executed\b"):
         hints = [ast.unparse(each.annotation) for each in node.args.args if each.annotation]
         if any(re.search(r"(?<!type\[)\b(Fact|AnyFact|Executed)\b", hint) for hint in hints):
             first = min([node.lineno, *(each.lineno for each in node.decorator_list)])
@@ -154,7 +158,7 @@ def list_readers():
 
 def list_listeners():
     """The classes of the node that the driver tells what was executed."""
-    for path, owner, node in list_functions():
+    for path, owner, node in list_functions("def on_executed"):
         if node.name == "on_executed" and path.is_relative_to(ROOT / "node"):
             module = ".".join(path.relative_to(ROOT).with_suffix("").parts)
             kind = getattr(importlib.import_module(module), owner.name)

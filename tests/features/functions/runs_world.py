@@ -2,7 +2,7 @@
 its packs after its node's restart, as the Executor does."""
 
 from collections import Counter
-from functools import partial
+from functools import lru_cache, partial
 from hashlib import sha256
 from types import SimpleNamespace
 
@@ -48,6 +48,7 @@ def virtual_clocks(monkeypatch):
     monkeypatch.setattr(trio.to_thread, "run_sync", run_here)
 
 
+@lru_cache(maxsize=8)
 def make_result(item):
     """An output of three pieces, in which a gap or a repeat shows."""
     return b"".join(sha256(item[: len(item) - at]).digest() * 1_000 for at in range(10))

@@ -1,7 +1,6 @@
 """A project's way to a seller and back, through all the real parts but the nodes."""
 
 import os
-import re
 import subprocess
 import tempfile
 from contextlib import ExitStack, closing
@@ -36,15 +35,21 @@ def shell(folder, script):
 def read_tree(folder):
     """Every path with its content, apart from Econode's own and git's."""
 
-    def read(path):
-        if path.is_symlink():
-            return os.readlink(path)
-        return None if path.is_dir() else (path.read_bytes(), bool(path.stat().st_mode & 0o100))
+    def read(location, prefix):
+        for entry in list(os.scandir(location)):
+            name = prefix + entry.name
+            if name == ".git" or "econode-" in name:
+                continue
+            if entry.is_symlink():
+                yield name, os.readlink(entry)
+            elif entry.is_dir():
+                yield name, None
+                yield from read(entry, f"{name}/")
+            else:
+                with open(entry, "rb", buffering=0) as file:
+                    yield name, (file.read(), bool(entry.stat().st_mode & 0o100))
 
-    found = {str(path.relative_to(folder)): read(path) for path in folder.rglob("*")}
-    return {
-        name: each for name, each in found.items() if not re.search(r"econode-|^\.git(/|$)", name)
-    }
+    return dict(read(folder, "")) if folder.is_dir() else {}
 
 
 class Screen:
