@@ -4,7 +4,7 @@
 # project.
 # `install.sh together NAME...` installs several of these lists at once, which is faster.
 # `install.sh package` installs a copy of the project, where `project` links to the source.
-# ECONODE_VENV names another folder than .venv.
+# ECONODE_VENV names another folder than .venv. PREFER_OPTIMISED=1 may take a faster Python.
 # `install.sh check` says "whole" of a .venv that works.
 # Only pip and venv are used, nothing is compiled, and nothing without a locked hash is installed.
 # The Makefile stamps each step after it ended well, so an interrupted one starts over.
@@ -28,7 +28,7 @@ install_locked() {
 }
 
 # Prints the system's Python of the same version if $1 was built without optimisations, as pyenv's
-# are. The tests then take a third less time.
+# are. Python code then takes about a third less time.
 prefer_optimised() {
     system=$("$1" -I -c 'import sys, sysconfig
 is_optimised = "--enable-optimizations" in sysconfig.get_config_var("CONFIG_ARGS")
@@ -59,7 +59,7 @@ check)
     ;;
 run)
     python=$(sh requirements/python.sh)
-    if [ -z "${PYTHON:-}${ECONODE_VENV:-}" ]; then
+    if [ -n "${PREFER_OPTIMISED:-}" ] && [ -z "${PYTHON:-}" ]; then
         python=$(prefer_optimised "$python")
     fi
     echo "setup: $("$python" --version), $(grep -c '==' requirements/requirements.lock)" \
