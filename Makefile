@@ -8,7 +8,7 @@ ARGS =
 NAME =
 NODES = $(if $(filter best_value ensemble federated,$(NAME)),8,4)
 # More workers than cores, since many tests wait for timers and processes.
-WORKERS = 5
+WORKERS = 4
 PYTEST = $(BIN)/python -m pytest -n $(WORKERS) --dist loadfile
 # A marker whose tests `make test` and `make test-networks` leave out, since another target runs them.
 WITHOUT =
