@@ -13,7 +13,6 @@ import json
 import os
 import re
 import subprocess
-import sys
 import tempfile
 import time
 import tomllib
@@ -56,7 +55,7 @@ _NAME_PACKAGE_REMEDY = "name a package of the index that has wheels, such as pan
 _TORCH_BUILD = re.compile(r"torch(?:vision|audio)? [^+]+\+(cpu|xpu|cu[0-9]+|rocm[0-9.]+)")
 _NO_WHEEL = re.compile(
     r"Wheels are required for `([\w.-]+)`|([\w.-]+) was not found in the (?:package|provided)"
-    r"|there is no version of ([\w.-]+)=="
+    r"|there is no version of ([\w.-]+)==|there are no versions of ([\w.-]+)"
 )
 
 
@@ -274,10 +273,11 @@ def list_torch_options(name: str, version: str) -> list[str]:
     return [f"--torch-backend={match[1]}"] if match else []
 
 
-def lock_installed(versions: Mapping[str, str], python: str) -> bytes:
+def lock_installed(versions: Mapping[str, str], python: str, machine: str, system: str) -> bytes:
     """Lock just these versions, without their dependencies, for a full version of Python.
 
-    A package without a wheel is left out; no other build replaces it. Raises Error.
+    They are installed on `system`, a value of `sys.platform`. A package without a wheel is left
+    out; no other build replaces it. Raises Error.
     """
     pins = {
         name: version
@@ -285,25 +285,55 @@ def lock_installed(versions: Mapping[str, str], python: str) -> bytes:
         if _NAME.fullmatch(name) and _VERSION.fullmatch(version)
     }
     for name, version in pins.items():
-        if sys.platform != "linux" and list_torch_options(name, f"{version}+cpu"):
+        if system != "linux" and list_torch_options(name, f"{version}+cpu"):
             pins[name] = f"{version}+cpu"  # on Linux the plain version is a CUDA build
-    packages = _lock_available(dict(pins), python, [])
+    packages = _lock_available(dict(pins), python, machine, [])
     for name in pins.keys() - {package.name for package in packages}:
         if options := list_torch_options(name, pins[name]):
             with suppress(Error):  # the caller reports the package as left out
-                packages += _lock_available({name: pins[name]}, python, options)
-    return Lock(python.rpartition(".")[0], package_index.MACHINE, tuple(packages)).encode()
+                packages += _lock_available({name: pins[name]}, python, machine, options)
+    return Lock(python.rpartition(".")[0], machine, tuple(packages)).encode()
 
 
-def _lock_available(pins: dict[str, str], python: str, options: list[str]) -> list[Package]:
+def find_dependencies(lock: Lock, python: str, installed: Collection[str]) -> dict[str, str]:
+    """The versions of the packages that a lock needs on its platform, besides those `installed`.
+
+    The version is empty if the package has no wheel. Raises Error.
+    """
+    # PyTorch's builds are in an index of their own, and their dependencies are installed.
+    pins = {x.name: x.version for x in lock.packages if not list_torch_options(x.name, x.version)}
+    requirements = "\n".join(f"{name}==={version}" for name, version in pins.items())
+    lacking: dict[str, str] = {}
+    command, environment = package_index.make_command("compile", python, lock.machine)
+    with tempfile.TemporaryDirectory(prefix="econode-lock-") as folder:
+        # As overrides, the installed versions stay even if they contradict each other.
+        Path(folder, "pins.txt").write_text(requirements)
+        command += [f"--overrides={folder}/pins.txt", f"--excludes={folder}/without.txt"]
+        command += ["-o", f"{folder}/resolved.txt"]
+        while True:
+            Path(folder, "without.txt").write_text("\n".join({*installed, *lacking} - pins.keys()))
+            try:
+                text = _compile(command, environment, requirements, lock.machine)
+                break
+            except NoWheel as error:
+                if error.package in lacking:
+                    raise
+                lacking[error.package] = ""
+    resolved = re.findall(r"(?m)^([a-z0-9-]+)=+(\S+)", text)
+    return {name: version for name, version in resolved if name not in pins} | lacking
+
+
+def _lock_available(
+    pins: dict[str, str], python: str, machine: str, options: list[str]
+) -> list[Package]:
     """Lock `pins`, after removing from it each package for which uv finds no wheel."""
-    command, environment = package_index.make_command("compile", python)
+    command, environment = package_index.make_command("compile", python, machine)
     with tempfile.TemporaryDirectory(prefix="econode-lock-") as folder:
         command += [*options, "--no-deps", "--generate-hashes", "-o", f"{folder}/pylock.toml"]
         while pins:
             requirements = "\n".join(f"{name}==={version}" for name, version in pins.items())
             try:
-                text = _compile(command, environment, requirements, package_index.MACHINE)
+                text = _compile(command, environment, requirements, machine)
             except Error as error:
                 missing = pins.keys() & re.findall(r"([a-z0-9-]+)==", error.detail)
                 if not missing or "No solution found" not in error.detail:

@@ -24,6 +24,7 @@ from node.environments.description import (
     decode_description,
     describe_left_out,
 )
+from node.environments.program_packages import suggest_option
 from node.home.config import Config
 from node.home.folder import NATIVE_NAME
 from node.native import python_downloads, wheels
@@ -42,6 +43,15 @@ class PreparedEnvironment(NamedTuple):
 
     mounts: list[Mount]
     variables: dict[str, str]
+
+    def add_tools(self, tools: "PreparedEnvironment") -> "PreparedEnvironment":
+        """Put the programs of `tools` between this environment's and the system's."""
+        variables = tools.variables | self.variables
+        if "PATH" in tools.variables:
+            variables["PATH"] = self.variables.get("PATH", SYSTEM_PATH).replace(
+                SYSTEM_PATH, tools.variables["PATH"]
+            )
+        return PreparedEnvironment([*self.mounts, *tools.mounts], variables)
 
 
 class _Request(NamedTuple):
@@ -137,10 +147,8 @@ class Builder:
                 return ""
         if not program or has_program(program):
             return ""
-        return (
-            f"the seller has no program {program[:200]!r}; ask its owner to install it, or bring it"
-            " in your folder or in a virtual or conda environment"
-        )
+        remedy = suggest_option(program) or "bring it in your folder or in your environment"
+        return f"the seller has no program {program[:200]!r}; {remedy}"
 
     async def _check_support(self, environment: Description, lock: Lock | None) -> None:
         _check_machine(environment)

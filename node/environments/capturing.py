@@ -1,7 +1,8 @@
 """Captures the buyer's environment. Each `econode exec` loads this, so it imports little."""
 
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
+from typing import NamedTuple
 
 from econode.errors import Error
 from econode.project.environment_secrets import Secrets, is_secret_variable
@@ -9,8 +10,23 @@ from node.environments.choosing import choose
 from node.environments.memo import Watch, get_or_compute
 from node.problem import Problem
 
-_RELEVANT = ("PATH", "HOME", "PYTHON", "PYENV_", "ASDF_", "UV_", "PIP_")
+_RELEVANT = ("PATH", "HOME", "PYTHON", "PYENV_", "ASDF_", "UV_", "PIP_", "CONDA_CHANNEL")
 """The beginnings of the names of the variables that can change a description."""
+
+
+class CarriedPackage(NamedTuple):
+    """An installed package that no index has. Its `files` are relative to its `site` folder."""
+
+    site: str
+    files: list[str]
+    scripts: dict[str, str]
+
+
+class Captured(NamedTuple):
+    """`description` is empty if there is nothing to bring. It lacks the packages in `carried`."""
+
+    description: bytes
+    carried: dict[str, CarriedPackage]
 
 
 def capture(
@@ -18,36 +34,40 @@ def capture(
     variables: Mapping[str, str],
     program: str,
     warn: Callable[[str], None],
-    root: str = "",
-) -> bytes:
-    """Describe the environment that `program` has in `folder`; empty if there is nothing to bring.
+    sent_folders: Sequence[str] = (),
+    machine: str = "",
+) -> Captured:
+    """Describe the environment that `program` has in `folder`, for Linux on `machine`.
 
-    `program` is the command's first word as typed. `root` is the folder that is sent, if that lies
-    above `folder`. Raises Problem.
+    `program` is the command's first word as typed. `sent_folders` begin with the project's root.
+    The defaults are `folder`, and this machine's processor. Raises Problem.
     """
-    root = root or folder
+    sent_folders = sent_folders or [folder]
+    root = sent_folders[0]
     choice = choose(folder, variables, program, root)
     if choice is None:
-        return b""
+        return Captured(b"", {})
 
     def compute(watch: Watch) -> list[str]:
         from node.environments.describing import describe
 
-        return describe(choice, folder, root, variables, watch)
+        return describe(choice, folder, sent_folders, variables, machine, watch)
 
     relevant = sorted(
         (name, value) for name, value in variables.items() if name.startswith(_RELEVANT)
     )
     try:
-        description, *warnings = get_or_compute((choice, folder, root, relevant), compute)
+        key = (choice, folder, sent_folders, machine, relevant)
+        description, carried, *warnings = get_or_compute(key, compute)
     except Error as error:
         if not choice.is_optional:
             raise Problem(error.type, error.detail, remedy=error.remedy) from None
         warn(f"your Python stays behind: {error.detail}")
-        return b""
+        return Captured(b"", {})
     for warning in warnings:
         warn(warning)
-    return _drop_secrets(description, Secrets(variables), root, warn).encode()
+    packages = {name: CarriedPackage(*fields) for name, fields in json.loads(carried).items()}
+    return Captured(_drop_secrets(description, Secrets(variables), root, warn).encode(), packages)
 
 
 def _drop_secrets(

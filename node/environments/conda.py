@@ -14,6 +14,7 @@ from econode.selling.calling import RunFailed
 from node.containers.container import open_container
 from node.containers.spec import Mount, Spec
 from node.environments import conda_tool, download_tool, pythons
+from node.environments.conda_solving import find_channel
 from node.environments.description import (
     DESCRIPTION_BYTES_MAX,
     CondaPackage,
@@ -58,19 +59,10 @@ def plan_downloads(
     }
 
 
-def _find_channel() -> str:
-    """conda-forge's URL, at the mirror that the owner names by conda's own variable, if any."""
-    if mirror := os.environ.get("CONDA_CHANNEL_ALIAS"):
-        return f"{mirror.rstrip('/')}/conda-forge"
-    from rattler import Channel
-
-    return Channel("conda-forge").base_url.rstrip("/")
-
-
 async def _download(
     cache: Environments, with_credentials: bool, package: CondaPackage, target: Path
 ) -> None:
-    channel = await trio.to_thread.run_sync(_find_channel)
+    channel = await trio.to_thread.run_sync(find_channel)
     if anonymous_index.has_credentials(channel) and not with_credentials:
         raise wheels.PrivateMirror
     path = target / os.path.basename(package.path)

@@ -50,9 +50,17 @@ class Description(Struct, omit_defaults=True):
     variables: Annotated[dict[_Variable, _Value], Meta(max_length=256)] = {}
     is_optional: bool = False
     """Whether the command may run without it: nobody activated it, and it may well be unused."""
+    preferred: Annotated[list[str], Meta(max_length=PACKAGES_MAX)] = []
+    """The packages whose files win where two wheels have the same path."""
 
     def read_lock(self) -> Lock | None:
-        return decode_lock(self.lock.encode()) if self.lock else None
+        """The lock, with its packages in the order of their precedence."""
+        if not self.lock:
+            return None
+        lock = decode_lock(self.lock.encode())
+        preferred = set(self.preferred)
+        packages = sorted(lock.packages, key=lambda package: package.name not in preferred)
+        return lock._replace(packages=tuple(packages))
 
     def encode(self) -> bytes:
         return msgspec.json.encode(self, order="deterministic")

@@ -14,12 +14,14 @@ class ExtraKind(StrEnum):
     LINK = "link"
     INCLUDE = "include"
     OUTPUTS = "outputs"
+    PACKAGE = "package"
 
 
 class Extra(NamedTuple):
     """Something beyond the plain files of the current folder, which needs the user's consent.
 
     The `path` of a link is its real target, so that a link that is redirected needs a new consent.
+    That of an installed package is its name.
     """
 
     kind: ExtraKind

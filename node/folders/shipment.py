@@ -39,8 +39,11 @@ class Shipment:
         generated = empty_repository.make_files().values()
         return LocalChunks(self.project.prefix, entries, locations, generated)
 
-    def open_included_chunks(self, _: Collection[Entry]) -> LocalChunks:
-        return LocalChunks(b"", self.scan.included.values(), self.scan.links)
+    def open_included_chunks(
+        self, entries: Collection[Entry], further_locations: Mapping[bytes, bytes] = {}
+    ) -> LocalChunks:
+        links = {path[1:]: target for path, target in self.scan.links.items() if path[:1] == b"/"}
+        return LocalChunks(b"/", entries, {**links, **further_locations})
 
 
 def pack(

@@ -54,6 +54,7 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     From `revision` 1 on, the command starts in the relative `working_folder`. `included` is the
     recipe of a further manifest. Each of `mounts` shows one of its paths read-only at a target,
     which may begin with `~/`. `zone_rule` replaces the variable TZ if the seller lacks that zone.
+    `tools` describes a second environment, whose programs come after those of the first.
     """
 
     job: bytes
@@ -71,6 +72,7 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     working_folder: bytes = b""
     included: bytes = b""
     mounts: _Mounts = ()
+    tools: bytes = b""
     zone_rule: _Text = ""
     umask: Annotated[int, msgspec.Meta(ge=0, le=0o077)] | None = None
 

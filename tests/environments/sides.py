@@ -47,8 +47,12 @@ class Buyer:
         origin = {"url": source.as_uri(), "dir_info": {"editable": True}}
         (self.site / f"{name}-1.dist-info/direct_url.json").write_text(json.dumps(origin))
 
-    def capture(self, program="python"):
-        return capture(str(self.folder), self.variables, program, self.warnings.append)
+    def capture(self, program="python", **options):
+        warn = self.warnings.append
+        description, self.carried = capture(
+            str(self.folder), self.variables, program, warn, **options
+        )
+        return description
 
 
 class Seller:
@@ -63,9 +67,9 @@ class Seller:
         report = self.reports.append
         return self.builder.hold(description, b"a" * 32, self.path, report, report, self.has_index)
 
-    async def run(self, description, script):
+    async def run(self, description, script, tools=b""):
         """The lines that a shell script prints in the environment."""
-        async with self.hold(description) as prepared:
+        async with self.hold(description) as prepared, self.hold(tools) as brought:
             spec = Spec(
                 argv=["sh", "-ec", script],
                 folder=self.copy,
@@ -76,7 +80,7 @@ class Seller:
                 disk_bytes=1 << 30,
                 limits=Limits(),
                 priority=NORMAL,
-                **prepared._asdict(),
+                **prepared.add_tools(brought)._asdict(),
             )
             with (self.home / "output").open("w+") as file:
                 async with open_container(spec, *[file.fileno()] * 3) as container:

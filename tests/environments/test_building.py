@@ -5,12 +5,15 @@ import io
 import json
 import sys
 import tarfile
+from base64 import urlsafe_b64encode
 
 import pytest
 import trio
 
+from econode.errors import Error
 from econode.machine.package_index import MACHINE, PYTHON
 from econode.selling.calling import RunFailed
+from node.environments.conda_solving import describe_tools
 from node.environments.description import NEUTRAL_PREFIX, decode_description
 from node.native import wheels
 from node.problem import Problem
@@ -96,7 +99,7 @@ async def test_obstacles_are_named_without_a_build(buyer):
         find = seller.builder.find_obstacle
         for program in ("", "sh", "tool", ".venv/bin/python", f"{buyer.prefix}/bin/tool"):
             assert await find(description, program) == ""
-        assert "no program 'absent'" in await find(description, "absent")
+        assert "no program 'absent'; --with absent" in await find(description, "absent")
         assert "for sparc" in await find(description.replace(MACHINE.encode(), b"sparc"), "")
         assert "no Python 3.99" in await find(description.replace(PYTHON.encode(), b"3.99"), "")
         assert "invalid" in await find(b"[", "")
@@ -174,3 +177,42 @@ async def test_a_private_conda_mirror_needs_the_grant(buyer, conda_record, tmp_p
             seller.has_index = False
             with pytest.raises(RunFailed, match="index_for_all"):
                 await seller.run(buyer.capture("sh"), "hello")
+
+
+@pytest.mark.parametrize("order", ["ab", "ba"])
+async def test_of_two_wheels_with_one_module_the_same_wins_as_at_home(buyer, order):
+    for name in order:
+        code = f"print({name!r})"
+        buyer.install(name, files={"both.py": code})
+        digest = urlsafe_b64encode(hashlib.sha256(code.encode()).digest()).decode().rstrip("=")
+        (buyer.site / f"{name}-1.dist-info/RECORD").write_text(f"both.py,sha256={digest},")
+    async with selling(buyer) as seller:
+        assert await seller.run(buyer.capture(), "python -m both") == [order[-1]]
+
+
+@pytest.fixture
+def conda_index(conda_record, tmp_path):
+    """List the mirror's package, and a newer version that has no archive."""
+    about = json.loads(conda_record.read_text())
+    packages = {"hello-1-0.tar.bz2": about, "hello-2-0.tar.bz2": about | {"version": "2"}}
+    (tmp_path / "conda-forge/noarch/repodata.json").write_text(json.dumps({"packages": packages}))
+
+
+async def test_a_macs_conda_environment_keeps_its_versions(buyer, conda_record, conda_index):
+    about = json.loads(conda_record.read_text().replace("noarch", "osx-arm64"))
+    conda_record.with_name("apple.json").write_text(json.dumps(about).replace("hello", "apple"))
+    conda_record.write_text(json.dumps(about | {"depends": ["apple >=1"]}))
+    async with selling(buyer) as seller:
+        assert "hello you" in await seller.run(buyer.capture("sh"), "hello")
+    assert buyer.warnings[-1] == "not needed there: apple"
+
+
+async def test_a_brought_program_runs_beside_the_environment(buyer, conda_index):
+    buyer.install("tool")
+    tools = describe_tools(["hello=1"], MACHINE)
+    async with selling(buyer) as seller:
+        lines = await seller.run(buyer.capture(".venv/bin/python"), "tool; hello", tools)
+    assert lines == ["1", "hello ", "econode"]
+    for spec, cause in {"absent": "no such packages", "other::hello": "expected a"}.items():
+        with pytest.raises(Error, match=cause):
+            describe_tools([spec], MACHINE)

@@ -1,5 +1,6 @@
 """The buyer's side: which environment comes, what stays behind, and the description's format."""
 
+import hashlib
 import json
 import subprocess
 
@@ -35,19 +36,36 @@ def test_only_a_change_starts_a_process(buyer, monkeypatch):
     assert list_names(buyer.capture()) == ["tool"]
 
 
-def test_one_warning_names_all_that_stays_behind(buyer, tmp_path):
+def test_what_the_index_lacks_is_carried_and_an_outside_folder_is_named(buyer, tmp_path):
     buyer.install("tool")
     buyer.install("private").unlink()
     buyer.install("special", "2+cpu").unlink()
     write_wheel(buyer.index, "special", "2")
     buyer.install_editable("outer", tmp_path)
     assert list_names(buyer.capture()) == ["tool"]
-    assert buyer.warnings == [
-        (
-            "left out of the environment: special 2+cpu, private 1 (no wheel in the index);"
-            " outer (outside the folder)"
-        )
-    ]
+    assert list(buyer.carried) == ["private", "special"]
+    reason = "outside the folder; --include sends it"
+    assert buyer.warnings == [f"left out of the environment: outer in {tmp_path} ({reason})"]
+    included = buyer.capture(sent_folders=[str(buyer.folder), str(tmp_path)])
+    assert decode_description(included).files["outer.pth"] == str(tmp_path)
+
+
+def test_another_processor_gets_the_same_versions_and_its_own_dependencies(buyer):
+    other = "aarch64" if MACHINE == "x86_64" else "x86_64"
+    buyer.install("tool")
+    buyer.install("pure").unlink()
+    buyer.install("built", files={"built.so": ""}).unlink()
+    buyer.install("fast").unlink()
+    needs = ["tool>=2", "pure", *(f"{x}; platform_machine == '{other}'" for x in ("more", "gone"))]
+    wheel = write_wheel(buyer.index, "fast", "1", None, needs, f"py3-none-manylinux_2_17_{other}")
+    for name in ("fast", "tool", "more"):
+        write_wheel(buyer.index, name, "2")
+    packages = decode_description(buyer.capture(machine=other)).read_lock().packages
+    assert [package[:2] for package in packages] == [("fast", "1"), ("more", "2"), ("tool", "1")]
+    assert packages[0].hashes == (hashlib.sha256(wheel.read_bytes()).hexdigest(),)
+    assert list(buyer.carried) == ["pure"]
+    for difference in (f"Linux on {other}", "only there: more 2", "gone (needed", "built 1 (no"):
+        assert difference in str(buyer.warnings)
 
 
 def test_a_broken_python_stops_only_commands_that_ask_for_it(buyer):

@@ -1,5 +1,6 @@
 """Asks the sellers that share their machines for quotes on commands."""
 
+import re
 from statistics import median_low
 
 import trio
@@ -136,4 +137,12 @@ class Bids:
             memory_bytes=resources.memory_bytes if resources else 0,
             rate=record.rates.per_output * 1_000 / MICRO,
             rank=float(record.rank(record.rates.per_output, read_trio_ms())),
+            machine=self._read_machine(record.seller),
         )
+
+    def _read_machine(self, seller: bytes) -> str:
+        """The architecture in the version of a seller's offer, such as `3.12-x86_64-3`."""
+        for offer in self._node.services[Listings].list_offers().get(seller, ()):
+            if offer.name == CAPABILITY and (found := re.search(r"-(\w{1,16})-", offer.version)):
+                return found[1]
+        return ""

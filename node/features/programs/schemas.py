@@ -5,7 +5,8 @@ from node.schemas.answer import Answer
 
 class CommandBid(Answer, frozen=True):
     """A seller's quote for commands. `rate` is in credits for a second on one core, and `rank` is
-    lower for a better seller. If it takes no command now, `obstacle` says why."""
+    lower for a better seller. If it takes no command now, `obstacle` says why. `machine` is its
+    processor architecture."""
 
     peer: str
     name: str | None
@@ -15,6 +16,7 @@ class CommandBid(Answer, frozen=True):
     memory_bytes: int = 0
     rate: float = 0.0
     rank: float = 0.0
+    machine: str = ""
 
 
 class CommandBids(Answer, frozen=True):

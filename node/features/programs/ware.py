@@ -267,15 +267,17 @@ class CommandSales:
         order = sale.order
         command = sale.command
         path = os.fsdecode(order.path)
+        hold = partial(
+            self.builder.hold,
+            buyer=sale.buyer,
+            path=path,
+            report=command.set_phase,
+            warn=command.warn,
+            with_credentials=sale.grants.has_index,
+        )
         try:
-            async with self.builder.hold(
-                order.environment,
-                sale.buyer,
-                path,
-                command.set_phase,
-                command.warn,
-                sale.grants.has_index,
-            ) as prepared:
+            async with hold(order.environment) as environment, hold(order.tools) as tools:
+                prepared = environment.add_tools(tools)
                 command.set_phase("it waits for free cores")
                 async with self._executor.occupy(sale.needs):
                     command.set_phase("it writes the folder")

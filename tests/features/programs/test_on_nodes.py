@@ -17,8 +17,10 @@ import econode
 from devnet.bench.jobs.lab import Lab
 from econode.client.transport import finish
 from econode.machine.machine_size import read_memory_bytes
+from econode.machine.package_index import find_uv
 from node.containers.bubblewrap import NOT_INSTALLED
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401
+from tests.features.native.wheels import write_wheel
 from tests.features.programs.oracle import Oracle
 from tests.features.programs.samples import SAMPLES
 from tests.features.programs.trips import read_tree, shell
@@ -126,6 +128,26 @@ def test_a_known_obstacle_is_named_before_the_folder_is_sent(user, words, cause)
     assert cause in user.type("exec", *words.split(), code=125)[1]
     stores = user.lab.folder.glob("seller/commands/*/chunks*")
     assert not any(content in path.read_bytes() for path in stores)
+
+
+def test_uv_run_brings_a_package_that_no_index_has_once_the_user_agrees(user, tmp_path):
+    files = {"lab/__init__.py": "print(42)", "lab/.env": "A=1"}
+    needs = f'dependencies = ["lab @ {write_wheel(tmp_path, "lab", "1", files).as_uri()}"]'
+    (user.folder / "pyproject.toml").write_text(f'[project]\nname = "a"\nversion = "1"\n{needs}')
+    (user.folder / "main.py").write_text("import lab")
+    del user.variables["VIRTUAL_ENV"]
+    user.variables |= {"UV_PYTHON": sys.executable, "UV_CACHE_DIR": str(tmp_path / "uv")}
+    user.type("exec", "-y", "true")
+    command = find_uv(), "run", "--offline", "main.py"
+    assert "lab (not agreed" in user.type("exec", "--", *command, code=1)[1]
+    output, status = user.type("exec", "-y", "--", *command)
+    assert (output, "lab/.env (a secret)" in status) == ("42\n", True)
+    output, status = user.sh("uv sync && uv run --frozen main.py && absent-tool", code=127)
+    assert (output, "--with absent-tool" in status) == ("42\n", True)
+    (user.folder / "pyproject.toml").unlink()
+    shutil.rmtree(user.folder / ".venv")
+    (user.folder / "main.py").write_text(f"# /// script\n# {needs}\n# ///\nimport lab")
+    assert user.type("exec", "--", *command)[0] == "42\n"
 
 
 def test_a_terminal_gets_colours_and_no_other_sequences(user):

@@ -38,6 +38,12 @@ _Include = Annotated[
         help="Also send a hidden path, a link's target, or (read-only) an outside path.",
     ),
 ]
+_With = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--with", metavar="PACKAGE", help="Bring a program from conda-forge: make, r-base."
+    ),
+]
 _Each = Annotated[
     str | None,
     typer.Option(
@@ -54,6 +60,7 @@ def _exec(
     cores: _Cores = None,
     memory: _Memory = None,
     env: _Env = None,
+    tools: _With = None,
     budget: _Budget = None,
     root: _Root = None,
     include: _Include = None,
@@ -127,6 +134,7 @@ def _exec(
         resumes=resume,
         is_confirmed=yes,
         home=home,
+        tools=tools or [],
     )
     if dry_run:
         return starting.print_dry_run(parsed)

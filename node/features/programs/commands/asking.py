@@ -96,6 +96,8 @@ def _describe_extras(
             yield f"{path} ({measure([extra])}), as {settings} asks"
         elif extra.kind is ExtraKind.OUTPUTS:
             yield f"the right to replace and delete any data in {path}, as {settings} asks"
+        elif extra.kind is ExtraKind.PACKAGE:
+            yield f"the installed package {path}, which the index lacks"
         elif extra.kind is ExtraKind.LINK:
             targets_by_folder[os.path.dirname(path)].append(extra)
         else:

@@ -194,11 +194,11 @@ class EachRunner:
                 usable_bids.append(bid)
             except Problem as problem:
                 problems.append(problem)
-        local_slots = (
-            self._count_own_slots() if self._options.on is None and shutil.which(program) else 0
-        )
+        # This machine may have other versions of the programs that --with brings.
+        may_run_here = self._options.on is None and not self._options.tools
+        local_slots = self._count_own_slots() if may_run_here and shutil.which(program) else 0
         if not (usable_bids or local_slots):
-            raise explain_no_seller(problems)
+            raise explain_no_seller(problems, program)
         for obstacle in problems if usable_bids else [explain_no_seller(problems)]:
             self._display.print_status(obstacle.detail)
         launch.prepare(usable_bids, runs_here=bool(local_slots))

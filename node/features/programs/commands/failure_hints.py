@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from econode.project.filtering import Omission, judge_name
 from econode.project.ignoring import IGNORE_FILE
 from node.containers.spec import HOME, is_system_path
+from node.environments.program_packages import suggest_option
 from node.features.programs.commands.including import find_model_cache
 from node.features.programs.commands.notices import Notices
 from node.folders.scope import holds_home, is_within
@@ -15,6 +16,9 @@ from protocols.programs.manifest import list_parents
 _PATH_WORDS = (
     re.compile(rb"""[^\s'"`=,;:<>|&()\[\]\0]+"""),
     re.compile(rb"""['"]([^'"\n\0]+)['"]"""),
+)
+_MISSING_PROGRAM = re.compile(
+    rb"(?m): ([\w.+-]+): (?:command )?not found\r?$|^make\S*: ([\w.+-]+): No such file"
 )
 _SYSTEM_FOLDERS = (b"/dev", b"/etc", b"/proc", b"/run", b"/sys")
 
@@ -30,6 +34,10 @@ class FailureHints(Notices):
         if causes:
             reasons = self._names.summarize_reasons(causes)
             yield f"the output names what exists here, but did not go: {reasons}"
+        if missing := _MISSING_PROGRAM.search(output):
+            program = (missing[1] or missing[2]).decode()
+            if remedy := suggest_option(program):
+                yield f"the partner has no program {program}; {remedy}"
         if b"not a git repository" in output and b".git" in self._scan.left:
             yield f".git did not go. A line !.git in {IGNORE_FILE} sends it, with all its history"
         if b"huggingface" in output.lower() and (models := self._find_unsent_models(output)):

@@ -3,10 +3,10 @@
 import os
 import secrets
 import shlex
-import threading
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import contextmanager, suppress
+from functools import partial
 from typing import Any
 
 from econode.pool.termination import start_thread
@@ -15,7 +15,7 @@ from node.commands.accounts import resolve_recipient
 from node.commands.common import make_printable, shorten
 from node.commands.naming import find_peer, get_noted_home
 from node.commands.sharing_words import format_peer_name
-from node.environments.capturing import capture
+from node.environments.capturing import Captured
 from node.features.jobs import routes as job_routes
 from node.features.jobs.schemas import (
     NAME_CHARS_MAX,
@@ -27,6 +27,7 @@ from node.features.jobs.schemas import (
 from node.features.programs import routes
 from node.features.programs.commands import asking, including, transfer
 from node.features.programs.commands.display import Meter
+from node.features.programs.commands.environment import Environment, EnvironmentPacker
 from node.features.programs.commands.link import Link, Seller
 from node.features.programs.commands.notices import Notices
 from node.features.programs.commands.options import Options
@@ -39,7 +40,7 @@ from node.folders.held import HeldResults
 from node.folders.judging import Run
 from node.folders.placing import UMASK
 from node.folders.project import Project
-from node.folders.scope import Scope, is_within
+from node.folders.scope import Extra, ExtraKind, Scope, is_within
 from node.folders.shipment import Shipment, pack
 from node.problem import Problem
 from node.schemas.needs import format_memory_size
@@ -48,8 +49,8 @@ from protocols.programs.manifest import list_parents
 from protocols.programs.messages import REVISION, Done, Forget, Order, Probe
 
 _PROBE_SECONDS = 15.0
-_NOTICE_SECONDS = 2.0
-_TOO_OLD = "its release is too old for --include outside the project; its owner can upgrade"
+_TOO_OLD = "its release is too old for {}; its owner can upgrade"
+_OUTSIDE_INCLUDES = "--include outside the project"
 _START_IN_SUBFOLDER = (b"/bin/sh", b"-c", b'cd "./$0" && exec "$@"')
 _ELF_MACHINES = {b">\0": "x86_64", b"\xb7\0": "aarch64", b"(\0": "arm", b"\x03\0": "i386"}
 _MACH_O_MAGIC = (b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe")
@@ -77,9 +78,8 @@ class Launch:
         self._only_seller: str | None = None
         self._prefetched_bids: Future[list[CommandBid]] | None = Future()
         start_thread(self._prefetch_bids, self._prefetched_bids)
-        self._environment = b""
-        if options.argv:
-            self._environment = self._capture_environment(consent.widest_root, lambda _: None)
+        self._packer = EnvironmentPacker(options, self.display)
+        self._environments: dict[str, Environment] = {}
         self._attempt = secrets.token_hex(16)
         name = make_printable(shlex.join(options.argv or ["--forget"]))[:NAME_CHARS_MAX]
         order = JobOrder(self._attempt, name, "exec", total=total, budget=options.budget)
@@ -89,18 +89,6 @@ class Launch:
     def close(self) -> None:
         for project in self._projects.values():
             project.close()
-
-    def _capture_environment(self, root: bytes, warn: Callable[[str], None]) -> bytes:
-        notice = threading.Timer(
-            _NOTICE_SECONDS, self.display.print_status, ["listing your packages, once"]
-        )
-        notice.start()
-        try:
-            variables = os.environ | self.options.variables
-            folder = os.fsdecode(self.consent.working_folder)
-            return capture(folder, variables, self.options.argv[0], warn, os.fsdecode(root))
-        finally:
-            notice.cancel()
 
     @contextmanager
     def fail_job_on_error(self) -> Iterator[None]:
@@ -178,10 +166,19 @@ class Launch:
                 f"it gives a command at most {format_memory_size(bid.memory_bytes)}"
             )
         needed, machine = self._find_requirements(program)
-        probe = Probe(os.fsencode(needed), self.consent.working_folder, machine, self._environment)
+        if self._packer.describe_tools(bid.machine):
+            needed = ""  # an index of conda does not list its packages' programs
+        description = self._capture_widest(bid).description
+        probe = Probe(os.fsencode(needed), self.consent.working_folder, machine, description)
         self._revisions[bid.peer] = seller.with_timeout(_PROBE_SECONDS).ask(probe, Done).revision
         if not self._revisions[bid.peer] and self.consent.make_scope(()).list_outside_includes():
-            raise seller.make_problem(_TOO_OLD)
+            raise seller.make_problem(_TOO_OLD.format(_OUTSIDE_INCLUDES))
+        if not self._revisions[bid.peer] and self.options.tools:
+            raise seller.make_problem(_TOO_OLD.format("--with"))
+
+    def _capture_widest(self, bid: CommandBid) -> Captured:
+        """The environment for a seller, if the user agrees to all that is proposed."""
+        return self._packer.capture(self.consent.make_scope(self.consent.proposed), bid.machine)
 
     def _may_travel(self, program: str) -> bool:
         """Whether a program is a file of the project, or an included one."""
@@ -224,6 +221,15 @@ class Launch:
         recipients = {x.peer: f"{x.name} ({x.peer})" if x.name else x.peer for x in bids}
         if len(bids) == 1 and not runs_here:
             self._only_seller = bids[0].peer
+        packages = {
+            Extra(ExtraKind.PACKAGE, name.encode())
+            for bid in bids
+            if self._revisions[bid.peer]
+            for name in self._capture_widest(bid).carried
+        }
+        self.consent.proposed |= packages
+        if self.options.is_confirmed and packages:
+            self._agree_to_packages(recipients, packages)
         self._pack(self.consent.find_scope(recipients))
         is_confirmed = self.options.is_confirmed
         if asking.confirm(self.display, self.consent, self.shipment, recipients, is_confirmed):
@@ -235,15 +241,28 @@ class Launch:
             answered = self.consent.read_answers(recipients)
             for line in self._make_notices().list_before_run(answered, bool(new_sellers)):
                 self.display.print_status(line)
-        root = self.shipment.scope.root
-        self.consent.note_root(root)
-        self._environment = self._capture_environment(root, self.display.print_status)
+        self.consent.note_root(self.shipment.scope.root)
         for bid in bids:
+            self._environments[bid.peer] = self._pack_environment(bid)
             if not self._revisions[bid.peer]:
                 self.display.print_status(
                     f"{self.make_seller(bid).name} has an older release: it keeps no ~/.cache,"
                     " and drops what the command writes outside the project"
                 )
+
+    def _agree_to_packages(self, sellers: Collection[str], packages: set[Extra]) -> None:
+        if new := packages - self.consent.read_answers(sellers).keys():
+            names = ", ".join(sorted(package.path.decode() for package in new))
+            self.display.print_status(f"installed packages that the index lacks go along: {names}")
+            self.consent.record(sellers, new, is_agreed=True)
+
+    def _pack_environment(self, bid: CommandBid) -> Environment:
+        scope = self.shipment.scope
+        if not self._revisions[bid.peer]:
+            return self._packer.pack(scope, bid.machine, (), "the seller's release is too old")
+        agreed = [name.decode() for name in scope.list_paths(ExtraKind.PACKAGE)]
+        refusal = "not agreed to; --yes agrees, and --forget clears a no"
+        return self._packer.pack(scope, bid.machine, agreed, refusal)
 
     def _open_project(self, root: bytes) -> Project:
         if root not in self._projects:
@@ -277,9 +296,11 @@ class Launch:
         if self.options.has_fresh_cache and is_current:
             seller.ask(Forget(shipment.scope.root, is_cache_only=True), Done)
         if including.list_mounts(shipment) and not is_current:
-            raise seller.make_problem(_TOO_OLD)
-        included = shipment.scan.list_included()
-        return transfer.upload(seller, included, shipment.open_included_chunks, self.display)
+            raise seller.make_problem(_TOO_OLD.format(_OUTSIDE_INCLUDES))
+        environment = self._environments[seller.peer]
+        included = [*shipment.scan.list_included(), *environment.entries.values()]
+        source = partial(shipment.open_included_chunks, further_locations=environment.locations)
+        return transfer.upload(seller, included, source, self.display)
 
     # --- runs -------------------------------------------------------------------------------------
 
@@ -295,15 +316,17 @@ class Launch:
         if working_folder and not self._revisions[seller.peer]:
             words = (*_START_IN_SUBFOLDER, working_folder, *words)
             working_folder = b""
+        environment = self._environments[seller.peer]
         return Order(
             job=bytes.fromhex(self.link.job),
             argv=words,
             path=shipment.scope.root,
-            environment=self._environment,
+            environment=environment.description,
+            tools=environment.tools,
             variables={os.fsencode(name): os.fsencode(value) for name, value in pairs.items()},
             revision=REVISION,
             working_folder=working_folder,
-            mounts=including.list_mounts(shipment),
+            mounts=including.list_mounts(shipment) + environment.mounts,
             zone_rule=zone_rule,
             umask=UMASK & 0o077,
             **fields,
@@ -317,10 +340,11 @@ class Launch:
 def explain_no_seller(problems: Sequence[Problem], program: str = "") -> Problem:
     if problems:
         reasons = "; ".join(problem.detail for problem in problems)
+        remedies = [_guess_mistake(program), *(problem.remedy for problem in problems)]
         return Problem(
             "no-seller",
             f"no partner can run this command. {reasons}",
-            remedy=_guess_mistake(program),
+            remedy=next(filter(None, remedies), ""),
         )
     remedy = "a partner begins by `econode share on`, or ends a pause by `econode share resume`"
     return Problem("no-seller", "no partner shares its machine now", remedy=remedy)

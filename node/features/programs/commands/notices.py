@@ -63,7 +63,7 @@ class Notices:
             option = f"--{kind} {self._names.quote(path)}"
             if kind is ExtraKind.OUTPUTS:
                 yield f"the setting `outputs` needs your yes on a terminal, or {option}"
-            else:
+            elif kind is not ExtraKind.PACKAGE:  # the environment's own notice names those
                 lead = "the rest of " if kind is ExtraKind.ROOT else ""
                 parts.append(lead + os.fsdecode(path))
                 options.append(option)

@@ -31,6 +31,8 @@ class Options:
     shares_inputs: bool
     is_confirmed: bool
     home: Path | None
+    tools: Sequence[str] = ()
+    """The arguments of --with."""
 
 
 def parse_memory(text: str | None, source: str = "--memory") -> int:

@@ -58,6 +58,7 @@ def execute(options: Options) -> int:
     try:
         consent = _read_consent(options)
         with closing(Link(options.home, display)) as link:
+            options = _resolve_launcher(options, display)
             return _run(_apply_settings(options, consent), link, consent)
     except BrokenPipeError:
         return 128 + signal.SIGPIPE
@@ -70,6 +71,17 @@ def execute(options: Options) -> int:
     finally:
         with suppress(OSError):  # the terminal may be gone
             display.reset_terminal()
+
+
+def _resolve_launcher(options: Options, display: Display) -> Options:
+    if "run" not in options.argv[1:2]:  # spares most commands the import
+        return options
+    from node.environments.launchers import resolve
+
+    if (resolved := resolve(options.argv, display.print_status)) is None:
+        return options
+    os.environ.update(resolved.variables)  # for the capture, and for the runs of --each here
+    return replace(options, argv=resolved.argv)
 
 
 def _apply_settings(options: Options, consent: Consent) -> Options:

@@ -1,0 +1,126 @@
+"""Prepares a command's environment for each seller's processor: the description, the programs of
+`--with`, and the files of the installed packages that no index has."""
+
+import json
+import os
+import threading
+from collections.abc import Callable, Collection, Iterator
+from contextlib import closing, contextmanager
+from dataclasses import dataclass, field
+
+from econode.errors import Error
+from econode.project.filtering import Omission, judge_name
+from node.environments.capturing import Captured, CarriedPackage, capture
+from node.features.programs.commands.display import Display
+from node.features.programs.commands.options import Options
+from node.folders.project import Project
+from node.folders.scope import Scope
+from node.problem import Problem
+from protocols.programs.manifest import Entry, Kind, list_parents
+
+_FOLDER = b".packages"
+"""The folder of the carried packages in the manifest of included files."""
+_TARGET = "/run/carried"
+_NOTICE_SECONDS = 2.0
+
+
+@dataclass
+class Environment:
+    """What one seller gets. `locations` has this machine's path of each file in `entries`."""
+
+    description: bytes
+    tools: bytes
+    entries: dict[bytes, Entry] = field(default_factory=dict)
+    locations: dict[bytes, bytes] = field(default_factory=dict)
+
+    @property
+    def mounts(self) -> tuple[tuple[bytes, bytes], ...]:
+        return ((_FOLDER, _TARGET.encode()),) if self.entries else ()
+
+
+class EnvironmentPacker:
+    """Methods raise Problem or OSError. An empty `machine` means this one's processor."""
+
+    def __init__(self, options: Options, display: Display) -> None:
+        self._options = options
+        self._say = display.print_status_once
+
+    def capture(
+        self, scope: Scope, machine: str, warn: Callable[[str], None] = lambda _: None
+    ) -> Captured:
+        with self._announce_if_slow("listing your packages, once"):
+            return capture(
+                os.fsdecode(scope.working_folder),
+                os.environ | self._options.variables,
+                self._options.argv[0],
+                warn,
+                [os.fsdecode(path) for path in (scope.root, *scope.list_outside_includes())],
+                machine,
+            )
+
+    def describe_tools(self, machine: str) -> bytes:
+        if not self._options.tools:
+            return b""
+        from econode.machine.package_index import MACHINE
+        from node.environments.conda_solving import describe_tools
+
+        try:
+            with self._announce_if_slow("asking conda-forge"):
+                return describe_tools(self._options.tools, machine or MACHINE)
+        except Error as error:
+            raise Problem(error.type, error.detail, where="--with", remedy=error.remedy) from None
+
+    def pack(
+        self, scope: Scope, machine: str, agreed: Collection[str], refusal: str
+    ) -> Environment:
+        """Carry the packages in `agreed`. `refusal` says why the others stay."""
+        captured = self.capture(scope, machine, self._say)
+        environment = Environment(captured.description, self.describe_tools(machine))
+        if withheld := captured.carried.keys() - agreed:
+            self._say(f"left out of the environment: {', '.join(sorted(withheld))} ({refusal})")
+        packages = [package for name, package in captured.carried.items() if name in agreed]
+        for site in dict.fromkeys(package.site for package in packages):
+            files = [file for x in packages if x.site == site for file in x.files]
+            self._add_files(environment, site, files)
+        if packages:
+            environment.description = _add_packages(captured.description, packages)
+        return environment
+
+    def _add_files(self, environment: Environment, site: str, files: list[str]) -> None:
+        with closing(Project(site, self._options.variables)) as project:
+            for file in map(os.fsencode, files):
+                location = os.path.realpath(project.prefix + file)
+                if not os.path.isfile(location):  # it is missing here, too
+                    continue
+                status = os.stat(location)
+                path = _FOLDER + b"/" + file
+                entry, has_secret = project.read_file(path, location, status, lambda _: None)
+                if has_secret or _has_secret_name(file):
+                    self._say(f"left out of the environment: {os.fsdecode(file)} (a secret)")
+                    continue
+                environment.entries |= {x: Entry(x, Kind.FOLDER) for x in list_parents(path)}
+                environment.entries[path] = entry
+                environment.locations[path] = location
+            project.save_index(environment.locations)
+
+    @contextmanager
+    def _announce_if_slow(self, activity: str) -> Iterator[None]:
+        notice = threading.Timer(_NOTICE_SECONDS, self._say, [activity])
+        notice.start()
+        try:
+            yield
+        finally:
+            notice.cancel()
+
+
+def _has_secret_name(file: bytes) -> bool:
+    return not file.endswith(b".py") and judge_name(os.path.basename(file)) is Omission.SECRET
+
+
+def _add_packages(description: bytes, packages: list[CarriedPackage]) -> bytes:
+    """Let the environment's Python find the carried packages, and give it their scripts."""
+    fields = json.loads(description)
+    fields.setdefault("files", {})["carried.pth"] = f"import site; site.addsitedir({_TARGET!r})\n"
+    for package in packages:
+        fields.setdefault("scripts", {}).update(package.scripts)
+    return json.dumps(fields, ensure_ascii=False, separators=(",", ":")).encode()
