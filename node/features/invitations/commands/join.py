@@ -39,7 +39,7 @@ from node.features.invitations.commands.roles import (
     tell_dashboard,
     wait_for_node,
 )
-from node.features.invitations.commands.service import ServiceOption, require_systemd, start_service
+from node.features.invitations.commands.service import ServiceOption, require_manager, start_service
 from node.features.invitations.commands.sharing import (
     ShareOption,
     describe_sharing,
@@ -260,7 +260,7 @@ def _start_service(
 def _check_service(no_start: bool) -> None:
     if no_start:
         raise typer.BadParameter("--service starts the node: omit it or --no-start")
-    require_systemd()
+    require_manager()
 
 
 def _check_roles(

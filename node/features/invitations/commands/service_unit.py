@@ -57,10 +57,9 @@ WantedBy=default.target
 
 def render_unit(home: Path, environment: Mapping[str, str], previous_unit: str = "") -> str:
     """The unit's text. Variables of `previous_unit` stay, unless `environment` sets them anew."""
-    arguments = [*_find_program(), "start", "--home", str(home.resolve())]
-    command = " ".join(_quote(argument).replace("$", "$$") for argument in arguments)
+    command = " ".join(_quote(argument).replace("$", "$$") for argument in make_command(home))
     lines = {line[1]: line[0] for line in _VARIABLE_LINE.finditer(previous_unit)}
-    for name in filter(_is_setting, environment):
+    for name in filter(is_setting, environment):
         lines[name] = "Environment=" + _quote(f"{name}={environment[name]}")
     return _UNIT.format(command=command, variables="\n".join(sorted(lines.values())))
 
@@ -69,11 +68,16 @@ def list_variables(unit: str) -> list[str]:
     return _VARIABLE_LINE.findall(unit)
 
 
-def _is_setting(name: str) -> bool:
+def is_setting(name: str) -> bool:
     if _UNNEEDED.fullmatch(name):
         return False
     # Proxies are often named in lower case.
     return any(fnmatchcase(name.upper(), pattern) for pattern in _SETTINGS)
+
+
+def make_command(home: Path) -> list[str]:
+    """The command by which a service starts the node of this home."""
+    return [*_find_program(), "start", "--home", str(home.resolve())]
 
 
 def _find_program() -> list[str]:

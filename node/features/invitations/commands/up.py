@@ -34,7 +34,7 @@ from node.features.invitations.commands.roles import (
     tell_dashboard,
     wait_for_node,
 )
-from node.features.invitations.commands.service import ServiceOption, require_systemd, start_service
+from node.features.invitations.commands.service import ServiceOption, require_manager, start_service
 from node.features.invitations.commands.sharing import (
     ShareOption,
     describe_sharing,
@@ -111,7 +111,7 @@ def _up(
     _check_buyers(buyers, share)
     address = None if address is None else check_dialable(address, "--address")
     if service:
-        require_systemd()
+        require_manager()
     node_home = open_home(home)
     prepare(node_home)
     node_home.make_folder()
