@@ -40,6 +40,12 @@ remove_services() {
         rm "$unit"
         systemctl --user daemon-reload
     done
+    for agent in "$HOME"/Library/LaunchAgents/econode*.plist; do
+        grep -qsF -e "<string>$command<" -e "<string>$top/" "$agent" || continue
+        # This fails if the agent is not loaded. `uninstall` reports a node that has not stopped.
+        launchctl bootout "gui/$(id -u)/$(basename "$agent" .plist)" 2>/dev/null || :
+        rm "$agent"
+    done
 }
 
 uninstall() {
@@ -95,6 +101,11 @@ remove_unused_releases() {
 }
 
 install() {
+    case "$(uname -s)" in
+    MINGW* | MSYS* | CYGWIN*)
+        fail "on Windows, install Econode inside WSL: see docs/reference/installing.md"
+        ;;
+    esac
     [ -f "$source/pyproject.toml" ] || fail "to install or upgrade, run install.sh of a clone"
     if [ -e "$command" ] && ! is_our_command; then
         fail "$command belongs to another installation. Remove that first, as by \

@@ -62,11 +62,22 @@ urllib.request.urlretrieve(*sys.argv[1:])' "$1" "$2"
     fi
 }
 
-download_python() {
-    build=uv-$(uname -m)-unknown-linux-musl
-    if [ "$(uname -s)" != Linux ] || ! pin=$(grep -F "/$build." "$pins"); then
-        fail "there is no download for $(uname -sm)"
+hash_input() {
+    if command -v sha256sum >/dev/null; then
+        sha256sum
+    else
+        shasum -a 256 # macOS
     fi
+}
+
+download_python() {
+    case "$(uname -s) $(uname -m)" in
+    "Darwin arm64") build=uv-aarch64-apple-darwin ;;
+    "Darwin x86_64") build=uv-x86_64-apple-darwin ;;
+    Linux*) build=uv-$(uname -m)-unknown-linux-musl ;;
+    *) build=none ;;
+    esac
+    pin=$(grep -F "/$build." "$pins") || fail "there is no download for $(uname -sm)"
     site=${UV_INSTALLER_GITHUB_BASE_URL:-https://github.com}
     url=$site/astral-sh/uv/releases/download/${pin##* }
     mkdir -p "$downloads"
@@ -75,7 +86,7 @@ download_python() {
     trap 'rm -rf "$scratch"' EXIT
     trap 'exit 130' INT TERM HUP
     fetch "$url" "$scratch/uv.tar.gz" || fail "cannot download $url"
-    digest=$(sha256sum <"$scratch/uv.tar.gz")
+    digest=$(hash_input <"$scratch/uv.tar.gz")
     if [ "${digest%% *}" != "${pin%% *}" ]; then
         fail "expected the SHA-256 ${pin%% *} of $url, got ${digest%% *}"
     fi

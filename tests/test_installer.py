@@ -12,11 +12,12 @@ from pathlib import Path
 import pytest
 
 from econode.machine.package_index import PYTHON
+from node.features.invitations.commands.launchd import render_agent
 from node.native.interpreters import find_installed
 from tests.features.native.pythons import publish
 
 ROOT = Path(__file__).parents[1]
-TOOLS = "sh dirname uname grep mkdir mktemp rm sha256sum tar gzip readlink"
+TOOLS = "sh dirname uname grep mkdir mktemp rm sha256sum tar gzip readlink id basename"
 OLD = "sys.version_info = (3, 10, 12, 'final'); sys.version = '3.10.12'"
 
 
@@ -25,6 +26,7 @@ class Machine:
 
     def __init__(self, folder):
         self.home = folder
+        self.build = f"uv-{platform.machine()}-unknown-linux-musl"
         self.bin = folder / "bin"
         self.bin.mkdir()
         for name in TOOLS.split():
@@ -46,14 +48,20 @@ class Machine:
         lines = ["import sqlite3, sys, urllib.request", defect, "del sys.argv[:3]"]
         self.add_program("python3", "\n".join([f"#!{sys.executable}", *lines, "exec(sys.argv[0])"]))
 
+    def imitate_mac(self):
+        self.build = "uv-aarch64-apple-darwin"
+        for name in ("uname", "sha256sum"):
+            (self.bin / name).unlink()
+        self.add_program("uname", '#!/bin/sh\n[ "$1" = -m ] && echo arm64 || echo Darwin')
+        self.add_program("shasum", f'#!/bin/sh\n[ "$*" = "-a 256" ] && {shutil.which("sha256sum")}')
+
     def mirror_uv(self, program):
         """Publish `program` as a release of uv, and return the line that would pin it."""
-        build = f"uv-{platform.machine()}-unknown-linux-musl"
-        (name,) = (x for x in (self.home / "uv.sha256").read_text().split() if build in x)
+        (name,) = (x for x in (self.home / "uv.sha256").read_text().split() if self.build in x)
         archive = self.home / "mirror/astral-sh/uv/releases/download" / name
         archive.parent.mkdir(parents=True)
         with tarfile.open(archive, "w:gz", compresslevel=0) as tar:
-            tar.add(program, f"{build}/uv")
+            tar.add(program, f"{self.build}/uv")
         return f"{hashlib.sha256(archive.read_bytes()).hexdigest()}  {name}\n"
 
     def run(self, *command, **variables):
@@ -129,3 +137,27 @@ def test_a_broken_installation_is_removed_with_its_service(machine):
     assert os.listdir(units) == ["econode-1.service"]
     assert list((machine.home / ".local").rglob("econode")) == []
     assert (machine.home / ".econode/node.key").exists()
+
+
+def test_a_mac_runs_its_build_of_uv_only_with_the_pinned_hash(machine):
+    machine.imitate_mac()
+    machine.add_python(OLD)
+    machine.add_program("stand-in", '#!/bin/sh\necho "$@" >"$HOME/ran"')
+    pin = machine.mirror_uv(machine.bin / "stand-in")
+    assert "expected the SHA-256" in machine.run("python.sh").stderr
+    assert not (machine.home / "ran").exists()
+    (machine.home / "uv.sha256").write_text(pin)
+    machine.run("python.sh")
+    assert "python install" in (machine.home / "ran").read_text()
+
+
+def test_only_this_installations_launchd_agent_is_removed(machine, monkeypatch):
+    agents = machine.home / "Library/LaunchAgents"
+    agents.mkdir(parents=True)
+    for label, folder in {"econode": machine.home / ".local/bin", "econode-1": "/opt"}.items():
+        monkeypatch.setattr(sys, "argv", [f"{folder}/econode"])
+        (agents / f"{label}.plist").write_bytes(render_agent(label, machine.home, {}))
+    machine.add_program("launchctl", '#!/bin/sh\necho "$@"')
+    done = machine.run(ROOT / "install.sh", "--uninstall")
+    assert f"bootout gui/{os.getuid()}/econode\n" in done.stdout
+    assert os.listdir(agents) == ["econode-1.plist"]
