@@ -9,6 +9,8 @@ import sys
 
 KEYS = ("cpu_s", "memory_bytes", "processes_max", "files_max", "file_bytes_max")
 """The keys of the [limits] configuration that apply to a whole process."""
+CAN_LIMIT_MEMORY = sys.platform != "darwin"
+"""Whether the kernel takes a memory limit. If not, `memory_watch.py` enforces it."""
 _STATM_SIZE_FIELD = 0
 _STATM_DATA_FIELD = 5
 
@@ -39,7 +41,7 @@ def limit_process(limits: dict[str, int], bounds_addresses: bool = False) -> Non
         # It does not apply to root. It keeps a fork bomb from growing, and the time limit then ends
         # the run.
         lower_limit(resource.RLIMIT_NPROC, _count_threads_of_user() + limits["processes_max"])
-    if "memory_bytes" in limits:
+    if "memory_bytes" in limits and CAN_LIMIT_MEMORY:
         kind = resource.RLIMIT_AS if bounds_addresses else resource.RLIMIT_DATA
         field = _STATM_SIZE_FIELD if bounds_addresses else _STATM_DATA_FIELD
         lower_limit(kind, _read_own_bytes(field) + limits["memory_bytes"])
@@ -69,6 +71,19 @@ def flush_stderr() -> None:
         sys.stderr.flush()
 
 
+def list_processes(first: str, second: str) -> list[tuple[int, int]]:
+    """Read two numeric columns of `ps` for all processes. The list is empty if `ps` fails."""
+    import subprocess  # slow to import, and Linux does not need it
+
+    command = ["/bin/ps", "-A", "-o", f"{first}=", "-o", f"{second}="]
+    try:
+        table = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True).stdout
+    except OSError:
+        return []
+    rows = [line.split() for line in table.splitlines()]
+    return [(int(row[0]), int(row[1])) for row in rows if all(map(bytes.isdigit, row))]
+
+
 def _read_own_bytes(field: int) -> int:
     """Read one of this process's memory sizes from /proc/self/statm, in bytes; 0 without /proc."""
     try:
@@ -81,8 +96,8 @@ def _read_own_bytes(field: int) -> int:
 def _count_threads_of_user() -> int:
     user = os.getuid()
     count = 0
-    if not os.path.isdir("/proc"):
-        return 0
+    if not os.path.isdir("/proc"):  # macOS, whose limit counts processes and not threads
+        return sum(owner == user for _, owner in list_processes("pid", "uid"))
     for entry in os.listdir("/proc"):
         if entry.isdigit():
             try:

@@ -19,8 +19,7 @@ Python), sys_path, limits (memory_bytes, cpu_s, files_max, file_bytes_max, proce
 output_bytes_max, input_bytes_max), bounds_addresses (a Python worker's memory_bytes counts reserved
 address space, too), and attended (the arguments of `_serve_for_pool`, for `Workers`). When the
 child has ended, the supervisor writes one JSON line to `control`: {"code": exit code, negative for
-a signal,
-"strays": processes that outlived it}.
+a signal, "strays": processes that outlived it, "exceeded_memory": see `memory_watch.py`}.
 
 A request for a Python call is a u16 length, the target ("module:function"), a u64 length, and the
 input. A reply is a u8 status, a u32 length, and either the output (status `o`) or the failure's
@@ -53,6 +52,7 @@ if __name__ == "__main__":  # Python's -I may leave the project off the path
 
 from econode.formats.pack_format import decode_items
 from econode.selling import rlimits
+from econode.selling.memory_watch import POLL_SECONDS, MemoryWatch
 from econode.selling.runs import Control
 
 STATUS_OUTPUT = b"o"  # the call returned bytes
@@ -107,6 +107,9 @@ def supervise(config: dict[str, Any]) -> None:
     control = config["control"]
     _prctl(_PR_SET_CHILD_SUBREAPER, 1)
     supervisor = os.getpid()
+    watch = None
+    if "memory_bytes" in config["limits"] and not rlimits.CAN_LIMIT_MEMORY:
+        watch = MemoryWatch(config["limits"]["memory_bytes"])
     child = os.fork()
     if child == 0:
         os.close(control)
@@ -115,32 +118,36 @@ def supervise(config: dict[str, Any]) -> None:
     # Only the child may hold the pipes, so that EOF means it has ended.
     for descriptor in (0, 1, 2):
         os.dup2(null, descriptor)
-    status = _wait(child, control)
+    status = _wait(child, control, watch)
     strays = 0
     if status is not None:
         strays = stray_count(STRAY_GRACE_S)
     _kill_all(child)
     if status is not None:
         report = {"code": os.waitstatus_to_exitcode(status), "strays": strays}
+        report["exceeded_memory"] = watch is not None and watch.has_killed
         with contextlib.suppress(OSError):  # the node has gone
             os.write(control, json.dumps(report).encode() + b"\n")
 
 
-def _wait(child: int, control: int) -> int | None:
+def _wait(child: int, control: int, watch: MemoryWatch | None) -> int | None:
     """The child's wait status, or None when the node closed `control` first."""
     wake_read, wake_write = os.pipe()
     os.set_blocking(wake_write, False)
     signal.set_wakeup_fd(wake_write)
     signal.signal(signal.SIGCHLD, lambda *_: None)
+    timeout_s = None if watch is None else POLL_SECONDS
     while True:
         pid, status = os.waitpid(-1, os.WNOHANG)
         if pid == child:
             return status
-        ready, _, _ = select.select([control, wake_read], [], [], 0 if pid else None)
+        ready, _, _ = select.select([control, wake_read], [], [], 0 if pid else timeout_s)
         if control in ready:
             return None
         if ready:
             os.read(wake_read, 4096)
+        if watch is not None:
+            watch.poll(child)
 
 
 def stray_count(grace_s: float) -> int:

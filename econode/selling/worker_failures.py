@@ -29,8 +29,12 @@ class Ended:
 
     code: int | None
     strays: int = 0
+    exceeded_memory: bool = False
+    """Whether the supervisor has killed the child for its memory."""
 
     def describe(self) -> str:
+        if self.exceeded_memory:
+            return "the program used too much memory"
         if self.code is None:
             return "the worker was killed"
         if self.code < 0:
@@ -42,7 +46,9 @@ def parse_exit_report(line: bytes) -> Ended:
     """Parse the supervisor's report. The line is empty if the supervisor itself was killed."""
     try:
         report = json.loads(line)
-        return Ended(int(report["code"]), int(report["strays"]))
+        return Ended(
+            int(report["code"]), int(report["strays"]), bool(report.get("exceeded_memory"))
+        )
     except ValueError:
         return Ended(None)
 
@@ -71,6 +77,8 @@ def decode_reply(status: bytes, payload: bytes, limits: object) -> bytes | RunFa
 def make_exit_failure(ended: Ended, errors: str, limits: object) -> RunFailed:
     """Make the failure for a process that ended without output. `errors` is the end of its standard
     error."""
+    if ended.exceeded_memory:
+        return make_limit_failure("memory", ended.describe(), "memory_bytes", limits)
     if ended.code == -worker.CPU_SIGNAL:
         return make_limit_failure("timeout", "the program used too much CPU time", "cpu_s", limits)
     if ended.code == -signal.SIGXFSZ:
