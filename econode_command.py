@@ -27,6 +27,12 @@ def _search_users_folders_last() -> None:
 
 def main() -> None:
     """Run the command `econode`, and end the process."""
+    if sys.platform == "win32":
+        sys.exit(
+            "econode: this command needs Linux or macOS, and this is Windows. Run `wsl --install`,"
+            " and install Econode inside WSL (docs/reference/installing.md). Python programs on"
+            " Windows can then use that node's models and memory."
+        )
     if signal.getsignal(signal.SIGINT) != signal.SIG_IGN:
         # Until `entry` sets its own handler, Ctrl-C during an import would print a traceback.
         signal.signal(signal.SIGINT, lambda number, _: os._exit(128 + number))

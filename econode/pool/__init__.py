@@ -9,3 +9,11 @@ saves its files, and completes the call's future.
 Throughout the package, a partner is a seller that the Executor buys from, a `Program` is a pickled
 function with its locked packages, and own modules are the user's source files.
 """
+
+import sys
+
+if sys.platform == "win32":
+    raise ImportError(
+        "Econode's Executor and Pool need Linux or macOS, and this is Windows:"
+        " run this program inside WSL (docs/reference/installing.md)"
+    )
