@@ -58,6 +58,7 @@ from econode.pool.results.disputes import Disputes
 from econode.pool.results.endings import CallCompleter
 from econode.pool.results.intake import Intake
 from econode.pool.results.review import Review
+from econode.pool.results.tolerances import choose_tolerances
 from econode.pool.scheduling.model import Policy, Stage
 from econode.pool.trust import Trust
 from econode.project.filtering import RESULTS_FOLDER
@@ -103,7 +104,8 @@ class Executor(concurrent.futures.Executor):
             With only one seller, this machine runs the sample. With `"none"` no values are
             compared, for work that cannot repeat. Default: `"spot"`.
         tolerance: How far floats may differ between two runs, as a share of the largest in their
-            array. Default: 1e-9.
+            array. Default: 1e-9, and 1e-4 between this machine and a partner with another
+            processor architecture or system.
         cache: Whether to use this user's earlier results of the same calls, and to save new ones.
             Default: False.
         local: The number of this machine's processes that run calls, at no cost. It may be 0, and
@@ -148,7 +150,7 @@ class Executor(concurrent.futures.Executor):
         avoid: Sequence[str] = (),
         budget: int | None = None,
         checks: Literal["spot", "all", "none"] = "spot",
-        tolerance: float = TOLERANCE,
+        tolerance: float | None = None,
         cache: bool = False,
         local: int | None = None,
         sealed: bool = False,
@@ -163,7 +165,8 @@ class Executor(concurrent.futures.Executor):
     ) -> None:
         self._pid = os.getpid()
         terms = setup.make_terms(checks, sealed)
-        terms |= {"tolerance": tolerance, "seconds": seconds, "needs": needs or {}, "avoid": avoid}
+        terms |= {"seconds": seconds, "needs": needs or {}, "avoid": avoid}
+        terms["tolerance"] = TOLERANCE if tolerance is None else tolerance
         packages, local = setup.parse_packages_and_workers(packages, max_workers, local)
         pool = setup.make_pool_options(mp_context, initializer, initargs, max_tasks_per_child)
         self._rules = make_offer_rules(files, outputs)
@@ -176,10 +179,13 @@ class Executor(concurrent.futures.Executor):
             self._local_workers, absence = finish(
                 setup.open_market_and_count_workers(self._market, needs, local)
             )
+            self._tolerances = choose_tolerances(tolerance, self._market.machine)
             listed = self._list_trusted()
             requirements = setup.read_packages(packages)
             result_cache = (
-                Cache(find_cache() / "results", checks, tolerance, avoid) if cache else None
+                Cache(find_cache() / "results", checks, self._tolerances.across, avoid)
+                if cache
+                else None
             )
             if result_cache is not None:
                 stack.callback(result_cache.close)
@@ -189,7 +195,7 @@ class Executor(concurrent.futures.Executor):
         seeks_files = cache or bool(self._rules.roots)
         is_checked = checks != "none"
         policy = self._make_policy(needs, checks, cache, [*trust, *listed])
-        self._dispatcher = _make_dispatcher(policy, tolerance)
+        self._dispatcher = _make_dispatcher(policy, self._tolerances.alike)
         trusted = Trust(trust, listed, self._list_trusted, self._dispatcher)
         self._rules = self._rules._replace(trusted=trusted)
         options = Options(requirements, sorted(env), bool(trusted), is_checked, seeks_files, pool)
@@ -201,7 +207,7 @@ class Executor(concurrent.futures.Executor):
         self._prepare_buying(caller, record, Offer(self._rules, store, env), progress)
         if absence is not None and not finish(self._direct.has_sellers()):
             self._network.warn_working_alone(absence)
-        self._start(policy.workers, tolerance)
+        self._start(policy.workers, self._tolerances.alike)
 
     def _list_trusted(self) -> list[str]:
         return finish(self._market.list_trusted())
@@ -253,10 +259,10 @@ class Executor(concurrent.futures.Executor):
         self, caller: Caller, record: JobRecord, offer: Offer, progress: bool | None
     ) -> None:
         """Make the parts that buy runs on the network, and show the job's progress."""
-        tolerance = self._market.terms.get("tolerance") or 0.0
         sealed = bool(self._market.terms.get("sealed"))
-        self._disputes = Disputes(self._endings, self._scratch, tolerance, sealed)
-        intake = Intake(self._endings, self._disputes, Downloads(caller, self._endings), tolerance)
+        self._disputes = Disputes(self._endings, self._scratch, self._tolerances, sealed)
+        downloads = Downloads(caller, self._endings)
+        intake = Intake(self._endings, self._disputes, downloads, self._tolerances)
         is_shown = is_interactive() if progress is None else progress
         self._traffic, self._purse = Traffic(caller), Purse()
         self._progress = Progress(self._describe_progress if is_shown else None)

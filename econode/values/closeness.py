@@ -14,10 +14,11 @@ from operator import sub
 
 from econode.values.tree import InvalidValue, Tree, decode_tree
 
+FLOAT32_TOLERANCE = 1e-4
 _FLOATS = {
     "<f2": ("e", 1e-2),
-    "<f4": ("f", 1e-4),
-    "<c8": ("f", 1e-4),
+    "<f4": ("f", FLOAT32_TOLERANCE),
+    "<c8": ("f", FLOAT32_TOLERANCE),
     "<f8": ("d", 0.0),
     "<c16": ("d", 0.0),
 }

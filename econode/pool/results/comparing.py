@@ -42,6 +42,7 @@ class Comparer:
         self._endings = endings
         self._review = endings.review
         self._tolerance = tolerance
+        self._pool_tolerance = max(tolerance, _SANDBOX_TOLERANCE)
         self._warned_of_files: set[Workload] = set()
         """Functions that only sellers run, and whose written files need no further study."""
 
@@ -60,8 +61,11 @@ class Comparer:
             raise FunctionFailed("its result holds the working folder's path, which a check lacks")
         is_studied = any(run.is_study for run in runs)
         if not is_studied and self._differs(call, own, imitated, theirs):
-            return Verdict.DOUBTFUL
+            return _choose_doubt(call, own, imitated)
         try:
+            failure = _describe_failed_study(call, imitated, runs) if is_studied else ""
+            if failure and self._describe_returned_difference(call, imitated, theirs):
+                return self._judge_failed_study(call, imitated, failure)
             if is_studied:
                 self._handle_unexplained(call, own, imitated, theirs)
         finally:
@@ -77,14 +81,28 @@ class Comparer:
             return Verdict.NEEDS_RUN
         if not _describe_difference(call, own, theirs, self._tolerance):
             return Verdict.PASSED
-        exceeds_tolerance = _describe_difference(call, own, theirs, _SANDBOX_TOLERANCE)
-        return Verdict.DOUBTFUL if exceeds_tolerance else Verdict.NEEDS_RUN
+        exceeds_tolerance = _describe_difference(call, own, theirs, self._pool_tolerance)
+        return _choose_doubt(call, own) if exceeds_tolerance else Verdict.NEEDS_RUN
+
+    def _judge_failed_study(self, call: Call, imitated: Outcome, failure: str) -> Verdict:
+        """Blame nobody for this machine's failure. Raises FunctionFailed if checks of the
+        seller's other results would fail too."""
+        program = call.program
+        reason = f"fails in a check on this machine ({failure})"
+        if program.runs_here:
+            self._review.mark_machine_dependent(program, reason)
+        elif isinstance(decode_result(call, imitated).error, ImportError | MemoryError):
+            raise FunctionFailed(f"it {reason}")
+        else:
+            warning = f"{program.name} {reason}, so a partner's result is used unchecked"
+            self._endings.dispatcher.warn(warning, f"{program.name} fails in checks")
+        return Verdict.INCONCLUSIVE
 
     def _differs(self, call: Call, own: Outcome | None, imitated: Outcome, theirs: Outcome) -> bool:
         if self._describe_returned_difference(call, imitated, theirs):
             return True
         if own is not None:
-            return bool(_describe_difference(call, own, theirs, _SANDBOX_TOLERANCE))
+            return bool(_describe_difference(call, own, theirs, self._pool_tolerance))
         if call.program in self._warned_of_files:
             return False
         files = _list_written_in_place(call, imitated, theirs) | list_files(call, imitated)
@@ -118,7 +136,7 @@ class Comparer:
             )
             return
         if own is not None and HOLDS_OWN_PATHS in decode_result(call, imitated).notes.read:
-            if mismatch := _describe_difference(call, own, theirs, _SANDBOX_TOLERANCE):
+            if mismatch := _describe_difference(call, own, theirs, self._pool_tolerance):
                 self._review.mark_machine_dependent(
                     program, f"gives another result on a partner ({mismatch})"
                 )
@@ -129,7 +147,7 @@ class Comparer:
             self._warned_of_files.add(program)
             self._endings.dispatcher.warn(f"{program.name} {_WRITES_OTHER_FILES}")
         if own is not None and (
-            mismatch := _describe_difference(call, own, theirs, _SANDBOX_TOLERANCE)
+            mismatch := _describe_difference(call, own, theirs, self._pool_tolerance)
         ):
             reason = (
                 f"gives another result in this program's processes than in new ones ({mismatch});"
@@ -151,6 +169,21 @@ class Comparer:
         if program.runs_here:
             self._review.pin_locally(program, f"{reason}; {_REMEDY}")
         return error
+
+
+def _choose_doubt(call: Call, *outcomes: Outcome | None) -> Verdict:
+    """The verdict on a difference that needs a study, given this machine's outcomes."""
+    has_raised = any(outcome and decode_result(call, outcome).raised for outcome in outcomes)
+    return Verdict.RAISED_HERE if has_raised else Verdict.DOUBTFUL
+
+
+def _describe_failed_study(call: Call, imitated: Outcome, runs: Sequence[Run]) -> str:
+    """Describe the crash or the exception that ended a study; empty if it gave a value."""
+    for run in runs:
+        if run.is_study and isinstance(run.outcome, BaseException):
+            return str(run.outcome)
+    reply = decode_result(call, imitated)
+    return reply.describe_error() if reply.raised else ""
 
 
 def _list_written_in_place(call: Call, imitated: Outcome, theirs: Outcome) -> dict[str, Blob]:

@@ -19,6 +19,7 @@ from econode.pool.local.own_machine import OwnWorker
 from econode.pool.results.decoding import decode_result
 from econode.pool.results.endings import CallCompleter
 from econode.pool.results.large_values import has_value_in_file
+from econode.pool.results.tolerances import Tolerances
 from econode.pool.results.variation import compare_values, study
 from econode.pool.scheduling.events import Cause, Returned, SellerBanned, TaskDelivered
 from econode.pool.scheduling.model import BY_BUYER
@@ -42,14 +43,14 @@ class Disputes:
         self,
         endings: CallCompleter,
         scratch: Path,
-        tolerance: float,
+        tolerances: Tolerances,
         sealed: bool,
     ) -> None:
         self._endings = endings
         self._dispatcher = endings.dispatcher
         self._sealed = sealed
         self._scratch = scratch
-        self._tolerance = tolerance
+        self._tolerances = tolerances
         self.workers: set[OwnWorker] = set()
         """One local worker for each dispute in progress."""
         self._is_stopped = False
@@ -114,7 +115,7 @@ class Disputes:
 
     def _study(self, worker: OwnWorker, call: Call, studies: _Studies) -> tuple[Outcome, bool]:
         if call not in studies:
-            studies[call] = study(worker, call, self._endings, self._tolerance)
+            studies[call] = study(worker, call, self._endings, self._tolerances.alike)
         return studies[call]
 
     def _is_natural_variation(
@@ -182,14 +183,19 @@ class Disputes:
         if not is_stable or (own.files and call.program.variation.parts):
             review.pin_locally(call.program, f"gives another result in each run; {error.remedy}")
             return False
-        may_differ = review.may_differ(call, decode_result(call, own))
-        for seller, output in {error.executor: error.output, **checker_outputs}.items():
-            if not may_differ and self._is_contradicted(call, own, output):
-                self._dispatcher.tell(SellerBanned(seller))
+        reply = decode_result(call, own)
+        if review.may_differ(call, reply):
+            return True
+        outputs = {error.executor: error.output, **checker_outputs}
+        wrong = [seller for seller in outputs if self._is_contradicted(call, own, outputs[seller])]
+        if reply.raised and len(wrong) == len(outputs):  # only this machine has failed so
+            return False
+        for seller in wrong:
+            self._dispatcher.tell(SellerBanned(seller))
         return True
 
     def _differ(self, call: Call, own: Outcome, body: bytes) -> bool:
-        return bool(compare_values(call.program, own.body, body, self._tolerance))
+        return bool(compare_values(call.program, own.body, body, self._tolerances.across))
 
     def _is_contradicted(self, call: Call, own: Outcome, output: bytes | None) -> bool:
         try:

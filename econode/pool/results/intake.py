@@ -15,6 +15,7 @@ from econode.pool.remote.downloads import Downloads, is_withheld
 from econode.pool.results.comparing import Comparer, compare_deliveries
 from econode.pool.results.disputes import Disputes
 from econode.pool.results.endings import CallCompleter
+from econode.pool.results.tolerances import Tolerances
 from econode.pool.scheduling.actions import Compare, Dispute, Release
 from econode.pool.scheduling.events import Cause, Compared, Returned, TaskDelivered, Verdict
 from econode.pool.scheduling.model import Item
@@ -29,14 +30,18 @@ class Intake:
     """Handles the scheduler's `Compare`, `Release` and `Dispute` actions. Thread-safe."""
 
     def __init__(
-        self, endings: CallCompleter, disputes: Disputes, downloads: Downloads, tolerance: float
+        self,
+        endings: CallCompleter,
+        disputes: Disputes,
+        downloads: Downloads,
+        tolerances: Tolerances,
     ) -> None:
         self.endings = endings
         self._dispatcher = endings.dispatcher
         self._disputes = disputes
         self._downloads = downloads
-        self._tolerance = tolerance
-        self._comparer = Comparer(endings, tolerance)
+        self._tolerance = tolerances.alike
+        self._comparer = Comparer(endings, tolerances.across)
         self._dispatcher.on(Compare, self._compare)
         self._dispatcher.on(Release, self._release)
         self._dispatcher.on(Dispute, self._dispute)

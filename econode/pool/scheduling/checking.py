@@ -361,7 +361,7 @@ class Checking:
         account = check.account
         check.is_comparing = False
         check.is_doubtful = verdict is Verdict.DOUBTFUL
-        check.needs_study = check.is_doubtful
+        check.needs_study = check.is_doubtful or verdict is Verdict.RAISED_HERE
         account.workload.being_read.discard(check)
         if verdict is Verdict.DIFFERS and check.is_open and self._can_vote(check):
             check.checker = Checker.SELLER
@@ -378,7 +378,7 @@ class Checking:
             self._warn_unstudied(account)
             account.passed_by.add(Checker.HOME)
             state.close_check(check)
-        elif verdict in (Verdict.NEEDS_RUN, Verdict.DOUBTFUL):
+        elif verdict is Verdict.NEEDS_RUN or check.needs_study:
             if compared_runs < len(check.runs):
                 self._compare(check)
             elif check.run is None:

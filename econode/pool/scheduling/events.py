@@ -184,8 +184,10 @@ class Verdict(Enum):
     NEEDS_RUN = auto()
     DOUBTFUL = auto()
     """This machine's run clearly differs, and a study must decide."""
+    RAISED_HERE = auto()
+    """This machine's run has raised. A study must decide, and the seller is not in doubt."""
     INCONCLUSIVE = auto()
-    """The result itself shows why it may differ, such as a missing file."""
+    """The difference has an innocent cause, such as a missing file or this machine's failure."""
     UNCHECKABLE = auto()
     """This machine could not run the item."""
     UNFETCHED = auto()

@@ -54,6 +54,7 @@ from econode.pool.results.decoding import decode_result
 from econode.pool.results.disputes import Disputes
 from econode.pool.results.intake import Intake
 from econode.pool.results.notes import Notes, OutputReplayer
+from econode.pool.results.tolerances import Tolerances
 from econode.pool.scheduling.actions import StartRun
 from econode.pool.scheduling.events import Cause, Returned
 from econode.pool.scheduling.model import Placement, Stage
@@ -63,6 +64,7 @@ from tests.features.pool.parts import make_endings, send
 from tests.waiting import wait_until
 
 CODE = NamedFile(bytes(32), 1, "function")
+EXACT = Tolerances(0.0, 0.0)
 SEVEN = values.encode((RETURNED, 7))
 
 
@@ -79,9 +81,9 @@ def make_call(folder, function=int):
     return Call(Program(CODE, CODE, frozenset(), runs_here=True), data, {CODE: folder / CODE.name})
 
 
-def make_intake(folder, endings, node=None):
-    disputes = Disputes(endings, folder, 0.0, False)
-    return Intake(endings, disputes, Downloads(node, endings), 0.0)
+def make_intake(folder, endings, node=None, tolerances=EXACT):
+    disputes = Disputes(endings, folder, tolerances, False)
+    return Intake(endings, disputes, Downloads(node, endings), tolerances)
 
 
 def doubt(call, endings, output=None):
@@ -106,7 +108,7 @@ def test_a_call_of_an_earlier_run_fails_if_the_node_stays_away(tmp_path, monkeyp
 
 def test_a_dispute_can_be_stopped(tmp_path):
     endings, call = make_endings(tmp_path), make_call(tmp_path, lambda: signal.pause())
-    disputes = Disputes(endings, tmp_path, 0.0, False)
+    disputes = Disputes(endings, tmp_path, EXACT, False)
     disputes.settle([doubt(call, endings)])
     disputes.stop()
     assert isinstance(call.future.exception(0), NotReproducible)
@@ -242,7 +244,7 @@ def test_tasks_are_polled_whatever_ends_the_event_stream():
 @pytest.mark.parametrize("sealed", [False, True])
 def test_the_size_of_a_sealed_file_blames_no_worker(tmp_path, sealed):
     endings = make_endings(tmp_path)
-    disputes = Disputes(endings, tmp_path, 0.0, sealed)
+    disputes = Disputes(endings, tmp_path, EXACT, sealed)
     call = make_call(tmp_path, lambda: (Path("out").write_text("x"), Path("out"))[1])
     body = values.encode((RETURNED, Path("out")), lambda _: 0)
     disputes.settle(
@@ -398,7 +400,7 @@ def test_a_settled_call_is_not_run_again_with_the_rest_of_its_pack(tmp_path):
     settled, other = (doubt(make_call(tmp_path), endings, output) for _ in range(2))
     other[1].disputed = False
     with pytest.warns(UserWarning, match="wrong result"):
-        Disputes(endings, tmp_path, 0.0, False)._resolve(OwnWorker(tmp_path), [settled, other])
+        Disputes(endings, tmp_path, EXACT, False)._resolve(OwnWorker(tmp_path), [settled, other])
     assert [x.stays_home for x in endings.dispatcher.list_calls(Stage.WAITING)] == [True, False]
 
 
