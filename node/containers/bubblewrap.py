@@ -16,6 +16,7 @@ import trio
 
 from econode.selling.calling import RunFailed
 from node.containers import launcher
+from node.containers.disk import compute_allocation_limit
 from node.containers.layout import USER_ID, Layout
 from node.containers.script import USER
 from node.containers.spec import START_SCRIPT, SYSTEM_PATH, Spec, get_container_uid_gid
@@ -72,8 +73,9 @@ class Bubblewrap:
         self._info_fd = _make_memory_file(b"", cleanup)
         options = [*_OPTIONS, *layout.options, "--chdir", spec.path]
         options += ["--info-fd", "6", "--seccomp", "7"]
+        call_filter = build_filter(platform.machine(), compute_allocation_limit(spec))
         with ExitStack() as inherited:
-            seccomp_fd = _make_memory_file(build_filter(platform.machine()), inherited)
+            seccomp_fd = _make_memory_file(call_filter, inherited)
             arguments_fd = _make_memory_file(os.fsencode("\0".join(options) + "\0"), inherited)
             descriptors = [*streams, self._info_fd, seccomp_fd, arguments_fd]  # these become 3 to 8
             plan = {

@@ -5,6 +5,7 @@ last one for the limit to be exceeded.
 """
 
 import os
+import shutil
 import time
 from collections.abc import Sequence
 from pathlib import Path
@@ -21,6 +22,12 @@ _WALK_SHARE = 0.003
 """The share of a core that routine walks may take. A drop in free space causes extra walks."""
 _FEW_ENTRIES = 1_000
 """A folder up to this size is also walked before the command starts, and after it ends."""
+
+
+def compute_allocation_limit(spec: Spec) -> int:
+    """The most bytes that one `fallocate` may take. Its file may be on a disk or in memory."""
+    free_bytes = min(shutil.disk_usage(path).free for path in (spec.folder, spec.scratch))
+    return max(0, min(spec.disk_bytes, spec.memory_bytes, free_bytes // 2))
 
 
 class DiskQuota:

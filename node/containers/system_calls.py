@@ -4,7 +4,6 @@ The tables write a call as NAME:NUMBER ON X86_64:NUMBER ON AARCH64.
 """
 
 import errno
-from functools import cache
 
 from node.native.system_calls import MACHINES, answer, branch_on, index_by_number, pack_steps
 
@@ -40,11 +39,35 @@ _FAMILIES = (1, 2, 10, 16)  # Unix, IPv4, IPv6 and netlink; vsock would reach th
 _TERMINAL_IOCTLS = (0x5412, 0x541C, 0x5423)  # TIOCSTI, TIOCLINUX, TIOCSETD
 _ALLOCATING_IOCTLS = (0x40305828, 0x4030582A, 0x40305839)  # the ioctls that act as fallocate
 _SET_DUMPABLE = 4
+_PUNCH_HOLE = 3  # with FALLOC_FL_KEEP_SIZE, which the kernel requires
+# The offsets of two arguments in the kernel's `seccomp_data`.
+_FALLOCATE_MODE = 24
+_FALLOCATE_LENGTH = 40
 
 
-@cache
-def build_filter(machine: str) -> bytes:
-    """Build the BPF program for the architecture `machine`."""
+def _bound_fallocate(bytes_max: int) -> list[tuple[int, int, int, int]]:
+    """BPF steps that let `fallocate` punch a hole, or allocate up to `bytes_max`.
+
+    A larger call could fill the disk between two polls, and other modes take space that a file's
+    size does not show. Both get the error at which the C library writes zeros instead.
+    """
+    high, low = divmod(bytes_max, 1 << 32)
+    return [
+        (_LOAD, 0, 0, _FALLOCATE_MODE),
+        (_IF_EQUAL, 6, 0, _PUNCH_HOLE),  # allow
+        (_IF_EQUAL, 0, 6, 0),  # refuse other modes
+        (_LOAD, 0, 0, _FALLOCATE_LENGTH + 4),
+        (_IF_ABOVE, 4, 0, high),  # refuse
+        (_IF_EQUAL, 0, 2, high),  # allow if it is less
+        (_LOAD, 0, 0, _FALLOCATE_LENGTH),
+        (_IF_ABOVE, 1, 0, low),  # refuse
+        answer(_ALLOW),
+        answer(_ERROR | errno.EOPNOTSUPP),
+    ]
+
+
+def build_filter(machine: str, allocation_bytes_max: int) -> bytes:
+    """Build the BPF program for the architecture `machine`, with this limit on each `fallocate`."""
     refusal = _ERROR | errno.EPERM
     absence = _ERROR | errno.ENOSYS
     fake_success = _ERROR  # errno 0
@@ -54,8 +77,7 @@ def build_filter(machine: str) -> bytes:
         _REFUSED: [answer(refusal)],
         _ABSENT: [answer(absence)],
         _IGNORED: [answer(fake_success)],
-        # One call could fill the disk between two polls. The C library writes zeros instead.
-        "fallocate:285:47": [answer(_ERROR | errno.EOPNOTSUPP)],
+        "fallocate:285:47": _bound_fallocate(allocation_bytes_max),
         "clone:56:220": branch_on([(0, _NEW_NAMESPACES, (0,))], _ALLOW, refusal),
         "socket:41:198 socketpair:53:199": sockets,
         "ioctl:16:29": branch_on(

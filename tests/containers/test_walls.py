@@ -1,5 +1,6 @@
 """A container reaches nothing of the seller's, keeps to its limits, and ends with the node."""
 
+import errno
 import os
 import socket
 import subprocess
@@ -33,6 +34,10 @@ trio.run(main)
 FILL = "\nfor _ in range(60): f.write(b'x' * 2**20)"
 MEMORY, DISK = {"memory_bytes": 48 * MIB}, {"disk_bytes": 8 * MIB}
 EXCESSES = {
+    "allocations": (
+        "for n in 'abc': f = open(n, 'w'); os.posix_fallocate(f.fileno(), 0, 4 << 20)",
+        DISK,
+    ),
     "heap": ("a = b'x' * 10**8", MEMORY),
     "children": ("os.fork(); os.fork(); a = b'x' * (20 << 20)", MEMORY),
     "private mappings": (
@@ -176,6 +181,20 @@ async def test_the_kernel_bounds_processes_between_polls(tmp_path):
     source = "for i in $(seq 60); do sleep infinity & done; echo all"
     async with start(tmp_path, shell(source), limits=Limits(processes_max=8)) as (_, output):
         assert b"all" not in await output.receive_some()
+
+
+@pytest.mark.parametrize(("path", "limit"), [("a", DISK), ("/dev/shm/a", MEMORY)])
+async def test_fallocate_works_only_within_the_limits(tmp_path, path, limit):
+    allowed = [(0, MIB), (3, 1 << 33)]  # mode 3 punches a hole
+    refused = [(0, min(limit.values()) + 1), (0, 1 << 32), (1, MIB)]  # mode 1 hides the size
+    source = f"""
+        libc, file = ctypes.CDLL(None, use_errno=True), open({path!r}, "wb")
+        for mode, size in {allowed + refused}:
+            failed = libc.fallocate(file.fileno(), mode, ctypes.c_long(0), ctypes.c_long(size))
+            print(failed and ctypes.get_errno())
+    """
+    output = await run(tmp_path, python(source), limits=Limits(file_bytes_max=64 * MIB), **limit)
+    assert list(map(int, output.split())) == [0] * 2 + [errno.EOPNOTSUPP] * 3
 
 
 async def test_forked_pages_count_once(tmp_path):
