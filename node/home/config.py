@@ -328,7 +328,7 @@ class Storage(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             description="Maximum total size of the packages that the capability native installs"
             " for buyers. The least recently used environments are deleted first.",
         ),
-    ] = 10 * 1024 * _MIB
+    ] = 20 * 1024 * _MIB
     file_store_bytes_max: Annotated[
         int,
         Meta(

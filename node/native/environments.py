@@ -12,6 +12,7 @@ Buyers who may use the credentials of this machine's index share no folder with 
 
 import os
 import re
+import shutil
 import stat
 import time
 from collections import Counter
@@ -39,6 +40,9 @@ ENTRIES_MAX = 500_000
 BYTECODE_BYTES_MAX = 256 << 20
 _BYTECODE_ENTRIES_MAX = ENTRIES_MAX // 25
 DOWNLOADS_MAX = 6
+_SMALL_CACHE_BYTES = 10 << 30
+_HEADROOM_BYTES = 5 << 30
+"""The free space that a cache above `_SMALL_CACHE_BYTES` leaves, for the next build's downloads."""
 Fill = Callable[[Path], Awaitable[None]]
 """Fills the given empty folder. The folder two levels above it is for temporary files."""
 _ENTRY_NAME = re.compile(r"[0-9a-f]{64}(-[0-9a-f]*)?")  # DIGEST, or DIGEST-BUYER for bytecode
@@ -355,7 +359,10 @@ class Environments:
         """
         entries = self._entries
         bytes_max = self.bytes_max - python_downloads.count_bytes(self._pythons)
-        while sum(entry.size for entry in entries.values()) + more_bytes > bytes_max:
+        while True:
+            size = sum(entry.size for entry in entries.values()) + more_bytes
+            if size <= bytes_max and not self._crowds_disk(size):
+                return True
             linked = {part for entry in entries.values() for part in entry.parts}
             used = {
                 folder
@@ -367,11 +374,16 @@ class Environments:
             used_bytes = sum(entries[path].size for path in used & entries.keys())
             can_never_fit = more_bytes and used_bytes + more_bytes > bytes_max
             if not unused or can_never_fit:
-                return False
+                return size <= bytes_max
             path = min(unused, key=lambda path: entries[path].last_used_s)
             del entries[path]
             await _discard(path)
-        return True
+
+    def _crowds_disk(self, size: int) -> bool:
+        """Whether a cache of this size should give up unused folders, although the quota holds."""
+        if size <= _SMALL_CACHE_BYTES or not self._folder.exists():
+            return False
+        return shutil.disk_usage(self._folder).free < _HEADROOM_BYTES
 
 
 def _has_private_mirror() -> bool:
