@@ -44,6 +44,23 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: "3.13"
-      - run: sh install.sh
+      - name: Install with only Apple's Python and tools
+        run: PATH=/usr/bin:/bin:/usr/sbin:/sbin sh install.sh
+      - name: Start a launchd agent, and remove it in both ways
+        run: |
+          export PATH="$HOME/.local/bin:$PATH"
+          agent=$HOME/Library/LaunchAgents/econode.plist
+          econode up --service --no-share --listen /ip4/127.0.0.1/tcp/4710
+          plutil -lint "$agent"
+          econode status
+          econode down --no-service
+          test ! -e "$agent"
+          econode up --service
+          econode down
+          sh install.sh --uninstall
+          test ! -e "$agent"
       - run: make setup-dev
-      - run: .venv/bin/python -m pytest tests/system/test_other_systems.py
+      - run: sh requirements/install.sh native
+      - run: >-
+          .venv/bin/python -m pytest tests/system/test_other_systems.py
+          tests/serving/test_memory_watch.py tests/features/pool/test_own_checks.py
