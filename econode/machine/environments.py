@@ -295,10 +295,12 @@ def lock_installed(versions: Mapping[str, str], python: str, machine: str, syste
     return Lock(python.rpartition(".")[0], machine, tuple(packages)).encode()
 
 
-def find_dependencies(lock: Lock, python: str, installed: Collection[str]) -> dict[str, str]:
+def find_dependencies(
+    lock: Lock, needs: Sequence[str], python: str, installed: Collection[str]
+) -> dict[str, str]:
     """The versions of the packages that a lock needs on its platform, besides those `installed`.
 
-    The version is empty if the package has no wheel. Raises Error.
+    `needs` are further requirements. A version is empty if the package has no wheel. Raises Error.
     """
     # PyTorch's builds are in an index of their own, and their dependencies are installed.
     pins = {x.name: x.version for x in lock.packages if not list_torch_options(x.name, x.version)}
@@ -308,6 +310,7 @@ def find_dependencies(lock: Lock, python: str, installed: Collection[str]) -> di
     with tempfile.TemporaryDirectory(prefix="econode-lock-") as folder:
         # As overrides, the installed versions stay even if they contradict each other.
         Path(folder, "pins.txt").write_text(requirements)
+        requirements = "\n".join([requirements, *needs])
         command += [f"--overrides={folder}/pins.txt", f"--excludes={folder}/without.txt"]
         command += ["-o", f"{folder}/resolved.txt"]
         while True:

@@ -82,7 +82,7 @@ _TOOL_SETTINGS = re.compile(
 """Hidden names that tools obey. Other hidden names count as state, which is held as well."""
 _CODE_NAME = re.compile(
     r"""^[~-] | [$`] | ^econode(\.toml|-results)$
-    | ^(uv|poetry|pixi|pdm|cargo|yarn|renv|flake|composer)\.lock$
+    | ^(uv|poetry|pixi|pdm|cargo|yarn|renv|flake|composer)\.lock$ | \.py\.lock$
     | ^((gnu)?make|just|docker|container|rake|gem|pip|snake|vagrant|jenkins|proc|brew|tilt)file\b
     | ^(agents?|claude|gemini|qwen|crush|warp|skill|conventions|copilot-instructions)
         (\.\w+)?\.md$

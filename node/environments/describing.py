@@ -133,16 +133,18 @@ def _lock(python: _Python, installed: InstalledPackages, machine: str) -> list[s
 
     def compute(_: Watch) -> list[str]:
         lock = decode_lock(lock_installed(installed.versions, version, machine, python.system))
-        if not (python.is_foreign(machine) and lock.packages):
+        if not python.is_foreign(machine):
             return [lock.encode().decode()]
-        added = find_dependencies(lock, version, installed.list_names())
+        needs = installed.list_conditional_needs({package.name for package in lock.packages})
+        added = find_dependencies(lock, needs, version, installed.list_names())
         more = decode_lock(lock_installed(added, version, machine, python.system))
         return [lock._replace(packages=lock.packages + more.packages).encode().decode(), *added]
 
     command, settings = package_index.make_command("compile", version, machine)
     index = sorted((name, value) for name, value in settings.items() if name.startswith("UV_"))
     platform = (python.system, python.machine)
-    key = (installed.versions, installed.list_names(), platform, command, index)
+    unindexed_needs = installed.list_conditional_needs(installed.versions)
+    key = (installed.versions, installed.list_names(), unindexed_needs, platform, command, index)
     return get_or_compute(key, compute)
 
 

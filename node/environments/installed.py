@@ -6,7 +6,7 @@ import json
 import os
 import re
 from base64 import urlsafe_b64encode
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
@@ -16,6 +16,7 @@ from node.environments.memo import Watch
 
 _METADATA = ("METADATA", "entry_points.txt", "top_level.txt", "direct_url.json", "RECORD", "WHEEL")
 _OUTSIDE = "outside the folder; --include sends it"
+_CONDITIONAL_NEED = re.compile(r"(?m)^Requires-Dist: (\w[^@;\n]*;.*)")
 _COMPILED = re.compile(r"\.(so|dylib)(\.[0-9]+)*$")
 
 
@@ -63,6 +64,12 @@ class InstalledPackages:
         self.scripts: dict[str, str] = {}
         self.left_out: dict[str, str] = {}
         """The reason for each package or path that a seller cannot reproduce."""
+
+    def list_conditional_needs(self, locked: Collection[str]) -> list[str]:
+        """The requirements of the other packages that hold only on some platforms."""
+        texts = (_read(info / "METADATA") for x, info in self.infos.items() if x not in locked)
+        needs = (need for text in texts for need in _CONDITIONAL_NEED.findall(text))
+        return sorted(need for need in needs if "extra" not in need.partition(";")[2])
 
     def list_names(self) -> list[str]:
         return sorted({*self.infos, *self._conda_names})
@@ -138,8 +145,12 @@ class InstalledPackages:
         """A package's files; None if they are unknown, or compiled for another system."""
         info = self.infos[name]
         record = _read_record(info)
-        if not record or (is_foreign and any(map(_COMPILED.search, record))):
+        tag = _read_field(_read(info / "WHEEL"), "Tag")
+        is_compiled = not tag.endswith("-any") or any(map(_COMPILED.search, record))
+        if not record or (is_foreign and is_compiled):
             return None
+        if any(file.startswith("..") and "/bin/" not in file for file in record):
+            self.left_out[f"data files of {name}"] = "outside site-packages"
         # direct_url.json may hold the password of a repository.
         files = [
             file

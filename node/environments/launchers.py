@@ -39,6 +39,7 @@ _LAUNCHERS = {
 _ACTIVATING = ("PATH", "VIRTUAL_ENV", "CONDA_PREFIX")
 _PRINT_VARIABLES = "import json, os; print(); print(json.dumps(dict(os.environ)))"
 _INLINE_METADATA = re.compile(rb"(?m)^# /// script\s*$")
+_PROJECT_FLAGS = ("--no-project", "--no-sync", "--dev", "--no-dev", "--no-default-groups")
 _SCRIPT_FLAGS = ("-s", "--script")
 _UNSUPPORTED_TASK_FIELDS = ("depends_on", "args", "env", "default_environment", "clean_env")
 
@@ -60,6 +61,8 @@ def resolve(argv: Sequence[str], say: Callable[[str], None]) -> Resolved | None:
         command = ["python", "-m", *command[1:]]
     if not command:
         return None
+    if any("{" in word for word in (*options, command[0])):  # each input of --each may differ
+        return None
     if command[0].startswith("-"):
         say(f"`{name} run {command[0]}` cannot be prepared here, so the partner needs {name}")
         return None
@@ -74,7 +77,11 @@ def resolve(argv: Sequence[str], say: Callable[[str], None]) -> Resolved | None:
         command = _expand_task(argv[0], command, variables, say)
     if name not in ("uv", "poetry"):  # an active virtual environment must not hide conda's
         variables["VIRTUAL_ENV"] = ""
-    return Resolved(command, {name: variables.get(name, "") for name in _ACTIVATING})
+    if name == "uv" and os.getenv("UV_ENV_FILE"):
+        say("the variables in UV_ENV_FILE do not go along; give them by --env")
+    prefix = variables.get("CONDA_PREFIX")
+    activated = [key for key, value in variables.items() if prefix and prefix in value]
+    return Resolved(command, {key: variables.get(key, "") for key in (*_ACTIVATING, *activated)})
 
 
 def _split(words: Sequence[str], known: _Options) -> tuple[list[str], list[str]]:
@@ -103,7 +110,10 @@ def _run(command: list[str]) -> str:
 
 def _prepare_script(uv: str, options: list[str], script: str) -> dict[str, str]:
     """Have uv make the environment of a script with inline dependencies (PEP 723)."""
-    options = [option for option in options if option not in ("--no-project", "--no-sync")]
+    if "--active" in options:  # `uv sync` would uninstall the active environment's other packages
+        detail = "--active cannot be prepared for a script with inline dependencies"
+        raise Problem("invalid-request", detail, remedy="leave that option out")
+    options = [option for option in options if option not in _PROJECT_FLAGS]
     _run([uv, "sync", *options, "--script", script])
     scripts = Path(_run([uv, "python", "find", "--script", script]).strip()).parent
     return {

@@ -22,8 +22,12 @@ run_in_place() {
     run:*) exec "$@" ;;
     esac
 }
-[ $# = 0 ] || run_in_place "$@"
-for uv in /usr/local/bin/uv /usr/bin/uv; do
+project=$PWD
+while [ -n "$project" ] && [ ! -e "$project/pyproject.toml" ]; do project=${project%/*}; done
+if [ $# != 0 ] && { [ -z "$project" ] || [ "$project/.venv" = "$VIRTUAL_ENV" ]; }; then
+    run_in_place "$@"
+fi
+for uv in /run/tools/bin/uv /usr/local/bin/uv /usr/bin/uv; do
     [ -x $uv ] && exec $uv "$@"
 done
 echo "econode: 'uv $*' needs uv itself; put it first, as in: econode exec -- uv run ..." >&2

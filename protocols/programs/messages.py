@@ -18,7 +18,7 @@ from protocols.compression import expand, read_plain_size
 FEATURE = "commands"
 WARE = hashlib.sha256(b"econode/commands/1").digest()
 """The id under which sellers offer to run commands."""
-REVISION = 1
+REVISION = 2
 """What this release understands. Release 0.4.0 has revision 0, and ignores later fields."""
 SHARED_BYTES_MIN, SHARED_FILES_MAX = 64 << 20, 100
 """The least size and the most number of files that the commands of one `--each` share read-only,
@@ -54,7 +54,7 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     From `revision` 1 on, the command starts in the relative `working_folder`. `included` is the
     recipe of a further manifest. Each of `mounts` shows one of its paths read-only at a target,
     which may begin with `~/`. `zone_rule` replaces the variable TZ if the seller lacks that zone.
-    `tools` describes a second environment, whose programs come after those of the first.
+    From revision 2 on, `tools` describes a second environment, which comes later on the PATH.
     """
 
     job: bytes

@@ -54,17 +54,29 @@ def test_another_processor_gets_the_same_versions_and_its_own_dependencies(buyer
     other = "aarch64" if MACHINE == "x86_64" else "x86_64"
     buyer.install("tool")
     buyer.install("pure").unlink()
+    with (buyer.site / "pure-1.dist-info/METADATA").open("a") as metadata:
+        metadata.write(f"Requires-Dist: last; platform_machine == '{other}'\n")
     buyer.install("built", files={"built.so": ""}).unlink()
     buyer.install("fast").unlink()
     needs = ["tool>=2", "pure", *(f"{x}; platform_machine == '{other}'" for x in ("more", "gone"))]
     wheel = write_wheel(buyer.index, "fast", "1", None, needs, f"py3-none-manylinux_2_17_{other}")
-    for name in ("fast", "tool", "more"):
+    for name in ("fast", "tool", "more", "last"):
         write_wheel(buyer.index, name, "2")
     packages = decode_description(buyer.capture(machine=other)).read_lock().packages
-    assert [package[:2] for package in packages] == [("fast", "1"), ("more", "2"), ("tool", "1")]
+    assert [package[:2] for package in packages] == [
+        ("fast", "1"),
+        ("last", "2"),
+        ("more", "2"),
+        ("tool", "1"),
+    ]
     assert packages[0].hashes == (hashlib.sha256(wheel.read_bytes()).hexdigest(),)
     assert list(buyer.carried) == ["pure"]
-    for difference in (f"Linux on {other}", "only there: more 2", "gone (needed", "built 1 (no"):
+    for difference in (
+        f"Linux on {other}",
+        "only there: last 2, more 2",
+        "gone (needed",
+        "built 1 (no",
+    ):
         assert difference in str(buyer.warnings)
 
 

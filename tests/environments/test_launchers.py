@@ -6,7 +6,9 @@ import subprocess
 
 import pytest
 
+from econode.project.file_kinds import FileKind, classify
 from node.environments.launchers import resolve
+from node.environments.uv_stand_in import SCRIPT
 from node.problem import Problem
 
 TASKS = [{"name": "greet", "cmd": "echo hello"}, {"name": "all", "depends_on": ["greet"]}]
@@ -60,3 +62,20 @@ def test_a_task_of_pixi_gets_its_arguments_as_text():
 def test_what_cannot_be_prepared_is_refused(typed, cause):
     with pytest.raises(Problem, match=cause):
         resolve(typed.split(), print)
+
+
+def test_a_partner_cannot_plant_the_lock_that_uv_obeys_here():
+    assert classify("runs/train.py.lock") is FileKind.CODE
+
+
+@pytest.mark.parametrize(("folder", "is_run"), [(".", True), ("plain", True), ("other", False)])
+def test_the_stand_in_for_uv_serves_only_its_own_project(tmp_path, folder, is_run):
+    for name in ("pyproject.toml", "plain/data", "other/pyproject.toml"):
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).touch()
+    script = SCRIPT.replace("/bin/uv", "/bin/absent")
+    variables = {"VIRTUAL_ENV": f"{tmp_path}/.venv", "PATH": os.defpath}
+    done = subprocess.run(
+        ["sh", "-c", script, "uv", "run", "true"], cwd=tmp_path / folder, env=variables
+    )
+    assert (done.returncode == 0) == is_run

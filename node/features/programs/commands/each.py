@@ -99,7 +99,9 @@ class EachRunner:
         self._display = launch.display
         self._cores = launch.options.cores or 1
         self._items = [Item(number, text) for number, text in enumerate(texts, 1)]
-        command = repr((list(self._options.argv), sorted(self._options.variables.items())))
+        options = launch.options
+        argv = list(options.typed_argv or options.argv)
+        command = repr((argv, sorted(options.variables.items()), *options.tools))
         self._history_topic = f"job each {hashlib.sha256(command.encode()).hexdigest()}"
         self._cleanup = ExitStack()
         self._history = self._cleanup.enter_context(closing(History(os.getcwd())))

@@ -21,6 +21,12 @@ from protocols.programs.manifest import Entry, Kind, list_parents
 _FOLDER = b".packages"
 """The folder of the carried packages in the manifest of included files."""
 _TARGET = "/run/carried"
+_PATH_FILE = (
+    "import site, sys;"
+    " first = [path.endswith('site-packages') for path in sys.path].index(True);"
+    f" sys.path.insert(first, {_TARGET!r}); site.addsitedir({_TARGET!r})\n"
+)
+"""Puts the carried files first among the packages, since they are those on the buyer's disk."""
 _NOTICE_SECONDS = 2.0
 
 
@@ -120,7 +126,7 @@ def _has_secret_name(file: bytes) -> bool:
 def _add_packages(description: bytes, packages: list[CarriedPackage]) -> bytes:
     """Let the environment's Python find the carried packages, and give it their scripts."""
     fields = json.loads(description)
-    fields.setdefault("files", {})["carried.pth"] = f"import site; site.addsitedir({_TARGET!r})\n"
+    fields.setdefault("files", {})["carried.pth"] = _PATH_FILE
     for package in packages:
         fields.setdefault("scripts", {}).update(package.scripts)
     return json.dumps(fields, ensure_ascii=False, separators=(",", ":")).encode()

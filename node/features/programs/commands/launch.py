@@ -48,6 +48,7 @@ from node.text.quantities import format_count
 from protocols.programs.manifest import list_parents
 from protocols.programs.messages import REVISION, Done, Forget, Order, Probe
 
+_REVISION_OF_TOOLS = 2
 _PROBE_SECONDS = 15.0
 _TOO_OLD = "its release is too old for {}; its owner can upgrade"
 _OUTSIDE_INCLUDES = "--include outside the project"
@@ -173,7 +174,7 @@ class Launch:
         self._revisions[bid.peer] = seller.with_timeout(_PROBE_SECONDS).ask(probe, Done).revision
         if not self._revisions[bid.peer] and self.consent.make_scope(()).list_outside_includes():
             raise seller.make_problem(_TOO_OLD.format(_OUTSIDE_INCLUDES))
-        if not self._revisions[bid.peer] and self.options.tools:
+        if self._revisions[bid.peer] < _REVISION_OF_TOOLS and self.options.tools:
             raise seller.make_problem(_TOO_OLD.format("--with"))
 
     def _capture_widest(self, bid: CommandBid) -> Captured:
@@ -292,7 +293,7 @@ class Launch:
     def upload_surroundings(self, seller: Seller) -> bytes:
         """Clear the seller's cache if asked, and send the included files. Returns their recipe."""
         shipment = self.shipment
-        is_current = self._revisions[seller.peer] >= REVISION
+        is_current = self._revisions[seller.peer] > 0
         if self.options.has_fresh_cache and is_current:
             seller.ask(Forget(shipment.scope.root, is_cache_only=True), Done)
         if including.list_mounts(shipment) and not is_current:

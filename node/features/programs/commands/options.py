@@ -33,6 +33,8 @@ class Options:
     home: Path | None
     tools: Sequence[str] = ()
     """The arguments of --with."""
+    typed_argv: Sequence[str] = ()
+    """The command with its launcher, if `argv` has lost one."""
 
 
 def parse_memory(text: str | None, source: str = "--memory") -> int:

@@ -81,7 +81,7 @@ def _resolve_launcher(options: Options, display: Display) -> Options:
     if (resolved := resolve(options.argv, display.print_status)) is None:
         return options
     os.environ.update(resolved.variables)  # for the capture, and for the runs of --each here
-    return replace(options, argv=resolved.argv)
+    return replace(options, argv=resolved.argv, typed_argv=options.argv)
 
 
 def _apply_settings(options: Options, consent: Consent) -> Options:
