@@ -2,31 +2,16 @@
 
 import json
 from collections.abc import Callable, Mapping, Sequence
-from typing import NamedTuple
 
 from econode.errors import Error
 from econode.project.environment_secrets import Secrets, is_secret_variable
+from node.environments.captured import Captured, CarriedPackage
 from node.environments.choosing import choose
 from node.environments.memo import Watch, get_or_compute
 from node.problem import Problem
 
 _RELEVANT = ("PATH", "HOME", "PYTHON", "PYENV_", "ASDF_", "UV_", "PIP_", "CONDA_CHANNEL")
 """The beginnings of the names of the variables that can change a description."""
-
-
-class CarriedPackage(NamedTuple):
-    """An installed package that no index has. Its `files` are relative to its `site` folder."""
-
-    site: str
-    files: list[str]
-    scripts: dict[str, str]
-
-
-class Captured(NamedTuple):
-    """`description` is empty if there is nothing to bring. It lacks the packages in `carried`."""
-
-    description: bytes
-    carried: dict[str, CarriedPackage]
 
 
 def capture(

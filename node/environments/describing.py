@@ -11,7 +11,7 @@ from econode.errors import Error
 from econode.machine import package_index
 from econode.machine.environments import decode_lock, find_dependencies, lock_installed
 from node.environments import uv_stand_in
-from node.environments.capturing import CarriedPackage
+from node.environments.captured import CarriedPackage
 from node.environments.choosing import Choice
 from node.environments.conda_records import add_conda
 from node.environments.description import (

@@ -11,7 +11,7 @@ from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
 from econode.machine.environments import normalize
-from node.environments.capturing import CarriedPackage
+from node.environments.captured import CarriedPackage
 from node.environments.memo import Watch
 
 _METADATA = ("METADATA", "entry_points.txt", "top_level.txt", "direct_url.json", "RECORD", "WHEEL")

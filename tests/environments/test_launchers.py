@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from econode.project.file_kinds import FileKind, classify
+from econode.project.file_kinds import FileKind, _classify_name
 from node.environments.launchers import resolve
 from node.environments.uv_stand_in import SCRIPT
 from node.problem import Problem
@@ -65,7 +65,7 @@ def test_what_cannot_be_prepared_is_refused(typed, cause):
 
 
 def test_a_partner_cannot_plant_the_lock_that_uv_obeys_here():
-    assert classify("runs/train.py.lock") is FileKind.CODE
+    assert _classify_name("train.py.lock") is FileKind.CODE
 
 
 @pytest.mark.parametrize(("folder", "is_run"), [(".", True), ("plain", True), ("other", False)])

@@ -10,7 +10,8 @@ from dataclasses import dataclass, field
 
 from econode.errors import Error
 from econode.project.filtering import Omission, judge_name
-from node.environments.capturing import Captured, CarriedPackage, capture
+from node.environments.captured import Captured, CarriedPackage
+from node.environments.capturing import capture
 from node.features.programs.commands.display import Display
 from node.features.programs.commands.options import Options
 from node.folders.project import Project

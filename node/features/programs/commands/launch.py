@@ -15,7 +15,7 @@ from node.commands.accounts import resolve_recipient
 from node.commands.common import make_printable, shorten
 from node.commands.naming import find_peer, get_noted_home
 from node.commands.sharing_words import format_peer_name
-from node.environments.capturing import Captured
+from node.environments.captured import Captured
 from node.features.jobs import routes as job_routes
 from node.features.jobs.schemas import (
     NAME_CHARS_MAX,
