@@ -28,7 +28,7 @@ install_locked() {
 }
 
 # Prints the system's Python of the same version if $1 was built without optimisations, as pyenv's
-# are. Python code then takes about a third less time.
+# are.
 prefer_optimised() {
     system=$("$1" -I -c 'import sys, sysconfig
 is_optimised = "--enable-optimizations" in sysconfig.get_config_var("CONFIG_ARGS")

@@ -61,7 +61,7 @@ def test_a_script_a_detached_make_and_ffmpeg_run_as_the_guide_shows(desk, tmp_pa
 
 
 def test_own_machines_join_take_the_ledger_and_are_removed_as_the_guide_shows(desk):
-    invite, join, list_own, remove, leave = list_shown(ROOT / "docs" / "machines.md")
+    invite, join, list_own, remove, reinstate, leave = list_shown(ROOT / "docs" / "machines.md")
 
     def start(name, command):
         desk.home = desk.folder / name
@@ -85,6 +85,7 @@ def test_own_machines_join_take_the_ledger_and_are_removed_as_the_guide_shows(de
     wait_until(lambda: lists(server) and lists(lost), "both machines")
 
     desk.type(remove.replace("PEERID", lost))
+    desk.type(reinstate.replace("PEERID", server))  # no change, since it belongs
     desk.type(leave.replace("PEERID", server))
 
     def is_member():
