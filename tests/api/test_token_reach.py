@@ -1,4 +1,4 @@
-"""What each kind of token reaches: every declared route, on each port and as each WebSocket.
+"""The routes, ports and WebSockets that each kind of token can reach.
 
 Every request has too long a query. The guard checks the length after the right, so 414 means that
 the token was let in, and no handler runs.

@@ -3,6 +3,7 @@
 import hashlib
 import json
 import subprocess
+from types import SimpleNamespace
 
 import pytest
 
@@ -11,6 +12,9 @@ from econode.machine.package_index import MACHINE
 from econode.pool.capture import modules
 from econode.pool.capture.locking import Locker
 from node.environments.description import decode_description
+from node.features.programs.commands.environment import EnvironmentPacker
+from node.features.programs.commands.launch import Launch
+from node.folders.consent import Consent
 from node.problem import Problem
 from tests.environments.samples import make_descriptions
 from tests.features.native.wheels import write_wheel
@@ -111,3 +115,17 @@ def test_an_executor_warns_of_another_build(index, monkeypatch):
 def test_invalid_descriptions_are_refused(change):
     with pytest.raises(Error, match="invalid"):
         decode_description(json.dumps(json.loads(make_descriptions()[0]) | change).encode())
+
+
+def test_a_probe_describes_an_outside_package_only_after_the_users_yes(buyer, tmp_path):
+    (tmp_path / "library").mkdir()
+    buyer.install_editable("outer", tmp_path / "library")
+    (buyer.folder / "econode.toml").write_text('include = ["../library"]')
+    consent = Consent(bytes(buyer.folder))
+    options = SimpleNamespace(argv=["python"], variables=buyer.variables)
+    packer = EnvironmentPacker(options, SimpleNamespace(print_status_once=print))
+    launch = SimpleNamespace(consent=consent, _packer=packer)
+    bid = SimpleNamespace(peer="bob", machine=MACHINE)
+    assert b"outer.pth" not in Launch._capture_widest(launch, bid).description
+    consent.record(["bob"], consent.proposed, is_agreed=True)
+    assert b"outer.pth" in Launch._capture_widest(launch, bid).description

@@ -208,7 +208,4 @@ def cancel_needless(state: State) -> None:
 def _is_needed(pack: Pack) -> bool:
     if pack.checks:
         return any(check.is_open for check in pack.checks)
-    for item in pack.items:  # noqa: SIM110 - `any` is slower, and each sweep asks for every pack
-        if item.stage is not Stage.ENDED or item.check:
-            return True
-    return False
+    return any(item.stage is not Stage.ENDED or item.check for item in pack.items)

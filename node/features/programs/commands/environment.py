@@ -33,7 +33,8 @@ _NOTICE_SECONDS = 2.0
 
 @dataclass
 class Environment:
-    """What one seller gets. `locations` has this machine's path of each file in `entries`."""
+    """The environment for one seller. `entries` are the files of the carried packages, and
+    `locations` their paths on this machine."""
 
     description: bytes
     tools: bytes

@@ -178,8 +178,13 @@ class Launch:
             raise seller.make_problem(_TOO_OLD.format("--with"))
 
     def _capture_widest(self, bid: CommandBid) -> Captured:
-        """The environment for a seller, if the user agrees to all that is proposed."""
-        return self._packer.capture(self.consent.make_scope(self.consent.proposed), bid.machine)
+        """The environment for a seller, with the project's widest root.
+
+        A probe sends this before any question, so outside folders count only once agreed to.
+        """
+        roots = [extra for extra in self.consent.proposed if extra.kind is ExtraKind.ROOT]
+        agreed = self.consent.find_scope([bid.peer]).extras
+        return self._packer.capture(self.consent.make_scope([*roots, *agreed]), bid.machine)
 
     def _may_travel(self, program: str) -> bool:
         """Whether a program is a file of the project, or an included one."""
