@@ -376,7 +376,10 @@ class JobShown(TypedDict):
     `machines`; `held` is what the `open_tasks` and the direct calls under way may still cost. In
     the state `stopped`, no task is open and the program has been silent for a minute. `reason` says
     why an input or a task last failed, and `waits` why a running job does not get on. `left_ms`
-    assumes the present attempt's speed. `notes` are those of the program's last report."""
+    assumes the present attempt's speed. `notes` are those of the program's last report.
+
+    `run_state` is the finer state of an `exec`, as last heard from its seller. A detached one that
+    has ended is `unfetched` until its files are at home."""
 
     id: str
     name: str
@@ -398,6 +401,10 @@ class JobShown(TypedDict):
     machines: list[JobMachine]
     notes: list[str]
     command: JobCommand | None
+    run_state: (
+        Literal["ended", "frozen", "preparing", "queued", "receiving", "released", "running"] | None
+    )
+    unfetched: bool
 
 
 class JobPage(TypedDict):

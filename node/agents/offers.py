@@ -190,7 +190,8 @@ class Offers:
 
     def resize(self, settings: Config) -> None:
         """Offer the cores and memory of these new settings."""
-        self.resources = self._executor.admission.resources = read_resources(settings)
+        self.resources = read_resources(settings)
+        self._executor.admission.resize(self.resources)
         self.note_change()
 
     def post_price(self, capability: bytes, second_price: int) -> None:

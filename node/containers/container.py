@@ -12,14 +12,16 @@ import trio
 from econode.selling.calling import RunFailed, make_timeout_failure
 from node.containers import granted_folders, proxy
 from node.containers.bubblewrap import Bubblewrap
-from node.containers.cores import reserve_cpus
+from node.containers.cores import CpuLease
 from node.containers.disk import DiskQuota
 from node.containers.layout import Layout
 from node.containers.processes import PROCESS_GONE_ERRORS, Processes
 from node.containers.spec import Spec
 from node.containers.usage import Usage
+from node.machine.held_time import HeldTime
 from node.machine.priority import Priority, apply_priority
 from node.native import folders
+from node.work.throttle import pin_threads
 
 START_SECONDS_MAX = 60.0
 _POLL_S = 0.1
@@ -41,8 +43,15 @@ class Container:
     """A running command. Its limits are enforced, and its proxy answers, only during `wait`."""
 
     def __init__(
-        self, spec: Spec, bubblewrap: Bubblewrap, processes: Processes, disk: DiskQuota
+        self,
+        spec: Spec,
+        bubblewrap: Bubblewrap,
+        processes: Processes,
+        disk: DiskQuota,
+        lease: CpuLease,
     ) -> None:
+        self._lease = lease
+        self._pinned_cpus = frozenset[int]()
         self._spec = spec
         self._bubblewrap = bubblewrap
         self._processes = processes
@@ -64,6 +73,19 @@ class Container:
     def cpu_s(self) -> float:
         return self._usage.cpu_s
 
+    def count_runnable(self) -> int:
+        return self._usage.runnable
+
+    def read_cpus(self) -> frozenset[int]:
+        return self._lease.read_cpus()
+
+    def _follow_lease(self) -> None:
+        """Move the processes if the container's CPUs have changed."""
+        if self._spec.is_pinned and (cpus := self.read_cpus()) != self._pinned_cpus:
+            self._pinned_cpus = cpus
+            for _ in range(2):  # processes may fork meanwhile
+                pin_threads(HeldTime(self.pid, 1).list_thread_ids(), cpus)
+
     def kill(self) -> None:
         if not self._has_ended:
             self._processes.kill()
@@ -76,7 +98,10 @@ class Container:
         self._frozen_at_cpu_s = None
         if is_frozen:
             self._stop_all()
+            self._lease.release()
             return
+        self._lease.hold()
+        self._follow_lease()
         # Children resume first, so that a shell does not see its job stopped.
         for pid in sorted(self._processes.list_ids(), reverse=True):
             self._processes.send_signal(pid, signal.SIGCONT)
@@ -155,6 +180,8 @@ class Container:
                 raise make_timeout_failure(self._spec.limits.wall_s)
             if self._is_frozen:
                 self._keep_frozen()
+            else:
+                self._follow_lease()
 
     def _keep_frozen(self) -> None:
         self._stop_all()
@@ -216,8 +243,12 @@ async def _start(spec: Spec, streams: Sequence[int], stack: AsyncExitStack) -> C
     if spec.cores < 1:
         raise RunFailed("crashed", f"expected at least 1 core, got {spec.cores}")
     cpus = spec.priority.cpus
+    own_count = 1 if spec.borrows else spec.cores
+    lease = CpuLease(own_count if spec.is_pinned else 0, cpus, spec.borrows)
+    lease.hold()
+    stack.callback(lease.release)
     if spec.is_pinned:
-        cpus = stack.enter_context(reserve_cpus(spec.cores, cpus))
+        cpus = tuple(sorted(lease.read_cpus()))
     cleanup = ExitStack()
     stack.push_async_callback(_close_in_thread, cleanup)
     layout, disk = await trio.to_thread.run_sync(_prepare, spec, cpus, cleanup)
@@ -226,7 +257,7 @@ async def _start(spec: Spec, streams: Sequence[int], stack: AsyncExitStack) -> C
     init_pid = await bubblewrap.wait_ready()
     cleanup.callback(_reap, init_pid)
     processes = Processes(init_pid, cleanup)
-    container = Container(spec, bubblewrap, processes, disk)
+    container = Container(spec, bubblewrap, processes, disk, lease)
     stack.push_async_callback(container.end)
     # Once process 1 sleeps, it has asked the kernel to kill it with its parent.
     await _poll_until(lambda: processes.read(_INIT_PID).state == b"S")

@@ -3,8 +3,7 @@
 import os
 import re
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 from pathlib import Path
 
 _CONTAINERS_BY_CPU = Counter[int]()
@@ -20,19 +19,39 @@ def _rank_in_core(cpu: int) -> int:
     return 0 if first_sibling == str(cpu) else 1
 
 
-@contextmanager
-def reserve_cpus(count: int, permitted: Sequence[int]) -> Iterator[tuple[int, ...]]:
-    """Hold the `count` least used CPUs of `permitted`, or of the node's if that is empty."""
-    cpus = sorted(permitted or os.sched_getaffinity(0))
-    first = os.getpid() % len(cpus)  # several nodes on one machine should not all begin with 0
-    cpus = cpus[first:] + cpus[:first]
-    cpus.sort(key=lambda cpu: (_CONTAINERS_BY_CPU[cpu], _rank_in_core(cpu)))
-    taken = tuple(cpus[:count])
-    _CONTAINERS_BY_CPU.update(taken)
-    try:
-        yield taken
-    finally:
-        _CONTAINERS_BY_CPU.subtract(taken)
+class CpuLease:
+    """A container's `count` CPUs among the `permitted` ones, or among the node's if that is empty.
+
+    One that `borrows` may also use those that no container holds.
+    """
+
+    def __init__(self, count: int, permitted: Sequence[int], borrows: bool = False) -> None:
+        self._count = count
+        self._borrows = borrows
+        cpus = sorted(permitted or os.sched_getaffinity(0))
+        first = os.getpid() % len(cpus)  # several nodes on one machine should not all begin with 0
+        self._permitted = sorted(cpus[first:] + cpus[:first], key=_rank_in_core)
+        self._own: list[int] = []
+        self._is_held = False
+
+    def hold(self) -> None:
+        """Take the least used CPUs, and preferably the earlier ones again."""
+        if not self._is_held:
+            ranked = sorted(
+                self._permitted, key=lambda cpu: (_CONTAINERS_BY_CPU[cpu], cpu not in self._own)
+            )
+            self._own = ranked[: self._count]
+            _CONTAINERS_BY_CPU.update(self._own)
+            self._is_held = True
+
+    def release(self) -> None:
+        if self._is_held:
+            _CONTAINERS_BY_CPU.subtract(self._own)
+            self._is_held = False
+
+    def read_cpus(self) -> frozenset[int]:
+        idle = (cpu for cpu in self._permitted if not _CONTAINERS_BY_CPU[cpu])
+        return frozenset([*self._own, *idle] if self._borrows else self._own)
 
 
 def render_cpu_files(count: int, cpus: Sequence[int]) -> dict[str, str]:

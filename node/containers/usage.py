@@ -33,6 +33,8 @@ class Usage:
         self._processes = processes
         self.memory_bytes = 0
         self.cpu_s = 0.0
+        self.runnable = 0
+        """The number of processes that ran or waited for a core at the last poll."""
         self.unlinked_files = UnlinkedFiles({}, {}, {})
         self._last_processes: dict[tuple[int, int], Process] = {}
         self._denials = Counter[int]()
@@ -46,6 +48,7 @@ class Usage:
         limits = self._spec.limits
         processes = list(self._processes.list_all())
         self._update_cpu_time(processes)
+        self.runnable = sum(process.state == b"R" for process in processes)
         if sum(process.threads for process in processes if process.pid != 1) > limits.processes_max:
             message = f"{self._spec.subject} started too many processes and threads"
             raise make_limit_failure("crashed", message, "processes_max", limits)

@@ -49,6 +49,7 @@ FEATURES = (
     "pythons",
     "names",
     "sharing",
+    "runs",
     "programs",
     "partners",
     "returns",

@@ -45,6 +45,7 @@ HostName = Annotated[
 PortNumber = Annotated[int, Meta(ge=0, le=65_535)]
 NEW_HOME = {
     ("agent", "price_per_run_second"): 0.1,
+    ("limits", "command_wall_s"): 0,
     ("ledger", "retention_hours"): 7 * 24,
     ("storage", "blob_retention_hours"): 30 * 24,
     ("storage", "file_retention_hours"): 3 * 24,
@@ -255,9 +256,18 @@ class Limits(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             ge=0,
             le=30 * 86_400,
             description="Wall-clock seconds; a task's deadline or lease may end a run sooner. 0: a"
-            " day for a task, and 15 s for an actor's method.",
+            " day for a task, 15 s for an actor's method, and command_wall_s for a command.",
         ),
     ] = 0.0
+    command_wall_s: Annotated[
+        int,
+        Meta(
+            ge=0,
+            le=365 * 86_400,
+            description="The run time after which a guest's command gets TERM. It is killed a"
+            " minute later. 0: no limit.",
+        ),
+    ] = 86_400
     cpu_s: Annotated[
         int,
         Meta(

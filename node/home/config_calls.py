@@ -54,7 +54,7 @@ class Calls(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
         Meta(
             description="The most unspent cover in all tabs together."
             " One tab holds 1,000 credits at most, or that much for each slot of a seller of"
-            " functions or models."
+            " functions or models. The cover of detached commands counts only if you lower this."
         ),
     ] = 25_000
     fund_ahead: Annotated[

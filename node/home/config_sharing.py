@@ -98,6 +98,10 @@ class Sharing(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             description="PeerIds of accounts whose containers may use this machine's GPUs.",
         ),
     ] = ()
+    gpus_shared: Annotated[
+        bool,
+        Meta(description="Let commands without --gpus use all GPUs together, and reserve none."),
+    ] = False
     index: Annotated[
         _Accounts,
         Meta(

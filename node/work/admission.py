@@ -1,18 +1,18 @@
-"""Admission control for runs: checks the buyer, and waits for free memory, cores and GPUs."""
+"""Admission control for runs: checks the buyer, and drives the machine's queue."""
 
-from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager, contextmanager
 
 import trio
 from msgspec import UnsetType
 
-from crdt.facts.resources import Amounts, Needs, Resources, is_within, subtract
+from crdt.facts.resources import Amounts, Needs, Resources
 from econode.machine.machine_size import count_cores, read_memory_bytes
 from node.home.config import Config
 from node.machine.gpus import ASSIGNED_GPUS, list_gpus
 from node.work.context import RunContext
 from node.work.limits import read_limits
+from protocols.runs.queue import Claim, FairQueue
 
 _MEMORY_BITS = 5
 """Detected memory is rounded down to this many bits, so similar machines make equal offers."""
@@ -42,19 +42,11 @@ def _round_down(size: int) -> int:
     return size >> dropped << dropped
 
 
-@dataclass(slots=True, eq=False)
-class _Claim:
-    amounts: Amounts
-    granted: trio.Event = field(default_factory=trio.Event)
-    gpus: tuple[str, ...] = ()
-
-
 class Admission:
     """Admits the runs of one executor. `serves` says whether a capability is run for a buyer.
 
-    A run starts once the machine has the resources for it and for all earlier runs, including those
-    that still wait. So small runs cannot starve a large one. Runs that state no needs do not wait
-    here.
+    Commands, and the functions and tasks that state their needs, wait in one `queue`. Others do not
+    wait here.
     """
 
     def __init__(
@@ -64,11 +56,19 @@ class Admission:
         gpus: Sequence[str] = (),
     ) -> None:
         self.resources = resources or Resources()
+        self.queue = FairQueue(self.resources.amounts)
         self._serves = serves
-        self._claims: list[_Claim] = []
+        self._listeners: dict[Claim, Callable[[], None]] = {}
+        self._assigned_gpus: dict[Claim, tuple[str, ...]] = {}
+        self._is_gathering = False
         # Use the named GPUs first, then device numbers, up to the configured count.
         numbers = map(str, range(self.resources.gpus + len(gpus)))
         self._gpus = list(dict.fromkeys([*gpus, *numbers]))[: self.resources.gpus]
+
+    def resize(self, resources: Resources) -> None:
+        self.resources = resources
+        self.queue.capacity = resources.amounts
+        self._decide()
 
     def find_refusal(self, capability: bytes, context: RunContext) -> str | None:
         """Why a run in this context may never start here; None if it may.
@@ -87,40 +87,76 @@ class Admission:
         """The memory, cores and GPUs that remain after the needs of all runs. An amount is negative
         if waiting runs need more than there is.
         """
-        remaining = self.resources.amounts
-        for claim in self._claims:
-            remaining = subtract(remaining, claim.amounts)
-        return remaining
+        return self.queue.count_unclaimed()
+
+    def get_gpus(self, claim: Claim) -> tuple[str, ...]:
+        return self._assigned_gpus[claim]
+
+    def join(self, listeners: Mapping[Claim, Callable[[], None]]) -> None:
+        """Queue claims. Each listener is called when its claim gets or loses its cores, perhaps at
+        once. It must not change the queue."""
+        self._listeners.update(listeners)
+        for claim in listeners:
+            self.queue.add(claim, trio.current_time())
+        self._decide()
+
+    def leave(self, *claims: Claim) -> None:
+        for claim in claims:
+            self.queue.remove(claim)
+            self._listeners.pop(claim, None)
+            self._assigned_gpus.pop(claim, None)
+        self._decide()
+
+    def set_suspended(self, claim: Claim, is_suspended: bool) -> None:
+        """Take the cores of a claim that has started, or let it wait for them again."""
+        if is_suspended:
+            self.queue.suspend(claim)
+            self._listeners[claim]()
+        else:
+            self.queue.add(claim, trio.current_time())
+        self._decide()
+
+    @contextmanager
+    def gather_changes(self) -> Iterator[None]:
+        """Decide only after the block, which must not await anything."""
+        self._is_gathering = True
+        try:
+            yield
+        finally:
+            self._is_gathering = False
+            self._decide()
 
     @asynccontextmanager
-    async def hold(self, needs: Needs | UnsetType) -> AsyncIterator[None]:
-        """Hold the resources for an admitted run during the block. `ASSIGNED_GPUS` names its
-        GPUs."""
+    async def hold(self, needs: Needs | UnsetType, buyer: bytes = b"") -> AsyncIterator[None]:
+        """Hold the resources for an admitted run during the block. `ASSIGNED_GPUS` names its GPUs.
+
+        Without a `buyer` the run goes first. That is for tasks, which have a deadline.
+        """
         # A run that exceeds the machine's resources is admitted only if it `is_owed`. It would wait
         # for ever, so it starts at once.
         if not needs or not self.resources.meets(needs):
             yield
             return
-        claim = _Claim(needs.amounts)
-        self._claims.append(claim)
+        claim = Claim(buyer, needs.amounts, goes_first=not buyer)
+        granted = trio.Event()
         try:
-            self._grant_fitting_claims()
-            await claim.granted.wait()
-            token = ASSIGNED_GPUS.set(claim.gpus)
+            self.join({claim: granted.set})
+            await granted.wait()
+            token = ASSIGNED_GPUS.set(self.get_gpus(claim))
             try:
                 yield
             finally:
                 ASSIGNED_GPUS.reset(token)
         finally:
-            self._claims.remove(claim)
-            self._grant_fitting_claims()
+            self.leave(claim)
 
-    def _grant_fitting_claims(self) -> None:
-        remaining = self.resources.amounts
-        for claim in self._claims:
-            if not claim.granted.is_set() and is_within(claim.amounts, remaining):
-                taken = {name for other in self._claims for name in other.gpus}
-                _, _, gpu_count = claim.amounts
-                claim.gpus = tuple(gpu for gpu in self._gpus if gpu not in taken)[:gpu_count]
-                claim.granted.set()
-            remaining = subtract(remaining, claim.amounts)
+    def _decide(self) -> None:
+        if self._is_gathering:
+            return
+        for claim in self.queue.decide(trio.current_time()):
+            if claim not in self._assigned_gpus:
+                taken = {name for names in self._assigned_gpus.values() for name in names}
+                _, _, gpu_count = claim.needs
+                free = [gpu for gpu in self._gpus if gpu not in taken]
+                self._assigned_gpus[claim] = tuple(free[:gpu_count])
+            self._listeners[claim]()

@@ -19,7 +19,7 @@ from typing import TypeVar
 
 import trio
 
-from crdt.facts.resources import Needs
+from crdt.facts.resources import Amounts, Needs
 from econode.selling import worker
 from econode.selling.calling import RunFailed, make_limit_failure, make_timeout_failure
 from identity.errors import EconodeError
@@ -265,17 +265,21 @@ class Executor:
         )
 
     @asynccontextmanager
-    async def occupy(self, needs: Needs) -> AsyncIterator[None]:
-        """Hold these resources, and one worker for each core, during the block."""
+    async def occupy(self, workers: int) -> AsyncIterator[None]:
+        """Hold so many workers during the block."""
         with ExitStack() as stack:
-            async with self.admission.hold(needs):
-                # Without the lock, two runs could each hold half of what they need.
-                async with self._multi_slot_lock:
-                    for _ in range(needs.cores):
-                        borrower = object()
-                        await self._slots.acquire_on_behalf_of(borrower)
-                        stack.callback(self._slots.release_on_behalf_of, borrower)
-                yield
+            # Without the lock, two runs could each hold half of what they need.
+            async with self._multi_slot_lock:
+                for _ in range(min(workers, self._runner_context.workers)):
+                    borrower = object()
+                    await self._slots.acquire_on_behalf_of(borrower)
+                    stack.callback(self._slots.release_on_behalf_of, borrower)
+            yield
+
+    def could_fit(self, amounts: Amounts) -> bool:
+        """Whether the idle machine would have these resources, and a worker for each core."""
+        needs = Needs(*amounts)
+        return needs.cores <= self._runner_context.workers and self.admission.resources.meets(needs)
 
     def count_busy(self) -> int:
         """The workers in use, and the runs that wait for one."""
@@ -471,7 +475,8 @@ class Executor:
                 self.guests.receive(run.visit),
                 self._pace.hold(capability_id, slots) as tracked,
             ):
-                async with self.admission.hold(context.terms.needs), slots:
+                direct_buyer = b"" if context.turn is None else context.buyer
+                async with self.admission.hold(context.terms.needs, direct_buyer), slots:
                     await open_files.wait_for_room()
                     tracked.began_s = trio.current_time()
                     outcome = await work()

@@ -41,7 +41,7 @@ _PAUSE = "pause"
 _OWNERS_LOAD = "load"
 _POLL_SECONDS = 0.1
 _KEEPS_BUSY = "the machine's owner keeps it busy"
-_NOT_FREE = "its owner has withdrawn the right to free work"
+NOT_FREE = "its owner has withdrawn the right to free work"
 _NEEDS_MEMORY = "the machine's owner needs the memory"
 
 
@@ -103,6 +103,12 @@ class _Watch:
     @property
     def frozen_s(self) -> float:
         return self.visit.frozen_s - self.frozen_before_s
+
+    def count_excess(self) -> int:
+        """Its memory beyond its reservation, in steps. Among similar runs the newest should go."""
+        needs = self.visit.context.terms.needs
+        reserved_bytes = needs.memory_bytes if needs else 0
+        return (self.read_memory_bytes() - reserved_bytes) // SMALL_BYTES
 
     def is_starved(self) -> bool:
         passed_s = trio.current_time() - self.began_s - self.frozen_s
@@ -216,7 +222,7 @@ class Guests:
     def set_free_buyers(self, buyers: frozenset[bytes]) -> None:
         """End the free runs of all other accounts, since those have agreed to no price."""
         self._free_buyers = buyers
-        self.hand_back(_NOT_FREE, lambda visit: visit.is_free and visit.context.buyer not in buyers)
+        self.hand_back(NOT_FREE, lambda visit: visit.is_free and visit.context.buyer not in buyers)
 
     def hand_back(self, why: str, is_meant: Callable[[Visit], bool] = lambda _: True) -> None:
         """End the guests' runs that `is_meant` selects, with the reason `why`."""
@@ -231,11 +237,16 @@ class Guests:
 
     @contextmanager
     def watch(
-        self, visit: Visit, pid: int, read_memory_bytes: Callable[[], int] | None = None
+        self,
+        visit: Visit,
+        pid: int,
+        read_memory_bytes: Callable[[], int] | None = None,
+        read_cpus: Callable[[], frozenset[int]] | None = None,
     ) -> Iterator[None]:
         """Meter the process `pid` and its descendants during the block, which is one call.
 
-        A runner that can freeze must give `read_memory_bytes`.
+        A runner that can freeze must give `read_memory_bytes`, and one that moves its processes
+        among the cores must give `read_cpus`.
         """
         if self._memory_bytes_max:
             needs = visit.context.terms.needs
@@ -247,7 +258,7 @@ class Guests:
         else:  # the owner has asked for no protection
             yield
             return
-        affinity = Affinity(lambda: meter.list_thread_ids() if meter else [])
+        affinity = Affinity(lambda: meter.list_thread_ids() if meter else [], read_cpus)
         watch = _Watch(visit, meter, read_memory_bytes, visit.frozen_s, affinity)
         self._watches.append(watch)
         self._watching.set()
@@ -295,15 +306,18 @@ class Guests:
                 self._end(watch.visit, _KEEPS_BUSY)
 
     def _guard_memory(self) -> None:
-        """Hand back the newest run if guests use too much memory, so that the oldest can finish.
+        """If guests use too much memory, hand back the run that is furthest above its reservation.
 
         A single remaining run is bounded by its own memory limit, and is handed back only if the
-        whole machine runs short of memory. At normal priority, that counts only during a pause.
+        whole machine runs short of memory. At normal priority, that counts only during a pause,
+        or among several commands.
         """
         visits = (x for x in self._watches if self._is_guest(x.visit.context))
         running = [each for each in visits if not each.visit.ended_by]
         used = sum(each.read_memory_bytes() for each in running)
-        must_yield = (self.priority.is_idle or bool(self.absence)) and used > SMALL_BYTES
+        is_shared = sum(not each.visit.is_repeatable for each in running) > 1
+        is_guarded = self.priority.is_idle or bool(self.absence) or is_shared
+        must_yield = is_guarded and used > SMALL_BYTES
         is_short = must_yield and read_available_bytes() < self._reserve_bytes
         if len(running) > 1 and (is_short or 0 < self._memory_bytes_max < used):
             self._crowded_until_s = trio.current_time() + SHORTAGE_SECONDS
@@ -312,4 +326,4 @@ class Guests:
             self._short_until_s = trio.current_time() + SHORTAGE_SECONDS
         else:
             return
-        self._end(running[-1].visit, _NEEDS_MEMORY)
+        self._end(max(reversed(running), key=_Watch.count_excess).visit, _NEEDS_MEMORY)

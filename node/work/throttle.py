@@ -66,7 +66,12 @@ class Throttle:
 class Affinity:
     """Moves the threads of one run among the cores. `list_threads` lists parents first."""
 
-    def __init__(self, list_threads: Callable[[], list[int]]) -> None:
+    def __init__(
+        self,
+        list_threads: Callable[[], list[int]],
+        read_cpus: Callable[[], frozenset[int]] | None = None,
+    ) -> None:
+        self._read_cpus = read_cpus
         self._list_threads = list_threads
         self._usual: frozenset[int] = frozenset()
         self._is_moved = False
@@ -74,7 +79,9 @@ class Affinity:
     def read_usual_cpus(self) -> frozenset[int]:
         """The cores that the run has while it is not moved."""
         threads = self._list_threads()
-        if threads and not self._is_moved:
+        if self._read_cpus is not None:
+            self._usual = self._read_cpus()
+        elif threads and not self._is_moved:
             with suppress(ProcessLookupError):
                 # A container pins only its innermost processes.
                 self._usual = frozenset(os.sched_getaffinity(threads[-1]))
@@ -82,14 +89,14 @@ class Affinity:
 
     def move_to(self, cpus: frozenset[int]) -> None:
         if cpus != self._usual or self._is_moved:
-            _pin(self._list_threads(), cpus)
+            pin_threads(self._list_threads(), cpus)
         self._is_moved = cpus != self._usual
 
     def restore(self) -> None:
         self.move_to(self._usual)
 
 
-def _pin(threads: Iterable[int], cpus: frozenset[int]) -> None:
+def pin_threads(threads: Iterable[int], cpus: frozenset[int]) -> None:
     for thread in threads:
         # The thread may have ended or changed its user, or the cores may have gone offline.
         with suppress(OSError):

@@ -94,7 +94,7 @@ class Quote(msgspec.Struct, frozen=True, tag="call-quote"):
     session. `account_max` is the highest total on account up to which it begins new work now.
     A quote with `load` is sent again whenever that changes, for WATCH_MS after the last `Ask`.
     With `grows`, a call of this model may have a `ceiling`. With `takes_messages`, its input may be
-    a request of Anthropic's API.
+    a request of Anthropic's API. With `queues`, a call may wait for long, and reserves no cover.
     """
 
     capability: Digest
@@ -111,6 +111,7 @@ class Quote(msgspec.Struct, frozen=True, tag="call-quote"):
     load: ModelLoad | msgspec.UnsetType = msgspec.UNSET
     grows: bool | msgspec.UnsetType = msgspec.UNSET
     takes_messages: bool | msgspec.UnsetType = msgspec.UNSET
+    queues: bool | msgspec.UnsetType = msgspec.UNSET
 
 
 class WantedRun(msgspec.Struct, frozen=True, array_like=True):
@@ -260,7 +261,8 @@ class Bill(msgspec.Struct, frozen=True, tag="call-bill"):
     taken off the price for cached input, and `report` is the server's usage as JSON.
 
     `charged` is the part of a run's price that was billed before. With `on_account`, the rest is
-    added to the total on account, and not to the tab's.
+    added to the total on account, and not to the tab's. `ran_ms` is the real run time, for
+    statistics, if the billed time is scaled to the cores that were used.
     """
 
     session: U63
@@ -271,6 +273,7 @@ class Bill(msgspec.Struct, frozen=True, tag="call-bill"):
     report: _Report | msgspec.UnsetType = msgspec.UNSET
     charged: U63 | msgspec.UnsetType = msgspec.UNSET
     on_account: bool | msgspec.UnsetType = msgspec.UNSET
+    ran_ms: U63 | msgspec.UnsetType = msgspec.UNSET
 
 
 class Fail(msgspec.Struct, frozen=True, tag="call-fail"):

@@ -14,12 +14,16 @@ import zstandard
 
 from identity.errors import InvalidSchema
 from protocols.compression import expand, read_plain_size
+from protocols.runs.messages import Add, ListQueue, QueueListing, Tally, Withdraw, Withdrawn
 
 FEATURE = "commands"
 WARE = hashlib.sha256(b"econode/commands/1").digest()
 """The id under which sellers offer to run commands."""
-REVISION = 2
+REVISION = 3
 """What this release understands. Release 0.4.0 has revision 0, and ignores later fields."""
+REVISION_OF_QUEUE = 3
+TERM_SECONDS = 60
+"""The time between TERM and a planned kill."""
 SHARED_BYTES_MIN, SHARED_FILES_MAX = 64 << 20, 100
 """The least size and the most number of files that the commands of one `--each` share read-only,
 instead of getting a copy each."""
@@ -55,6 +59,11 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     recipe of a further manifest. Each of `mounts` shows one of its paths read-only at a target,
     which may begin with `~/`. `zone_rule` replaces the variable TZ if the seller lacks that zone.
     From revision 2 on, `tools` describes a second environment, which comes later on the PATH.
+
+    The call's rate is for the cores in its head. From revision 3 on, the command may use less, and
+    the billed time shrinks in proportion: it reserves `cores`, or else one if it `borrows` idle
+    ones. An order that `is_array` runs nothing itself, but is common to the members that follow.
+    Without `gpus`, the seller chooses their number. A buyer of revision 3 renews a lapsed tab.
     """
 
     job: bytes
@@ -75,6 +84,12 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     tools: bytes = b""
     zone_rule: _Text = ""
     umask: Annotated[int, msgspec.Meta(ge=0, le=0o077)] | None = None
+    cores: _Count = 0
+    borrows: bool = False
+    gpus: _Count | None = None
+    time_limit_s: _Count = 0
+    may_retry: bool = False
+    is_array: bool = False
 
 
 class Leftovers(msgspec.Struct, frozen=True):
@@ -90,12 +105,14 @@ class Leftovers(msgspec.Struct, frozen=True):
 
 class Outcome(msgspec.Struct, frozen=True):
     """How a command ended: by itself with `exit_code`, or by a `failure`. `changes` is the recipe
-    of the manifest of its changes; None if they have yet to be collected."""
+    of the manifest of its changes; None if they have yet to be collected. A call's output has the
+    `tally` of its commands."""
 
     exit_code: Annotated[int, msgspec.Meta(ge=0, le=255)] | None = None
     failure: _Text = ""
     changes: bytes | None = None
     leftovers: Leftovers = Leftovers()
+    tally: Tally | None = None
 
 
 class Probe(msgspec.Struct, frozen=True, tag="probe"):
@@ -194,6 +211,10 @@ class Done(msgspec.Struct, frozen=True, tag="done"):
     """Without `is_taken`, the request must be sent again. A probe learns the `revision`."""
 
     is_taken: bool = True
+    gpus: _Count = 0
+    """The number of GPUs that the buyer may use."""
+    time_limit_s: _Count = 0
+    """The owner's limit on a command's run time, if any."""
     revision: _Count = 0
 
 
@@ -201,8 +222,22 @@ class Refusal(msgspec.Struct, frozen=True, tag="refusal"):
     detail: _Text
 
 
-Request = Probe | Offer | Chunks | Get | Poll | Input | Interrupt | Collect | Fetched | Forget
-Response = Lacking | Chunks | Progress | Collected | Done | Refusal
+Request = (
+    Probe
+    | Offer
+    | Chunks
+    | Get
+    | Poll
+    | Input
+    | Interrupt
+    | Collect
+    | Fetched
+    | Forget
+    | Add
+    | Withdraw
+    | ListQueue
+)
+Response = Lacking | Chunks | Progress | Collected | Done | Refusal | Withdrawn | QueueListing
 
 
 def encode(message: msgspec.Struct, level: int = 3) -> bytes:

@@ -7,7 +7,7 @@ import pytest
 import trio
 
 from node.containers.container import open_container
-from node.containers.cores import reserve_cpus
+from node.containers.cores import CpuLease
 from node.containers.spec import Mount, has_program
 from tests.containers.running import PATH, PYTHON, make_spec, python, run, shell, start
 
@@ -85,11 +85,17 @@ async def test_a_program_counts_the_cores_that_it_pays_for(tmp_path, cores):
     assert (await run(tmp_path, python(source), cores=cores)).split() == [str(cores)] * 3
 
 
-def test_concurrent_containers_get_different_cpus():
-    with reserve_cpus(2, range(4)) as first:
-        for _ in range(3):
-            with reserve_cpus(2, range(4)) as second:
-                assert sorted(first + second) == [0, 1, 2, 3]
+def test_a_borrower_has_the_cpus_that_no_other_container_holds():
+    cpus = range(1_000, 1_004)
+    borrower, reserver = CpuLease(1, cpus, borrows=True), CpuLease(2, cpus)
+    borrower.hold()
+    for _ in range(3):
+        assert borrower.read_cpus() == set(cpus)
+        reserver.hold()
+        assert sorted([*borrower.read_cpus(), *reserver.read_cpus()]) == list(cpus)
+        assert len(reserver.read_cpus()) == 2
+        reserver.release()
+    borrower.release()
 
 
 async def test_a_signal_reaches_the_commands_group(tmp_path):

@@ -4,6 +4,9 @@ A bill goes to the buyer's tab (its escrow for this seller) if the cover suffice
 account. Amounts are in millionths of a credit.
 """
 
+from functools import lru_cache
+
+import trio
 from msgspec import UNSET
 
 from identity.errors import InvalidSchema
@@ -24,6 +27,7 @@ CHARGE_MS = 10_000
 """A present buyer signs for a run's time in steps of this length."""
 UNSIGNED_MS_MAX = 2 * CHARGE_MS
 """A result is held back while more of its run time than this is unpaid."""
+_read_total = lru_cache(1_024)(Terms.read)
 
 
 class Billing:
@@ -103,6 +107,25 @@ class Billing:
             return 0
         return max(0, self._read_cover(till) - till.billed)
 
+    def read_signed(self, buyer: bytes) -> tuple[int, int, int]:
+        """The number of the buyer's tab, its signed total there, and its total on account."""
+        cover = self._totals.read_cover(buyer, self._me)
+        terms = self._totals.make_terms(buyer, self._me, cover.tab)
+        statement = self._totals.get(terms)
+        total = _read_total(terms, statement).amount if statement else 0
+        total = min(max(total, cover.total_min), cover.credits * MICRO)
+        account = self._debts.get(buyer, self._me)
+        return cover.tab, total, min(account.amount, account.billed)
+
+    def _count_unsigned_cover(self, customer: Customer) -> int:
+        if (till := customer.till) is not None:
+            return max(0, self._read_cover(till) - till.amount)
+        if not any(run.is_stored for run in customer.runs.values()):
+            return 0
+        # Stored runs go on after a restart, when no session has opened a till yet.
+        _, total, _ = self.read_signed(customer.buyer)
+        return self._totals.read_cover(customer.buyer, self._me).credits * MICRO - total
+
     def count_credit(self, buyer: bytes) -> int:
         """The further amount that the buyer may owe on account."""
         others = sum(
@@ -133,8 +156,7 @@ class Billing:
 
     def refresh_unfunded_runs(self, customer: Customer, running: list[SoldRun]) -> list[SoldRun]:
         """Those of a customer's running runs for which neither cover nor credit is left."""
-        till = customer.till
-        cover = 0 if till is None else max(0, self._read_cover(till) - till.amount)
+        cover = self._count_unsigned_cover(customer)
         unpaid = sum(run.count_unpaid() for run in customer.runs.values() if run.is_timed)
         customer.uncovered = max(0, unpaid - cover)
         # A run keeps this right: its buyer may be asleep when the committee returns.
@@ -169,6 +191,11 @@ class Billing:
         is_idle = run.frozen or (run.ended_ms and (follower.offset is None or self.withholds(run)))
         is_report_due = run.frozen != follower.frozen or run_ms >= follower.charged_ms + CHARGE_MS
         price = self._cap_to_cover(run, follower, due)
+        if run.is_stored and price:
+            price = self._cap_to_credit(run.customer, follower, price)
+            # Its billed time is slower than the clock while it uses few cores.
+            is_report_due |= trio.current_time() >= follower.charged_at + CHARGE_MS / 1_000
+            is_report_due |= bool(price) and self.withholds(run)
         has_ended = run.ended_ms is not None and follower.offset is None and price == due
         is_end_unreported = has_ended and not follower.is_end_reported
         if not (is_report_due or (is_idle and price) or is_end_unreported):
@@ -176,6 +203,7 @@ class Billing:
         charged = follower.charged
         on_account = bool(price) and self._record_charge(run, follower, price, is_last=False)
         follower.charged_ms = run_ms
+        follower.charged_at = trio.current_time()
         follower.frozen = run.frozen
         follower.is_end_reported = has_ended
         ids = follower.session.number, follower.call
@@ -225,6 +253,7 @@ class Billing:
             report=run.report or UNSET,
             charged=charged or UNSET,
             on_account=on_account or UNSET,
+            ran_ms=run.ran_ms or UNSET,
         )
         self.count(run, follower.charged)
         self._wire.send(run.customer.buyer, bill)
@@ -237,12 +266,20 @@ class Billing:
             run.is_in_statistics = True
             self.calls += 1
             run_ms = run.count_units()[1] if run.is_timed else 0
-            self._wire.on_billed(run.customer.buyer, self._me, run_ms, price)
+            self._wire.on_billed(run.customer.buyer, self._me, run.ran_ms or run_ms, price)
 
     def _cap_to_cover(self, run: SoldRun, follower: Follower, price: int) -> int:
         if follower.session.account is not None:
             return price
         return min(price, self._count_unbilled_cover(run.customer))
+
+    def _cap_to_credit(self, customer: Customer, follower: Follower, price: int) -> int:
+        """The part of a price to charge now. A week's work must not all go on account."""
+        account = follower.session.account
+        if (cover := self._count_unbilled_cover(customer)) or account is None:
+            return min(price, cover)
+        unsigned = account.billed - account.amount
+        return max(0, min(price, self.count_credit(customer.buyer) - unsigned))
 
     def _record_charge(
         self, run: SoldRun, follower: Follower, price: int, *, is_last: bool

@@ -33,9 +33,12 @@ from node.problem import Problem
 from protocols.calls.allowance import plan_ceiling_raise_ms
 from protocols.calls.rates import MICRO
 from protocols.calls.timed import TimeMeter
+from protocols.programs.messages import WARE
 
 UNPAID_RUN_MS_MAX = 3 * 86_400_000
 """Without a budget, a run may go on for this long after its last payment: a long weekend."""
+UNPAID_COMMAND_MS_MAX = 8 * 86_400_000
+"""The same for a detached command: the life of a tab."""
 REATTACH_TIMEOUT_SECONDS = 60.0
 """How long a run waits for its program after this node's restart."""
 STREAM_WAIT_SECONDS = 150.0
@@ -100,6 +103,20 @@ class BoughtRuns:
         return [
             exchange for deal in self._deals.all.values() for exchange in deal.exchanges.values()
         ]
+
+    def count_payable_ms(self, run: BoughtRun) -> int:
+        """The most time that a run can still be billed for, by its limit, budget and token."""
+        job = self._node.services[Jobs].find(run.job)
+        is_limited = job is not None and job.record.order.budget is not None
+        if run.grant is not None:
+            exchange = self._find_exchange(run)
+            is_limited = bool(exchange and exchange.payer and exchange.payer.list_funds())
+        return max(0, (run.ceiling_ms if is_limited else run.limit_ms) - run.paid_ms)
+
+    async def raise_ceilings(self) -> None:
+        """Do the work of the next tick now, and store the runs."""
+        self._supervise()
+        await self._deals.runs.sync()
 
     # --- programs come and go -----------------------------------------------------------------
 
@@ -290,9 +307,13 @@ class BoughtRuns:
             self._prepayments.cover(deal.tab, cover_needed, nursery)
 
     def _raise_ceiling(self, exchange: Exchange, run: BoughtRun, payer: Payer, runs: int) -> None:
-        wanted_ms = min(run.limit_ms, run.paid_ms + UNPAID_RUN_MS_MAX) - run.ceiling_ms
+        wanted_ms = min(run.limit_ms, run.paid_ms + _find_unpaid_ms_max(run)) - run.ceiling_ms
         is_young = trio.current_time() < exchange.began_at + _YOUNG_SECONDS
-        if wanted_ms <= 0 or run.has_ended or (is_young and not exchange.frozen):
+        if (
+            wanted_ms <= 0
+            or run.has_ended
+            or (is_young and not (exchange.frozen or _is_detached(run)))
+        ):
             return
         rate = run.rates.per_output
         if rate and (funds := payer.list_funds(runs)):
@@ -325,3 +346,11 @@ class BoughtRuns:
             exchange.problem = problem
             exchange.news.set()
             self._deals.cancel(self._deals.get(run.seller), exchange)
+
+
+def _is_detached(run: BoughtRun) -> bool:
+    return run.is_kept and run.capability == WARE
+
+
+def _find_unpaid_ms_max(run: BoughtRun) -> int:
+    return UNPAID_COMMAND_MS_MAX if _is_detached(run) else UNPAID_RUN_MS_MAX

@@ -251,7 +251,8 @@ class Buyer:
             and not (deliver and exchange.first_at)
             and self._has_rival(search.market, exchange)
         )
-        self.deals.add(deal, exchange, price_max)
+        is_queued = record.quote is not None and record.quote.queues
+        self.deals.add(deal, exchange, 0 if is_queued else price_max)
         record.under_way += 1
         try:
             await self.deals.send_input(deal, exchange, deal.session)

@@ -40,6 +40,7 @@ because the node may stay offline beyond the tab's grace period.
 """
 _ROUNDS_PER_SWEEP = 60
 """Once in so many rounds, the lower threshold applies, since a machine may fail without warning."""
+_LAST_CHANCE_MS = 6 * 3_600_000
 _POLL_SECONDS = 1.0
 
 
@@ -58,13 +59,17 @@ class Claims:
             for _ in range(CLAIM_SECONDS):
                 await await_beat(_POLL_SECONDS)
                 lapsed = {tab for tab in self._list_own_tabs() if tab.closes_ms} - tried
-                idle = [tab for tab in lapsed if self._seller.end_if_idle(tab.buyer)]
+                idle = [tab for tab in lapsed if self._may_close(tab)]
                 tried.update(idle)
                 if idle:  # store the lapse first, or a restart could sell under a closed tab
                     await self._node.main.flush()
                 await self._submit_all([self._make_close(tab) for tab in idle])
             is_sweep = round_number % _ROUNDS_PER_SWEEP == 0
             await self._claim(SHUTDOWN_CLAIM_FEES if is_sweep else CLAIM_FEES)
+
+    def _may_close(self, tab: HeldTab) -> bool:
+        left_ms = tab.closes_ms - self._node.main.estimate_agreed_ms()
+        return self._seller.end_if_idle(tab.buyer, is_last_chance=left_ms < _LAST_CHANCE_MS)
 
     def _make_close(self, tab: HeldTab) -> CloseTab:
         _, statement = self._read(tab)

@@ -405,6 +405,9 @@ class Deals:
         due = check_bill(bill, exchange.rates, exchange.meter, exchange.paid)
         price = exchange.paid + due
         run_ms = bill.outputs if exchange.meter.is_timed else 0
+        if exchange.run is not None and bill.ran_ms:
+            age_ms = max(run_ms, read_clock_ms() - exchange.run.began_ms)
+            run_ms = min(bill.ran_ms, age_ms * messages.WINDOW_MAX)
         self._record_payment(exchange, due, run_ms)
         pay = self._sign(deal, bill, due, calls=1)
         refusal = exchange.ceiling.refusal if exchange.ceiling else ""

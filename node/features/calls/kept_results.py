@@ -26,6 +26,8 @@ from protocols.calls.rates import Rates
 
 FOLDER = "call-results"
 RETENTION_MS = 7 * 86_400_000
+STORED_RETENTION_MS = 2 * RETENTION_MS
+"""For commands, whose buyers may be off for a week even if they end at once."""
 _LENGTH_BYTES = 3
 
 

@@ -77,7 +77,22 @@ class Prepayments:
         self._payments: dict[bytes, _Payment] = {}
         self.demands: dict[bytes, Demand] = {}
         """By seller with packs under way. The feature `functions` keeps it up to date."""
+        self._exempt_covers: dict[bytes, tuple[int, int]] = {}
         node.services.share(self)
+
+    def exempt(self, seller: bytes, tab: int, cover: int) -> None:
+        """Leave the first `cover` credits of a tab out of the owner's limit."""
+        self._exempt_covers[seller] = tab, cover
+
+    def read_limit(self) -> int:
+        """The most unspent cover in all tabs together."""
+        limit = self._node.config.calls.prepaid_max
+        for seller, (tab, exempt) in self._exempt_covers.items():
+            cover = self._totals.read_cover(self._node.key.public, seller)
+            if cover.tab == tab:
+                spent = cover.credits - self._count_unspent(seller)
+                limit += max(0, min(exempt, cover.credits) - spent)
+        return limit
 
     def cover(self, tab: Tab, price_max: int, nursery: trio.Nursery) -> Problem | None:
         """Prepay in the background, if that is due before a call that may cost `price_max`. Returns
@@ -133,7 +148,8 @@ class Prepayments:
         main = self._node.main
         seller = tab.terms.seller
         limit = self._node.config.calls.prepaid_max
-        unspent = sum(self.list_unspent().values())
+        exempt = self.read_limit() - limit
+        unspent = sum(self.list_unspent().values()) - exempt
         pending = sum(
             payment.credits
             for other, payment in self._payments.items()
@@ -233,7 +249,7 @@ class Prepayments:
         unspent += sum(
             payment.credits for payment in self._payments.values() if payment.problem is None
         )
-        if (below_limit := self._node.config.calls.prepaid_max - unspent) < shortfall:
+        if (below_limit := self.read_limit() - unspent) < shortfall:
             raise Problem(
                 "prepaid-limit",
                 f"tabs hold {unspent} unspent credits, and {shortfall} more exceed prepaid_max",

@@ -175,7 +175,7 @@ class Reserves:
         ]
         free = state.stake.get(me, "free")
         fee = state.parameters.operation_fee
-        plan = plan_reserves(recent, tabs, Funds(free, node.config.calls.prepaid_max, fee))
+        plan = plan_reserves(recent, tabs, Funds(free, self._prepayments.read_limit(), fee))
         for seller, credits in plan.items():
             paused_until, _ = self._backoffs.get(seller, (0.0, 0.0))
             is_paused = trio.current_time() < paused_until

@@ -43,6 +43,7 @@ class Follower:
     offset: int | None
     charged: int = 0
     charged_ms: int = 0
+    charged_at: float = field(default_factory=trio.current_time)
     frozen: Frozen | None = None
     wanted: int = 0
     is_end_reported: bool = False
@@ -60,6 +61,9 @@ class SoldRun:
     limits: Limits | None = None
     is_durable: bool = True
     is_timed: bool = False
+    is_stored: bool = False
+    """Whether it outlives a restart even while unfinished; see `stored_calls`."""
+    holds_tab: bool = False
     ceiling_ms: int = 0
     """The run time that the buyer has agreed to so far. The run is frozen there."""
     limit_ms: int = 0
@@ -89,6 +93,7 @@ class SoldRun:
     failed: CallFailed | None = None
     units: tuple[int, int] = (0, 0)
     """The billable units of input and of output."""
+    ran_ms: int = 0
     discount: int = 0
     report: bytes = b""
 
@@ -127,7 +132,7 @@ class SoldRun:
     def fills_window(self) -> bool:
         # After a broken session, a result can be paid in full without a last bill.
         is_settled = self.limit_ms and self.ended_ms is not None and not self.count_unpaid()
-        return self.is_in_window and not is_settled
+        return self.is_in_window and not (is_settled or self.is_stored)
 
 
 @dataclass(slots=True, eq=False)
@@ -148,6 +153,11 @@ class Customer:
     """The unpaid price of its runs that its tab does not cover, as last computed."""
     waiting_bytes: int = 0
     """The size of its unfetched results that could not be stored, as last computed."""
+
+    @property
+    def holds_tab(self) -> bool:
+        """Whether its tab must stay open beyond its term, as the cover of unsigned work."""
+        return any(run.holds_tab and (run.work or run.count_unpaid()) for run in self.runs.values())
 
     def release(self, run: SoldRun, amount: int | None = None) -> None:
         """Release a run's reservation, or at most `amount` of it."""

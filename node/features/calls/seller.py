@@ -20,6 +20,7 @@ from node.features.calls.load_reports import LoadReports
 from node.features.calls.sales import Customer, Follower, Session, SoldRun
 from node.features.calls.sold_ceiling import SoldCeiling
 from node.features.calls.sold_runs import SoldRuns
+from node.features.calls.stored_calls import StoredCalls
 from node.features.calls.totals import Totals
 from node.features.calls.wares import CallFailed, Ware, Wares
 from node.features.calls.wire import Wire
@@ -43,6 +44,8 @@ has calls, the second otherwise."""
 INPUT_BYTES_HELD_MAX = 512 << 20
 """The most input held for all calls together; one buyer may use a quarter. Results that could not
 be stored have the same limit."""
+STORED_MAX = 3_000
+"""The most stored calls of one buyer. The rest of RUNS_MAX is left to its other calls."""
 _KEEPALIVE_SECONDS = 2.0
 _SHUTDOWN_FLUSH_SECONDS = 0.1
 _AMOUNT_MAX = (1 << 63) - 1
@@ -68,6 +71,7 @@ class Seller:
         self.customers: dict[bytes, Customer] = {}
         self.billing = Billing(node, self.customers)
         self._runs = SoldRuns(node, self.billing, self._has_queue)
+        self.stored_calls = StoredCalls(self.customers, self._runs, self.billing)
         self.load_reports = LoadReports(self._wares, self._send_quote)
         self._is_running = self._is_stopping = False
 
@@ -75,11 +79,12 @@ class Seller:
         self._runs.stored_results.load(self.customers)
 
     async def run(self) -> None:
-        async with trio.open_nursery() as self._runs.nursery:
+        async with trio.open_nursery() as nursery:
+            self._runs.begin_in(nursery)
             self._is_running = True
             try:
-                self._runs.nursery.start_soon(self._store_results)
-                self._runs.nursery.start_soon(self.load_reports.run)
+                nursery.start_soon(self._store_results)
+                nursery.start_soon(self.load_reports.run)
                 while True:
                     is_busy = any(run.work for run in self.list_runs())
                     await await_beat(BUSY_POLL_SECONDS if is_busy else POLL_SECONDS)
@@ -103,7 +108,7 @@ class Seller:
             await self._runs.store_results(customer, is_stopping=True)
 
     def _fail_unfinished(self) -> bool:
-        unfinished = [run for run in self.list_runs() if run.ended_ms is None]
+        unfinished = [run for run in self.list_runs() if run.ended_ms is None and not run.is_stored]
         for run in unfinished:
             self._runs.fail(run, CallFailed("failed", "the seller's node is stopping"))
         return bool(unfinished)
@@ -150,12 +155,15 @@ class Seller:
             return sum(run.ended_ms is None for run in customer.runs.values())
         return 0
 
-    def end_if_idle(self, buyer: bytes) -> bool:
+    def end_if_idle(self, buyer: bytes, is_last_chance: bool = False) -> bool:
         """End the session with a buyer whose tab is about to be closed. Returns False, and keeps
-        the session, while calls are running or unpaid.
+        the session, while calls are running or unpaid. An absent buyer's stored calls count until
+        the `is_last_chance` to claim from the tab.
         """
         if (customer := self.customers.get(buyer)) is None:
             return True
+        if customer.holds_tab and not is_last_chance:
+            return False
         if customer.session and any(
             run.work or run.count_unpaid() for run in customer.runs.values()
         ):
@@ -265,6 +273,7 @@ class Seller:
         if isinstance(ware, str):
             return messages.Quote(requested_id, None, 1, ware, wide_tabs=True, keeps_runs=True)
         is_timed = self._wares.is_timed(capability)
+        is_stored = self._wares.is_stored(capability)
         model = self._wares.models.get(capability)
         account_max = 0
         if self._debts.may_begin(buyer) and (credit := self.billing.count_credit(buyer)):
@@ -272,7 +281,7 @@ class Seller:
         return messages.Quote(
             requested_id,
             ware.rates,
-            choose_window(ware.jobs),
+            messages.WINDOW_MAX if is_stored else choose_window(ware.jobs),
             slots=min(ware.jobs, messages.WINDOW_MAX) if is_timed else UNSET,
             context=UNSET if model is None else model.context,
             wide_tabs=True,
@@ -283,6 +292,7 @@ class Seller:
             load=UNSET if model is None else model.describe_load(buyer),
             grows=model is not None or UNSET,
             takes_messages=model is not None or UNSET,
+            queues=is_stored or UNSET,
         )
 
     # --- sessions -----------------------------------------------------------------------------
@@ -308,6 +318,7 @@ class Seller:
             has_account and (needs_no_tab or self._debts.is_committee_unreachable)
         )
         if not (may_begin and self._is_running):
+            self._release_tab(buyer, begin)
             self._wire.send(buyer, messages.Gone(begin.session, "unknown"))
             return
         self._end_session(buyer)
@@ -334,6 +345,12 @@ class Seller:
             account.signed if account else UNSET,
         )
         self._wire.send(buyer, ready)
+
+    def _release_tab(self, buyer: bytes, begin: messages.BeginSession) -> None:
+        """Let a lapsed tab close if its buyer has lost its runs, and so would never renew it."""
+        if customer := self.customers.get(buyer):
+            for id_ in customer.runs.keys() - {wanted.run for wanted in begin.runs or ()}:
+                customer.runs[id_].holds_tab = False
 
     def _reconcile_runs(
         self, customer: Customer, wanted: tuple[messages.WantedRun, ...], newly_signed: int
@@ -456,6 +473,10 @@ class Seller:
         if isinstance(ware, str):
             self._runs.fail(run, CallFailed("failed", ware))
             return
+        run.is_stored = self._wares.is_stored(capability)
+        if run.is_stored and len(run.customer.runs) > STORED_MAX:
+            self._refuse(run, f"it keeps at most {STORED_MAX:,} jobs of one account; use --each")
+            return
         window = max(session.windows.get(capability, 0), choose_window(ware.jobs))
         session.windows[capability] = window
         runs = run.customer.runs.values()
@@ -477,7 +498,7 @@ class Seller:
         except InvalidBytes as error:
             self._runs.fail(run, CallFailed("rejected", str(error)))
             return
-        self._runs.start(run, ware, data, meter)
+        self._runs.start(run, ware.run, data, meter)
 
     def _accepts_rates(self, run: SoldRun, ware: Ware, data: bytes) -> bool:
         """Whether a call names the ware's rates, or those for all the cores that it reserves.

@@ -4,17 +4,18 @@ A run goes on while its buyer is unreachable. If it is paid by time, it is froze
 ceiling or at the end of its credit, and its result is stored until the buyer releases it.
 """
 
-from collections.abc import Callable
+import math
+from collections.abc import Awaitable, Callable
 from functools import partial
 
 import trio
 from msgspec import UNSET
 
 from identity.errors import InvalidBytes
-from node.features.calls.billing import CHARGE_MS, UNSIGNED_MS_MAX, Billing
-from node.features.calls.kept_results import RETENTION_MS, ResultStore
+from node.features.calls.billing import CHARGE_MS, Billing
+from node.features.calls.kept_results import RETENTION_MS, STORED_RETENTION_MS, ResultStore
 from node.features.calls.sales import Customer, Follower, SoldRun
-from node.features.calls.wares import CallFailed, Ware, Work
+from node.features.calls.wares import CallFailed, Work
 from node.features.calls.wire import Wire, is_interactive, split
 from node.machine.clock import read_clock_ms
 from node.place import NodeContext
@@ -34,6 +35,7 @@ and at least for this time."""
 _COVER_PAUSE_SECONDS = 0.02
 _STORE_DELAY_MS = 3_000
 """The delay before a short run's result is stored. Most are released sooner."""
+Perform = Callable[[Work], Awaitable[None]]
 
 
 class SoldRuns:
@@ -42,8 +44,6 @@ class SoldRuns:
     `has_queue` says whether calls wait for a worker that a given run could free.
     """
 
-    nursery: trio.Nursery
-
     def __init__(
         self, node: NodeContext, billing: Billing, has_queue: Callable[[SoldRun], bool]
     ) -> None:
@@ -51,8 +51,16 @@ class SoldRuns:
         self._billing = billing
         self._has_queue = has_queue
         self.stored_results = ResultStore(node)
+        self._nursery: trio.Nursery | None = None
+        self._unfinished_stored: dict[SoldRun, Callable[[], Awaitable[None]]] = {}
 
-    def start(self, run: SoldRun, ware: Ware, data: bytes, meter: ByteMeter) -> None:
+    def begin_in(self, nursery: trio.Nursery) -> None:
+        """Run calls in this nursery from now on, and continue the stored ones."""
+        self._nursery = nursery
+        for execute in self._unfinished_stored.values():
+            nursery.start_soon(execute)
+
+    def start(self, run: SoldRun, perform: Perform, data: bytes, meter: ByteMeter) -> None:
         price_max = compute_max_price(run.rates, meter)
         work = run.work = Work(run.customer.buyer, data, meter, partial(self._emit, run, meter))
         run.is_timed = meter.is_timed
@@ -63,7 +71,6 @@ class SoldRuns:
             run.limit_ms = max(run.limit_ms, meter.outputs_max)
             work.limit_ms = meter.outputs_max = run.limit_ms
             work.run = run.id
-            work.is_paid = partial(_is_paid, run, work)
         if meter.has_limits:
             work.announce = partial(self._announce, run)
         if run.ceiling is not None:
@@ -71,13 +78,22 @@ class SoldRuns:
             work.ceiling = run.ceiling
             run.ceiling.on_request = partial(self.send_pending, run)
             run.ceiling.reserve = partial(self._billing.try_extend_reservation, run)
-        self.nursery.start_soon(self._execute, run, work, ware, price_max)
+        execute = partial(self._execute, run, work, perform, price_max)
+        if run.is_stored:  # its ware moves the input to disk
+            run.customer.input_bytes -= run.input_bytes
+            run.input_bytes = 0
+            self._unfinished_stored[run] = execute
+        if self._nursery is not None:
+            self._nursery.start_soon(execute)
 
-    async def _execute(self, run: SoldRun, work: Work, ware: Ware, price_max: int) -> None:
+    async def _execute(self, run: SoldRun, work: Work, perform: Perform, price_max: int) -> None:
+        if run.is_stored and not run.scope.cancel_called:  # a scope can be entered only once
+            run.scope = trio.CancelScope()
         with run.scope:
             try:
-                await self._wait_for_cover(run, price_max)
-                await ware.run(work)
+                if not run.is_stored:
+                    await self._wait_for_cover(run, price_max)
+                await perform(work)
                 if run.ceiling is not None:  # servers count the input only at the end
                     await run.ceiling.wait_until_allowed(run.compute_price() - work.discount)
             except CallFailed as error:
@@ -85,6 +101,8 @@ class SoldRuns:
         if run.scope.cancel_called and not work.has_begun:
             run.failed = run.failed or CallFailed("cancelled", "")
         run.units = work.count_units()
+        if run.is_stored and work.turn is not None:
+            run.ran_ms = max(0, math.ceil(1_000 * work.turn.used_s))
         run.files = work.files
         if work.meter.has_limits:  # other buyers always sign for the full price
             run.discount = work.discount
@@ -104,6 +122,7 @@ class SoldRuns:
             await trio.sleep(_COVER_PAUSE_SECONDS)
 
     def _end(self, run: SoldRun) -> None:
+        self._unfinished_stored.pop(run, None)
         if run.ended_ms is None:
             run.ended_ms = read_clock_ms()
             run.customer.input_bytes -= run.input_bytes
@@ -156,8 +175,8 @@ class SoldRuns:
         """Send whatever the run's follower is due."""
         if run.limit_ms:
             self._billing.charge_if_due(run)
-        if not run.is_sending:
-            self.nursery.start_soon(self._send_output, run)
+        if self._nursery and not run.is_sending:
+            self._nursery.start_soon(self._send_output, run)
 
     async def _announce(self, run: SoldRun) -> None:
         run.is_announced = True
@@ -227,6 +246,8 @@ class SoldRuns:
             return
         if not _needs_no_output(run) and (follower.offset is None or self._count_unsent(run)):
             return
+        if run.is_stored and self._billing.withholds(run):
+            return  # the last bill may go on account without a limit, so charges must come first
         follower.is_outcome_sent = True
         if (failure := run.failed) is None:
             self._billing.send_bill(run, follower)
@@ -253,7 +274,7 @@ class SoldRuns:
         for run in list(customer.runs.values()):
             if _has_expired(run, now_ms):
                 lost += run.count_unpaid()
-                self.fail(run, CallFailed("failed", "the result was not fetched within a week"))
+                self.fail(run, CallFailed("failed", "the result was not fetched in time"))
                 self.drop(run)
             elif run.limit_ms:
                 self._billing.charge_if_due(run)
@@ -274,7 +295,8 @@ class SoldRuns:
         is_paused_by_owner = cause is None and turn.is_frozen
         run.frozen = "pause" if is_paused_by_owner else cause
         frozen_s = now - run.frozen_at
-        if cause is None or frozen_s <= max(FROZEN_SECONDS_MIN, turn.used_s):
+        # A stored run gives up its cores while it is frozen, so it can wait.
+        if cause is None or run.is_stored or frozen_s <= max(FROZEN_SECONDS_MIN, turn.used_s):
             return
         if 1_000 * frozen_s > RETENTION_MS or self._has_queue(run):
             self._billing.note_loss(run.customer.buyer, run.count_unpaid())
@@ -285,7 +307,7 @@ class SoldRuns:
         """Move a customer's unfetched results from memory to disk."""
         waiting_bytes = 0
         for run in list(customer.runs.values()):
-            if run.ended_ms is None or not run.output:
+            if run.ended_ms is None or run.is_stored or not run.output:
                 continue
             is_old = read_clock_ms() > run.ended_ms + _STORE_DELAY_MS and not run.is_sending
             _, run_ms = run.units
@@ -299,18 +321,12 @@ class SoldRuns:
         customer.waiting_bytes = waiting_bytes
 
 
-def _is_paid(run: SoldRun, work: Work) -> bool:
-    # The ceiling does not count here, since a buyer can lower it as it cancels.
-    _, run_ms = work.count_units()
-    due_ms = run_ms - UNSIGNED_MS_MAX
-    return run.failed is not None or run.paid >= run.rates.per_output * due_ms
-
-
 def _needs_no_output(run: SoldRun) -> bool:
     return run.failed is not None or (run.is_cancelled and run.is_timed)
 
 
 def _has_expired(run: SoldRun, now_ms: int) -> bool:
     if run.limit_ms and run.has_input:
-        return run.ended_ms is not None and now_ms > run.ended_ms + RETENTION_MS
+        retention_ms = STORED_RETENTION_MS if run.is_stored else RETENTION_MS
+        return run.ended_ms is not None and now_ms > run.ended_ms + retention_ms
     return run.follower is None and trio.current_time() > run.detached_at + UNFOLLOWED_SECONDS_MAX

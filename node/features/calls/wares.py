@@ -16,7 +16,6 @@ from econode.runtime.function_call import ACCEPTED_CAPABILITY
 from identity.keys import compute_peer_id
 from node.agents.offers import Offers
 from node.features.calls.sold_ceiling import SoldCeiling
-from node.machine.turn import Turn
 from node.native.promise import NAME as NATIVE
 from node.place import NodeContext
 from node.work.context import Emit, RunContext
@@ -42,6 +41,21 @@ class CallFailed(Exception):
         self.report = report
 
 
+class Stopwatch(Protocol):
+    """Measures a call that is paid by time, and freezes it."""
+
+    @property
+    def used_s(self) -> float: ...
+
+    @property
+    def is_frozen(self) -> bool: ...
+
+    def read_ms(self) -> int:
+        """The billable time."""
+
+    def set_frozen(self, cause: str, is_frozen: bool) -> None: ...
+
+
 @dataclass(slots=True)
 class Work:
     """One call at its seller.
@@ -56,12 +70,9 @@ class Work:
     meter: ByteMeter
     emit: Emit
     units: tuple[int, int] = (0, 0)
-    turn: Turn | None = None
+    turn: Stopwatch | None = None
     run: bytes = b""
     """The buyer's id for the call, if the call outlives its session."""
-    is_paid: Callable[[], bool] = lambda: True
-    """Whether the buyer's signed payments cover nearly all the run time so far. This may still be
-    asked after the call has ended."""
     limit_ms: int = 0
     """If set, this time limit replaces the allowance in the input, and the call may be frozen."""
     files: list[FileRef] = field(default_factory=list)
@@ -254,15 +265,23 @@ class Wares:
     def is_timed(self, capability: bytes) -> bool:
         return capability in self._timed or capability in self.derived
 
+    def is_stored(self, capability: bytes) -> bool:
+        """Whether the ware's calls wait in a stored queue; see `stored_calls`."""
+        return capability in self.derived
+
     def describe_capacity(self, capability: bytes, slots: int, calls: int) -> Capacity:
         """The load of a ware with so many `slots`, and direct `calls` under way."""
         executor = self._node.executor
-        if self.is_timed(capability):  # tasks and other wares use the same workers
+        waiting = 0
+        if self.is_stored(capability):
+            calls = executor.count_busy()
+            waiting = executor.admission.queue.count_waiting()
+        elif self.is_timed(capability):  # tasks and other wares use the same workers
             calls = max(calls, executor.count_busy())
         memory_left = executor.admission.get_unclaimed_resources()[0]
         unclaimed = max(0, memory_left)
         memory_bytes = min(executor.admission.resources.memory_bytes, unclaimed)
-        return Capacity(max(0, slots - calls), max(0, calls - slots), memory_bytes)
+        return Capacity(max(0, slots - calls), max(0, calls - slots) + waiting, memory_bytes)
 
     def _refresh_wares(self) -> None:
         """Rebuild the wares from the offers, unless the cached ones are still fresh."""

@@ -215,7 +215,8 @@ class Purchases:
             run=purchase.bought if claim.is_paid_as_it_runs else None,
             on_notice=purchase.on_notice,
         )
-        with self._reserve_credits(claim, allowance_ms, held_ms):
+        is_queued = record.quote is not None and record.quote.queues
+        with self._reserve_credits(claim, 0 if is_queued else allowance_ms, held_ms):
             return (await self._buyer.call(order)).pieces
 
     def _object_to_rates(

@@ -12,6 +12,7 @@ REASON_CHARS_MAX = 500
 NOTES_MAX = 16
 Kind = Literal["map", "submit", "graph", "executor", "exec"]
 State = Literal["running", "stopped", "done", "failed", "cancelled"]
+RunStateName = Literal["receiving", "queued", "preparing", "running", "frozen", "ended", "released"]
 _Count = Annotated[int, msgspec.Meta(ge=0, le=(1 << 63) - 1)]
 _Reason = Annotated[str, msgspec.Meta(max_length=REASON_CHARS_MAX)]
 
@@ -85,6 +86,9 @@ class JobShown(Answer, frozen=True):
     the state `stopped`, no task is open and the program has been silent for a minute. `reason` says
     why an input or a task last failed, and `waits` why a running job does not get on. `left_ms`
     assumes the present attempt's speed. `notes` are those of the program's last report.
+
+    `run_state` is the finer state of an `exec`, as last heard from its seller. A detached one that
+    has ended is `unfetched` until its files are at home.
     """
 
     id: str
@@ -107,6 +111,8 @@ class JobShown(Answer, frozen=True):
     machines: tuple[JobMachine, ...] = ()
     notes: tuple[str, ...] = ()
     command: JobCommand | None = None
+    run_state: RunStateName | None = None
+    unfetched: bool = False
 
 
 class JobPage(Answer, frozen=True):

@@ -269,6 +269,9 @@ class Jobs:
         job.record.changed_ms = read_clock_ms()
         self._store.put(job.record.id, job.record)
 
+    async def flush(self) -> None:
+        await self._store.flush()
+
     def find(self, id_: bytes) -> Job | None:
         return self._jobs.get(id_)
 

@@ -26,6 +26,7 @@ from node.machine.disk_words import explain
 from node.problem import Problem
 from node.services.once import Begun
 from protocols.calls.rates import MICRO, round_up
+from protocols.runs.states import RunState
 
 FILE = "jobs.sqlite3"
 INACTIVITY_TIMEOUT_MS = 60_000
@@ -96,6 +97,8 @@ class JobRecord(msgspec.Struct):
     notes: tuple[str, ...] = ()
     """The last report's notes. Release 0.3.0 could not read a `report` that contains them."""
     command: JobCommand | None = None
+    is_detached: bool = False
+    is_fetched: bool = False
 
 
 @dataclass(slots=True, eq=False)
@@ -116,6 +119,9 @@ class Job:
     """Its direct runs at sellers, as last counted."""
     stall_reason: str = ""
     """If all those runs are frozen or out of reach: the reason for one of them."""
+    run_state: RunState | None = None
+    queue_reason: str = ""
+    """The state of its foremost command, and why that waits, as last heard from the seller."""
 
     @property
     def reserved_credits(self) -> int:
@@ -177,6 +183,7 @@ class Job:
             left_ms = (
                 max(0, now_ms - began_ms) * max(0, total - done - failed) // (done - done_before)
             )
+        run_state = self._compute_run_state(state)
         return JobShown(
             record.id.hex(),
             order.name,
@@ -198,7 +205,16 @@ class Job:
             machines=tuple(usage.describe(name) for name, usage in record.machines.items()),
             notes=record.notes,
             command=record.command,
+            run_state=run_state.value if run_state else None,
+            unfetched=run_state is RunState.ENDED and record.is_detached and state != "cancelled",
         )
+
+    def _compute_run_state(self, state: State) -> RunState | None:
+        if state == "running":
+            return self.run_state
+        if not (self.record.command or self.record.is_detached or self.run_state):
+            return None
+        return RunState.RELEASED if self.record.is_fetched else RunState.ENDED
 
     def _compute_state(self, total: int | None, done: int, failed: int, now_ms: int) -> State:
         record = self.record
@@ -219,7 +235,7 @@ class Job:
     def _explain_wait(self, now_ms: int) -> str:
         record = self.record
         if record.order.kind != "executor":  # an Executor may go on at home
-            return self.stall_reason
+            return self.stall_reason or self.queue_reason
         if record.report.closed:
             return ""
         if self.heard_ms and now_ms > self.heard_ms + _REPORT_TIMEOUT_MS:

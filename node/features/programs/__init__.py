@@ -2,7 +2,8 @@
 
 The command (`commands/`) reads and writes the project's files. Its node finds sellers, buys the
 run, and passes the command's requests on (`bids`, `buying`, `channel`). The seller answers them
-(`serving`, `storage`), and runs the program in a container (`ware`).
+(`serving`, `storage`), hands the order to the feature `runs` (`ware`), and executes the program in
+a container when its turn has come (`running`).
 """
 
 TIER = "core"

@@ -61,6 +61,10 @@ class Bids:
             ),
         )
 
+    def list_sellers(self) -> list[bytes]:
+        """The sellers that this node would ask."""
+        return list(filter(self._buyer.scout.allows, self._list_sellers()))[:QUOTED_SELLERS_MAX]
+
     async def collect(self, only_seller: bytes | None = None) -> CommandBids:
         """Get the bids of all sellers, or only of the one given. Raises Problem."""
         require_tabs(self._node.main, "commands can be paid")

@@ -5,13 +5,14 @@ message (pack) with a run's id is a purchase; any other is a request for the sel
 waits for the outcome of detached commands.
 """
 
+from contextlib import suppress
 from urllib.parse import parse_qs
 
 import trio
 from msgspec.structs import replace
 from starlette.types import Receive, Scope, Send
 
-from econode.formats.direct_packs import decode_input
+from econode.formats.direct_packs import MS_MAX, decode_input
 from econode.formats.pack_format import InvalidPack
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id, parse_peer_id
@@ -25,17 +26,22 @@ from node.features.jobs.service import Jobs
 from node.features.jobs.store import Job
 from node.features.programs.bids import Bids
 from node.features.programs.channel import Channel
-from node.features.programs.schemas import CommandLog
+from node.features.programs.schemas import CommandLog, JobCover
+from node.features.runs.cover import RunCover
 from node.machine.beat import await_beat
 from node.place import NodeContext
 from node.problem import Problem
 from node.service_set import ServiceSet
 from node.text.terminal import TerminalFilter
 from protocols.programs import messages
-from protocols.programs.messages import WARE, Order, Outcome, Poll, Progress
+from protocols.programs.messages import WARE, Fetched, Order, Outcome, Poll, Progress
+from protocols.runs.states import RunState
 
 _STAY_CONNECTED_SECONDS = 300.0
 _LOG_TIMEOUT_SECONDS = 3.0
+_NO_LIMIT_MS = 366 * 86_400_000
+"""Stands for the longest time limit that the line can express, which is only 49 days."""
+_FETCHED_BYTES_MAX = 100
 
 
 async def serve_line(services: ServiceSet, scope: Scope, receive: Receive, send: Send) -> None:
@@ -81,7 +87,10 @@ class CommandPurchases:
     async def buy(self, purchase: Purchase) -> list[bytes]:
         job = self._jobs.get_run(purchase.run)
         if not purchase.id:
+            self._note_if_fetched(job, purchase.data)
             return [await self._forward_request(purchase.seller, job, purchase.data)]
+        if purchase.limit_ms == MS_MAX:
+            purchase.limit_ms = _NO_LIMIT_MS
         purchase.market = self._node.services[Bids].get_market()
         try:
             if self._buyer.runs.find(purchase.id) is None:
@@ -120,6 +129,8 @@ class CommandPurchases:
             folder = order.path.decode(errors="replace")
             peer = compute_peer_id(purchase.seller)
             job.record.command = JobCommand(peer, purchase.id.hex(), folder)
+            job.record.is_detached = purchase.is_kept
+            job.run_state = RunState.RECEIVING
             self._jobs.save(job)
 
     def _record_outcome(self, job: Job, seller: bytes, outcome: Outcome) -> None:
@@ -140,6 +151,23 @@ class CommandPurchases:
         )
         job.runs = 0
         self._jobs.save(job)
+
+    def _note_if_fetched(self, job: Job, request: bytes) -> None:
+        if job.record.command and len(request) <= _FETCHED_BYTES_MAX:
+            with suppress(InvalidBytes):  # it is another request
+                messages.decode(request, Fetched)
+                job.record.is_fetched = True
+                self._jobs.save(job)
+
+    async def cover(self, prefix: str) -> JobCover:
+        """Fund the tabs at a detached job's sellers. Raises Problem."""
+        job = self._jobs.get_own(prefix)
+        runs = self._buyer.deals.runs.records.values()
+        sellers = {run.seller for run in runs if run.job == job.record.id}
+        await self._buyer.runs.raise_ceilings()
+        times = [await self._node.services[RunCover].arrange(seller) for seller in sellers]
+        await self._jobs.flush()  # the machine may be switched off next
+        return JobCover(min((ms for ms in times if ms is not None), default=None))
 
     async def _forward_request(self, seller: bytes, job: Job, request: bytes) -> bytes:
         self._asked_at[seller] = trio.current_time()

@@ -7,13 +7,26 @@ from node.features.programs.bids import Bids
 from node.features.programs.buying import CommandPurchases, serve_line
 from node.features.programs.channel import Channel
 from node.features.programs.handlers import CommandHandlers
+from node.features.programs.queues import QueueViews
+from node.features.programs.rights import ContainerRights
+from node.features.programs.running import CommandRunner
 from node.features.programs.serving import CommandServer
 from node.features.programs.storage import CommandStorage
 from node.features.programs.ware import CommandSales
 
 FEATURE = Feature(
     handlers=CommandHandlers,
-    per_node=(Channel, CommandStorage, CommandSales, CommandServer, Bids, CommandPurchases),
+    per_node=(
+        Channel,
+        CommandStorage,
+        ContainerRights,
+        CommandRunner,
+        CommandSales,
+        CommandServer,
+        Bids,
+        CommandPurchases,
+        QueueViews,
+    ),
     sockets=(Socket(routes.BIDS, SUBPROTOCOL, serve_line),),
     works_light=True,
 )

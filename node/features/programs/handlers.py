@@ -10,11 +10,13 @@ from node.api.handlers.base import Handlers, handles
 from node.features.programs import routes
 from node.features.programs.bids import Bids
 from node.features.programs.buying import CommandPurchases
+from node.features.programs.queues import QueueViews
 from node.schemas.peer_ids import read_peer_id
 
 _Seller = Annotated[
     str | None, Query(min_length=1, max_length=64, description="The only PeerId to ask.")
 ]
+_Local = Annotated[bool, Query(description="Ask no partner.")]
 
 
 class CommandHandlers(Handlers):
@@ -30,3 +32,23 @@ class CommandHandlers(Handlers):
     async def _show_log(self, prefix: Prefix) -> Response:
         """Get the end of a command's output from its seller."""
         return answer(await self._node.services[CommandPurchases].read_log(prefix.lower()))
+
+    @handles(routes.COVER)
+    async def _cover(self, prefix: Prefix) -> Response:
+        """Put a week's price of a detached job into escrow, so that this node may be off."""
+        return answer(await self._node.services[CommandPurchases].cover(prefix.lower()))
+
+    @handles(routes.QUEUES)
+    async def _list_queues(self, local: _Local = False) -> Response:
+        """List the commands that run or wait on this machine, and at its partners."""
+        return answer(await self._node.services[QueueViews].list_queues(local))
+
+    @handles(routes.DRAIN)
+    async def _drain(self) -> Response:
+        """Neither accept nor start a command for ten seconds. Repeat it until none runs."""
+        return answer(self._node.services[QueueViews].drain())
+
+    @handles(routes.CANCEL_GUEST)
+    async def _cancel_guest(self, prefix: Prefix) -> Response:
+        """Stop a guest's job on this machine. It gets TERM, and is killed a minute later."""
+        return answer(self._node.services[QueueViews].cancel(prefix.lower()))

@@ -1,7 +1,17 @@
 """Routes of the local API for commands."""
 
-from node.features.programs.schemas import CommandBids, CommandLog
+from node.features.programs.schemas import CommandBids, CommandLog, JobCover, MachineQueue, Queues
 from node.routes.route import Route
 
 BIDS = Route("GET", "/v1/commands/bids", CommandBids, right="trade")
 LOG = Route("GET", "/v1/jobs/{prefix}/log", CommandLog, right="trade", problems=(502,))
+COVER = Route(
+    "POST", "/v1/jobs/{prefix}/cover", JobCover, right="trade", repeat="harmless", replay="never"
+)
+QUEUES = Route("GET", "/v1/queue", Queues, right="read")
+DRAIN = Route(
+    "POST", "/v1/queue/drain", MachineQueue, right="operate", repeat="harmless", replay="never"
+)
+CANCEL_GUEST = Route(
+    "POST", "/v1/queue/{prefix}/cancel", MachineQueue, right="operate", repeat="harmless"
+)

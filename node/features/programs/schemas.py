@@ -1,5 +1,6 @@
 """Responses about commands."""
 
+from node.features.jobs.schemas import RunStateName
 from node.schemas.answer import Answer
 
 
@@ -30,3 +31,52 @@ class CommandLog(Answer, frozen=True):
 
     text: str
     phase: str
+
+
+class QueuedJob(Answer, frozen=True):
+    """An unfinished job at one machine. `name` is its buyer's.
+
+    `waiting` and `started` count its commands, and each of them reserves the given amounts. One
+    that `borrows` also uses idle cores. Only the buyer and the machine's owner get the `command`
+    line and the whole id. `waits` says why it does not move.
+    """
+
+    job: str
+    buyer: str
+    name: str | None
+    command: str | None
+    state: RunStateName
+    waits: str
+    age_ms: int
+    cores: int
+    borrows: bool
+    memory_bytes: int
+    gpus: int
+    waiting: int
+    started: int
+
+
+class MachineQueue(Answer, frozen=True):
+    """One machine's jobs, the oldest first. If they are unknown, `obstacle` says why."""
+
+    peer: str
+    name: str | None
+    obstacle: str
+    cores: int = 0
+    free_cores: int = 0
+    jobs: tuple[QueuedJob, ...] = ()
+    omitted: int = 0
+
+
+class Queues(Answer, frozen=True):
+    """The queue of this machine, and those of the partners that share theirs."""
+
+    own: MachineQueue
+    sellers: tuple[MachineQueue, ...]
+
+
+class JobCover(Answer, frozen=True):
+    """For how long this account's detached commands at the job's sellers can work without this
+    node, at their highest rate. `lasts_ms` is null if they are covered to their end."""
+
+    lasts_ms: int | None

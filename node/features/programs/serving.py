@@ -1,5 +1,6 @@
 """Answers a buyer's requests about its folders and commands (`protocols.programs.messages`)."""
 
+import math
 import os
 import platform
 import signal
@@ -9,12 +10,16 @@ import trio
 from msgspec.structs import replace
 
 from identity.errors import InvalidBytes, InvalidSchema
+from node.agents.offers import Offers
 from node.containers.spec import find_mount_obstacle
 from node.features.calls.wares import Wares
 from node.features.programs.channel import Channel
-from node.features.programs.hosted import HostedCommand
+from node.features.programs.rights import LOST_MACHINE, ContainerRights
+from node.features.programs.running import CommandRunner
 from node.features.programs.storage import CommandStorage, Space
-from node.features.programs.ware import LOST_MACHINE, CommandSales
+from node.features.programs.ware import CommandSales
+from node.features.runs.hosted import HostedRun
+from node.features.runs.selling import Sales
 from node.place import NodeContext
 from protocols.programs import manifest, messages
 from protocols.programs.manifest import CHUNK_BYTES_MAX, count_bytes, make_key, split_keys
@@ -38,11 +43,14 @@ from protocols.programs.messages import (
     Request,
     Response,
 )
+from protocols.runs.messages import Add, ListQueue, Withdraw, Withdrawn
+from protocols.runs.states import RunState
 
 _LONG_POLL_SECONDS = 10.0
-_ARRIVAL_SECONDS, _POLL_SECONDS = 1.0, 0.01
-"""How long a request waits for its command's order or payment, and how often it checks. Those
-travel on another stream, so the request may overtake them."""
+_ARRIVAL_SECONDS = 1.0
+"""How long a request waits for its command's order or payment. Those travel on another stream, so
+the request may overtake them."""
+_PAYMENT_POLL_SECONDS = 0.05
 _INPUT_WAIT_SECONDS = 6 * _LONG_POLL_SECONDS
 _OFFERS_KEPT = 64
 _UNPAID = "the command's time has not been paid for"
@@ -53,6 +61,8 @@ class CommandServer:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._storage = node.services[CommandStorage]
+        self._sales = node.services[Sales]
+        self._runner = node.services[CommandRunner]
         self._channel = node.services[Channel]
         self._channel.serve = self._serve
 
@@ -65,6 +75,8 @@ class CommandServer:
                 response = await self._handle_upload(buyer, request)
             elif isinstance(request, Forget):
                 response = await self._forget(buyer, request)
+            elif isinstance(request, Add | Withdraw | ListQueue):
+                response = await self._handle_queue_request(buyer, job, request)
             elif isinstance(request, Get):
                 return await self._handle_download(buyer, request)
             else:
@@ -84,7 +96,7 @@ class CommandServer:
             return Refusal(refusal)
         if isinstance(request, Probe):
             obstacle = await self._find_obstacle(request)
-            return Refusal(obstacle[:2_000]) if obstacle else Done(revision=messages.REVISION)
+            return Refusal(obstacle[:2_000]) if obstacle else await self._describe(buyer, request)
         space = self._storage.open_space(buyer)
         async with space.lock:
             if isinstance(request, Chunks):
@@ -107,12 +119,20 @@ class CommandServer:
                 return Done()
             return Done(await space.forget(request.path))
 
+    async def _describe(self, buyer: bytes, probe: Probe) -> Done:
+        grants = self._node.services[ContainerRights].read_grants(buyer)
+        return Done(
+            gpus=len(grants.gpus),
+            time_limit_s=math.ceil(self._runner.time_limit_s),
+            revision=messages.REVISION,
+        )
+
     async def _find_obstacle(self, probe: Probe) -> str:
         program = os.fsdecode(probe.program)
         if probe.machine not in ("", arch := platform.machine()):
             remedy = "build it there, as by `econode exec -- make -B`"
             return f"the program is built for {probe.machine}, and it has Linux on {arch}; {remedy}"
-        builder = self._node.services[CommandSales].builder
+        builder = self._runner.builder
         return find_mount_obstacle(os.fsdecode(probe.path)) or await builder.find_obstacle(
             probe.environment, program
         )
@@ -130,19 +150,33 @@ class CommandServer:
 
     # --- commands ---------------------------------------------------------------------------------
 
-    def _find_command(self, buyer: bytes, job: bytes, run: bytes) -> HostedCommand | None:
-        space = self._storage.spaces.get(buyer)
-        command = space.commands.get(run) if space else None
-        return command if command and command.record.job == job else None
+    async def _handle_queue_request(
+        self, buyer: bytes, job: bytes, request: Add | Withdraw | ListQueue
+    ) -> Response:
+        if isinstance(request, Withdraw):
+            return Withdrawn(tuple(await self._sales.withdraw(buyer, job, request.runs)))
+        if isinstance(request, ListQueue):
+            has_account = self._node.main.light or self._node.main.chain.state.stake.has(buyer)
+            if not (has_account and self._node.services[Offers].serves_functions(buyer)):
+                return Refusal("it serves other buyers only")
+            await self._channel.wait_for_send_capacity(buyer)
+            return self._sales.list_queue(buyer, request.is_own_only)
+        with trio.move_on_after(_ARRIVAL_SECONDS):
+            while (sale := self._sales.find(buyer, request.sale)) is None:
+                await self._sales.arrival.wait()
+        if sale is None or sale.record.job != job:
+            return Done(is_taken=False)
+        await self._node.services[CommandSales].add_members(sale, request)
+        return Done()
 
     async def _handle_command_request(
         self, buyer: bytes, job: bytes, request: Poll | Input | Interrupt | Collect | Fetched
     ) -> Response:
         with trio.move_on_after(_ARRIVAL_SECONDS):
-            while not (
-                (command := self._find_command(buyer, job, request.run)) and command.is_paid()
-            ):
-                await trio.sleep(_POLL_SECONDS)
+            while (command := self._sales.find_run(buyer, job, request.run)) is None:
+                await self._sales.arrival.wait()
+            while not command.is_paid():
+                await trio.sleep(_PAYMENT_POLL_SECONDS)
         if command is None:
             if isinstance(request, Collect):
                 return Refusal("it no longer has this command")
@@ -160,21 +194,22 @@ class CommandServer:
                     return Refusal(_UNPAID)
                 return Collected(await self._storage.collect(space, command))
             case Interrupt():
-                if command.container is None or (command.turn and command.turn.is_frozen):
-                    return Done(is_taken=command.is_over)
+                if command.container is None or command.state is RunState.FROZEN:
+                    return Done(is_taken=command.state.is_over)
                 if not command.is_interrupted:
                     command.is_interrupted = True
                     command.container.send_signal(signal.SIGINT)
-            case Fetched() if command.is_over and not command.record.is_fetched:
-                command.record.is_fetched = True
-                await _to_thread(command.save)
+            case Fetched() if command.state is RunState.ENDED:
+                command.change_state(RunState.RELEASED)
         return Done()
 
-    async def _poll(self, buyer: bytes, command: HostedCommand, poll: Poll) -> Progress:
+    async def _poll(self, buyer: bytes, command: HostedRun, poll: Poll) -> Progress:
         offset = command.record.tail_offset if poll.offset is None else poll.offset
         with trio.move_on_after(_LONG_POLL_SECONDS):
-            while offset >= command.log_bytes and poll.phase is not None and not command.is_over:
-                if command.phase != poll.phase:
+            while (
+                offset >= command.log_bytes and poll.phase is not None and not command.state.is_over
+            ):
+                if self._sales.explain_wait(command) != poll.phase:
                     # Most phases pass at once, and each response costs a round trip.
                     with trio.move_on_after(_ARRIVAL_SECONDS) as timeout:
                         await command.news.wait()
@@ -186,19 +221,21 @@ class CommandServer:
         if not command.is_paid():
             return Progress(True, _UNPAID, is_withheld=True)
         log, is_last = command.read_log(offset)
-        outcome = command.record.outcome if is_last and command.is_over else None
+        outcome = command.record.outcome if is_last and command.state.is_over else None
         if outcome is not None:
             outcome = replace(outcome, leftovers=command.record.leftovers)
-        return Progress(True, command.phase, log, outcome)
+        return Progress(True, self._sales.explain_wait(command), log, outcome)
 
-    async def _handle_input(self, space: Space, command: HostedCommand, request: Input) -> Done:
+    async def _handle_input(self, space: Space, command: HostedRun, request: Input) -> Done:
         with trio.move_on_after(_INPUT_WAIT_SECONDS) as waiting:
-            while not (command.is_over or command.wants_input(request)):
+            while not (command.state.is_over or command.wants_input(request)):
                 await command.news.wait()
         if waiting.cancelled_caught:
             return Done(is_taken=False)
         await self._storage.ensure_free_bytes(space, len(request.data))
         command.append_input(request)
+        if request.is_last:
+            await command.close_input()
         return Done()
 
 

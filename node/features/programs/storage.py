@@ -1,6 +1,6 @@
 """Keeps buyers' folders, commands and results on a seller's disk, within the owner's quota.
 
-Each buyer has a space of its own. Results that were not fetched stay for a week; all else is a
+Each buyer has a space of its own. Results that were not fetched stay for two weeks; all else is a
 cache.
 """
 
@@ -18,9 +18,11 @@ import trio
 from msgspec.structs import replace
 
 from node.containers.spec import get_container_uid_gid
-from node.features.calls.kept_results import RETENTION_MS
+from node.features.calls.kept_results import RETENTION_MS, STORED_RETENTION_MS
 from node.features.programs.caches import HomeCaches
-from node.features.programs.hosted import HostedCommand, Record
+from node.features.runs.hosted import HostedRun
+from node.features.runs.selling import Sales
+from node.features.runs.store import RunStore
 from node.folders.checkout import Checkout, Entries, check_tree, read_chunks, write_file
 from node.folders.chunk_store import ChunkStore
 from node.folders.surroundings import collect_leftovers
@@ -28,34 +30,35 @@ from node.machine.clock import read_clock_ms
 from node.native import folders
 from node.place import NodeContext
 from protocols.programs.manifest import Entry, count_bytes, make_key
-from protocols.programs.messages import LEFTOVER_NAMES_MAX, STDERR, Leftovers, Outcome
+from protocols.programs.messages import LEFTOVER_NAMES_MAX, STDERR, Leftovers
+from protocols.runs.messages import WAITING_MAX
+from protocols.runs.states import RunState
 
-FOLDER = "commands"
-COMMANDS_MAX = 10_000
+COMMANDS_MAX = 2 * WAITING_MAX
 """The most commands that are kept for one buyer."""
 _RESERVE_BYTES = 1 << 30
 _SWEEP_SECONDS = 3_600.0
 _RECENT_SECONDS = 60.0
 _IDLE_CHECKOUTS_MIN = 4
-_LOST = "the seller's node has stopped during the command"
 _to_thread = trio.to_thread.run_sync
 
 
 class Space:
     """One buyer's files. `lock` makes its requests that use much disk or memory take turns."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, commands: dict[bytes, HostedRun]) -> None:
         self.folder = folder
         for name in ("runs", "checkouts", "shared", "caches"):
             (folder / name).mkdir(parents=True, exist_ok=True)
         self.store = ChunkStore(folder / "chunks.sqlite3")
-        self.commands: dict[bytes, HostedCommand] = {}
+        self.commands = commands
         self.idle_checkouts: list[tuple[bytes, Checkout]] = []
         """Unused checkouts with the buyer's paths of them, the oldest first."""
         self.included: dict[bytes, Checkout] = {}
         """Read-only copies of included files, which commands share, by their manifests' recipes."""
         self.caches = HomeCaches(folder / "caches")
         self.lock = trio.Lock()
+        self.accepting = trio.Lock()
         self.offered: tuple[bytes, ...] = ()
         """The latest manifests that the buyer has begun to send."""
         self.last_used_at = time.time()
@@ -64,25 +67,17 @@ class Space:
         self._cached_tree: tuple[tuple[bytes, ...], Entries] = (), {}
 
     def load(self) -> None:
-        """Read the commands of earlier starts, and delete the files that none needs. Blocks."""
-        for folder in (self.folder / "runs").iterdir():
-            try:
-                record = msgspec.msgpack.decode((folder / "record").read_bytes(), type=Record)
-                command = self.commands[bytes.fromhex(folder.name)] = HostedCommand(folder, record)
-            except (FileNotFoundError, ValueError, msgspec.DecodeError):
-                folders.remove(folder)
-                continue
-            if record.checkout:
-                command.checkout = self._open_checkout(record.checkout)
+        """Open the files of the restored commands, and delete those that none needs. Blocks."""
+        known = {command.folder for command in self.commands.values()}
+        for folder in set((self.folder / "runs").iterdir()) - known:
+            folders.remove(folder)
+        for command in self.commands.values():
+            if command.record.checkout:
+                command.checkout = self._open_checkout(command.record.checkout)
                 with suppress(OSError):  # `collect` reports it
                     command.checkout.update_size()
-            if record.outcome is None:
-                command.is_over = True
-                record.outcome = Outcome(failure=_LOST)
-                record.ended_ms = read_clock_ms()
-                self.collect_leftovers(command)
-                with suppress(OSError):  # the next start comes to the same record
-                    command.save()
+                    command.trim_log()
+            self.collect_leftovers(command)
         needed = {command.record.checkout for command in self.commands.values()}
         for folder in (self.folder / "checkouts").iterdir():
             if folder.name not in needed:
@@ -94,7 +89,9 @@ class Space:
         checkouts = [checkout for _, checkout in self.idle_checkouts]
         checkouts += [command.checkout for command in self.commands.values() if command.checkout]
         checkouts += self.included.values()
-        streams = sum(command.log_bytes + command.input_bytes for command in self.commands.values())
+        streams = sum(
+            x.log_bytes + x.input_bytes + x.record.order_bytes for x in self.commands.values()
+        )
         copies = sum(checkout.size for checkout in checkouts) + self.shared_bytes
         return self.store.count_bytes() + self.caches.count_bytes() + copies + streams
 
@@ -120,16 +117,15 @@ class Space:
         self._cached_tree = tuple(manifests), entries
         return entries
 
-    def tidy_after(self, command: HostedCommand) -> None:
+    def tidy_after(self, command: HostedRun) -> None:
         """Account for an ended command whose changes were not collected. Blocks."""
-        command.save()
         if command.checkout is not None and command.record.checkout:
             command.checkout.update_size()
         elif command.checkout is not None:  # it was never complete
             folders.remove(command.checkout.folder)
             command.checkout = None
 
-    def collect_leftovers(self, command: HostedCommand) -> None:
+    def collect_leftovers(self, command: HostedRun) -> None:
         """Store what an ended command has written outside its project. Blocks."""
         if not command.surroundings.exists():
             return
@@ -175,15 +171,16 @@ class Space:
         self.shared_bytes += count_bytes(entry.content)
 
     async def drop_commands(self, *, fetched_too: bool) -> None:
-        oldest_ms = read_clock_ms() - RETENTION_MS
+        oldest_ms = read_clock_ms() - STORED_RETENTION_MS
         for id_, command in list(self.commands.items()):
-            record = command.record
-            is_obsolete = record.ended_ms < oldest_ms or (fetched_too and record.is_fetched)
-            if record.outcome and is_obsolete:
+            is_old = command.record.ended_ms < oldest_ms and command.call is None
+            is_fetched = command.state is RunState.RELEASED
+            if command.state.is_over and (is_old or (fetched_too and is_fetched)):
                 await self._drop_command(id_)
 
     async def _drop_command(self, id_: bytes) -> None:
         if command := self.commands.pop(id_, None):
+            command.delete_record()
             await _to_thread(folders.remove, command.folder)
             if command.checkout is not None:
                 await _to_thread(folders.remove, command.checkout.folder)
@@ -191,7 +188,7 @@ class Space:
     async def forget(self, path: bytes) -> bool:
         """Delete all of one project. False if that must be repeated, as files are being stored."""
         own = {id_: x for id_, x in self.commands.items() if x.record.path == path}
-        if not all(command.is_over for command in own.values()):
+        if not all(command.state.is_over for command in own.values()):
             raise OSError(0, "a command of this project still runs; wait for it, or cancel it")
         recipes = {recipe for command in own.values() for recipe in command.record.list_inputs()}
         self.offered = tuple(recipe for recipe in self.offered if recipe not in recipes)
@@ -240,7 +237,7 @@ class Space:
             needed.add(record.leftovers.files)
             if record.outcome and record.outcome.changes:
                 needed.add(record.outcome.changes)
-            if not record.is_fetched:
+            if record.state is not RunState.RELEASED:
                 needed.update(record.list_inputs())
         return needed
 
@@ -250,12 +247,12 @@ class CommandStorage:
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self._folder = node.home.path / FOLDER
+        self._folder = node.services[RunStore].folder
         self.spaces: dict[bytes, Space] = {}
         self._warning = ""
         self._last_cleared_at = 0.0
 
-    async def load(self) -> None:
+    async def load_spaces(self) -> None:
         for folder in self._folder.glob("[0-9a-f]" * 64):
             try:
                 await _to_thread(self.open_space(bytes.fromhex(folder.name)).load)
@@ -286,7 +283,9 @@ class CommandStorage:
     def open_space(self, buyer: bytes) -> Space:
         if buyer not in self.spaces:
             self._folder.mkdir(mode=0o700, exist_ok=True)
-            self.spaces[buyer] = Space(self._folder / buyer.hex())
+            self.spaces[buyer] = Space(
+                self._folder / buyer.hex(), self._node.services[Sales].runs[buyer]
+            )
         self.spaces[buyer].last_used_at = time.time()
         return self.spaces[buyer]
 
@@ -332,7 +331,7 @@ class CommandStorage:
             )
             raise OSError(0, f"it has room for {free_bytes:,} bytes, and needs {size:,}; {remedy}")
 
-    async def collect(self, space: Space, command: HostedCommand) -> bytes:
+    async def collect(self, space: Space, command: HostedRun) -> bytes:
         """Store a command's file changes so far; return their recipe. May raise InvalidBytes."""
         record = command.record
         async with command.collecting:
@@ -350,8 +349,8 @@ class CommandStorage:
                     checkout.collect, base, record.mounted, free_bytes, is_over
                 )
             finally:
-                if command.container is not None and command.turn is not None:
-                    command.container.set_frozen(command.turn.is_frozen)
+                if command.container is not None:
+                    command.container.set_frozen(command.state is RunState.FROZEN)
             if is_over:
                 if checkout.skipped:
                     notice = (
@@ -363,14 +362,15 @@ class CommandStorage:
                 await self._release_checkout(space, command, changes)
             return changes
 
-    async def _release_checkout(self, space: Space, command: HostedCommand, changes: bytes) -> None:
+    async def _release_checkout(self, space: Space, command: HostedRun, changes: bytes) -> None:
         record = command.record
         assert record.outcome is not None
         assert command.checkout is not None
         record.outcome = replace(record.outcome, changes=changes)
         record.checkout = ""
-        await _to_thread(command.save)
+        command.save()
+        await self._node.services[RunStore].flush()  # before another command gets the folder
         space.idle_checkouts.append((record.path, command.checkout))
         command.checkout = None
-        running = sum(other.record.outcome is None for other in space.commands.values())
+        running = sum(other.container is not None for other in space.commands.values())
         await space.trim_checkouts(max(_IDLE_CHECKOUTS_MIN, running))

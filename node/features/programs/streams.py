@@ -8,7 +8,7 @@ from contextlib import ExitStack
 
 import trio
 
-from node.features.programs.hosted import HostedCommand
+from node.features.runs.hosted import HostedRun
 from protocols.programs.messages import STDERR, STDOUT, Order
 
 _READ_BYTES = 64 << 10
@@ -22,7 +22,7 @@ class Streams:
     `bytes_max`, or cannot be written, `failure` says so and `scope` is cancelled."""
 
     def __init__(
-        self, command: HostedCommand, order: Order, bytes_max: int, cleanup: ExitStack
+        self, command: HostedRun, order: Order, bytes_max: int, cleanup: ExitStack
     ) -> None:
         self._command = command
         self._bytes_max = bytes_max

@@ -8,8 +8,8 @@ import trio
 
 from identity.errors import InvalidSchema
 from node.containers.spec import HOME, Mount
-from node.features.programs.hosted import HostedCommand
 from node.features.programs.storage import CommandStorage, Space
+from node.features.runs.hosted import HostedRun
 from node.folders.checkout import Entries, check_tree
 from node.folders.surroundings import create_surroundings
 from protocols.programs.manifest import Entry, Kind, count_bytes, is_valid_path
@@ -24,7 +24,7 @@ class Workspace:
     """The folders of one command. Methods raise OSError or InvalidBytes."""
 
     def __init__(
-        self, storage: CommandStorage, space: Space, command: HostedCommand, order: Order
+        self, storage: CommandStorage, space: Space, command: HostedRun, order: Order
     ) -> None:
         self._storage = storage
         self._space = space
@@ -42,6 +42,8 @@ class Workspace:
             mounts = await self._share_large_files(entries) if order.is_one_of_many else []
             if order.included:
                 mounts += await self._write_included()
+            if self._command.checkout is not None:  # a retry goes on with the files that it wrote
+                return mounts
             checkout = self._command.checkout = space.take_checkout(order.path)
             missing_bytes = await _to_thread(checkout.count_missing_bytes, entries)
             await self._storage.ensure_free_bytes(space, missing_bytes)

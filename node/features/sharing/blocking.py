@@ -4,7 +4,7 @@ An account's inviter is its first payer. The ledger forgets old payments, so the
 in a file when the account appears.
 """
 
-from itertools import islice, pairwise
+from itertools import islice, pairwise, takewhile
 from typing import Annotated
 
 import msgspec
@@ -63,6 +63,21 @@ class Blocking:
             if (ancestor := newer[ancestor]) == payer:
                 break
         return True
+
+    def find_guest(self, account: bytes) -> bytes:
+        """The guest from whose invitations an account stems, or else the account itself.
+
+        A guest is anybody whom a founder, this node or one of its inviters has invited.
+        """
+        hosts = {*self._node.genesis.get_member_keys(), *self._list_chain(self._node.key.public)}
+        guests = takewhile(lambda key: key not in hosts, self._list_chain(account))
+        return [account, *guests][-1]
+
+    def _list_chain(self, account: bytes) -> list[bytes]:
+        chain = [account]
+        while (payer := self._payers.get(chain[-1])) and payer not in chain:
+            chain.append(payer)
+        return chain
 
     def configure(self, settings: Sharing) -> None:
         self._blocked_with_invited = frozenset(map(parse_peer_id, settings.blocked_with_invited))

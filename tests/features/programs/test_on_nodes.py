@@ -174,7 +174,7 @@ def test_ctrl_c_reaches_the_program_and_a_second_one_kills_it(user):
 
 
 def test_a_command_waits_for_cores_and_a_killed_one_frees_them(user):
-    first, second = user.begin(), user.start("exec", "true")
+    first, second = user.begin(), user.start("exec", "--cores", "4", "true")
     assert b"busy" in second.stderr.readline()
     first.kill()
     assert second.wait(60) == 0

@@ -2,19 +2,23 @@
 
 import os
 import random
+from collections import defaultdict
 from types import SimpleNamespace
 
 import pytest
 
 from node.features.programs import storage
 from node.features.programs.caches import HomeCaches
-from node.features.programs.hosted import HostedCommand, Record
+from node.features.runs.hosted import HostedRun
+from node.features.runs.records import RunRecord
+from node.features.runs.selling import Sales
+from node.features.runs.store import RunStore
 from node.folders import chunking
 from node.folders.chunking import cut_bytes
 from node.home.config import Config, Storage
-from node.machine.clock import read_clock_ms
 from protocols.programs.manifest import CHUNK_BYTES_MAX, Entry, Kind, encode_manifest
 from protocols.programs.messages import Outcome
+from protocols.runs.states import RunState
 
 MB = 1_000_000
 
@@ -54,18 +58,18 @@ async def test_a_cache_counts_each_file_once_and_is_cleared_even_while_in_use(tm
 async def test_the_quota(tmp_path, monkeypatch):
     monkeypatch.setattr(storage, "_RECENT_SECONDS", -1)
     config = Config(storage=Storage(command_bytes_max=20 * MB))
-    disk = storage.CommandStorage(
-        SimpleNamespace(home=SimpleNamespace(path=tmp_path), config=config)
-    )
+    services = {RunStore: RunStore(tmp_path), Sales: SimpleNamespace(runs=defaultdict(dict))}
+    disk = storage.CommandStorage(SimpleNamespace(services=services, config=config))
     space, other = disk.open_space(b"a" * 32), disk.open_space(b"b" * 32)
     (_, cached), (changes, result) = store_folder(space), store_folder(space)
-    record = Record(b"job", b"/p", (), outcome=Outcome(0, "", changes), ended_ms=read_clock_ms())
-    space.commands[b"run"] = HostedCommand(tmp_path / "run", record)
+    run = HostedRun(services[RunStore], b"a" * 32, b"run", RunRecord(b"job", b"/p", ()))
+    run.end(Outcome(0, "", changes))
+    space.commands[b"run"] = run
     assert all(other.store.flag_lacking(cached))
     await disk.ensure_free_bytes(space, 5 * MB)
     with pytest.raises(OSError, match="command_bytes_max"):
         await disk.ensure_free_bytes(space, 9 * MB)
     assert all(space.store.flag_lacking(cached))
     assert not any(space.store.flag_lacking(result))
-    record.is_fetched = True
+    run.change_state(RunState.RELEASED)
     await disk.ensure_free_bytes(space, 9 * MB)

@@ -14,9 +14,23 @@ _Command = Annotated[
 _On = Annotated[str | None, typer.Option(metavar="PEER", help="Run only at this partner.")]
 _Cores = Annotated[
     int | None,
-    typer.Option(min=1, max=512, help="The cores to pay for. [all free ones; with --each, 1]"),
+    typer.Option(min=1, max=512, help="The cores to reserve. [borrow idle ones; with --each, 1]"),
 ]
 _Memory = Annotated[str | None, typer.Option(metavar="SIZE", help="The memory to reserve: 8GiB.")]
+_Gpus = Annotated[
+    int | None,
+    typer.Option(min=0, max=64, help="The GPUs to reserve. [all granted; with --each, 1]"),
+]
+_Time = Annotated[
+    str | None,
+    typer.Option(
+        metavar="DURATION", help="Send TERM after this run time, and kill a minute later."
+    ),
+]
+_Retry = Annotated[
+    bool,
+    typer.Option("--retry", help="After the partner's reboot, begin again with the files so far."),
+]
 _Env = Annotated[
     list[str] | None, typer.Option(metavar="NAME[=VALUE]", help="Send this environment variable.")
 ]
@@ -59,6 +73,9 @@ def _exec(
     on: _On = None,
     cores: _Cores = None,
     memory: _Memory = None,
+    gpus: _Gpus = None,
+    time: _Time = None,
+    retry: _Retry = False,
     env: _Env = None,
     tools: _With = None,
     budget: _Budget = None,
@@ -124,6 +141,9 @@ def _exec(
         cores=cores,
         memory_bytes=options.parse_memory(memory),
         variables=options.parse_variables(env or []),
+        gpus=gpus,
+        time_limit_s=options.parse_time(time),
+        may_retry=retry,
         budget=budget,
         paths=options.list_paths(root, include or [], outputs or []),
         has_fresh_cache=fresh_cache,

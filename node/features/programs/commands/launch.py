@@ -33,7 +33,7 @@ from node.features.programs.commands.notices import Notices
 from node.features.programs.commands.options import Options
 from node.features.programs.commands.reporting import Reporter
 from node.features.programs.schemas import CommandBid
-from node.folders.baseline import Baseline
+from node.folders.baseline import Baseline, note_unfetched
 from node.folders.consent import Consent
 from node.folders.delivery import Delivery
 from node.folders.held import HeldResults
@@ -44,9 +44,17 @@ from node.folders.scope import Extra, ExtraKind, Scope, is_within
 from node.folders.shipment import Shipment, pack
 from node.problem import Problem
 from node.schemas.needs import format_memory_size
-from node.text.quantities import format_count
+from node.text.quantities import DAY_MS, format_count, render_duration
 from protocols.programs.manifest import list_parents
-from protocols.programs.messages import REVISION, Done, Forget, Order, Probe
+from protocols.programs.messages import (
+    REVISION,
+    REVISION_OF_QUEUE,
+    STDOUT,
+    Done,
+    Forget,
+    Order,
+    Probe,
+)
 
 _REVISION_OF_TOOLS = 2
 _PROBE_SECONDS = 15.0
@@ -81,6 +89,8 @@ class Launch:
         start_thread(self._prefetch_bids, self._prefetched_bids)
         self._packer = EnvironmentPacker(options, self.display)
         self._environments: dict[str, Environment] = {}
+        self.terms: dict[str, Done] = {}
+        """The response of each checked seller to its probe."""
         self._attempt = secrets.token_hex(16)
         name = make_printable(shlex.join(options.argv or ["--forget"]))[:NAME_CHARS_MAX]
         order = JobOrder(self._attempt, name, "exec", total=total, budget=options.budget)
@@ -171,7 +181,9 @@ class Launch:
             needed = ""  # an index of conda does not list its packages' programs
         description = self._capture_widest(bid).description
         probe = Probe(os.fsencode(needed), self.consent.working_folder, machine, description)
-        self._revisions[bid.peer] = seller.with_timeout(_PROBE_SECONDS).ask(probe, Done).revision
+        self.terms[bid.peer] = seller.with_timeout(_PROBE_SECONDS).ask(probe, Done)
+        self._revisions[bid.peer] = self.terms[bid.peer].revision
+        self._check_queue_options(seller)
         if not self._revisions[bid.peer] and self.consent.make_scope(()).list_outside_includes():
             raise seller.make_problem(_TOO_OLD.format(_OUTSIDE_INCLUDES))
         if self._revisions[bid.peer] < _REVISION_OF_TOOLS and self.options.tools:
@@ -185,6 +197,52 @@ class Launch:
         roots = [extra for extra in self.consent.proposed if extra.kind is ExtraKind.ROOT]
         agreed = self.consent.find_scope([bid.peer]).extras
         return self._packer.capture(self.consent.make_scope([*roots, *agreed]), bid.machine)
+
+    def has_queue(self, peer: str) -> bool:
+        """Whether a checked seller stores its queue, and lends idle cores."""
+        return self.terms[peer].revision >= REVISION_OF_QUEUE
+
+    def _check_queue_options(self, seller: Seller) -> None:
+        options = self.options
+        typed = {
+            "--gpus": options.gpus,
+            "--time": options.time_limit_s,
+            "--retry": options.may_retry,
+        }
+        for name, value in typed.items():
+            if value and not self.has_queue(seller.peer):
+                raise seller.make_problem(_TOO_OLD.format(name))
+        terms = self.terms[seller.peer]
+        if (options.gpus or 0) > terms.gpus:
+            remedy = "its owner grants GPUs by `econode peers --grant NAME --gpu`"
+            raise seller.make_problem(f"it gives you {format_count(terms.gpus, 'GPU')}", remedy)
+        if options.time_limit_s > terms.time_limit_s > 0:
+            limit = render_duration(1_000 * terms.time_limit_s)
+            raise seller.make_problem(f"it stops a command after {limit}", "lower --time")
+
+    def announce_limits(self, seller: Seller) -> None:
+        terms = self.terms[seller.peer]
+        say = self.display.print_status_once
+        if limit_s := self.options.time_limit_s or terms.time_limit_s:
+            limit = render_duration(1_000 * limit_s)
+            say(f"{seller.name} sends TERM after {limit} of run time, and kills a minute later")
+        elif not self.has_queue(seller.peer):
+            say(f"{seller.name} has an older release, which by default kills a command after a day")
+        if terms.gpus and self.options.gpus is None:
+            say(f"a command at {seller.name} gets a GPU, and may wait for it; --gpus 0 declines")
+
+    def arrange_absence(self) -> None:
+        """Cover a detached job, say for how long, and print its id."""
+        job = self.job
+        note_unfetched(self.shipment.project.history, job)
+        try:
+            lasts_ms = self.link.call(routes.COVER, prefix=self.link.job).lasts_ms
+            cover = _describe_cover(lasts_ms)
+        except Problem as problem:  # the job goes on, so the user needs its id
+            cover = f"its cover could not be arranged ({problem.detail}), so it may be frozen"
+        self.display.print_status(f"this machine may be off now; {cover}")
+        self.display.print_status(f"later: `econode job logs {job}`, `econode job fetch {job}`")
+        self.display.write(STDOUT, f"{job}\n".encode())
 
     def _may_travel(self, program: str) -> bool:
         """Whether a program is a file of the project, or an included one."""
@@ -335,12 +393,23 @@ class Launch:
             mounts=including.list_mounts(shipment) + environment.mounts,
             zone_rule=zone_rule,
             umask=UMASK & 0o077,
+            gpus=self.options.gpus,
+            time_limit_s=self.options.time_limit_s,
+            may_retry=self.options.may_retry,
             **fields,
         )
 
     def make_delivery(self, seller: Seller, baseline: Baseline, part: str = "") -> Delivery:
         run = Run(self.job, seller.peer, seller.is_trusted(), baseline, part)
         return Delivery(self.shipment.project, run)
+
+
+def _describe_cover(lasts_ms: int | None) -> str:
+    if lasts_ms is None or lasts_ms > 6.5 * DAY_MS:
+        return "the job is covered for a week"
+    minutes = lasts_ms // 60_000
+    span = format_count(minutes // 60, "hour") if minutes > 120 else format_count(minutes, "minute")
+    return f"the cover lasts only {span} at the full rate, and then the job may wait for you"
 
 
 def explain_no_seller(problems: Sequence[Problem], program: str = "") -> Problem:

@@ -8,7 +8,7 @@ from pathlib import Path
 import typer
 
 from node.folders.scope import ExtraKind
-from node.text.quantities import Unclear, read_size
+from node.text.quantities import DAY_MS, Unclear, read_duration, read_size
 
 _MEMORY_BYTES_MIN = 16 << 20
 
@@ -31,6 +31,9 @@ class Options:
     shares_inputs: bool
     is_confirmed: bool
     home: Path | None
+    gpus: int | None = None
+    time_limit_s: int = 0
+    may_retry: bool = False
     tools: Sequence[str] = ()
     """The arguments of --with."""
     typed_argv: Sequence[str] = ()
@@ -48,6 +51,14 @@ def parse_memory(text: str | None, source: str = "--memory") -> int:
         detail = f"expected at least 16MiB, with a unit, got {text!r}"
         raise typer.BadParameter(detail, param_hint=source)
     return size
+
+
+def parse_time(text: str | None) -> int:
+    """The seconds of `--time`; 0 without it."""
+    try:
+        return 0 if text is None else read_duration(text, 1_000, 365 * DAY_MS) // 1_000
+    except Unclear as error:
+        raise typer.BadParameter(str(error), param_hint="--time") from None
 
 
 def parse_variables(arguments: Sequence[str]) -> dict[str, str]:

@@ -47,11 +47,14 @@ class RemoteCommand:
 
     def buy(self, order: Order, cores: int, options: Options) -> None:
         has_whole_budget = options.budget is not None and not order.is_one_of_many
-        hold_ms = MS_MAX if has_whole_budget else _FIRST_HOLD_MS
+        limit_ms = MS_MAX
+        if order.time_limit_s and not order.is_array:
+            limit_ms = min(MS_MAX, 1_000 * (order.time_limit_s + 2 * messages.TERM_SECONDS))
+        hold_ms = min(limit_ms, MS_MAX if has_whole_budget else _FIRST_HOLD_MS)
         data = encode_input(
             Head(hold_ms, 0, 1, cores, options.memory_bytes), [messages.encode(order)]
         )
-        terms = RUN_TERMS.pack(self.run, MS_MAX, options.is_detached)
+        terms = RUN_TERMS.pack(self.run, limit_ms, options.is_detached)
         request, self._purchase = self.seller.link.send(self.seller.peer, data, terms)
         self.cancel = partial(self.seller.link.runs.cancel, request)
 

@@ -9,6 +9,8 @@ import time
 from contextlib import suppress
 from itertools import count
 
+from msgspec.structs import replace
+
 from econode.pool.termination import start_thread
 from node.features.jobs.routes import SHOW
 from node.features.programs.commands import returning, transfer
@@ -21,7 +23,7 @@ from node.folders.baseline import note_delivered, note_unfetched
 from node.folders.project import FileChanged
 from node.problem import Problem
 from node.text.quantities import format_count
-from protocols.programs.messages import BATCH_BYTES, STDOUT, Done, Input, Interrupt, Order
+from protocols.programs.messages import BATCH_BYTES, Done, Input, Interrupt, Order
 
 _BID_SECONDS = 2.0
 _BIDS_BEFORE_QUEUEING = 30
@@ -38,20 +40,28 @@ def run_single(launch: Launch) -> int:
         bid = _choose_bid(launch)
         launch.prepare([bid])
         seller = launch.make_seller(bid)
-        cores = launch.options.cores or bid.free_cores or bid.cores
-        verb = "runs" if bid.free_cores >= cores else "will run"
-        price = f"{3_600 * bid.rate * cores:,.0f} credits an hour" if bid.rate else "free"
-        launch.display.print_status(
-            f"job {launch.job} {verb} at {seller.name} on {format_count(cores, 'core')},"
-            f" for {price}"
-        )
-        order = _make_order(launch, seller, *_upload(launch, seller))
+        borrows = launch.options.cores is None and launch.has_queue(bid.peer)
+        cores = bid.cores if borrows else launch.options.cores or bid.free_cores or bid.cores
+        verb = "runs" if bid.free_cores >= (1 if borrows else cores) else "will run"
+        terms = _describe_terms(bid.rate, cores, borrows)
+        launch.display.print_status(f"job {launch.job} {verb} at {seller.name} {terms}")
+        launch.announce_limits(seller)
+        order = replace(_make_order(launch, seller, *_upload(launch, seller)), borrows=borrows)
         launch.shipment.baseline.save(launch.shipment.project.history, launch.job)
     command = RemoteCommand(seller)
     command.buy(order, cores, launch.options)
     if launch.options.is_detached:
         return _detach(launch, command, order)
     return _run_in_foreground(launch, command, order)
+
+
+def _describe_terms(rate: float, cores: int, borrows: bool) -> str:
+    size = format_count(cores, "core")
+    price = f"{3_600 * rate * cores:,.0f} credits an hour"
+    if borrows and cores > 1:
+        size = f"up to {size}"
+        price = f"{3_600 * rate:,.0f} credits an hour for each busy one"
+    return f"on {size}, for {price if rate else 'free'}"
 
 
 def _choose_bid(launch: Launch) -> CommandBid:
@@ -184,12 +194,7 @@ def _detach(launch: Launch, command: RemoteCommand, order: Order) -> int:
         raise
     if outcome is not None and outcome.failure:
         raise command.seller.make_problem(outcome.failure)
-    job = launch.job
-    note_unfetched(launch.shipment.project.history, job)
-    launch.display.print_status(
-        f"this machine may be off now. Later: `econode job logs {job}`, `econode job fetch {job}`"
-    )
-    launch.display.write(STDOUT, f"{job}\n".encode())
+    launch.arrange_absence()
     return 0
 
 

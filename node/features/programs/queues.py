@@ -1,0 +1,171 @@
+"""Shows this machine's queue and those of its sellers, and follows this account's jobs in them."""
+
+from collections import defaultdict
+
+import trio
+
+from identity.errors import InvalidBytes
+from identity.keys import compute_peer_id
+from node.features.calls.buyer import Buyer
+from node.features.calls.market import replace_unprintable
+from node.features.jobs.service import Jobs
+from node.features.names.service import Naming
+from node.features.programs.bids import Bids
+from node.features.programs.channel import Channel
+from node.features.programs.schemas import MachineQueue, QueuedJob, Queues
+from node.features.runs.selling import Sales
+from node.grants.purse import ASKER
+from node.machine.beat import await_beat
+from node.place import NodeContext
+from node.problem import Problem, not_found
+from protocols.programs import messages
+from protocols.programs.messages import TERM_SECONDS, WARE, Refusal
+from protocols.runs.messages import ListQueue, QueueEntry, QueueListing
+from protocols.runs.states import RunState
+
+_REPLY_SECONDS = 3.0
+_RUNS_PER_SECOND = 100
+"""A buyer with many commands asks less often, so that about so many are listed in a second."""
+_BY_ACTIVITY = (RunState.RUNNING, RunState.PREPARING, RunState.FROZEN, RunState.QUEUED)
+
+
+class QueueViews:
+    def __init__(self, node: NodeContext) -> None:
+        self._node = node
+        self._sales = node.services[Sales]
+
+    async def ask(self, seller: bytes, is_own_only: bool) -> QueueListing | str:
+        """A seller's queue, or the reason why it is unknown."""
+        request = messages.encode(ListQueue(is_own_only))
+        try:
+            with trio.fail_after(_REPLY_SECONDS):
+                data = await self._node.services[Channel].ask(seller, bytes(32), request)
+            response: QueueListing | Refusal = messages.decode(data, QueueListing | Refusal)
+        except (trio.TooSlowError, Problem):
+            return "it cannot be reached"
+        except InvalidBytes:
+            return "its answer cannot be read"
+        if isinstance(response, Refusal):
+            return "it does not serve this account, or its release is too old to show its queue"
+        return response
+
+    # --- for the local API ------------------------------------------------------------------------
+
+    async def list_queues(self, is_local: bool) -> Queues:
+        """This machine's queue, and unless `is_local` those of the sellers."""
+        listings: dict[bytes, QueueListing | str] = {}
+
+        async def fetch(seller: bytes) -> None:
+            listings[seller] = await self.ask(seller, is_own_only=False)
+
+        sellers = []
+        if not is_local:
+            offering = self._node.services[Bids].list_sellers()
+            sellers = list(dict.fromkeys([*self._list_jobs_by_seller(), *offering]))
+        self._node.dial("queues", dict.fromkeys(sellers))
+        try:
+            async with trio.open_nursery() as nursery:
+                for seller in sellers:
+                    nursery.start_soon(fetch, seller)
+        finally:
+            self._node.dial("queues", {})
+        others = tuple(self._describe(seller, listings[seller]) for seller in sellers)
+        return Queues(self._describe_own(), others)
+
+    def drain(self) -> MachineQueue:
+        self._sales.drain()
+        return self._describe_own()
+
+    def cancel(self, prefix: str) -> MachineQueue:
+        """Stop a guest's job on this machine. Raises Problem."""
+        unfinished = self._sales.list_unfinished()
+        sales = [sale for sale in unfinished if sale.record.job.hex().startswith(prefix)]
+        if not sales:
+            raise not_found("job", prefix, "see `econode job list` and `econode queue`")
+        if len({sale.record.job for sale in sales}) > 1:
+            detail = f"the ids of several jobs begin with {prefix}"
+            raise Problem(
+                "ambiguous", detail, remedy="give more digits; see `econode queue --json`"
+            )
+        for sale in sales:
+            sale.stop("the machine's owner has cancelled it", TERM_SECONDS)
+        return self._describe_own()
+
+    def _describe_own(self) -> MachineQueue:
+        asker = ASKER.get()
+        is_owner = asker is None or asker.grant.may == "operate"
+        me = self._node.key.public
+        return self._describe(me, self._sales.list_queue(None if is_owner else me))
+
+    def _describe(self, machine: bytes, listing: QueueListing | str) -> MachineQueue:
+        names = self._node.services[Naming].list_shown()
+        peer = compute_peer_id(machine)
+        if isinstance(listing, str):
+            return MachineQueue(peer, names.get(peer), obstacle=listing)
+        by_job = defaultdict[tuple[bytes, bytes], list[QueueEntry]](list)
+        for entry in sorted(listing.entries, key=lambda entry: -entry.age_ms):
+            by_job[entry.buyer, entry.job].append(entry)
+        jobs = tuple(_describe_job(entries, names) for entries in by_job.values())
+        return MachineQueue(
+            peer, names.get(peer), "", listing.cores, listing.free_cores, jobs, listing.omitted
+        )
+
+    # --- this account's jobs ----------------------------------------------------------------------
+
+    async def run(self) -> None:
+        """Keep the state of each unfinished job up to date."""
+        while True:
+            await await_beat(1.0)
+            by_seller = self._list_jobs_by_seller()
+            entries = defaultdict[bytes, list[QueueEntry]](list)
+            async with trio.open_nursery() as nursery:
+                for seller, jobs in by_seller.items():
+                    nursery.start_soon(self._gather, seller, jobs, entries)
+            for id_, found in entries.items():
+                if job := self._node.services[Jobs].find(id_):
+                    foremost = _find_foremost(found)
+                    job.run_state = foremost.state
+                    job.queue_reason = replace_unprintable(foremost.reason)
+            if by_seller:
+                await trio.sleep(sum(map(len, by_seller.values())) / _RUNS_PER_SECOND)
+
+    async def _gather(
+        self, seller: bytes, jobs: set[bytes], entries: defaultdict[bytes, list[QueueEntry]]
+    ) -> None:
+        if not isinstance(listing := await self.ask(seller, is_own_only=True), str):
+            for entry in listing.entries:
+                if entry.job in jobs and entry.state in _BY_ACTIVITY:
+                    entries[entry.job].append(entry)
+
+    def _list_jobs_by_seller(self) -> dict[bytes, set[bytes]]:
+        by_seller = defaultdict[bytes, set[bytes]](set)
+        for run in self._node.services[Buyer].deals.runs.records.values():
+            if run.capability == WARE and not run.has_ended:
+                by_seller[run.seller].add(run.job)
+        return by_seller
+
+
+def _find_foremost(entries: list[QueueEntry]) -> QueueEntry:
+    """The entry by which to describe a job of several."""
+    active = (entry for state in _BY_ACTIVITY for entry in entries if entry.state is state)
+    return next(active, entries[0])
+
+
+def _describe_job(entries: list[QueueEntry], names: dict[str, str]) -> QueuedJob:
+    entry = _find_foremost(entries)
+    buyer = compute_peer_id(entry.buyer)
+    return QueuedJob(
+        job=entry.job.hex(),
+        buyer=buyer,
+        name=names.get(buyer),
+        command=replace_unprintable(entry.command) or None,
+        state=entry.state.value,
+        waits=replace_unprintable(entry.reason),
+        age_ms=entries[0].age_ms,
+        cores=entry.cores,
+        borrows=entry.borrows,
+        memory_bytes=entry.memory_bytes,
+        gpus=entry.gpus,
+        waiting=sum(each.tally.waiting for each in entries),
+        started=sum(each.tally.started for each in entries),
+    )

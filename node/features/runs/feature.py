@@ -1,0 +1,8 @@
+"""Declares the feature `runs` to the node."""
+
+from node.feature import Feature
+from node.features.runs.cover import RunCover
+from node.features.runs.selling import Sales
+from node.features.runs.store import open_store
+
+FEATURE = Feature(per_node=(open_store, Sales, RunCover), works_light=True)

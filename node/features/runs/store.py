@@ -1,0 +1,151 @@
+"""Keeps the records of runs in SQLite. Changes are gathered, and written in one transaction.
+
+No backup holds the file, since a restored queue would start commands a second time.
+"""
+
+import sqlite3
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Literal, TypeVar
+
+import msgspec
+import trio
+
+from node.machine.beat import await_beat
+from node.place import NodeContext
+
+FOLDER = "commands"
+Kind = Literal["sale", "order", "run", "member", "use", "cover"]
+Key = tuple[Kind, bytes, bytes]
+"""A record's kind, the other account, and an id that is unique for that account."""
+_SCHEMA = """
+PRAGMA auto_vacuum = FULL; PRAGMA secure_delete = ON; PRAGMA journal_size_limit = 0;
+PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL;
+CREATE TABLE IF NOT EXISTS records (
+    kind TEXT, peer BLOB, id BLOB, data BLOB NOT NULL, PRIMARY KEY (kind, peer, id));
+"""
+_WHERE_KEY = "WHERE kind = ? AND peer = ? AND id = ?"
+_T = TypeVar("_T")
+
+
+class RunStore:
+    """Records by key. The file is created by the first write. Async methods raise OSError."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self._path = folder / "runs.sqlite3"
+        self._db: sqlite3.Connection | None = None
+        self._changed: dict[Key, object] = {}
+        self._lock = trio.Lock()
+        self._error = ""
+        self.is_unreadable = False
+        """Whether stored records are unknown. Then nothing is written, and no folder is deleted."""
+
+    def put(self, key: Key, record: object) -> None:
+        """Have the next flush write the record as it is then. None deletes it."""
+        self._changed[key] = record
+
+    async def flush(self) -> None:
+        """Make all changes so far durable. Those that fail are tried again by the next flush."""
+        with trio.CancelScope(shield=True):
+            async with self._lock:
+                if not (changed := self._changed):
+                    return
+                self._changed = {}
+                rows = {
+                    key: None if record is None else msgspec.msgpack.encode(record)
+                    for key, record in changed.items()
+                }
+                try:
+                    await trio.to_thread.run_sync(self._write, rows)
+                except OSError as error:
+                    self._changed = changed | self._changed
+                    self._error = self._error or f"cannot be written: {error.strerror}"
+                    raise
+                self._error = ""
+
+    async def read(self, key: Key) -> bytes:
+        """Read a flushed record that consists of bytes."""
+        rows = await self._select(bytes, _WHERE_KEY, key)
+        if not rows:
+            raise OSError(0, "its queue has lost the order")
+        return rows[0][2]
+
+    async def read_all(self, kind: Kind, type_: type[_T]) -> list[tuple[bytes, bytes, _T]]:
+        """The account, id and content of each record, the oldest first. Warns, and never raises."""
+        if self.is_unreadable or not self._path.exists():
+            return []
+        try:
+            return await self._select(type_, "WHERE kind = ? ORDER BY rowid", (kind,))
+        except OSError as error:
+            self.is_unreadable = True
+            self._error = f"cannot be read: {error.strerror}; fix or delete it, and restart"
+            return []
+
+    async def run(self) -> None:
+        try:
+            while True:
+                await await_beat(1.0)
+                with suppress(OSError):  # a warning reports it
+                    await self.flush()
+        finally:
+            with trio.CancelScope(shield=True):
+                with suppress(OSError):
+                    await self.flush()
+                async with self._lock:
+                    self.close()
+
+    def close(self) -> None:
+        if self._db is not None:
+            self._db.close()
+            self._db = None
+
+    def list_warnings(self) -> list[str]:
+        return [f"no commands are sold, since {self._path} {self._error}"] if self._error else []
+
+    async def _select(
+        self, type_: type[_T], condition: str, values: tuple[object, ...]
+    ) -> list[tuple[bytes, bytes, _T]]:
+        def select() -> list[tuple[bytes, bytes, _T]]:
+            decode = msgspec.msgpack.Decoder(type_).decode
+            with self._transaction() as db:
+                rows = db.execute(f"SELECT peer, id, data FROM records {condition}", values)
+                return [(peer, id_, decode(data)) for peer, id_, data in rows]
+
+        async with self._lock:
+            return await trio.to_thread.run_sync(select)
+
+    def _write(self, rows: dict[Key, bytes | None]) -> None:
+        if self.is_unreadable:
+            raise OSError(0, "its queue cannot be read")
+        upsert = (
+            "INSERT INTO records VALUES (?, ?, ?, ?)"
+            " ON CONFLICT (kind, peer, id) DO UPDATE SET data = excluded.data"
+        )
+        with self._transaction() as db:
+            for key, data in rows.items():
+                if data is None:
+                    db.execute(f"DELETE FROM records {_WHERE_KEY}", key)
+                else:
+                    db.execute(upsert, (*key, data))
+            db.commit()
+            if None in rows.values():  # an order may hold secrets, which the journal must not keep
+                db.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+
+    @contextmanager
+    def _transaction(self) -> Iterator[sqlite3.Connection]:
+        try:
+            if self._db is None:
+                self.folder.mkdir(mode=0o700, exist_ok=True)
+                self._db = sqlite3.connect(self._path, check_same_thread=False)
+                self._db.executescript(_SCHEMA)
+            with self._db:
+                yield self._db
+        except (sqlite3.Error, msgspec.DecodeError) as error:
+            self.close()
+            raise OSError(0, str(error)) from None
+
+
+def open_store(node: NodeContext) -> RunStore:
+    return RunStore(node.home.path / FOLDER)

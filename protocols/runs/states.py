@@ -1,0 +1,58 @@
+"""The states of a run, and the changes between them.
+
+receiving -> queued -> preparing -> running <-> frozen
+                ^----------'-----------'----------'     the seller's node has stopped
+each of these -> ended -> released
+"""
+
+from enum import StrEnum
+
+
+class RunState(StrEnum):
+    """Where a run stands at its seller."""
+
+    RECEIVING = "receiving"
+    """The seller has not stored the order yet."""
+    QUEUED = "queued"
+    PREPARING = "preparing"
+    """It has its cores, and gets its environment and files. That time is free."""
+    RUNNING = "running"
+    FROZEN = "frozen"
+    """Its processes stand still. That time is free."""
+    ENDED = "ended"
+    """Its outcome waits for the buyer."""
+    RELEASED = "released"
+    """The buyer has its results, so the seller may delete them."""
+
+    @property
+    def has_processes(self) -> bool:
+        return self in (RunState.RUNNING, RunState.FROZEN)
+
+    @property
+    def is_over(self) -> bool:
+        return self in (RunState.ENDED, RunState.RELEASED)
+
+
+NEXT_STATES = {
+    RunState.RECEIVING: {RunState.QUEUED, RunState.ENDED},
+    RunState.QUEUED: {RunState.PREPARING, RunState.ENDED},
+    RunState.PREPARING: {RunState.RUNNING, RunState.QUEUED, RunState.ENDED},
+    RunState.RUNNING: {RunState.FROZEN, RunState.QUEUED, RunState.ENDED},
+    RunState.FROZEN: {RunState.RUNNING, RunState.QUEUED, RunState.ENDED},
+    RunState.ENDED: {RunState.RELEASED},
+    RunState.RELEASED: set(),
+}
+STARTS_MAX = 10
+"""The most starts of a run that may be retried. The run itself may be what stops the machine."""
+
+
+def choose_after_stop(state: RunState, starts: int, may_retry: bool) -> RunState:
+    """The state in which a run goes on after its seller's node has stopped.
+
+    A program has effects, so one that has started repeats only if its buyer has asked for that.
+    """
+    if state.is_over:
+        return state
+    if state.has_processes and not (may_retry and starts < STARTS_MAX):
+        return RunState.ENDED
+    return RunState.QUEUED
