@@ -41,7 +41,7 @@ jobs:
       # git and pip distrust folders of another user.
       - run: chown -R root:root . "$HOME"
       - run: REQUIRE_ALL=1 .ci/programs
-      - run: apt-get install -y --no-install-recommends qemu-user
+      - run: apt-get install -y --no-install-recommends qemu-user libc6-arm64-cross debootstrap
       - run: make setup-all
       # Some tests need a second version of Python.
       - run: .venv/bin/uv python install 3.12
