@@ -90,6 +90,8 @@ def resolve(argv: Sequence[str], say: Callable[[str], None]) -> Resolved | None:
         return None
     if command[0].startswith("-"):
         say(f"`{name} run {command[0]}` cannot be prepared here, so the partner needs {name}")
+        if name == "uv" and command[0].partition("=")[0] in ("-w", "--with"):
+            say("in place of that option, use `uv add PACKAGE` or `uv add --script FILE PACKAGE`")
         return None
     if name == "uv" and (command[0].endswith(".py") or set(_SCRIPT_FLAGS) & set(options)):
         options = [option for option in options if option not in _SCRIPT_FLAGS]
@@ -244,7 +246,8 @@ def _render_steps(
         if any("{{" in text or "{%" in text for text in (folder, *variables.values())):
             detail = f"the task {name!r} has a template in `env` or `cwd`, which only pixi can fill"
             raise Problem("invalid-request", detail, remedy="move it into the task's `cmd`")
-        say(f"the task {name} is: {step.line}")
+        for line in step.line.splitlines():
+            say(f"the task {name} runs: {line}")
         if step.task.get("inputs") or step.task.get("outputs"):
             say(f"pixi's cache does not go along, so {name} runs even if it is up to date")
         lines.append(f"(cd {shlex.quote(folder)} || exit")

@@ -9,6 +9,7 @@ import pytest
 
 from econode.project.file_kinds import FileKind, _classify_name
 from node.environments.launchers import resolve
+from node.environments.program_packages import suggest_option
 from node.environments.uv_stand_in import SCRIPT
 from node.features.programs.commands.inputs import fill_placeholders
 from node.problem import Problem
@@ -62,6 +63,11 @@ def test_an_unknown_option_is_named_and_the_command_stays():
     said = []
     assert resolve(["uv", "run", "--with", "rich", "a.py"], said.append) is None
     assert "--with" in said[0]
+    assert "uv add" in said[1]
+
+
+def test_a_missing_launcher_is_not_offered_from_conda_forge():
+    assert "`poetry run` only at the command's start" in suggest_option("poetry")
 
 
 @pytest.fixture
