@@ -161,11 +161,7 @@ def make_lock(
         }
     )
     pairs = ((normalize(name), version) for name, version in prefer.items())
-    pins = sorted(
-        f"{name}=={version}"
-        for name, version in pairs
-        if _NAME.fullmatch(name) and _VERSION.fullmatch(version)
-    )
+    pins = sorted(f"{name}=={version}" for name, version in pairs if is_pin(name, version))
     command, environment = package_index.make_command("compile", machine=machine)
     uv_settings = sorted(
         (key, value) for key, value in environment.items() if key.startswith("UV_")
@@ -228,7 +224,7 @@ def _resolve(
     """
 
     def run(given: str, *options: str) -> str:
-        return _compile([*command, *options], environment, given, machine)
+        return run_compile([*command, *options], environment, given, machine)
 
     with tempfile.TemporaryDirectory(prefix="econode-lock-") as folder:
         Path(folder, "pins.txt").write_text("\n".join(pins))
@@ -239,7 +235,7 @@ def _resolve(
         return _read_entries(text, folder)
 
 
-def _compile(
+def run_compile(
     command: list[str], environment: dict[str, str], requirements: str, machine: str
 ) -> str:
     """Run `uv pip compile` on `requirements`, and read the file that `command` names last."""
@@ -273,80 +269,15 @@ def list_torch_options(name: str, version: str) -> list[str]:
     return [f"--torch-backend={match[1]}"] if match else []
 
 
-def lock_installed(versions: Mapping[str, str], python: str, machine: str, system: str) -> bytes:
-    """Lock just these versions, without their dependencies, for a full version of Python.
-
-    They are installed on `system`, a value of `sys.platform`. A package without a wheel is left
-    out; no other build replaces it. Raises Error.
-    """
-    pins = {
-        name: version
-        for name, version in versions.items()
-        if _NAME.fullmatch(name) and _VERSION.fullmatch(version)
-    }
-    for name, version in pins.items():
-        if system != "linux" and list_torch_options(name, f"{version}+cpu"):
-            pins[name] = f"{version}+cpu"  # on Linux the plain version is a CUDA build
-    packages = _lock_available(dict(pins), python, machine, [])
-    for name in pins.keys() - {package.name for package in packages}:
-        if options := list_torch_options(name, pins[name]):
-            with suppress(Error):  # the caller reports the package as left out
-                packages += _lock_available({name: pins[name]}, python, machine, options)
-    return Lock(python.rpartition(".")[0], machine, tuple(packages)).encode()
+def read_packages(text: str, folder: str) -> list[Package]:
+    """The packages that have wheels, in the text of the `pylock.toml` in `folder`."""
+    entries = _read_entries(text, folder)
+    return [_make_package(entry, []) for entry in entries if any(entry["wheels"])]
 
 
-def find_dependencies(
-    lock: Lock, needs: Sequence[str], python: str, installed: Collection[str]
-) -> dict[str, str]:
-    """The versions of the packages that a lock needs on its platform, besides those `installed`.
-
-    `needs` are further requirements. A version is empty if the package has no wheel. Raises Error.
-    """
-    # PyTorch's builds are in an index of their own, and their dependencies are installed.
-    pins = {x.name: x.version for x in lock.packages if not list_torch_options(x.name, x.version)}
-    requirements = "\n".join(f"{name}==={version}" for name, version in pins.items())
-    lacking: dict[str, str] = {}
-    command, environment = package_index.make_command("compile", python, lock.machine)
-    with tempfile.TemporaryDirectory(prefix="econode-lock-") as folder:
-        # As overrides, the installed versions stay even if they contradict each other.
-        Path(folder, "pins.txt").write_text(requirements)
-        requirements = "\n".join([requirements, *needs])
-        command += [f"--overrides={folder}/pins.txt", f"--excludes={folder}/without.txt"]
-        command += ["-o", f"{folder}/resolved.txt"]
-        while True:
-            Path(folder, "without.txt").write_text("\n".join({*installed, *lacking} - pins.keys()))
-            try:
-                text = _compile(command, environment, requirements, lock.machine)
-                break
-            except NoWheel as error:
-                if error.package in lacking:
-                    raise
-                lacking[error.package] = ""
-    resolved = re.findall(r"(?m)^([a-z0-9-]+)=+(\S+)", text)
-    return {name: version for name, version in resolved if name not in pins} | lacking
-
-
-def _lock_available(
-    pins: dict[str, str], python: str, machine: str, options: list[str]
-) -> list[Package]:
-    """Lock `pins`, after removing from it each package for which uv finds no wheel."""
-    command, environment = package_index.make_command("compile", python, machine)
-    with tempfile.TemporaryDirectory(prefix="econode-lock-") as folder:
-        command += [*options, "--no-deps", "--generate-hashes", "-o", f"{folder}/pylock.toml"]
-        while pins:
-            requirements = "\n".join(f"{name}==={version}" for name, version in pins.items())
-            try:
-                text = _compile(command, environment, requirements, machine)
-            except Error as error:
-                missing = pins.keys() & re.findall(r"([a-z0-9-]+)==", error.detail)
-                if not missing or "No solution found" not in error.detail:
-                    raise
-                for name in missing:
-                    del pins[name]
-            else:
-                entries = _read_entries(text, folder)
-                return [_make_package(entry, []) for entry in entries if any(entry["wheels"])]
-    return []
+def is_pin(name: str, version: str) -> bool:
+    """Whether a lock can hold this name and version."""
+    return bool(_NAME.fullmatch(name) and _VERSION.fullmatch(version))
 
 
 def _explain_failure(message: str, machine: str) -> Error:

@@ -6,7 +6,6 @@ uv reads its own settings. If they name no index, pip's settings are passed on t
 
 import configparser
 import os
-import platform
 import sys
 import tomllib
 from contextlib import suppress
@@ -14,14 +13,16 @@ from pathlib import Path
 from typing import Any
 
 from econode.errors import Error
+from econode.machine import platforms
 
 PYTHON = "{}.{}".format(*sys.version_info)
 FULL_PYTHON = "{}.{}.{}".format(*sys.version_info)
 PYTHONS = ("3.11", "3.12", "3.13", "3.14")
 """The minor versions on which Econode runs, and which a seller therefore offers."""
-MACHINE = {"arm64": "aarch64"}.get(platform.machine(), platform.machine())
-GLIBC_MIN = (2, 28)
-"""Wheels are chosen for this version of glibc, so that all machines choose the same wheels."""
+MACHINE = platforms.MACHINE
+GLIBC_MIN = platforms.GLIBC_MIN
+_UV_GLIBCS = [(2, minor) for minor in range(31, 41)]
+"""The later versions of glibc for which uv can choose wheels."""
 UV_WORKING_FOLDER = "/"
 """The working folder for uv. Anywhere else, uv might obey a project's `uv.toml` in that folder or
 above it."""
@@ -75,7 +76,11 @@ def make_environment() -> dict[str, str]:
 
 
 def make_command(
-    verb: str, python: str = FULL_PYTHON, machine: str = MACHINE, executable: str = sys.executable
+    verb: str,
+    python: str = FULL_PYTHON,
+    machine: str = MACHINE,
+    executable: str = sys.executable,
+    glibc: platforms.Glibc = GLIBC_MIN,
 ) -> tuple[list[str], dict[str, str]]:
     """Return the start of the command `uv pip VERB`, and the environment to run it in.
 
@@ -85,7 +90,8 @@ def make_command(
     command = [find_uv(), "pip", verb, "--quiet", "--color=never", "--no-python-downloads"]
     command += ["--only-binary=:all:", "--no-sources", f"--python={executable}"]
     command += [f"--python-version={python}"]
-    command += ["--python-platform={}-manylinux_{}_{}".format(machine, *GLIBC_MIN)]
+    nearest = max((known for known in _UV_GLIBCS if known <= glibc), default=GLIBC_MIN)
+    command += ["--python-platform={}-manylinux_{}_{}".format(machine, *nearest)]
     environment = make_environment()
     pip = _read_pip_settings()
     if not _has_uv_index():

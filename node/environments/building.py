@@ -1,7 +1,7 @@
 """Builds buyers' environments at the seller, as mounts and variables for a container."""
 
 import os
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import lru_cache, partial
 from math import inf
@@ -13,17 +13,28 @@ from msgspec.structs import replace
 
 from econode.errors import Error
 from econode.machine.environments import Lock
-from econode.machine.package_index import MACHINE
+from econode.machine.platforms import GLIBC_MIN, MACHINE, read_glibc
+from econode.project.target import Target
 from econode.selling.calling import RunFailed
-from node.containers.spec import SYSTEM_PATH, Mount, find_mount_obstacle, has_program, is_within
+from node.containers.spec import (
+    SYSTEM_PATH,
+    Grants,
+    Mount,
+    find_mount_obstacle,
+    has_program,
+    is_within,
+)
 from node.environments import conda, prefixes, pythons
-from node.environments.bytecode import Compiler, map_bytecode_names
+from node.environments.bytecode import Compiler, map_bytecode_names, name_bytecode
 from node.environments.description import (
+    CHANNEL_REMEDY,
+    DEFAULT_CHANNEL,
     NEUTRAL_PREFIX,
     Description,
     decode_description,
     describe_left_out,
 )
+from node.environments.index_survey import IndexSurvey
 from node.environments.program_packages import suggest_option
 from node.home.config import Config
 from node.home.folder import NATIVE_NAME
@@ -86,7 +97,17 @@ def _decode(description: bytes) -> tuple[Description, Lock | None]:
     return environment, environment.read_lock()
 
 
-def _check_machine(environment: Description) -> None:
+def _check_fit(environment: Description, channels: Sequence[str]) -> None:
+    """Raise RunFailed unless the environment is for this machine, and from allowed `channels`."""
+    for package in environment.conda:
+        if package.channel not in (DEFAULT_CHANNEL, *channels):
+            detail = f"the conda channel {package.channel} is not allowed; {CHANNEL_REMEDY}"
+            raise RunFailed("unreachable", detail)
+    if environment.glibc > max(read_glibc(), GLIBC_MIN):
+        detail = "the environment is for a glibc later than the seller's {}.{}".format(
+            *read_glibc()
+        )
+        raise RunFailed("unreachable", f"{detail}; run the command again")
     if environment.machine != MACHINE:
         detail = (
             f"the environment is for {environment.machine}, and the seller's machine is {MACHINE}"
@@ -120,6 +141,8 @@ class Builder:
         self._executor = executor
         self._cache = find_native(executor.list_runners()).environments
         self._compiler = Compiler(self._cache)
+        self._survey = IndexSurvey(self._cache)
+        self._channels = config.sharing.conda_channels
         self._missing_wheels: dict[str, tuple[float, str]] = {}
         """The wheels that the index lacks, each with the time to ask again and the reason."""
         downloads = home.absolute() / NATIVE_NAME / python_downloads.FOLDER
@@ -150,8 +173,20 @@ class Builder:
         remedy = suggest_option(program) or "bring it in your folder or in your environment"
         return f"the seller has no program {program[:200]!r}; {remedy}"
 
+    async def describe_target(self, description: bytes, grants: Grants) -> Target:
+        """This machine as a buyer with `grants` sees it. `description` has no obstacle."""
+        lacking: set[str] = set()
+        if description:
+            environment, lock = _decode(description)
+            if lock and lock.machine == MACHINE:
+                self._cache.priority = self._executor.guests.priority
+                lacking = await self._survey.list_lacking(lock, environment.glibc, grants.has_index)
+                lacking.update(self._list_missing(lock, grants.has_index))
+        has_gpu = bool(grants.gpus)
+        return Target(MACHINE, read_glibc(), has_gpu, self._channels, tuple(sorted(lacking)))
+
     async def _check_support(self, environment: Description, lock: Lock | None) -> None:
-        _check_machine(environment)
+        _check_fit(environment, self._channels)
         if environment.conda:
             conda.find_installer()
         elif lock:
@@ -188,30 +223,30 @@ class Builder:
             yield prepared
 
     async def _prepare(self, request: _Request, path: str) -> PreparedEnvironment:
-        _check_machine(request.wanted)
+        _check_fit(request.wanted, self._channels)
         self._cache.priority = self._executor.guests.priority
         prepare = self._prepare_conda if request.wanted.conda else self._prepare_virtualenv
-        missing = self._list_missing(request)
+        list_missing = partial(self._list_missing, request.lock, request.with_credentials)
+        missing = list_missing()
         while True:
             try:
                 prepared = await prepare(request.leave_out(set(missing)), path)
                 break
             except RunFailed:
-                if self._list_missing(request).keys() <= missing.keys():
+                if list_missing().keys() <= missing.keys():
                     raise
-                missing |= self._list_missing(request)
+                missing |= list_missing()
         if missing:
             request.warn(describe_left_out(missing))
         return prepared
 
-    def _list_missing(self, request: _Request) -> dict[str, str]:
+    def _list_missing(self, lock: Lock | None, with_credentials: bool) -> dict[str, str]:
         """The names of the packages that are known to be missing, each with the reason."""
-        lock = request.lock
         if not (lock and self._missing_wheels):
             return {}
         missing = {}
         for package in lock.packages:
-            wheel = wheels.compute_cache_key(package, lock.python, request.with_credentials)
+            wheel = wheels.compute_cache_key(package, lock.python, with_credentials)
             retry_at_s, reason = self._missing_wheels.get(wheel, (-inf, ""))
             if retry_at_s > trio.current_time():
                 missing[package.name] = reason
@@ -231,20 +266,22 @@ class Builder:
         environment = request.wanted
         lock = request.lock
         with_credentials = request.with_credentials
+        folder_name = request.name_folder(python)
 
         def plan() -> Plan:
             parts = conda.plan_downloads(self._cache, environment, with_credentials)
             if lock:
-                unpackers = self._cache.plan_wheels(lock, python.executable, with_credentials)
+                unpackers = self._cache.plan_wheels(
+                    lock, python.executable, with_credentials, environment.glibc
+                )
                 for name, unpack in unpackers.items():
                     parts[name] = partial(self._unpack_or_record_missing, name, unpack)
-            if missing := sum(not self._cache.locate_part(name).exists() for name in parts):
-                noun = "packages" if missing > 1 else "package"
-                request.report(f"installing {missing} {noun}")
+            if environment.conda:
+                return Plan(parts, fill, [name_bytecode(folder_name)])
             bytecode = map_bytecode_names(lock, with_credentials) if lock else {}
             return Plan(parts, fill, list(bytecode.values()))
 
-        holding = self._cache.hold_folder(request.name_folder(python), plan)
+        holding = self._cache.hold_folder(folder_name, plan, request.report)
         return await request.stack.enter_async_context(holding)
 
     def _write_site(self, request: _Request, site: Path, scripts: Path) -> None:
@@ -303,6 +340,7 @@ class Builder:
             await conda.install(self._cache, root, environment.prefix, python)
 
         root = await self._hold_cached_folder(request, python, fill)
+        await self._compiler.request_conda(root, environment.prefix)
         mounts = [Mount(root / "prefix", environment.prefix)]
         _add_aliases(mounts, root / "inputs/bin", environment, path)
         return PreparedEnvironment(mounts, conda.read_variables(root) | environment.variables)

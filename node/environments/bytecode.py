@@ -1,7 +1,9 @@
-"""Compiles each wheel once, in the background, and links its bytecode into environments."""
+"""Compiles wheels and conda environments in the background, and links in their bytecode."""
 
 import hashlib
 import logging
+import os
+from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -10,10 +12,10 @@ import trio
 
 from econode.machine.environments import Lock
 from econode.selling.calling import RunFailed
-from node.environments import compile_tool
+from node.environments import compile_tool, conda
 from node.logger.lines import about
 from node.native import wheels
-from node.native.environments import Environments
+from node.native.environments import Environments, Fill
 from node.native.folders import Unmeasurable
 
 logger = logging.getLogger("econode.agent")
@@ -24,9 +26,7 @@ _WAIT_SECONDS = 5.0
 
 
 class _Job(NamedTuple):
-    names: dict[str, str]
-    executable: str
-    site: Path
+    compile: Callable[[], Awaitable[None]]
     wait_deadline_s: float
     done: trio.Event
 
@@ -37,7 +37,12 @@ def map_bytecode_names(lock: Lock, with_credentials: bool) -> dict[str, str]:
         wheels.compute_cache_key(package, lock.python, with_credentials)
         for package in lock.packages
     )
-    return {name: hashlib.sha256(f"bytecode {name}".encode()).hexdigest() for name in names}
+    return {name: name_bytecode(name) for name in names}
+
+
+def name_bytecode(name: str) -> str:
+    """The name in the cache of the bytecode of the wheel or conda environment `name`."""
+    return hashlib.sha256(f"bytecode {name}".encode()).hexdigest()
 
 
 class Compiler:
@@ -53,13 +58,21 @@ class Compiler:
 
         `names` comes from `map_bytecode_names`.
         """
+        await self._request(root, partial(self._compile_wheels, site, names, executable))
+
+    async def request_conda(self, root: Path, prefix: str) -> None:
+        """Have the conda environment in the cache's folder `root` compiled; wait briefly for it."""
+        if os.path.lexists(root / "prefix/bin/python"):
+            await self._request(root, partial(self._compile_conda, root, prefix))
+
+    async def _request(self, root: Path, compile_all: Callable[[], Awaitable[None]]) -> None:
         if (root / "compiled").exists():
             return
         if root not in self._jobs:
             if len(self._jobs) == WAITING_MAX:
                 return  # the next command asks again
             wait_deadline_s = trio.current_time() + _WAIT_SECONDS
-            self._jobs[root] = _Job(names, executable, site, wait_deadline_s, trio.Event())
+            self._jobs[root] = _Job(compile_all, wait_deadline_s, trio.Event())
             self._job_sender.send_nowait(root)
         with trio.move_on_at(self._jobs[root].wait_deadline_s):
             await self._jobs[root].done.wait()
@@ -70,22 +83,30 @@ class Compiler:
             with self._cache.protect(root.parent):
                 try:
                     if root.exists():  # it may have been evicted meanwhile
-                        await self._compile(self._jobs[root])
+                        await self._jobs[root].compile()
                         (root / "compiled").touch()
                 except OSError as error:
                     _log_failure(error)
                 finally:
                     self._jobs.pop(root).done.set()
 
-    async def _compile(self, job: _Job) -> None:
-        for wheel, name in job.names.items():
-            fill = partial(self._compile_wheel, job.executable, wheel)
-            try:
-                compiled = await self._cache.make_part(name, fill)
-            except (RunFailed, Unmeasurable) as error:
-                _log_failure(error)
-            else:
-                await trio.to_thread.run_sync(wheels.link_tree, compiled, job.site)
+    async def _compile_wheels(self, site: Path, names: dict[str, str], executable: str) -> None:
+        for wheel, name in names.items():
+            fill = partial(self._compile_wheel, executable, wheel)
+            await self._add_part(name, fill, partial(wheels.link_tree, target=site))
+
+    async def _compile_conda(self, root: Path, prefix: str) -> None:
+        fill = partial(conda.compile_modules, self._cache, root, prefix)
+        link = partial(conda.link_bytecode, root)
+        await self._add_part(name_bytecode(root.parent.name), fill, link)
+
+    async def _add_part(self, name: str, fill: Fill, link: Callable[[Path], None]) -> None:
+        try:
+            compiled = await self._cache.make_part(name, fill)
+        except (RunFailed, Unmeasurable) as error:
+            _log_failure(error)
+        else:
+            await trio.to_thread.run_sync(link, compiled)
 
     async def _compile_wheel(self, executable: str, wheel: str, target: Path) -> None:
         source = self._cache.locate_part(wheel)

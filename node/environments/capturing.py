@@ -5,6 +5,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 from econode.errors import Error
 from econode.project.environment_secrets import Secrets, is_secret_variable
+from econode.project.target import Target
 from node.environments.captured import Captured, CarriedPackage
 from node.environments.choosing import choose
 from node.environments.memo import Watch, get_or_compute
@@ -20,29 +21,30 @@ def capture(
     program: str,
     warn: Callable[[str], None],
     sent_folders: Sequence[str] = (),
-    machine: str = "",
+    target: Target | None = None,
+    arguments: Sequence[str] = (),
 ) -> Captured:
-    """Describe the environment that `program` has in `folder`, for Linux on `machine`.
+    """Describe the environment that `program` has in `folder`, for the seller `target`.
 
-    `program` is the command's first word as typed. `sent_folders` begin with the project's root.
-    The defaults are `folder`, and this machine's processor. Raises Problem.
+    `program` and `arguments` are the command as typed. `sent_folders` begin with the project's
+    root. The defaults are `folder`, and this machine's processor. Raises Problem.
     """
     sent_folders = sent_folders or [folder]
     root = sent_folders[0]
-    choice = choose(folder, variables, program, root)
+    choice = choose(folder, variables, program, root, arguments)
     if choice is None:
         return Captured(b"", {})
 
     def compute(watch: Watch) -> list[str]:
         from node.environments.describing import describe
 
-        return describe(choice, folder, sent_folders, variables, machine, watch)
+        return describe(choice, folder, sent_folders, variables, target or Target(), watch)
 
     relevant = sorted(
         (name, value) for name, value in variables.items() if name.startswith(_RELEVANT)
     )
     try:
-        key = (choice, folder, sent_folders, machine, relevant)
+        key = (choice, folder, sent_folders, target, relevant)
         description, carried, *warnings = get_or_compute(key, compute)
     except Error as error:
         if not choice.is_optional:

@@ -3,22 +3,26 @@
 import os
 import re
 import shutil
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 _PYTHON = re.compile(r"python(3(\.\d+)?)?")
 _SHEBANG = re.compile(r"#! *(?:/usr/bin/env +(?:-S +)?)?([^\s\0]+)")
 """Captures the interpreter in a line such as `#!/usr/bin/env python3`."""
 _LAUNCHERS = re.compile(
-    r"(ba|da|z|k|fi|tc)?sh|[gc]?make|ctest|ninja|just|env|time(out)?|nice|nohup|stdbuf|taskset"
-    r"|flock|setsid|xargs|find|mpirun|mpiexec|hyperfine|uv"
+    r"(ba|da|z|k|fi|tc)?sh|(g|gnu|c)?make|ctest|ninja|just|env|time(out)?|nice|nohup|stdbuf"
+    r"|taskset|flock|setsid|xargs|find|mpirun|mpiexec|hyperfine|uv"
 )
 """Compiled programs whose purpose is to start others."""
 _SELF_CONTAINED = re.compile(
     r"true|false|echo|cat|ls|cp|mv|wc|sort|grep|head|tail|sleep|nproc|uname|hostname|pwd|tar"
     r"|(md5|sha\d+)sum|g?(un)?zip|pigz|bzip2|xz|zstd|ffmpeg|ffprobe"
+    r"|printf|mkdir|rm|touch|date|seq|cut|tr|uniq|tee|df|du|free|id|whoami|lscpu|nvidia-smi"
 )
 """Programs that need no environment, unless they are part of it."""
+_SHELL_COMMAND = re.compile(r"(ba|da)?sh -[eux]*c")
+_COMMAND_BORDER = re.compile(r"[;|()`\n]|(?<!>)&|&(?![0-9])")
+"""Matches wherever a shell could begin a command. It ignores quotes, and so errs towards more."""
 
 
 class Choice(NamedTuple):
@@ -30,7 +34,11 @@ class Choice(NamedTuple):
 
 
 def choose(
-    folder: str, variables: Mapping[str, str], program: str, root: str = ""
+    folder: str,
+    variables: Mapping[str, str],
+    program: str,
+    root: str = "",
+    arguments: Sequence[str] = (),
 ) -> Choice | None:
     """Choose the environment for `program`, or None if it needs none.
 
@@ -56,6 +64,8 @@ def choose(
     may_start_python = interpreter or _LAUNCHERS.fullmatch(name) or is_in_folder
     if not may_start_python:
         return None
+    if not is_in_folder and _is_self_contained_line([name, *arguments], folder, variables, root):
+        return None
     for top in (folder, root):
         if choice := _choose_prefix(f"{top}/.venv"):  # a Makefile may name it
             return choice._replace(is_optional=True)
@@ -67,6 +77,23 @@ def choose(
     choice = _choose_prefix(os.path.dirname(os.path.dirname(python))) or Choice(python, "")
     is_shim = path.endswith(f"/shims/{name}")  # of a version manager, such as pyenv
     return choice._replace(is_optional=not is_shim)
+
+
+def _is_self_contained_line(
+    argv: Sequence[str], folder: str, variables: Mapping[str, str], root: str
+) -> bool:
+    """Whether a command is `sh -c LINE`, and no program in that line needs an environment."""
+    if len(argv) < 3 or not _SHELL_COMMAND.fullmatch(" ".join(argv[:2])):
+        return False
+    line = argv[2]
+    # `--each` replaces braces with any text, and an option such as tar's may name a program.
+    if "{" in line or re.search(r"python|\.py\b|\.venv", line):
+        return False
+    programs = {part.split()[0] for part in _COMMAND_BORDER.split(line) if part.strip()}
+    return all(
+        _SELF_CONTAINED.fullmatch(program) and choose(folder, variables, program, root) is None
+        for program in programs - {"cd", "exit", "wait"}
+    )
 
 
 def _list_active_prefixes(folder: str, variables: Mapping[str, str]) -> list[str]:

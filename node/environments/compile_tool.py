@@ -18,7 +18,8 @@ def _compile_all(source: Path, target: Path) -> None:
     mode = py_compile.PycInvalidationMode.CHECKED_HASH
     for path in source.rglob("*.py"):
         name = path.relative_to(source)
-        if "tests" not in name.parts and path.is_file():
+        is_compiled = Path(cache_from_source(str(path))).exists()
+        if "tests" not in name.parts and path.is_file() and not is_compiled:
             compiled = cache_from_source(str(target / name))
             with suppress(py_compile.PyCompileError):  # an import would report it
                 py_compile.compile(

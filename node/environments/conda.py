@@ -13,7 +13,7 @@ from econode.machine import package_index
 from econode.selling.calling import RunFailed
 from node.containers.container import open_container
 from node.containers.spec import Mount, Spec
-from node.environments import conda_tool, download_tool, pythons
+from node.environments import compile_tool, conda_tool, download_tool, pythons
 from node.environments.conda_solving import find_channel
 from node.environments.description import (
     DESCRIPTION_BYTES_MAX,
@@ -29,6 +29,7 @@ from node.work.limits import Limits
 
 _INPUTS = "/run/packages"
 """The container's path of the archives, and of the packages that came from pip."""
+_BYTECODE = "/run/bytecode"
 _MEMORY_BYTES = 2 << 30
 _TAIL_BYTES = 400
 
@@ -62,32 +63,73 @@ def plan_downloads(
 async def _download(
     cache: Environments, with_credentials: bool, package: CondaPackage, target: Path
 ) -> None:
-    channel = await trio.to_thread.run_sync(find_channel)
+    channel = await trio.to_thread.run_sync(find_channel, package.channel)
     if anonymous_index.has_credentials(channel) and not with_credentials:
         raise wheels.PrivateMirror
-    path = target / os.path.basename(package.path)
+    path = target / package.archive
     command = [sys.executable, "-IS", download_tool.__file__, str(path), package.sha256]
     variables = package_index.make_environment()
-    variables[download_tool.URL_VARIABLE] = f"{channel}/{package.path}"
+    variables[download_tool.URL_VARIABLE] = f"{channel}/{package.subdir}/{package.archive}"
     await cache.run_tool(command, variables, target)
 
 
 async def install(cache: Environments, root: Path, prefix: str, python: Interpreter) -> None:
     """Install `root`/inputs into `root`/prefix, for use at the path `prefix`. Raises RunFailed."""
     tool = f"{conda_tool.LIBRARY}/tool.py"
+    argv = [str(pythons.get_container_path(python)), "-IS", tool, _INPUTS]
+    mounts = [
+        Mount(root / "inputs", _INPUTS),
+        Mount(Path(conda_tool.__file__), tool),
+        Mount(find_installer(), f"{conda_tool.LIBRARY}/rattler"),
+        *pythons.list_mounts(python, root / "empty"),
+    ]
+    await _run_contained(cache, argv, Mount(root / "prefix", prefix), mounts, "installed")
+    read_variables(root)
+
+
+async def compile_modules(cache: Environments, root: Path, prefix: str, target: Path) -> None:
+    """Compile an installed environment into `target`/lib, by its own Python. Raises RunFailed.
+
+    That Python is not trusted, and commands are using the environment, so it stays read-only.
+    """
+    tool = f"{conda_tool.LIBRARY}/tool.py"
+    argv = [f"{prefix}/bin/python", "-IS", "-Wignore", tool, f"{prefix}/lib", _BYTECODE]
+    mounts = [Mount(root / "prefix", prefix), Mount(Path(compile_tool.__file__), tool)]
+    await _run_contained(cache, argv, Mount(target / "lib", _BYTECODE), mounts, "compiled")
+
+
+def link_bytecode(root: Path, compiled: Path) -> None:
+    """Link the result of `compile_modules` into its environment. Blocks.
+
+    Packages' own code has written both folders, so no symbolic link in either is followed.
+    """
+    prefix = root.resolve() / "prefix"
+    pending = [compiled / "lib"]
+    while pending:
+        folder = pending.pop()
+        target = prefix / folder.relative_to(compiled)
+        if folder.is_symlink() or target.is_symlink():
+            continue
+        subfolders = [path for path in folder.iterdir() if path.is_dir()]
+        if folder.name == "__pycache__" and not subfolders:
+            wheels.link_tree(folder, target)
+        elif target.is_dir():
+            pending += subfolders
+
+
+async def _run_contained(
+    cache: Environments, argv: list[str], output: Mount, mounts: list[Mount], outcome: str
+) -> None:
+    """Run a tool in the new folder `output`. `outcome` completes the message of a failure."""
+    root = output.source.parent
     seconds = int(BUILD_SECONDS_MAX)
     spec = Spec(
-        argv=[str(pythons.get_container_path(python)), "-IS", tool, _INPUTS],
+        argv=argv,
         variables={},
-        folder=root / "prefix",
-        path=prefix,
+        folder=output.source,
+        path=output.target,
         scratch=root / "scratch",
-        mounts=[
-            Mount(root / "inputs", _INPUTS),
-            Mount(Path(conda_tool.__file__), tool),
-            Mount(find_installer(), f"{conda_tool.LIBRARY}/rattler"),
-            *pythons.list_mounts(python, root / "empty"),
-        ],
+        mounts=mounts,
         cores=1,
         memory_bytes=_MEMORY_BYTES,
         disk_bytes=2 * cache.bytes_max,  # packages are unpacked first, and then copied
@@ -101,8 +143,7 @@ async def install(cache: Environments, root: Path, prefix: str, python: Interpre
         if code:
             log.seek(max(0, log.seek(0, os.SEEK_END) - _TAIL_BYTES))
             tail = " ".join(log.read().decode(errors="replace").split())
-            raise RunFailed("unreachable", f"conda's packages were not installed: {tail}")
-    read_variables(root)
+            raise RunFailed("unreachable", f"conda's packages were not {outcome}: {tail}")
 
 
 def read_variables(root: Path) -> dict[str, str]:

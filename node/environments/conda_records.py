@@ -3,22 +3,22 @@
 import json
 import re
 from pathlib import Path
-from urllib.parse import unquote
 
 from econode.errors import Error
-from node.environments.conda_solving import name_subdir, solve
-from node.environments.description import CondaPackage, Description
+from econode.project.target import Target
+from node.environments.conda_solving import name_subdir, parse_package, parse_record, solve
+from node.environments.description import CHANNEL_REMEDY, DEFAULT_CHANNEL, CondaPackage, Description
+from node.environments.lock_files import LockFile, list_deviations, read_pixi_lock
 from node.environments.memo import Watch
 
-_IN_CHANNEL = re.compile(r".*/conda-forge/((?:noarch|(?:linux|osx)-\w+)/[^/]+)")
-"""Captures an archive's path, such as `noarch/six.conda`, from its URL at conda-forge."""
+_NEEDS_GLIBC = re.compile(r"__glibc *>=2\.([0-9]+)")
 _IN_SITE = re.compile(r"site-packages/([^/]+)")
 
 
 def add_conda(
-    description: Description, prefix: str, watch: Watch, notices: list[str]
+    description: Description, prefix: str, target: Target, watch: Watch, notices: list[str]
 ) -> tuple[set[str], list[str]]:
-    """Add the packages that came from conda-forge to `description`. Raises Error.
+    """Add the packages of the channels that the seller allows to `description`. Raises Error.
 
     Returns the names that conda owns in site-packages, and the packages from other channels.
     """
@@ -28,67 +28,112 @@ def add_conda(
     owned: set[str] = set()
     needed = {"python", "r-base"}
     foreign = []
+    glibc_minors = [0]
     dependencies: dict[str, set[str]] = {}
     for path in sorted(state.parent.glob("*.json")):
         record = json.loads(path.read_bytes())
         files = record.get("files", ())
         owned.update(matched[1] for matched in map(_IN_SITE.search, files) if matched)
-        matched = _IN_CHANNEL.fullmatch(unquote(record.get("url") or ""))
-        if matched and record.get("sha256"):
-            description.conda.append(CondaPackage(matched[1], record["sha256"]))
+        if package := parse_package(record.get("url") or "", record.get("sha256") or "", target):
+            description.conda.append(package)
+            glibc_minors += map(int, _NEEDS_GLIBC.findall(" ".join(record.get("depends", ()))))
             description.programs += [
                 file.removeprefix("bin/") for file in files if file.startswith("bin/")
             ]
-            # A dependency such as "python >=3.9" begins with its package's name.
-            dependencies[record["name"]] = {
-                re.split(r"[ <>=!\[]", dependency)[0] for dependency in record.get("depends", ())
-            }
+            dependencies[record["name"]] = set(map(_parse_name, record.get("depends", ())))
             needed |= dependencies[record["name"]]
         else:
             foreign.append(record["name"])
     # Packages from other channels can be left out, unless they are needed or there are no others.
     missing = sorted(needed.intersection(foreign) if description.conda else foreign)
     if missing:
+        allowed = " or ".join([DEFAULT_CHANNEL, *target.channels])
         raise Error(
             "invalid-environment",
-            f"expected conda-forge's packages in {prefix}, got other builds of"
+            f"expected packages of {allowed} in {prefix}, got other builds of"
             f" {', '.join(missing[:4])}",
-            remedy="create it with `--override-channels -c conda-forge`, or use a venv",
+            remedy="create it with `--override-channels -c conda-forge`, or use a venv;"
+            f" or {CHANNEL_REMEDY}",
         )
-    native = ("noarch/", f"{name_subdir(description.machine)}/")
-    if not all(package.path.startswith(native) for package in description.conda):
-        notices += _translate(description, dependencies)
+    there = name_subdir(target.machine)
+    home = min({package.subdir for package in description.conda} - {"noarch"}, default=there)
+    is_too_new = target.stated_glibc is not None and (2, max(glibc_minors)) > target.glibc
+    if home != there or is_too_new:
+        lock_file = read_pixi_lock(prefix, home, there, watch, notices)
+        translated = _translate(description.conda, dependencies, target, lock_file)
+        notices += _list_differences(description.conda, translated, target, lock_file)
+        description.conda = translated
     description.prefix = prefix
     if state.exists():
         description.variables |= json.loads(state.read_bytes()).get("env_vars", {})
     return owned, foreign
 
 
-def _translate(description: Description, dependencies: dict[str, set[str]]) -> list[str]:
-    """Replace another platform's packages with the seller's, and return notices. Raises Error.
+def _parse_name(dependency: str) -> str:
+    """The package's name in a dependency such as `python >=3.9`."""
+    return re.split(r"[ <>=!\[]", dependency)[0]
+
+
+def _name_with_channel(package: CondaPackage) -> str:
+    if package.channel == DEFAULT_CHANNEL:
+        return package.name
+    return f"{package.channel}::{package.name}"
+
+
+def _translate(
+    packages: list[CondaPackage],
+    dependencies: dict[str, set[str]],
+    target: Target,
+    lock_file: LockFile,
+) -> list[CondaPackage]:
+    """The seller's builds of another platform's packages. Raises Error.
 
     Those that nothing depends on keep their versions, as do Python, R and their libraries. System
-    libraries differ between platforms, so they keep theirs only if all can.
+    libraries differ between platforms, so they keep theirs only if all can. The lock file says
+    which packages only one platform has, and its builds are preferred.
     """
-    versions = _list_versions(description.conda)
-    pins = {name: f"{name}=={version}" for name, version in versions.items()}
-    depended_on = set[str]().union(*dependencies.values())
+    pins = {package.name: f"{package.name}=={package.version}" for package in packages}
     languages = {"python", "r-base"}
-    specs = [pins[name] for name in pins if name in languages or name not in depended_on]
+    locked = {record.name.normalized for record in lock_file.conda}
+    kept = pins.keys() - (lock_file.conda_at_home - locked)
+    depended_on = set[str]().union(*(dependencies[name] for name in kept))
+    specs = [
+        f"{_name_with_channel(package)}=={package.version}"
+        for package in packages
+        if package.name in languages or package.name in kept - depended_on
+    ]
+    indirect = {_parse_name(need) for record in lock_file.conda for need in record.depends}
+    specs += sorted(locked - lock_file.conda_at_home - indirect)
+    preferred = []
+    channels = {package.channel for package in packages}
+    for record in lock_file.conda:
+        if allowed := parse_record(record, target):
+            preferred.append(record)
+            channels.add(allowed.channel)
     try:
-        description.conda = solve(specs, description.machine, list(pins.values()))
+        return solve(specs, target, list(pins.values()), preferred, sorted(channels))
     except Error:
         libraries = [pins[name] for name in pins if languages & dependencies[name]]
-        description.conda = solve(specs, description.machine, libraries)
-    there = _list_versions(description.conda)
-    notices = [f"conda's packages run as their builds for Linux on {description.machine}"]
-    if changed := [f"{x} {there[x]}" for x in versions if there.get(x, versions[x]) != versions[x]]:
+        return solve(specs, target, libraries, preferred, sorted(channels))
+
+
+def _list_differences(
+    packages: list[CondaPackage],
+    translated: list[CondaPackage],
+    target: Target,
+    lock_file: LockFile,
+) -> list[str]:
+    here = {package.name: package.version for package in packages}
+    there = {package.name: package.version for package in translated}
+    platform = "Linux on {} with glibc {}.{}".format(target.machine, *target.glibc)
+    notices = [f"conda's packages run as their builds for {platform}"]
+    if target.has_gpu and "cuda-version" in there.keys() - here.keys():
+        notices.append(f"they use CUDA {there['cuda-version']}; the seller grants you a GPU")
+    if added := [f"{name} {there[name]}" for name in there if name not in here]:
+        notices.append(f"only there: {', '.join(added)}")
+    if changed := [f"{x} {there[x]}" for x in here if there.get(x, here[x]) != here[x]]:
         notices.append(f"in other versions there: {', '.join(changed)}")
-    if absent := sorted(versions.keys() - there.keys()):
+    if absent := sorted(here.keys() - there.keys()):
         notices.append(f"not needed there: {', '.join(absent)}")
-    return notices
-
-
-def _list_versions(packages: list[CondaPackage]) -> dict[str, str]:
-    parts = (package.path.partition("/")[2].rsplit("-", 2) for package in packages)
-    return {name: version for name, version, _ in parts}
+    locked = {record.name.normalized: str(record.version) for record in lock_file.conda}
+    return notices + list_deviations(lock_file.name, locked, there)

@@ -8,8 +8,10 @@ import asyncio
 import json
 import os
 import shutil
+import struct
 import subprocess
 import sys
+from contextlib import suppress
 from importlib.metadata import PathDistribution
 from pathlib import Path
 
@@ -52,19 +54,26 @@ def _uninstall(info: Path) -> None:
 
 
 def _add_wheels(prefix: Path, inputs: Path) -> None:
-    """Copy pip's packages over conda's, as pip did at the buyer's, and compile all."""
+    """Copy pip's packages over conda's, as pip did at the buyer's."""
     for site in {path.resolve() for path in prefix.glob("lib/python3*/site-packages")}:
         replaced = {path.name.partition("-")[0].lower() for path in inputs.glob("site/*.dist-info")}
         for info in list(site.glob("*-info")):
             if info.name.partition("-")[0].lower() in replaced:
                 _uninstall(info)
         shutil.copytree(inputs / "site", site, dirs_exist_ok=True)
-        # Its exit code is ignored: packages hold templates that are not valid Python.
-        command = [prefix / "bin/python", "-m", "compileall", "-qq", "-x", "/tests?/", site.parent]
-        subprocess.run(list(map(str, command)))
     for source in (inputs / "bin", inputs / "site/share", inputs / "site/etc"):
         if source.is_dir():
             shutil.copytree(source, prefix / source.name, dirs_exist_ok=True)
+
+
+def _remove_stale_bytecode(prefix: Path) -> None:
+    """Remove the bytecode that Python would reject, since only missing files are added later."""
+    for path in prefix.glob("lib/**/__pycache__/*.pyc"):
+        with suppress(OSError, struct.error), path.open("rb") as file:
+            source = path.parent.with_name(f"{path.name.partition('.')[0]}.py").stat()
+            has_hash, modified_s, size = struct.unpack("<4x3I", file.read(16))
+            if not has_hash and (modified_s, size) != (int(source.st_mtime), source.st_size):
+                path.unlink()
 
 
 def _read_activated_variables(prefix: Path) -> dict[str, str]:
@@ -80,6 +89,7 @@ def _read_activated_variables(prefix: Path) -> dict[str, str]:
 def _install(prefix: Path, inputs: Path) -> None:
     asyncio.run(_install_archives(prefix, inputs))
     _add_wheels(prefix, inputs)
+    _remove_stale_bytecode(prefix)
     changed = _read_activated_variables(prefix).items() - os.environ.items()
     activation = {
         name: value for name, value in changed if name not in ("_", "SHLVL", "PWD", "OLDPWD")

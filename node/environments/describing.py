@@ -9,7 +9,9 @@ from typing import NamedTuple
 
 from econode.errors import Error
 from econode.machine import package_index
-from econode.machine.environments import decode_lock, find_dependencies, lock_installed
+from econode.machine.environments import Lock, Package, decode_lock
+from econode.project.locking import list_lacking, lock_versions
+from econode.project.target import Target
 from node.environments import uv_stand_in
 from node.environments.captured import CarriedPackage
 from node.environments.choosing import Choice
@@ -21,7 +23,9 @@ from node.environments.description import (
     describe_left_out,
 )
 from node.environments.installed import InstalledPackages
+from node.environments.lock_files import LockFile, Platform, read_pixi_lock, read_uv_lock
 from node.environments.memo import Watch, get_or_compute
+from node.environments.translating import Translation
 
 LACKING_MAX = 50
 """An index that lacks more of the installed packages is the wrong one, and none is carried."""
@@ -51,6 +55,10 @@ class _Python(NamedTuple):
     system: str
     machine: str
 
+    @property
+    def platform(self) -> Platform:
+        return Platform(self.system, self.machine, "{}.{}.{}".format(*self.version))
+
     def is_foreign(self, seller_machine: str) -> bool:
         return (self.system, self.machine) != ("linux", seller_machine)
 
@@ -60,25 +68,39 @@ def describe(
     folder: str,
     sent_folders: Sequence[str],
     variables: Mapping[str, str],
-    machine: str,
+    target: Target,
     watch: Watch,
 ) -> list[str]:
     """Return the encoded description, the packages to carry as JSON, and notices. Raises Error."""
-    machine = machine or package_index.MACHINE
     notices: list[str] = []
     carried = {}
-    description = Description(machine, NEUTRAL_PREFIX, is_optional=choice.is_optional)
+    description = Description(target.machine, NEUTRAL_PREFIX, is_optional=choice.is_optional)
     try:
         owned, foreign = (
-            add_conda(description, choice.conda, watch, notices) if choice.conda else ((), ())
+            add_conda(description, choice.conda, target, watch, notices)
+            if choice.conda
+            else ((), ())
         )
         installed = InstalledPackages(sent_folders, set(owned), watch)
-        installed.left_out |= dict.fromkeys(foreign, "not from conda-forge")
+        installed.left_out |= dict.fromkeys(
+            foreign, "from a channel that the seller does not allow"
+        )
         if choice.python:
             _watch_selection(choice.python, folder, watch)
             python = _probe(choice.python, folder, variables)
-            lacking = _add_python(description, python, installed, notices)
-            carried = _choose_carried(choice, python, installed, lacking, machine)
+            for site in python.sites:
+                installed.add_site(Path(site))
+            if python.is_foreign(target.machine):
+                folders = [Path(folder), *Path(folder).parents]
+                folders = [each for each in folders if each.is_relative_to(sent_folders[0])]
+                lock_file = _read_lock_file(choice, python, folders, target, watch, notices)
+                lock = _translate(python, installed, target, lock_file, notices)
+            else:
+                lock = _lock(python, installed, target)
+            carried = _choose_carried(choice, python, installed, lock, target)
+            wheels = tuple(package for package in lock.packages if package.name not in carried)
+            _add_python(description, python, installed, lock._replace(packages=wheels))
+            description.glibc = target.glibc
             description.programs += [x for package in carried.values() for x in package.scripts]
             _add_uv(description, python)
             _add_paths(description, python, choice)
@@ -91,7 +113,7 @@ def describe(
     decode_description(data)
     if installed.left_out:
         notices.append(describe_left_out(installed.left_out))
-    return [data.decode(), json.dumps(carried), *notices]
+    return [data.decode(), json.dumps(carried), *dict.fromkeys(notices)]
 
 
 def _make_error(detail: str) -> Error:
@@ -127,71 +149,127 @@ def _probe(program: str, folder: str, variables: Mapping[str, str]) -> _Python:
     return python
 
 
-def _lock(python: _Python, installed: InstalledPackages, machine: str) -> list[str]:
-    """Return the lock, followed by the names of the dependencies that only Linux has."""
-    version = "{}.{}.{}".format(*python.version)
+def _read_lock_file(
+    choice: Choice,
+    python: _Python,
+    folders: list[Path],
+    target: Target,
+    watch: Watch,
+    notices: list[str],
+) -> LockFile:
+    """The project's choice of wheels. `folders` lead from the working folder to its root."""
+    home = python.platform
+    there = Platform("linux", target.machine, home.python)
+    if choice.conda:
+        found = read_pixi_lock(choice.conda, home.subdir, there.subdir, watch, notices)
+        return LockFile(found.name, found.versions, found.needs)
+    if not python.virtual_prefix:
+        return LockFile()
+    folders = [Path(python.virtual_prefix).parent, *folders]
+    return read_uv_lock(folders, home, there, watch, notices)
+
+
+def _describe_index(python: _Python, target: Target) -> object:
+    """The part of a lock's cache key that says which index is asked, and for which platform."""
+    command, settings = package_index.make_command(
+        "compile", python.platform.python, target.machine, glibc=target.glibc
+    )
+    return command, sorted(item for item in settings.items() if item[0].startswith("UV_"))
+
+
+def _encode_lock(python: _Python, target: Target, packages: list[Package]) -> str:
+    return Lock("{}.{}".format(*python.version), target.machine, tuple(packages)).encode().decode()
+
+
+def _lock(python: _Python, installed: InstalledPackages, target: Target) -> Lock:
+    def compute(_: Watch) -> list[str]:
+        packages = lock_versions(installed.versions, python.platform.python, target)
+        return [_encode_lock(python, target, packages)]
+
+    [text] = get_or_compute((installed.versions, _describe_index(python, target)), compute)
+    return decode_lock(text.encode())
+
+
+def _translate(
+    python: _Python,
+    installed: InstalledPackages,
+    target: Target,
+    lock_file: LockFile,
+    notices: list[str],
+) -> Lock:
+    translation = Translation(
+        python.platform,
+        target._replace(channels=(), lacking=()),  # these change no wheel
+        installed.versions,
+        installed.list_names(),
+        list(filter(installed.is_portable, installed.versions)),
+        installed.list_conditional_needs(),
+        lock_file,
+    )
 
     def compute(_: Watch) -> list[str]:
-        lock = decode_lock(lock_installed(installed.versions, version, machine, python.system))
-        if not python.is_foreign(machine):
-            return [lock.encode().decode()]
-        needs = installed.list_conditional_needs({package.name for package in lock.packages})
-        added = find_dependencies(lock, needs, version, installed.list_names())
-        more = decode_lock(lock_installed(added, version, machine, python.system))
-        return [lock._replace(packages=lock.packages + more.packages).encode().decode(), *added]
+        packages, lacking = translation.lock()
+        return [_encode_lock(python, target, packages), *lacking]
 
-    command, settings = package_index.make_command("compile", version, machine)
-    index = sorted((name, value) for name, value in settings.items() if name.startswith("UV_"))
-    platform = (python.system, python.machine)
-    unindexed_needs = installed.list_conditional_needs(installed.versions)
-    key = (installed.versions, installed.list_names(), unindexed_needs, platform, command, index)
-    return get_or_compute(key, compute)
+    text, *lacking = get_or_compute((translation, _describe_index(python, target)), compute)
+    lock = decode_lock(text.encode())
+    installed.left_out |= dict.fromkeys(lacking, "needed on Linux, but without a wheel")
+    notices += translation.list_notices(lock.packages)
+    return lock
 
 
 def _add_python(
-    description: Description, python: _Python, installed: InstalledPackages, notices: list[str]
-) -> list[str]:
-    """Returns the installed packages whose wheels the index lacks."""
-    for site in python.sites:
-        installed.add_site(Path(site))
-    text, *added = _lock(python, installed, description.machine)
-    lock = decode_lock(text.encode())
-    locked = {package.name for package in lock.packages}
-    installed.left_out |= dict.fromkeys(set(added) - locked, "needed on Linux, but without a wheel")
-    if python.is_foreign(description.machine):
-        notices.append(f"your Python and packages run as their builds for Linux on {lock.machine}")
-        if new := [f"{x} {v}" for x, v, _ in lock.packages if v != installed.versions.get(x)]:
-            notices.append(f"only there: {', '.join(new)}")
+    description: Description, python: _Python, installed: InstalledPackages, lock: Lock
+) -> None:
     description.preferred = sorted(installed.preferred)
-    description.lock = text
+    description.lock = lock.encode().decode()
     description.patch = python.version[2]
     description.files = installed.files
     description.scripts = installed.scripts
     description.programs += ["python", "python3", f"python{lock.python}", *installed.scripts]
-    description.programs += [
-        program for name in sorted(locked) for program in installed.programs.get(name, ())
-    ]
-    return sorted(installed.versions.keys() - locked)
+    for package in lock.packages:
+        description.programs += installed.programs.get(package.name, ())
 
 
 def _choose_carried(
-    choice: Choice, python: _Python, installed: InstalledPackages, lacking: list[str], machine: str
+    choice: Choice, python: _Python, installed: InstalledPackages, lock: Lock, target: Target
 ) -> dict[str, CarriedPackage]:
-    """Choose the packages whose files can go along, and note the others as left out."""
+    """Choose the packages whose files can go along, and note the others as left out.
+
+    A package that only the seller lacks stays in the lock if it cannot go. The seller reports it.
+    """
+    lacking = list_lacking(installed.versions, lock.packages)
+    lacking_there = (installed.versions.keys() & target.lacking).difference(lacking)
     is_isolated = bool(python.virtual_prefix or choice.conda)
-    candidates = set(installed.unindexed) if is_isolated or not choice.is_optional else set()
+    candidates: set[str] = set()
+    if is_isolated or not choice.is_optional:
+        candidates.update(installed.unindexed)
+        if len(lacking_there) <= LACKING_MAX:
+            candidates |= lacking_there - _INSTALLERS
     # A system's Python has many packages of its own, which no project needs.
     if is_isolated and len(lacking) <= LACKING_MAX:
         candidates |= set(lacking) - _INSTALLERS
-    carried = {}
-    for name in sorted(candidates):
-        if package := installed.find_carried(name, python.is_foreign(machine)):
-            carried[name] = package
-    for name in installed.unindexed - carried.keys():
-        installed.left_out[name] = "not from an index"
-    for name in lacking - carried.keys():
-        installed.left_out[f"{name} {installed.versions[name]}"] = "no wheel in the index"
+    obstacles = {name: _find_obstacle(name, python, installed, target) for name in candidates}
+    carried = {name: installed.carry(name) for name in sorted(candidates) if not obstacles[name]}
+    for name in {*installed.unindexed, *lacking} - carried.keys():
+        reason = "no wheel in the index" if name in lacking else "not from an index"
+        if name in obstacles:
+            reason += f", and {obstacles[name]}"
+        installed.left_out[f"{name} {installed.packages[name].version}"] = reason
     return carried
+
+
+def _find_obstacle(name: str, python: _Python, installed: InstalledPackages, target: Target) -> str:
+    """Why a copy of a package would not work at the seller; empty if no reason is known."""
+    package = installed.packages[name]
+    if not package.record:
+        return "without a list of its files"
+    if python.is_foreign(target.machine) and not installed.is_portable(name):
+        return "compiled for another platform"
+    needed = package.find_needed_glibc()
+    if needed > target.glibc:
+        return "compiled for glibc {}.{}, while the seller has {}.{}".format(*needed, *target.glibc)
+    return ""
 
 
 def _add_uv(description: Description, python: _Python) -> None:

@@ -7,6 +7,7 @@ from msgspec import Meta, Struct
 
 from econode.errors import Error
 from econode.machine.environments import PACKAGES_MAX, Lock, decode_lock
+from econode.machine.platforms import GLIBC_MIN
 
 DESCRIPTION_BYTES_MAX = 1 << 20
 NEUTRAL_PREFIX = "/run/environment"
@@ -19,14 +20,40 @@ _Name = Annotated[str, Meta(pattern=rf"\A{_NAME}\Z")]
 _SiteFile = Annotated[str, Meta(pattern=rf"\A{_NAME}(/{_NAME})?\Z")]
 _Variable = Annotated[str, Meta(pattern=r"\A[A-Za-z_][A-Za-z0-9_]{0,99}\Z")]
 _Value = Annotated[str, Meta(pattern=r"\A[^\x00]*\Z", max_length=32_768)]
-_ARCHIVE = r"\A(noarch|linux-[a-z0-9]{1,9})/[a-z0-9_][A-Za-z0-9_.+!-]{1,200}\.(conda|tar\.bz2)\Z"
+DEFAULT_CHANNEL = "conda-forge"
+CHANNEL = r"[a-z0-9][a-z0-9_-]{0,63}"
+CHANNEL_REMEDY = "the seller's owner can add a channel to `conda_channels` in [sharing]"
+_ARCHIVE = (
+    rf"\A({CHANNEL}/)?(noarch|linux-[a-z0-9]{{1,9}})"
+    r"/[a-z0-9_][A-Za-z0-9_.+!-]{1,200}\.(conda|tar\.bz2)\Z"
+)
 
 
 class CondaPackage(Struct, frozen=True, array_like=True):
-    """A package of conda-forge. `path` is that of its archive in the channel."""
+    """A conda package. `path` is `CHANNEL/SUBDIR/ARCHIVE`, or `SUBDIR/ARCHIVE` at conda-forge."""
 
     path: Annotated[str, Meta(pattern=_ARCHIVE)]
     sha256: Annotated[str, Meta(pattern=r"\A[0-9a-f]{64}\Z")]
+
+    @property
+    def channel(self) -> str:
+        return self.path.partition("/")[0] if self.path.count("/") == 2 else DEFAULT_CHANNEL
+
+    @property
+    def subdir(self) -> str:
+        return self.path.split("/")[-2]
+
+    @property
+    def archive(self) -> str:
+        return self.path.rpartition("/")[2]
+
+    @property
+    def name(self) -> str:
+        return self.archive.rsplit("-", 2)[0]
+
+    @property
+    def version(self) -> str:
+        return self.archive.rsplit("-", 2)[1]
 
 
 class Description(Struct, omit_defaults=True):
@@ -52,6 +79,8 @@ class Description(Struct, omit_defaults=True):
     """Whether the command may run without it: nobody activated it, and it may well be unused."""
     preferred: Annotated[list[str], Meta(max_length=PACKAGES_MAX)] = []
     """The packages whose files win where two wheels have the same path."""
+    glibc: tuple[int, int] = GLIBC_MIN
+    """The version for which the wheels were chosen."""
 
     def read_lock(self) -> Lock | None:
         """The lock, with its packages in the order of their precedence."""

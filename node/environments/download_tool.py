@@ -33,7 +33,7 @@ def _download(url: str, path: str, expected: str) -> None:
             file.seek(0)
             actual = hashlib.file_digest(file, "sha256").hexdigest()
     except (OSError, HTTPException) as error:
-        sys.exit(f"{name} cannot be downloaded from conda-forge: {error}")
+        sys.exit(f"{name} cannot be downloaded from its channel: {error}")
     if actual != expected:
         sys.exit(f"expected the hash {expected} for {name}, got {actual}")
 

@@ -1,42 +1,25 @@
 """Reads the packages of the buyer's Python, and finds those that a seller can install too."""
 
-import csv
 import hashlib
-import json
 import os
 import re
 from base64 import urlsafe_b64encode
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from pathlib import Path
-from urllib.parse import unquote, urlsplit
 
 from econode.machine.environments import normalize
+from econode.project.distributions import Distribution
 from node.environments.captured import CarriedPackage
 from node.environments.memo import Watch
 
 _METADATA = ("METADATA", "entry_points.txt", "top_level.txt", "direct_url.json", "RECORD", "WHEEL")
 _OUTSIDE = "outside the folder; --include sends it"
-_CONDITIONAL_NEED = re.compile(r"(?m)^Requires-Dist: (\w[^@;\n]*;.*)")
-_COMPILED = re.compile(r"\.(so|dylib)(\.[0-9]+)*$")
+_CONDITIONAL_NEED = re.compile(r"\w[^@;]*;(?!.*extra)")
+"""Matches a requirement with a marker, unless it has a URL or belongs to an extra."""
 
 
 def _read(path: Path) -> str:
     return path.read_text("utf-8", "replace") if path.is_file() else ""
-
-
-def _read_field(text: str, name: str) -> str:
-    matched = re.search(rf"(?m)^{name}: *(\S+)", text)
-    return matched[1] if matched else ""
-
-
-def _read_record(info: Path) -> dict[str, str]:
-    """The hash of each of a package's files, by its path relative to the site folder."""
-    rows = csv.reader(_read(info / "RECORD").splitlines())
-    return {row[0]: "".join(row[1:2]) for row in rows if row}
-
-
-def _list_scripts(record: dict[str, str]) -> list[str]:
-    return [x for x in record if x.startswith("..") and os.path.dirname(x).endswith("/bin")]
 
 
 class InstalledPackages:
@@ -52,8 +35,7 @@ class InstalledPackages:
         self._handled_entries = set(from_conda)
         self._first_claims: dict[tuple[Path, str], tuple[str, str]] = {}
         """By site and path: the first package that lists the file, and the hash that it lists."""
-        self.infos: dict[str, Path] = {}
-        """The metadata folder of each package, by name."""
+        self.packages: dict[str, Distribution] = {}
         self.preferred: set[str] = set()
         self.unindexed: list[str] = []
         """The packages that came from a file, a URL or a repository."""
@@ -65,14 +47,19 @@ class InstalledPackages:
         self.left_out: dict[str, str] = {}
         """The reason for each package or path that a seller cannot reproduce."""
 
-    def list_conditional_needs(self, locked: Collection[str]) -> list[str]:
-        """The requirements of the other packages that hold only on some platforms."""
-        texts = (_read(info / "METADATA") for x, info in self.infos.items() if x not in locked)
-        needs = (need for text in texts for need in _CONDITIONAL_NEED.findall(text))
-        return sorted(need for need in needs if "extra" not in need.partition(";")[2])
+    def list_conditional_needs(self) -> dict[str, list[str]]:
+        """Each package's requirements that hold only on some platforms."""
+        return {
+            name: list(filter(_CONDITIONAL_NEED.match, package.list_requirements()))
+            for name, package in self.packages.items()
+        }
+
+    def is_portable(self, name: str) -> bool:
+        """Whether a copy of a package works on another system or processor."""
+        return not self.packages[name].has_platform_tag and self.packages[name].is_pure
 
     def list_names(self) -> list[str]:
-        return sorted({*self.infos, *self._conda_names})
+        return sorted({*self.packages, *self._conda_names})
 
     def to_container_path(self, path: str) -> str:
         """The container's path for a path within the sent folders; empty for any other."""
@@ -95,7 +82,7 @@ class InstalledPackages:
         self._watch(str(site))
         for info in sorted([*site.glob("*.dist-info"), *site.glob("*.egg-info")]):
             if info.name not in self._handled_entries:
-                self._add_package(info)
+                self._add_package(Distribution(info))
         for path in sorted(site.glob("*.pth")):
             self._watch(str(path))
             if path.name not in self._handled_entries:
@@ -109,26 +96,22 @@ class InstalledPackages:
         if inside := self.keep_inside([str(path.parent / entry) for entry in entries]):
             self.files[path.name] = "\n".join(inside) + "\n"
 
-    def _add_package(self, info: Path) -> None:
-        metadata = _read(info / "METADATA") or _read(info / "PKG-INFO") or _read(info)
-        name = normalize(_read_field(metadata, "Name"))
-        record = _read_record(info)
-        self._handled_entries.update(file for file in record if file.endswith(".pth"))
-        if not name or name in self.infos:
+    def _add_package(self, package: Distribution) -> None:
+        name = package.name
+        self._handled_entries.update(file for file in package.record if file.endswith(".pth"))
+        if not package.has_metadata or name in self.packages:
             return
-        self.infos[name] = info
-        scripts = _list_scripts(record)
-        origin = json.loads(_read(info / "direct_url.json") or "{}")
-        if not origin:
-            self.versions[name] = _read_field(metadata, "Version")
-            self.programs[name] = [os.path.basename(file) for file in scripts]
-            self._note_shared_files(name, info.parent, record)
-        elif not origin.get("dir_info", {}).get("editable"):
+        self.packages[name] = package
+        if not package.origin:
+            self.versions[name] = package.version
+            self.programs[name] = [os.path.basename(file) for file in package.list_scripts()]
+            self._note_shared_files(name, package.site, package.record)
+        elif not package.editable_folder:
             self.unindexed.append(name)
-        elif self.to_container_path(unquote(urlsplit(origin["url"]).path)):
-            self._add_editable(info, list(record), scripts)
+        elif self.to_container_path(package.editable_folder):
+            self._add_editable(package)
         else:
-            self.left_out[f"{name} in {unquote(urlsplit(origin['url']).path)}"] = _OUTSIDE
+            self.left_out[f"{name} in {package.editable_folder}"] = _OUTSIDE
 
     def _note_shared_files(self, name: str, site: Path, record: dict[str, str]) -> None:
         """Where two packages list different contents for a file, prefer the one on the disk."""
@@ -141,39 +124,24 @@ class InstalledPackages:
                 if owner := owners.get(f"sha256={actual.decode().rstrip('=')}"):
                     self.preferred.add(owner)
 
-    def find_carried(self, name: str, is_foreign: bool) -> CarriedPackage | None:
-        """A package's files; None if they are unknown, or compiled for another system."""
-        info = self.infos[name]
-        record = _read_record(info)
-        tag = _read_field(_read(info / "WHEEL"), "Tag")
-        is_compiled = not tag.endswith("-any") or any(map(_COMPILED.search, record))
-        if not record or (is_foreign and is_compiled):
-            return None
-        if any(file.startswith("..") and "/bin/" not in file for file in record):
+    def carry(self, name: str) -> CarriedPackage:
+        """List the files and scripts of a package's copy."""
+        package = self.packages[name]
+        if any(file.startswith("..") and "/bin/" not in file for file in package.record):
             self.left_out[f"data files of {name}"] = "outside site-packages"
-        # direct_url.json may hold the password of a repository.
-        files = [
-            file
-            for file in map(os.path.normpath, record)
-            if not file.startswith(("..", "/"))
-            and "__pycache__" not in file
-            and file != f"{info.name}/direct_url.json"
-        ]
-        return CarriedPackage(
-            str(info.parent), files, self._read_scripts(info, _list_scripts(record))
-        )
+        return CarriedPackage(str(package.site), package.list_files(), self._read_scripts(package))
 
-    def _add_editable(self, info: Path, record: list[str], scripts: list[str]) -> None:
-        hooks = [entry for entry in record if "/" not in entry and entry.endswith((".pth", ".py"))]
-        for file in (*hooks, *(f"{info.name}/{name}" for name in _METADATA)):
-            if text := _read(info.parent / file):
+    def _add_editable(self, package: Distribution) -> None:
+        hooks = [x for x in package.record if "/" not in x and x.endswith((".pth", ".py"))]
+        for file in (*hooks, *(f"{package.path.name}/{name}" for name in _METADATA)):
+            if text := _read(package.site / file):
                 self.files[file] = text
-        self.scripts |= self._read_scripts(info, scripts)
+        self.scripts |= self._read_scripts(package)
 
-    def _read_scripts(self, info: Path, scripts: list[str]) -> dict[str, str]:
+    def _read_scripts(self, package: Distribution) -> dict[str, str]:
         texts = {}
-        for file in scripts:
-            text = _read(info.parent / file)
+        for file in package.list_scripts():
+            text = _read(package.site / file)
             if text.startswith("#!"):
                 texts[os.path.basename(file)] = text
             else:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from econode.machine.cache_folder import find_cache
 
-_FORMAT = 2
+_FORMAT = 3
 _FRESH_SECONDS = 86_400
 Watch = Callable[[str], None]
 """Names a path that a result depends on. Call it before reading the path."""

@@ -113,6 +113,14 @@ class Sharing(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             " your mirror needs them, and none of your indexes holds a private package."
         ),
     ] = False
+    conda_channels: Annotated[
+        tuple[Annotated[str, Meta(pattern=r"^[a-z0-9][a-z0-9_-]{0,63}$")], ...],
+        Meta(
+            max_length=LIST_ENTRIES_MAX,
+            description="Names of conda channels, such as bioconda, from which buyers' packages may"
+            " come besides conda-forge. A change needs a restart.",
+        ),
+    ] = ()
     folders: Annotated[
         tuple[Annotated[str, Meta(pattern=rf"^\w+:{FOLDER_NAME}=/", max_length=4_096)], ...],
         Meta(

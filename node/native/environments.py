@@ -28,6 +28,7 @@ import trio
 from econode.errors import Error
 from econode.machine.environments import Lock
 from econode.machine.folder_layout import remove_entries
+from econode.machine.platforms import GLIBC_MIN, Glibc
 from econode.selling.calling import RunFailed, append_limit
 from node.machine.priority import NORMAL
 from node.native import folders, python_downloads, wheels
@@ -40,6 +41,7 @@ ENTRIES_MAX = 500_000
 BYTECODE_BYTES_MAX = 256 << 20
 _BYTECODE_ENTRIES_MAX = ENTRIES_MAX // 25
 DOWNLOADS_MAX = 6
+_PROGRESS_SECONDS = 10.0
 _SMALL_CACHE_BYTES = 10 << 30
 _HEADROOM_BYTES = 5 << 30
 """The free space that a cache above `_SMALL_CACHE_BYTES` leaves, for the next build's downloads."""
@@ -175,13 +177,18 @@ class Environments:
         return held
 
     @asynccontextmanager
-    async def hold_folder(self, name: str, plan: Callable[[], Plan]) -> AsyncIterator[Path]:
-        """Protect the environment with this hex digest, built if necessary. Raises RunFailed."""
+    async def hold_folder(
+        self, name: str, plan: Callable[[], Plan], report: Callable[[str], None] = lambda _: None
+    ) -> AsyncIterator[Path]:
+        """Protect the environment with this hex digest, built if necessary. Raises RunFailed.
+
+        `report` receives the progress of a build.
+        """
         await self._loaded.wait()
         path = self._folder / name
         with self.protect(path):
             if not self._recheck_built(path):
-                await self._await_build(path, _Build(plan()))
+                await self._await_build(path, _Build(plan()), report)
             yield path / "packages"
 
     def _recheck_built(self, path: Path) -> bool:
@@ -198,13 +205,15 @@ class Environments:
         finally:
             self._drop_user(path)
 
-    def plan_wheels(self, lock: Lock, executable: str, with_credentials: bool) -> dict[str, Fill]:
-        """The parts for a lock's wheels."""
+    def plan_wheels(
+        self, lock: Lock, executable: str, with_credentials: bool, glibc: Glibc = GLIBC_MIN
+    ) -> dict[str, Fill]:
+        """The parts for a lock's wheels, which were chosen for `glibc`."""
         unpack = partial(wheels.unpack, self.run_tool, lock.python, executable)
         parts: dict[str, Fill] = {}
         for package in lock.packages:
             name = wheels.compute_cache_key(package, lock.python, with_credentials)
-            parts[name] = partial(unpack, package, with_credentials)
+            parts[name] = partial(unpack, package, with_credentials, glibc)
         return parts
 
     def link_wheels(self, lock: Lock, with_credentials: bool, target: Path) -> None:
@@ -236,7 +245,9 @@ class Environments:
         if not entry.users and not entry.size:
             del self._entries[path]
 
-    async def _await_build(self, path: Path, new_build: _Build) -> None:
+    async def _await_build(
+        self, path: Path, new_build: _Build, report: Callable[[str], None]
+    ) -> None:
         if path not in self._builds:
             try:
                 self._build_sender.send_nowait(path)
@@ -245,10 +256,26 @@ class Environments:
                 raise RunFailed("unreachable", detail, is_passing=True) from None
             self._builds[path] = new_build
         build = self._builds[path]
-        await build.ended.wait()
+        await self._follow(build, report)
         if build.failure:
             detail = f"this worker cannot build the environment: {build.failure}"
             raise RunFailed("unreachable", detail)
+
+    async def _follow(self, build: _Build, report: Callable[[str], None]) -> None:
+        """Wait for the end of a build, and report its progress meanwhile."""
+        missing = [name for name in build.plan.parts if not self.locate_part(name).exists()]
+        total = f"{len(missing)} {'package' if len(missing) == 1 else 'packages'}"
+        if missing:
+            report(f"installing {total}")
+        while True:
+            with trio.move_on_after(_PROGRESS_SECONDS):
+                await build.ended.wait()
+                return
+            done = sum(self.locate_part(name).exists() for name in missing)
+            if done < len(missing):
+                report(f"installing {total}: {done} downloaded")
+            else:
+                report("it puts the environment together")
 
     async def _run_builder(self) -> None:
         while True:

@@ -1,14 +1,12 @@
 """Finds out whether this machine can run buyers' native code safely, by trying the sandbox."""
 
-import os
 import subprocess
 import sys
 import tempfile
-from contextlib import suppress
 from pathlib import Path
 
 from econode.machine.numeric_profile import list_missing_flags
-from econode.machine.package_index import GLIBC_MIN, MACHINE
+from econode.machine.platforms import GLIBC_MIN, MACHINE, read_glibc
 from node.machine.installation import check_extra
 from node.native import child, confinement
 from node.native.process import make_command
@@ -32,7 +30,7 @@ def check_fitness(home: Path, programs: bool = True) -> None:
         raise _make_problem(
             f"expected 64-bit Linux on {' or '.join(MACHINES)}, got {actual}", _ELSEWHERE
         )
-    if _read_glibc_version() < GLIBC_MIN:
+    if read_glibc() < GLIBC_MIN:
         raise _make_problem("its wheels need glibc {}.{} or later".format(*GLIBC_MIN), _ELSEWHERE)
     if missing := list_missing_flags():
         raise _make_problem(
@@ -57,14 +55,6 @@ def check_fitness(home: Path, programs: bool = True) -> None:
 
 def _make_problem(detail: str, remedy: str) -> Problem:
     return Problem("cannot-run-native", f"native code cannot run here: {detail}", remedy=remedy)
-
-
-def _read_glibc_version() -> tuple[int, ...]:
-    with suppress(ValueError, OSError, IndexError):
-        description = os.confstr("CS_GNU_LIBC_VERSION") or ""  # such as "glibc 2.36"
-        version = description.split()[1]
-        return tuple(map(int, version.split(".")[:2]))
-    return ()
 
 
 def try_sandbox(home: Path, programs: bool, executable: str) -> str:

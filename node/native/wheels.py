@@ -3,11 +3,13 @@
 import hashlib
 import os
 import shutil
+import sys
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 from econode.machine import package_index
 from econode.machine.environments import Package, list_torch_options
+from econode.machine.platforms import Glibc
 from econode.selling.calling import RunFailed
 from node.native import anonymous_index
 from node.native.anonymous_index import REMEDY
@@ -59,27 +61,46 @@ def _is_missing(failure: RunFailed) -> bool:
     return "No solution found" in failure.detail
 
 
+def needs_login(failure: RunFailed) -> bool:
+    return "401 Unauthorized" in failure.detail
+
+
+def make_command(
+    verb: str,
+    python: str,
+    glibc: Glibc,
+    with_credentials: bool,
+    staging: Path,
+    executable: str = sys.executable,
+) -> tuple[list[str], dict[str, str]]:
+    """`uv pip VERB` for a buyer's wheels, and its variables. Its cache is in `staging`."""
+    command, environment = package_index.make_command(
+        verb, f"{python}.{_ANY_PATCH}", executable=executable, glibc=glibc
+    )
+    if not with_credentials:
+        environment = anonymous_index.make_environment(environment, staging / "home")
+    return [*command, "--no-deps", f"--cache-dir={staging}/cache"], environment
+
+
 async def unpack(
     run: RunTool,
     python: str,
     executable: str,
     package: Package,
     with_credentials: bool,
+    glibc: Glibc,
     target: Path,
 ) -> None:
     """Download a wheel, check its hash, and unpack it into `target`. Raises RunFailed and Error."""
     staging = target.parent.parent
     hashes = " ".join(f"--hash=sha256:{digest}" for digest in package.hashes)
     (staging / "lock.txt").write_text(f"{package.name}=={package.version} {hashes}")
-    command, environment = package_index.make_command(
-        "install", f"{python}.{_ANY_PATCH}", executable=executable
+    command, environment = make_command(
+        "install", python, glibc, with_credentials, staging, executable
     )
-    command += ["--require-hashes", "--no-deps", "--no-compile-bytecode"]
-    command += ["--link-mode=hardlink", f"--cache-dir={staging}/cache"]
+    command += ["--require-hashes", "--no-compile-bytecode", "--link-mode=hardlink"]
     command += [f"--target={target}", "-r", f"{staging}/lock.txt"]
     command.append("--reinstall")  # an earlier attempt may have left a part of the wheel
-    if not with_credentials:
-        environment = anonymous_index.make_environment(environment, staging / "home")
 
     async def install(options: list[str]) -> None:
         further = [option for option in options if option not in command]
@@ -116,7 +137,7 @@ async def _ask_anonymously(install: _Install, options: list[str]) -> None:
             await install([*source.list_options(), *options])
             return
         except ToolFailed as failure:
-            if "401 Unauthorized" in failure.detail:
+            if needs_login(failure):
                 private.append(source)
             else:
                 failures.append(failure)

@@ -41,6 +41,8 @@ _RunId = Annotated[bytes, msgspec.Meta(min_length=16, max_length=16)]
 _TerminalDimension = Annotated[int, msgspec.Meta(ge=0, le=10_000)]
 _Name = Annotated[bytes, msgspec.Meta(max_length=1_000)]
 _Names = Annotated[tuple[_Name, ...], msgspec.Meta(max_length=LEFTOVER_NAMES_MAX)]
+_PackagingName = Annotated[str, msgspec.Meta(pattern=r"\A[a-z0-9_-]+\Z", max_length=2_200)]
+_PackagingNames = Annotated[tuple[_PackagingName, ...], msgspec.Meta(max_length=1_024)]
 _Mounts = Annotated[tuple[tuple[bytes, bytes], ...], msgspec.Meta(max_length=INCLUDED_MOUNTS_MAX)]
 
 
@@ -191,10 +193,18 @@ class Forget(msgspec.Struct, frozen=True, tag="forget"):
 
 
 class Done(msgspec.Struct, frozen=True, tag="done"):
-    """Without `is_taken`, the request must be sent again. A probe learns the `revision`."""
+    """Without `is_taken`, the request must be sent again. A probe learns the `revision`.
+
+    It also learns the seller's `glibc`, whether this buyer `has_gpu`, the allowed conda `channels`
+    besides conda-forge, and the probed environment's packages that are `lacking` in its indexes.
+    """
 
     is_taken: bool = True
     revision: _Count = 0
+    glibc: tuple[_Count, _Count] | None = None
+    has_gpu: bool = False
+    channels: _PackagingNames = ()
+    lacking: _PackagingNames = ()
 
 
 class Refusal(msgspec.Struct, frozen=True, tag="refusal"):

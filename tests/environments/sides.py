@@ -5,6 +5,7 @@ import os
 import subprocess
 import threading
 import venv
+import zipfile
 from contextlib import asynccontextmanager, contextmanager
 from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
@@ -17,6 +18,7 @@ from node.containers.spec import SYSTEM_PATH, Spec
 from node.environments.building import Builder
 from node.environments.capturing import capture
 from node.home.config import Config
+from node.home.config_sharing import Sharing
 from node.machine.priority import NORMAL
 from node.work.executor import Executor
 from node.work.limits import Limits
@@ -42,6 +44,11 @@ class Buyer:
         subprocess.run([*command, "-p", self.prefix, f"{name}=={version}"], check=True)
         return wheel
 
+    def unpack(self, name, version, files=None, tag="py3-none-any"):
+        """Install a package for any platform, without publishing it."""
+        with zipfile.ZipFile(write_wheel(self.prefix, name, version, files, tag=tag)) as wheel:
+            wheel.extractall(self.site)
+
     def install_editable(self, name, source):
         self.install(name, files={f"{name}.pth": str(source)}).unlink()
         origin = {"url": source.as_uri(), "dir_info": {"editable": True}}
@@ -56,10 +63,10 @@ class Buyer:
 
 
 class Seller:
-    def __init__(self, home, path, quota):
+    def __init__(self, home, path, quota, config):
         self.home, self.path, self.copy = home, str(path), home / "copy"
         self.copy.mkdir(parents=True, exist_ok=True)
-        self.builder = Builder(Executor([], Limits(), 1, home / "x", home, quota), home, Config())
+        self.builder = Builder(Executor([], Limits(), 1, home / "x", home, quota), home, config)
         self.reports = []
         self.has_index = False
 
@@ -89,9 +96,11 @@ class Seller:
 
 
 @asynccontextmanager
-async def selling(buyer, quota=1 << 30):
+async def selling(buyer, quota=1 << 30, **sharing):
     """A seller with a strict umask, as a service may have."""
-    seller = Seller(buyer.folder.with_name("home"), buyer.folder, quota)
+    seller = Seller(
+        buyer.folder.with_name("home"), buyer.folder, quota, Config(sharing=Sharing(**sharing))
+    )
     umask = os.umask(0o077)
     try:
         async with trio.open_nursery() as nursery:

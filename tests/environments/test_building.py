@@ -1,18 +1,19 @@
 """The seller's side: environments work in real containers, and share their wheels."""
 
 import hashlib
-import io
 import json
 import sys
-import tarfile
 from base64 import urlsafe_b64encode
 
 import pytest
 import trio
 
+from devnet.conda_channel import publish
 from econode.errors import Error
 from econode.machine.package_index import MACHINE, PYTHON
+from econode.project.target import Target
 from econode.selling.calling import RunFailed
+from node.containers.spec import Grants
 from node.environments.conda_solving import describe_tools
 from node.environments.description import NEUTRAL_PREFIX, decode_description
 from node.native import wheels
@@ -37,7 +38,7 @@ async def test_python_scripts_and_editable_packages_are_the_buyers(buyer):
     async with selling(buyer) as seller:
         assert await seller.run(buyer.capture(), script) == ["1", "mine", "3", "1", "[4]"]
         await until(lambda: list(seller.home.glob("native/environments/**/tool.*.pyc")))
-    assert (buyer.warnings, seller.reports) == ([], ["installing 1 package"])
+    assert (buyer.warnings, seller.reports[0]) == ([], "installing 1 package")
 
 
 async def test_a_python_without_an_environment_brings_the_users_packages(buyer, tmp_path):
@@ -82,14 +83,30 @@ async def test_a_description_cannot_change_a_shared_wheel(buyer):
         assert await seller.run(buyer.capture(), "tool") == ["1"]
 
 
-async def test_a_package_of_the_buyers_private_index_is_left_out(buyer):
+async def test_a_package_of_the_buyers_private_index_is_carried_or_named(buyer):
     buyer.install("tool")
     wheel = buyer.install("private")
     description = buyer.capture()
     wheel.unlink()
     async with selling(buyer) as seller:
+        target = await seller.builder.describe_target(description, Grants())
         assert await seller.run(description, "tool") == ["1"]
     assert "private (not in the seller's index)" in seller.reports[-1]
+    lock = decode_description(buyer.capture(target=Target(lacking=target.lacking))).read_lock()
+    assert ([x.name for x in lock.packages], list(buyer.carried)) == (["tool"], ["private"])
+
+
+async def test_a_slow_build_reports_its_progress(buyer, monkeypatch):
+    async def unpack(*arguments):
+        if arguments[3].name == "large":
+            await until(lambda: "installing 2 packages: 1 downloaded" in seller.reports)
+
+    monkeypatch.setattr(wheels, "unpack", unpack)
+    monkeypatch.setattr("node.native.environments._PROGRESS_SECONDS", 0.01)
+    buyer.install("large")
+    buyer.install("small")
+    async with selling(buyer) as seller, seller.hold(buyer.capture()):
+        assert seller.reports[0] == "installing 2 packages"
 
 
 async def test_obstacles_are_named_without_a_build(buyer):
@@ -113,16 +130,8 @@ def conda_record(buyer, tmp_path, monkeypatch):
         "bin/.hello-post-link.sh": 'uname -n >"$PREFIX/host"',
         "etc/conda/activate.d/hello.sh": "export GREETING=hello",
     }
-    about = {"name": "hello", "version": "1", "build": "0", "build_number": 0, "subdir": "noarch"}
-    info = {"info/index.json": json.dumps(about), "info/files": "\n".join(files)}
-    path = tmp_path / "conda-forge/noarch/hello-1-0.tar.bz2"
-    path.parent.mkdir(parents=True)
-    with tarfile.open(path, "w:bz2") as archive:
-        for name, text in (info | files).items():
-            member = tarfile.TarInfo(name)
-            member.size, member.mode = len(text), 0o755
-            archive.addfile(member, io.BytesIO(text.encode()))
-    about |= {"url": path.as_uri(), "sha256": hashlib.sha256(path.read_bytes()).hexdigest()}
+    contents = {name: text.encode() for name, text in files.items()}
+    about = publish(tmp_path / "conda-forge", "hello", "1", contents)
     record = tmp_path / "conda/conda-meta/hello.json"
     record.parent.mkdir(parents=True)
     record.write_text(json.dumps(about))
@@ -209,10 +218,10 @@ async def test_a_macs_conda_environment_keeps_its_versions(buyer, conda_record, 
 
 async def test_a_brought_program_runs_beside_the_environment(buyer, conda_index):
     buyer.install("tool")
-    tools = describe_tools(["hello=1"], MACHINE)
+    tools = describe_tools(["hello=1"], Target())
     async with selling(buyer) as seller:
         lines = await seller.run(buyer.capture(".venv/bin/python"), "tool; hello", tools)
     assert lines == ["1", "hello ", "econode"]
-    for spec, cause in {"absent": "no such packages", "other::hello": "expected a"}.items():
+    for spec, cause in {"absent": "no such packages", "./x::hello": "expected a"}.items():
         with pytest.raises(Error, match=cause):
-            describe_tools([spec], MACHINE)
+            describe_tools([spec], Target())

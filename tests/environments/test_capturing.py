@@ -11,6 +11,7 @@ from econode.errors import Error
 from econode.machine.package_index import MACHINE
 from econode.pool.capture import modules
 from econode.pool.capture.locking import Locker
+from econode.project.target import Target
 from node.environments.description import decode_description
 from node.features.programs.commands.environment import EnvironmentPacker
 from node.features.programs.commands.launch import Launch
@@ -29,6 +30,18 @@ def test_plain_tools_bring_nothing(buyer):
     del buyer.variables["VIRTUAL_ENV"]
     assert buyer.capture("sed") == b""
     assert decode_description(buyer.capture(".venv/bin/python")).prefix == str(buyer.prefix)
+
+
+def test_a_line_of_plain_tools_brings_no_inactive_python(buyer):
+    def brings_python(line):
+        return bool(buyer.capture("sh", arguments=["-ec", line]))
+
+    assert brings_python("true")
+    del buyer.variables["VIRTUAL_ENV"]
+    plain = ["cd a && sort b 2>&1 | uniq -c >c; exit 3", "echo $(nproc)"]
+    others = ["ls;tool", "ls&tool", "ls\ntool", 'echo "$(tool)"', "echo `tool`", "cat <(tool)"]
+    others += ["$X", "./ls", "PATH=. ls", "echo {}", "ls&2to3", "tar -x --to-command=./a.py"]
+    assert list(filter(brings_python, plain + others)) == others
 
 
 def test_only_a_change_starts_a_process(buyer, monkeypatch):
@@ -66,7 +79,7 @@ def test_another_processor_gets_the_same_versions_and_its_own_dependencies(buyer
     wheel = write_wheel(buyer.index, "fast", "1", None, needs, f"py3-none-manylinux_2_17_{other}")
     for name in ("fast", "tool", "more", "last"):
         write_wheel(buyer.index, name, "2")
-    packages = decode_description(buyer.capture(machine=other)).read_lock().packages
+    packages = decode_description(buyer.capture(target=Target(other))).read_lock().packages
     assert [package[:2] for package in packages] == [
         ("fast", "1"),
         ("last", "2"),
@@ -124,7 +137,7 @@ def test_a_probe_describes_an_outside_package_only_after_the_users_yes(buyer, tm
     consent = Consent(bytes(buyer.folder))
     options = SimpleNamespace(argv=["python"], variables=buyer.variables)
     packer = EnvironmentPacker(options, SimpleNamespace(print_status_once=print))
-    launch = SimpleNamespace(consent=consent, _packer=packer)
+    launch = SimpleNamespace(consent=consent, _packer=packer, _targets={"bob": Target()})
     bid = SimpleNamespace(peer="bob", machine=MACHINE)
     assert b"outer.pth" not in Launch._capture_widest(launch, bid).description
     consent.record(["bob"], consent.proposed, is_agreed=True)

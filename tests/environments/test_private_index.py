@@ -11,6 +11,7 @@ import trio
 from econode.errors import Error
 from econode.machine.environments import make_lock
 from econode.selling.calling import RunFailed
+from node.containers.spec import Grants
 from node.native.anonymous_index import has_credentials, list_sources
 from node.work.runners.native import find_native
 from tests.environments.sides import selling, serve_privately
@@ -64,6 +65,9 @@ async def test_credentials_need_the_grant(buyer, description, host, tmp_path, mo
     for name, value in variables.items():
         monkeypatch.setenv(name, value.replace("HOST", host).replace("OWNER", f"{tmp_path}/owner"))
     async with selling(buyer) as seller:
+        for has_index, lacking in {True: (), False: ("lab",)}.items():
+            target = await seller.builder.describe_target(description, Grants(has_index=has_index))
+            assert target.lacking == lacking
         assert await list_modules(seller, description) == {"tool"}
         assert "--index" in seller.reports[-1]
         seller.has_index = True

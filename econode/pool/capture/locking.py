@@ -12,8 +12,12 @@ from typing import NamedTuple
 from econode.errors import Error
 from econode.machine import environments
 from econode.machine.environments import NoWheel
-from econode.pool.capture import distributions, modules
+from econode.machine.package_index import FULL_PYTHON
+from econode.pool.capture import modules
 from econode.pool.progress import Warner
+from econode.project.distributions import list_with_dependencies
+from econode.project.locking import list_lacking, lock_versions
+from econode.project.target import Target
 
 
 class Locked(NamedTuple):
@@ -44,6 +48,7 @@ class Locker:
         self, requirements: Sequence[str], runs_locally: bool, warn: Warner, machine: str
     ) -> None:
         self._make_lock = partial(environments.make_lock, machine=machine)
+        self._target = Target(machine)
         self._requirements = requirements
         self._runs_locally = runs_locally
         self._warn = warn
@@ -149,28 +154,22 @@ class Locker:
         Packages without a wheel in the index are returned separately, to be sent as files. Raises
         Error.
         """
-        installed = modules.list_versions()
-        carried = set[str]()
-        needed = distributions.list_with_dependencies(packages | self._required_names)
+        installed = modules.list_packages()
+        needed = list_with_dependencies(packages | self._required_names, installed)
         pure = {
-            name
-            for name in needed
-            if distributions.is_pure_python(name) and self._permits_installed_version(name)
+            name: installed[name].version
+            for name in sorted(needed)
+            if installed[name].is_pure and self._permits_installed_version(name)
         }
-        while True:
-            lines = [
-                line
-                for line in self._requirements
-                if modules.parse_requirement_name(line) not in carried
-            ]
-            lines += sorted((needed | packages) - pure - self._required_names)
-            lines += [f"{name}=={installed[name]}" for name in sorted(pure - carried)]
-            try:
-                return self._make_lock(lines, installed, carried), carried
-            except NoWheel as error:
-                if error.package not in pure - carried:
-                    raise
-                carried.add(error.package)
+        carried = set(list_lacking(pure, lock_versions(pure, FULL_PYTHON, self._target)))
+        lines = [
+            line
+            for line in self._requirements
+            if modules.parse_requirement_name(line) not in carried
+        ]
+        lines += sorted((needed | packages) - pure.keys() - self._required_names)
+        lines += [f"{name}=={version}" for name, version in pure.items() if name not in carried]
+        return self._make_lock(lines, modules.list_versions(), carried), carried
 
     def _permits_installed_version(self, name: str) -> bool:
         """Whether the user's requirements permit the installed version of a package."""

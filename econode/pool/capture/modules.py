@@ -2,7 +2,6 @@
 or the user's own files, which must be sent along with a function.
 """
 
-import json
 import os
 import re
 import site
@@ -14,50 +13,10 @@ from functools import cache, cached_property, lru_cache
 from importlib.machinery import PathFinder
 from pathlib import Path
 
+from econode.machine.environments import normalize
+from econode.project.distributions import METADATA_SUFFIXES, Distribution
+
 _CACHE_SIZE = 1 << 14
-_METADATA_SUFFIXES = (".dist-info", ".egg-info")
-
-
-class _Package:
-    """An installed package, read directly: `importlib.metadata` is many times slower."""
-
-    def __init__(self, path: str) -> None:
-        self.path = path
-        # An egg-info may itself be the metadata file. The first of repeated fields counts.
-        head = self._read("METADATA", 4096) or self._read("PKG-INFO", 4096) or self._read("", 4096)
-        fields = dict(reversed(re.findall(r"\n(Name|Version): *(\S+)", f"\n{head}")))
-        stem = os.path.basename(path).rpartition(".")[0]
-        name, _, rest = stem.partition("-")
-        version = rest.partition("-")[0]
-        self.name = normalize(fields.get("Name", name))
-        self.version: str = fields.get("Version", version)
-
-    def _read(self, name: str, size: int = -1) -> str:
-        with suppress(OSError), open(f"{self.path}/{name}".rstrip("/"), "rb") as file:
-            return file.read(size).decode(errors="replace")
-        return ""
-
-    @cached_property
-    def is_own(self) -> bool:
-        """Whether the user installed it from a folder or a repository.
-
-        Packages from conda, rpm and Debian do not count, although their `direct_url.json` names the
-        folder in which they were built.
-        """
-        with suppress(ValueError, TypeError):
-            if {"dir_info", "vcs_info"}.intersection(json.loads(self._read("direct_url.json"))):
-                return self._read("INSTALLER").strip() not in ("conda", "rpm", "debian")
-        return False
-
-    def list_top_level_names(self) -> set[str]:
-        """List the top-level names that the package installed, such as `numpy`, without
-        suffixes."""
-        listed = self._read("RECORD") or self._read("top_level.txt") or self.name.replace("-", "_")
-        return set(re.findall(r"\n([^/.,\s]+)", f"\n{listed}")) - {"__pycache__"}
-
-    def has(self, relative: str) -> bool:
-        record = f"\n{self._read('RECORD')}"
-        return f"\n{relative}," in record or f"\n{relative}/" in record
 
 
 class _Folder:
@@ -65,11 +24,11 @@ class _Folder:
 
     def __init__(self, path: str, entries: Iterable[tuple[str, int]]) -> None:
         self.path = path
-        self.packages = [_Package(f"{path}/{name}") for name, _ in entries]
+        self.packages = [Distribution(Path(path, name)) for name, _ in entries]
 
     @cached_property
-    def by_top_level_name(self) -> dict[str, list[_Package]]:
-        packages_by_top: dict[str, list[_Package]] = {}
+    def by_top_level_name(self) -> dict[str, list[Distribution]]:
+        packages_by_top: dict[str, list[Distribution]] = {}
         for package in self.packages:
             for top in package.list_top_level_names():
                 packages_by_top.setdefault(top, []).append(package)
@@ -82,7 +41,7 @@ class _Folder:
         packages = self.by_top_level_name.get(first.partition(".")[0], [])
         # No package owns the path: it is the user's, unless it is an installer's file.
         if not packages:
-            is_installer_file = first[:1] in "_." or first.endswith(_METADATA_SUFFIXES)
+            is_installer_file = first[:1] in "_." or first.endswith(METADATA_SUFFIXES)
             return _is_site_packages(self.path) and is_installer_file
         if all(package.is_own for package in packages):
             return first.startswith("__editable__")
@@ -103,7 +62,7 @@ def _scan(path: str, *stamp: int) -> _Folder:
 
     An egg-info outside site-packages is ignored: it is left over from building a project.
     """
-    suffixes = _METADATA_SUFFIXES if _is_site_packages(path) else _METADATA_SUFFIXES[:1]
+    suffixes = METADATA_SUFFIXES if _is_site_packages(path) else METADATA_SUFFIXES[:1]
     names = sorted(name for name in os.listdir(path) if name.endswith(suffixes))
     return _open_folder(
         path, tuple((name, os.lstat(f"{path}/{name}").st_mtime_ns) for name in names)
@@ -174,24 +133,24 @@ def list_versions() -> dict[str, str]:
 
 @lru_cache(1)
 def _map_versions(folders: tuple[_Folder, ...]) -> dict[str, str]:
+    return {name: package.version for name, package in _map_packages(folders).items()}
+
+
+def _map_packages(folders: tuple[_Folder, ...]) -> dict[str, Distribution]:
     first = {package.name: package for folder in reversed(folders) for package in folder.packages}
-    return {name: package.version for name, package in first.items() if not package.is_own}
+    return {name: package for name, package in first.items() if not package.is_own}
 
 
-def list_own_metadata() -> list[Path]:
-    """List the metadata folders of packages that the user installed from a folder or repository."""
-    return [
-        Path(package.path)
-        for folder in _list_folders()
-        for package in folder.packages
-        if package.is_own
-    ]
+def list_packages() -> dict[str, Distribution]:
+    """Return the installed packages by name, except the user's own."""
+    return _map_packages(_list_folders())
+
+
+def list_own_packages() -> list[Distribution]:
+    """List the packages that the user installed from a folder or repository."""
+    return [package for folder in _list_folders() for package in folder.packages if package.is_own]
 
 
 def parse_requirement_name(requirement: str) -> str:
     """Return the name of the package that a requirement such as `pandas>=3` asks for."""
     return normalize(re.split(r"[^\w.-]", requirement.strip(), maxsplit=1)[0])
-
-
-def normalize(name: str) -> str:
-    return re.sub(r"[-_.]+", "-", name).lower()

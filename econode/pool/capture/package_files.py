@@ -10,7 +10,7 @@ import os
 import re
 import sys
 import zipfile
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from functools import lru_cache
 from itertools import islice
 from pathlib import Path
@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 from econode.errors import Error
 from econode.formats.folder_listing import FOLDER, Entry
-from econode.pool.capture import distributions
+from econode.pool.capture import modules
 from econode.pool.capture.offer_listing import read_entry, walk_offered
 from econode.pool.capture.offer_rules import OfferRules
 from econode.project.environment_secrets import Secrets, contains_credentials
@@ -27,6 +27,7 @@ from econode.runtime.own_modules import Source
 
 BYTES_MAX, ENTRIES_MAX = 24 << 20, 2_000
 """Limits for one package. A sandbox unpacks the files within its limit of disk space."""
+_METADATA_FILES = ("METADATA", "entry_points.txt", "top_level.txt")
 _USES_DATA_FILES = re.compile(r"__file__|__path__|resources|pkgutil")
 _USES_METADATA = re.compile(r"metadata|pkg_resources")
 
@@ -87,6 +88,19 @@ def _uses_data_files(text: str) -> bool:
     return bool(_USES_DATA_FILES.search(text))
 
 
+def _list_metadata(module_paths: Iterable[str]) -> Iterator[tuple[str, Path]]:
+    """Yield the metadata files of the user's own packages that contain one of `module_paths`.
+    Each comes with its relative name."""
+    ancestors = {each for path in map(Path, module_paths) for each in (path, *path.parents)}
+    for package in modules.list_own_packages() if ancestors else ():
+        paths = {package.site / file for file in package.record}
+        if package.editable_folder:
+            paths.add(Path(package.editable_folder))
+        if paths & ancestors:
+            files = (package.path / name for name in _METADATA_FILES)
+            yield from ((f"{package.path.name}/{x.name}", x) for x in files if x.is_file())
+
+
 def pack_files(
     data: PackageData, sources: Mapping[str, Source], carried: Collection[str], secrets: Secrets
 ) -> Carried:
@@ -106,11 +120,11 @@ def pack_files(
         if source.path and _USES_METADATA.search(source.text)
     )
     members |= {
-        f"{SITE}/{name}": path.read_bytes()
-        for name, path in distributions.list_metadata(metadata_readers)
+        f"{SITE}/{name}": path.read_bytes() for name, path in _list_metadata(metadata_readers)
     }
     for package in sorted(carried):
-        files = [(name, path) for name, path in distributions.list_files(package) if path.is_file()]
+        installed = modules.list_packages()[package]
+        files = [(name, installed.site / name) for name in installed.list_files()]
         if sum(path.stat().st_size for _, path in files) > BYTES_MAX:
             detail = f"{package} has no wheel, and its files take more than {BYTES_MAX >> 20} MiB"
             raise Error("cannot-lock", detail, remedy="put a wheel of it into an index")

@@ -1,4 +1,4 @@
-"""Prepares a command's environment for each seller's processor: the description, the programs of
+"""Prepares a command's environment for each seller's platform: the description, the programs of
 `--with`, and the files of the installed packages that no index has."""
 
 import json
@@ -9,7 +9,9 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 
 from econode.errors import Error
+from econode.machine.platforms import MACHINE
 from econode.project.filtering import Omission, judge_name
+from econode.project.target import Target
 from node.environments.captured import Captured, CarriedPackage
 from node.environments.capturing import capture
 from node.features.programs.commands.display import Display
@@ -18,6 +20,7 @@ from node.folders.project import Project
 from node.folders.scope import Scope
 from node.problem import Problem
 from protocols.programs.manifest import Entry, Kind, list_parents
+from protocols.programs.messages import Done
 
 _FOLDER = b".packages"
 """The folder of the carried packages in the manifest of included files."""
@@ -46,15 +49,22 @@ class Environment:
         return ((_FOLDER, _TARGET.encode()),) if self.entries else ()
 
 
+def read_target(machine: str, response: Done) -> Target:
+    """A seller's platform, from the processor in its bid and its response to a probe."""
+    return Target(
+        machine or MACHINE, response.glibc, response.has_gpu, response.channels, response.lacking
+    )
+
+
 class EnvironmentPacker:
-    """Methods raise Problem or OSError. An empty `machine` means this one's processor."""
+    """Methods raise Problem or OSError."""
 
     def __init__(self, options: Options, display: Display) -> None:
         self._options = options
         self._say = display.print_status_once
 
     def capture(
-        self, scope: Scope, machine: str, warn: Callable[[str], None] = lambda _: None
+        self, scope: Scope, target: Target, warn: Callable[[str], None] = lambda _: None
     ) -> Captured:
         with self._announce_if_slow("listing your packages, once"):
             return capture(
@@ -63,27 +73,27 @@ class EnvironmentPacker:
                 self._options.argv[0],
                 warn,
                 [os.fsdecode(path) for path in (scope.root, *scope.list_outside_includes())],
-                machine,
+                target,
+                self._options.argv[1:],
             )
 
-    def describe_tools(self, machine: str) -> bytes:
+    def describe_tools(self, target: Target) -> bytes:
         if not self._options.tools:
             return b""
-        from econode.machine.package_index import MACHINE
         from node.environments.conda_solving import describe_tools
 
         try:
             with self._announce_if_slow("asking conda-forge"):
-                return describe_tools(self._options.tools, machine or MACHINE)
+                return describe_tools(self._options.tools, target)
         except Error as error:
             raise Problem(error.type, error.detail, where="--with", remedy=error.remedy) from None
 
     def pack(
-        self, scope: Scope, machine: str, agreed: Collection[str], refusal: str
+        self, scope: Scope, target: Target, agreed: Collection[str], refusal: str
     ) -> Environment:
         """Carry the packages in `agreed`. `refusal` says why the others stay."""
-        captured = self.capture(scope, machine, self._say)
-        environment = Environment(captured.description, self.describe_tools(machine))
+        captured = self.capture(scope, target, self._say)
+        environment = Environment(captured.description, self.describe_tools(target))
         if withheld := captured.carried.keys() - agreed:
             self._say(f"left out of the environment: {', '.join(sorted(withheld))} ({refusal})")
         packages = [package for name, package in captured.carried.items() if name in agreed]
