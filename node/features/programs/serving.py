@@ -84,7 +84,7 @@ class CommandServer:
             return Refusal(refusal)
         if isinstance(request, Probe):
             obstacle = await self._find_obstacle(request)
-            return Refusal(obstacle[:2_000]) if obstacle else Done(revision=messages.REVISION)
+            return Refusal(obstacle[:2_000]) if obstacle else await self._describe(buyer, request)
         space = self._storage.open_space(buyer)
         async with space.lock:
             if isinstance(request, Chunks):
@@ -106,6 +106,17 @@ class CommandServer:
                 await space.caches.clear(request.path)
                 return Done()
             return Done(await space.forget(request.path))
+
+    async def _describe(self, buyer: bytes, probe: Probe) -> Done:
+        sales = self._node.services[CommandSales]
+        target = await sales.builder.describe_target(probe.environment, sales.read_grants(buyer))
+        return Done(
+            revision=messages.REVISION,
+            glibc=target.glibc,
+            has_gpu=target.has_gpu,
+            channels=target.channels,
+            lacking=target.lacking,
+        )
 
     async def _find_obstacle(self, probe: Probe) -> str:
         program = os.fsdecode(probe.program)

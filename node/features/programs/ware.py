@@ -119,7 +119,7 @@ class CommandSales:
 
     def _end_if_revoked(self, sale: _Sale) -> None:
         is_served = self._is_enabled and self._offers.serves_functions(sale.buyer)
-        if not (is_served and self._read_grants(sale.buyer).covers(sale.grants)):
+        if not (is_served and self.read_grants(sale.buyer).covers(sale.grants)):
             sale.visit.ended_by = "its owner has withdrawn a right that the command had"
             sale.visit.scope.cancel()
 
@@ -164,9 +164,9 @@ class CommandSales:
 
     def _find_function_grants(self, buyer: bytes) -> Grants | None:
         has_containers = self._has_working_containers and self._offers.sharing.commands == "on"
-        return self._read_grants(buyer) if has_containers else None
+        return self.read_grants(buyer) if has_containers else None
 
-    def _read_grants(self, buyer: bytes) -> Grants:
+    def read_grants(self, buyer: bytes) -> Grants:
         sharing = self._offers.sharing
         peer = compute_peer_id(buyer)
         shared_folders = sharing.list_folders(peer).items()
@@ -220,7 +220,7 @@ class CommandSales:
         space.commands[work.run] = command
         work.data = b""  # frees memory: `is_paid` keeps `work` alive for a week
         visit = Visit(context, WARE, is_repeatable=False)
-        grants = self._read_grants(work.buyer)
+        grants = self.read_grants(work.buyer)
         return _Sale(
             work.buyer, order, needs, work.limit_ms / 1_000, turn, visit, grants, space, command
         )

@@ -11,6 +11,7 @@ from typing import Any
 
 from econode.pool.termination import start_thread
 from econode.project.filtering import is_environment
+from econode.project.target import Target
 from node.commands.accounts import resolve_recipient
 from node.commands.common import make_printable, shorten
 from node.commands.naming import find_peer, get_noted_home
@@ -27,7 +28,7 @@ from node.features.jobs.schemas import (
 from node.features.programs import routes
 from node.features.programs.commands import asking, including, transfer
 from node.features.programs.commands.display import Meter
-from node.features.programs.commands.environment import Environment, EnvironmentPacker
+from node.features.programs.commands.environment import Environment, EnvironmentPacker, read_target
 from node.features.programs.commands.link import Link, Seller
 from node.features.programs.commands.notices import Notices
 from node.features.programs.commands.options import Options
@@ -76,6 +77,7 @@ class Launch:
         self.consent = consent
         self._projects: dict[bytes, Project] = {}
         self._revisions: dict[str, int] = {}
+        self._targets: dict[str, Target] = {}
         self._only_seller: str | None = None
         self._prefetched_bids: Future[list[CommandBid]] | None = Future()
         start_thread(self._prefetch_bids, self._prefetched_bids)
@@ -167,15 +169,22 @@ class Launch:
                 f"it gives a command at most {format_memory_size(bid.memory_bytes)}"
             )
         needed, machine = self._find_requirements(program)
-        if self._packer.describe_tools(bid.machine):
+        # The environment is chosen for the platform that a first probe reveals.
+        self._probe(bid, Probe(b"", self.consent.working_folder, machine, b""))
+        if self._packer.describe_tools(self._targets[bid.peer]):
             needed = ""  # an index of conda does not list its packages' programs
         description = self._capture_widest(bid).description
         probe = Probe(os.fsencode(needed), self.consent.working_folder, machine, description)
-        self._revisions[bid.peer] = seller.with_timeout(_PROBE_SECONDS).ask(probe, Done).revision
+        self._probe(bid, probe)
         if not self._revisions[bid.peer] and self.consent.make_scope(()).list_outside_includes():
             raise seller.make_problem(_TOO_OLD.format(_OUTSIDE_INCLUDES))
         if self._revisions[bid.peer] < _REVISION_OF_TOOLS and self.options.tools:
             raise seller.make_problem(_TOO_OLD.format("--with"))
+
+    def _probe(self, bid: CommandBid, probe: Probe) -> None:
+        response = self.make_seller(bid).with_timeout(_PROBE_SECONDS).ask(probe, Done)
+        self._revisions[bid.peer] = response.revision
+        self._targets[bid.peer] = read_target(bid.machine, response)
 
     def _capture_widest(self, bid: CommandBid) -> Captured:
         """The environment for a seller, with the project's widest root.
@@ -184,7 +193,9 @@ class Launch:
         """
         roots = [extra for extra in self.consent.proposed if extra.kind is ExtraKind.ROOT]
         agreed = self.consent.find_scope([bid.peer]).extras
-        return self._packer.capture(self.consent.make_scope([*roots, *agreed]), bid.machine)
+        return self._packer.capture(
+            self.consent.make_scope([*roots, *agreed]), self._targets[bid.peer]
+        )
 
     def _may_travel(self, program: str) -> bool:
         """Whether a program is a file of the project, or an included one."""
@@ -265,10 +276,12 @@ class Launch:
     def _pack_environment(self, bid: CommandBid) -> Environment:
         scope = self.shipment.scope
         if not self._revisions[bid.peer]:
-            return self._packer.pack(scope, bid.machine, (), "the seller's release is too old")
+            return self._packer.pack(
+                scope, self._targets[bid.peer], (), "the seller's release is too old"
+            )
         agreed = [name.decode() for name in scope.list_paths(ExtraKind.PACKAGE)]
         refusal = "not agreed to; --yes agrees, and --forget clears a no"
-        return self._packer.pack(scope, bid.machine, agreed, refusal)
+        return self._packer.pack(scope, self._targets[bid.peer], agreed, refusal)
 
     def _open_project(self, root: bytes) -> Project:
         if root not in self._projects:
