@@ -2,6 +2,9 @@
 
 Ann works in a subfolder, on a terminal, and answers yes. After each run her project must equal a
 copy in which the same series ran at home. Only the first run may ask, and at most twice.
+
+Her Python and her commands imitate a Mac. Bob shares this machine's programs, so she calls make by
+a name that only macOS has. She takes the option from the error, and a local channel serves it.
 """
 
 import os
@@ -13,14 +16,18 @@ import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 
+from devnet import conda_channel, like_a_mac
 from devnet.bench.jobs.batch import Progress
 from devnet.bench.jobs.functions import require
 from devnet.bench.jobs.night import ANN, BOB, NAMES, Night
 from devnet.bench.jobs.result import Part
 from devnet.bench.jobs.sites import Loopback
 from devnet.bench.jobs.terminal import Session, run_on_terminal
+from econode.machine.platforms import MACHINE
+from node.environments.conda_solving import name_subdir
 from node.problem import Problem
 
 _TRAIN = """
@@ -63,6 +70,7 @@ _EDITS = {
     "new data": ("data/new.csv", "1000"),
 }
 _QUESTIONS_MAX = 2
+_MAKE = "gnumake"
 
 
 def run_study(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
@@ -74,8 +82,14 @@ def run_study(full: bool, directory: Path | None, progress: Progress) -> Iterato
         folder = Path(name).resolve()
         project = _create(folder / "away", 50_000 if full else 200)
         control = _create(folder / "at-home", 50_000 if full else 200)
+        _publish_make(folder)
         with closing(Night(folder, Loopback(NAMES))) as night:
+            night.lab.environment["CONDA_CHANNEL_ALIAS"] = folder.as_uri()
             night.gather([BOB])
+            refusal = _type_command(folder, project, "exec", "--", _MAKE)
+            if not refusal.exit_code or f"--with {_MAKE}" not in " ".join(refusal.text.split()):
+                detail = f"expected an error that names --with {_MAKE}, got {refusal.text[-500:]}"
+                raise Problem("bench-jobs", detail)
             for number, (title, (path, text)) in enumerate(_EDITS.items()):
                 progress(f"study, {title}")
                 for copy in (project, control):
@@ -102,6 +116,12 @@ def run_study(full: bool, directory: Path | None, progress: Progress) -> Iterato
                 )
 
 
+def _publish_make(mirror: Path) -> None:
+    program = Path(shutil.which("make", path=os.defpath) or "make")
+    files = {f"bin/{_MAKE}": program.read_bytes()}
+    conda_channel.publish(mirror / "conda-forge", _MAKE, "1", files, name_subdir(MACHINE))
+
+
 def _create(top: Path, data_files: int) -> Path:
     """Write the repository with its data set, and run it once."""
     project = top / "study"
@@ -113,6 +133,7 @@ def _create(top: Path, data_files: int) -> Path:
     environment = [sys.executable, "-m", "uv", "venv", "--offline", "--python", sys.executable]
     for command in (environment, ["git", "init"], ["git", "add", "--all"]):
         subprocess.run(command, cwd=project, check=True, capture_output=True)
+    like_a_mac.disguise_environment(project / ".venv")
     _make_at_home(project)
     return project
 
@@ -124,25 +145,30 @@ def _make_at_home(project: Path) -> float:
     return time.monotonic() - began_s
 
 
-def _make_at_partner(folder: Path, project: Path, detaches: bool) -> list[Session]:
-    def type_command(*words: str) -> Session:
-        command = [sys.executable, "-m", "econode_command", "node.cli", *words]
-        return run_on_terminal(command, project / "experiment", variables)
-
+def _type_command(folder: Path, project: Path, *words: str) -> Session:
+    command = [sys.executable, "-m", like_a_mac.__name__, "econode_command", "node.cli", *words]
     variables = {
         "ECONODE_HOME": str(folder / ANN),
         "ECONODE_CACHE": str(folder / "cache"),
         "PATH": os.defpath,
+        "CONDA_CHANNEL_ALIAS": folder.as_uri(),
     }
+    return run_on_terminal(command, project / "experiment", variables)
+
+
+def _make_at_partner(folder: Path, project: Path, detaches: bool) -> list[Session]:
+    type_command = partial(_type_command, folder, project)
     if not detaches:
-        return [type_command("exec", "--", "make")]
-    start = type_command("exec", "--detach", "--", "make")
+        return [type_command("exec", "--with", _MAKE, "--", _MAKE)]
+    start = type_command("exec", "--detach", "--with", _MAKE, "--", _MAKE)
     job = start.text.split()[-1]
     return [start, type_command("job", "logs", job, "--follow"), type_command("job", "fetch", job)]
 
 
 def _list_faults(sessions: list[Session], questions_max: int) -> list[str]:
     faults = [f"a command has failed: {each.text[-500:]}" for each in sessions if each.exit_code]
+    if "builds for Linux" not in " ".join(sessions[0].text.split()):
+        faults.append("the change of platform was not named")
     if (questions := sum(each.questions for each in sessions)) > questions_max:
         faults.append(f"expected at most {questions_max} questions, got {questions}")
     return faults
