@@ -80,6 +80,21 @@ def _name_with_channel(package: CondaPackage) -> str:
     return f"{package.channel}::{package.name}"
 
 
+def _choose_version(package: CondaPackage, target: Target, lock_file: LockFile) -> str:
+    """The installed version, or the lock file's if the installed one cannot run at the seller."""
+    records = (record for record in lock_file.conda if record.name.normalized == package.name)
+    locked = next((str(record.version) for record in records), package.version)
+    # pip's wheels are chosen for the minor version of Python at home.
+    is_other_minor = locked.split(".")[:2] != package.version.split(".")[:2]
+    if locked == package.version or (package.name == "python" and is_other_minor):
+        return package.version
+    try:
+        solve([f"{_name_with_channel(package)}=={package.version}"], target)
+    except Error:
+        return locked
+    return package.version
+
+
 def _translate(
     packages: list[CondaPackage],
     dependencies: dict[str, set[str]],
@@ -92,13 +107,14 @@ def _translate(
     libraries differ between platforms, so they keep theirs only if all can. The lock file says
     which packages only one platform has, and its builds are preferred.
     """
-    pins = {package.name: f"{package.name}=={package.version}" for package in packages}
+    versions = {package.name: _choose_version(package, target, lock_file) for package in packages}
+    pins = {name: f"{name}=={version}" for name, version in versions.items()}
     languages = {"python", "r-base"}
     locked = {record.name.normalized for record in lock_file.conda}
     kept = pins.keys() - (lock_file.conda_at_home - locked)
     depended_on = set[str]().union(*(dependencies[name] for name in kept))
     specs = [
-        f"{_name_with_channel(package)}=={package.version}"
+        f"{_name_with_channel(package)}=={versions[package.name]}"
         for package in packages
         if package.name in languages or package.name in kept - depended_on
     ]

@@ -124,8 +124,8 @@ def test_pixis_lock_decides_only_what_home_does_not(buyer, forge):
         tool = publish(forge, "tool", version, {}, LINUX, ["helper"])
         return [tool, *(publish(forge, name, version, {}, LINUX) for name in ("helper", "direct"))]
 
-    at_home = [publish(forge, name, "2", {}, "osx-arm64") for name in ("tool", "apple")]
-    locked = {"osx-arm64": at_home, LINUX: release("1")}
+    at_home = [publish(forge, name, "2", {}, "osx-arm64") for name in ("tool", "apple", "late")]
+    locked = {"osx-arm64": at_home, LINUX: [*release("1"), publish(forge, "late", "1", {}, LINUX)]}
     release("2")
     activate(buyer, *at_home)
     for record in (records := [*at_home, *locked[LINUX]]):  # a lock does not name the mirror
@@ -134,8 +134,14 @@ def test_pixis_lock_decides_only_what_home_does_not(buyer, forge):
     environments = {"default": {"channels": [], "packages": listed}}
     lock = {"version": 6, "environments": environments, "packages": records}
     (buyer.folder / "pixi.lock").write_text(json.dumps(lock))
-    assert list_versions(buyer.capture("sh")) == {"tool": "2", "helper": "1", "direct": "1"}
-    assert buyer.warnings[-2:] == [
+    assert list_versions(buyer.capture("sh")) == {
+        "tool": "2",
+        "helper": "1",
+        "direct": "1",
+        "late": "1",
+    }
+    assert buyer.warnings[-3:] == [
+        "in other versions there: late 1",
         "not needed there: apple",
         "not as in pixi.lock: tool 2 (locked 1)",
     ]
