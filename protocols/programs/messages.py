@@ -45,6 +45,8 @@ _RunId = Annotated[bytes, msgspec.Meta(min_length=16, max_length=16)]
 _TerminalDimension = Annotated[int, msgspec.Meta(ge=0, le=10_000)]
 _Name = Annotated[bytes, msgspec.Meta(max_length=1_000)]
 _Names = Annotated[tuple[_Name, ...], msgspec.Meta(max_length=LEFTOVER_NAMES_MAX)]
+_PackagingName = Annotated[str, msgspec.Meta(pattern=r"\A[a-z0-9_-]+\Z", max_length=2_200)]
+_PackagingNames = Annotated[tuple[_PackagingName, ...], msgspec.Meta(max_length=1_024)]
 _Mounts = Annotated[tuple[tuple[bytes, bytes], ...], msgspec.Meta(max_length=INCLUDED_MOUNTS_MAX)]
 
 
@@ -208,7 +210,11 @@ class Forget(msgspec.Struct, frozen=True, tag="forget"):
 
 
 class Done(msgspec.Struct, frozen=True, tag="done"):
-    """Without `is_taken`, the request must be sent again. A probe learns the `revision`."""
+    """Without `is_taken`, the request must be sent again. A probe learns the `revision`.
+
+    It also learns the seller's `glibc`, whether this buyer `has_gpu`, the allowed conda `channels`
+    besides conda-forge, and the probed environment's packages that are `lacking` in its indexes.
+    """
 
     is_taken: bool = True
     gpus: _Count = 0
@@ -216,6 +222,10 @@ class Done(msgspec.Struct, frozen=True, tag="done"):
     time_limit_s: _Count = 0
     """The owner's limit on a command's run time, if any."""
     revision: _Count = 0
+    glibc: tuple[_Count, _Count] | None = None
+    has_gpu: bool = False
+    channels: _PackagingNames = ()
+    lacking: _PackagingNames = ()
 
 
 class Refusal(msgspec.Struct, frozen=True, tag="refusal"):

@@ -121,10 +121,15 @@ class CommandServer:
 
     async def _describe(self, buyer: bytes, probe: Probe) -> Done:
         grants = self._node.services[ContainerRights].read_grants(buyer)
+        target = await self._runner.builder.describe_target(probe.environment, grants)
         return Done(
             gpus=len(grants.gpus),
             time_limit_s=math.ceil(self._runner.time_limit_s),
             revision=messages.REVISION,
+            glibc=target.glibc,
+            has_gpu=target.has_gpu,
+            channels=target.channels,
+            lacking=target.lacking,
         )
 
     async def _find_obstacle(self, probe: Probe) -> str:
