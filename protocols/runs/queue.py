@@ -6,8 +6,8 @@ Once nothing else is in its way, they get GRACE_SECONDS to finish, and are then 
 
 Invariants:
 - The claims together never hold more than the capacity, unless the owner has lowered it.
-- A claim that was passed is owed its start. It waits only for the claims that ran before that, for
-  those owed earlier, and for the grace period. So no claim starves.
+- A claim that was passed is owed its start. After OVERDUE_SECONDS it goes first, whatever its
+  buyer has used meanwhile. So no claim starves.
 - A suspended claim keeps its memory and GPUs, and is owed its cores.
 """
 
@@ -15,6 +15,7 @@ from collections import OrderedDict
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from enum import StrEnum
+from functools import partial
 from itertools import count
 from math import inf
 from weakref import WeakSet
@@ -23,8 +24,9 @@ from crdt.facts.resources import Amounts, is_within, subtract
 from protocols.runs.shares import RecentUse
 
 GRACE_SECONDS = 600.0
-HALF_LIFE_SECONDS = 3 * 86_400.0
-_LOOKAHEAD_SECONDS = 3_600.0
+OVERDUE_SECONDS = 86_400.0
+HALF_LIFE_SECONDS = 7 * 86_400.0
+_LOOKAHEAD_SECONDS = 4 * 3_600.0
 """A running claim counts as if it went on for this long. Otherwise one buyer would get all the
 cores that become free at one moment."""
 _MEMORY_ROOM = 0.1
@@ -213,13 +215,14 @@ class FairQueue:
         expected = self._weights.get(buyer, 0.0) * _LOOKAHEAD_SECONDS
         return self.use.by_buyer.get(buyer, 0.0) + expected
 
-    def _rank(self, claim: Claim) -> tuple[float, ...]:
-        use = self._read_use(claim.buyer)
-        return not claim.goes_first, claim.owed_since, use, claim.is_bulk, claim.number
+    def _rank(self, now: float, claim: Claim) -> tuple[float, ...]:
+        overdue_since = claim.owed_since if now >= claim.owed_since + OVERDUE_SECONDS else inf
+        within_buyer = claim.owed_since, claim.is_bulk, claim.number
+        return not claim.goes_first, overdue_since, self._read_use(claim.buyer), *within_buyer
 
     def _start_next(self, now: float) -> list[Claim]:
         """Start one claim if possible. Returns it, and those that have made way for it."""
-        if not (waiting := sorted(self.list_next(), key=self._rank)):
+        if not (waiting := sorted(self.list_next(), key=partial(self._rank, now))):
             return []
         free = self.count_free()
         blocked: list[Claim] = []

@@ -24,6 +24,7 @@ from econode.formats.direct_packs import (
     DURABLE_RUN,
     FAILED,
     FRAME,
+    MS_MAX,
     NOTICE,
     RUN,
     RUN_TERMS,
@@ -164,7 +165,8 @@ class _Line:
             pieces = [json.dumps(error_body).encode()]
         price, billed_ms = purchase.read_bill()
         size = BILL.size + sum(map(len, pieces))
-        head = FRAME.pack(kind, number, size) + BILL.pack(price, billed_ms, purchase.allowance_ms)
+        bill = BILL.pack(price, min(billed_ms, MS_MAX), min(purchase.allowance_ms, MS_MAX))
+        head = FRAME.pack(kind, number, size) + bill
         self._buffered_bytes += size
         await self._write([head, *pieces])
         self._buffered_bytes -= size

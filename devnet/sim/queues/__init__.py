@@ -1,0 +1,1 @@
+"""Simulates sellers' queues with the rules of `protocols.runs`, on a virtual clock."""
