@@ -5,7 +5,7 @@ on every service that defines it.
 """
 
 import inspect
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Any, TypeVar, cast
 
 from node.consensus.driver import Listener
@@ -30,6 +30,7 @@ class ServiceSet:
     def __init__(self, parent: "ServiceSet | None" = None) -> None:
         self._parent = parent
         self._by_class: dict[type, object] = {}
+        self._by_role: dict[object, list[Any]] = {}
         self.listeners: list[Listener] = []
         """The services that follow a committee's log, with the methods of `Listener`."""
         self.early_loads: list[Job] = []
@@ -69,6 +70,8 @@ class ServiceSet:
     def share(self, service: T) -> T:
         """Let others find `service` by its class. None of its methods is called."""
         self._by_class[type(service)] = service
+        for role in type(service).__mro__[1:]:
+            self._by_role.setdefault(role, []).append(service)
         return service
 
     def add(self, service: T) -> T:
@@ -121,6 +124,13 @@ class ServiceSet:
         if kind not in self._by_class and self._parent is not None:
             return self._parent[kind]
         return cast(T, self._by_class[kind])
+
+    def list_of(self, role: Callable[..., T]) -> Sequence[T]:
+        """The services that derive from the class `role`. Later ones appear in the same list.
+
+        This is how a feature calls a later one, which it may not import.
+        """
+        return self._by_role.setdefault(role, [])
 
     async def load(self) -> None:
         for load in (*self.loads, *self.late_loads):

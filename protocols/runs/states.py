@@ -3,6 +3,8 @@
 receiving -> queued -> preparing -> running <-> frozen
                 ^----------'-----------'----------'     the seller's node has stopped
 each of these -> ended -> released
+
+A call of a function or model has no state `preparing`.
 """
 
 from enum import StrEnum
@@ -35,7 +37,7 @@ class RunState(StrEnum):
 
 NEXT_STATES = {
     RunState.RECEIVING: {RunState.QUEUED, RunState.ENDED},
-    RunState.QUEUED: {RunState.PREPARING, RunState.ENDED},
+    RunState.QUEUED: {RunState.PREPARING, RunState.RUNNING, RunState.ENDED},
     RunState.PREPARING: {RunState.RUNNING, RunState.QUEUED, RunState.ENDED},
     RunState.RUNNING: {RunState.FROZEN, RunState.QUEUED, RunState.ENDED},
     RunState.FROZEN: {RunState.RUNNING, RunState.QUEUED, RunState.ENDED},

@@ -172,7 +172,7 @@ class Billing:
 
     def withholds(self, run: SoldRun) -> bool:
         """Whether the run's result is held back, because too much of its time is unpaid."""
-        if not run.limit_ms:
+        if not run.is_paid_as_it_runs:
             return False
         return run.count_unpaid() > run.rates.compute_price(run.units[0], UNSIGNED_MS_MAX)
 
@@ -188,7 +188,9 @@ class Billing:
             return
         inputs, run_ms = run.count_units()  # once, since the stopwatch runs on
         due = max(0, run.rates.compute_price(inputs, run_ms) - run.discount - follower.charged)
-        is_idle = run.frozen or (run.ended_ms and (follower.offset is None or self.withholds(run)))
+        is_idle = run.frozen or (
+            run.state.is_over and (follower.offset is None or self.withholds(run))
+        )
         is_report_due = run.frozen != follower.frozen or run_ms >= follower.charged_ms + CHARGE_MS
         price = self._cap_to_cover(run, follower, due)
         if run.is_stored and price:
@@ -196,7 +198,7 @@ class Billing:
             # Its billed time is slower than the clock while it uses few cores.
             is_report_due |= trio.current_time() >= follower.charged_at + CHARGE_MS / 1_000
             is_report_due |= bool(price) and self.withholds(run)
-        has_ended = run.ended_ms is not None and follower.offset is None and price == due
+        has_ended = run.state.is_over and follower.offset is None and price == due
         is_end_unreported = has_ended and not follower.is_end_reported
         if not (is_report_due or (is_idle and price) or is_end_unreported):
             return

@@ -25,6 +25,7 @@ from node.features.calls.exchanges import BoughtCeiling, BoughtRun, Deal, Exchan
 from node.features.calls.market import FRESH_SECONDS, Market, QuoteCollector
 from node.features.calls.orders import Deliver, Order, Receipt
 from node.features.calls.prepayments import Prepayments, require_tabs
+from node.features.calls.roles import QuoteListener
 from node.features.calls.search import TRIES_PER_SELLER, Search, SellerFinder
 from node.features.calls.spending import Spending
 from node.features.calls.wire import Wire
@@ -61,8 +62,6 @@ class Buyer:
         self._node = node
         self._wire = node.services[Wire]
         self._wire.buyer = self
-        self.on_quote: Callable[[bytes, messages.Quote], None] = lambda *_: None
-        """A callback for each quote and its seller. The feature `partners` sets it."""
         self.markets: dict[bytes, Market] = {}
         self.deals = Deals(node, self.markets)
         self._prepayments = Prepayments(node, self.deals)
@@ -109,7 +108,8 @@ class Buyer:
         if not isinstance(message, messages.Quote):
             self.deals.handle(peer, message)
             return
-        self.on_quote(peer, message)
+        for listener in self._node.services.list_of(QuoteListener):
+            listener.note_quote(peer, message)
         if (market := self.markets.get(message.capability)) is not None:
             market.take(peer, message)
             if peer in market.invited:

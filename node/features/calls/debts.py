@@ -3,7 +3,6 @@
 `protocols.calls.accounts` has the rules. Amounts are in millionths of a credit.
 """
 
-from collections.abc import Callable
 from math import inf
 
 import trio
@@ -13,6 +12,7 @@ from identity.errors import EconodeError
 from identity.keys import compute_peer_id
 from node.feature import Cut
 from node.features.calls.record_file import RecordFile
+from node.features.calls.roles import InviterBook
 from node.features.calls.totals import TABS_MAX
 from node.machine.beat import await_beat
 from node.place import NodeContext
@@ -40,7 +40,7 @@ _USUAL_SECOND_PRICE = 0.1
 
 
 class Debts:
-    """The accounts with all buyers and sellers. The feature `sharing` sets the two callbacks."""
+    """The accounts with all buyers and sellers."""
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
@@ -49,10 +49,7 @@ class Debts:
             node.home.path / FILE, Account, lambda account: account.buyer + account.seller
         )
         self._cores = count_workers(node.config)
-        self.count_accounts: Callable[[], int] = lambda: 0
-        self.is_new_key: Callable[[bytes, bytes, int], bool] = lambda *_: False
-        """Given an account, a payer and an earlier `count_accounts()`: whether the account has
-        appeared since, by a payment that goes back to that payer."""
+        self._inviters = node.services.list_of(InviterBook)
         self._is_unreachable = False
         self._polled_at = self._unreachable_at = -inf
         self._works_since = inf
@@ -120,7 +117,8 @@ class Debts:
         account = self.get(buyer, seller)
         if amount > account.amount:
             if not account.owed:
-                account = replace(account, accounts_known=self.count_accounts())
+                known = sum(book.count_accounts() for book in self._inviters)
+                account = replace(account, accounts_known=known)
             self._file.put(replace(account, amount=amount, statement=statement))
 
     def list_unsettled(self) -> list[Account]:
@@ -198,10 +196,14 @@ class Debts:
     def has_defaulted(self, buyer: bytes) -> bool:
         """Whether the buyer has an overdue debt here, or is a new key of such a debtor."""
         return any(
-            account.buyer == buyer or self.is_new_key(buyer, account.buyer, account.accounts_known)
+            account.buyer == buyer or self._is_new_key_of(buyer, account)
             for account in self.list_unsettled()
             if account.is_overdue
         )
+
+    def _is_new_key_of(self, buyer: bytes, debt: Account) -> bool:
+        books = self._inviters
+        return any(book.is_new_key(buyer, debt.buyer, debt.accounts_known) for book in books)
 
     def may_begin(self, buyer: bytes) -> bool:
         """Whether a new call of this buyer may begin without cover."""

@@ -23,6 +23,7 @@ from node.place import NodeContext
 from node.services.files import Files
 from protocols.calls.messages import RunId
 from protocols.calls.rates import Rates
+from protocols.runs.states import RunState
 
 FOLDER = "call-results"
 RETENTION_MS = 7 * 86_400_000
@@ -70,6 +71,7 @@ class ResultStore:
                 header.run,
                 header.capability,
                 header.rates,
+                state=RunState.ENDED,
                 is_timed=True,
                 ceiling_ms=run_ms,
                 limit_ms=max(1, run_ms),
@@ -163,7 +165,7 @@ class ResultStore:
 
 
 def _is_still_wanted(run: SoldRun) -> bool:
-    return run.customer.runs.get(run.id) is run
+    return run.state is not RunState.RELEASED
 
 
 def _read_header(file: BinaryIO) -> Header:

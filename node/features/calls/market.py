@@ -14,6 +14,7 @@ from msgspec import UNSET
 
 from identity.errors import InvalidKey
 from identity.keys import compute_peer_id, parse_peer_id
+from node.features.calls.roles import Rater
 from node.features.calls.wire import Wire
 from node.machine.beat import read_trio_ms
 from node.place import NodeContext
@@ -102,13 +103,12 @@ class QuoteCollector:
         settings = node.config.calls
         self._allowlist = _parse_peer_ids(settings.sellers, "sellers")
         self._avoided = _parse_peer_ids(settings.avoid)
-        self.on_outcome: Callable[[bytes, bool, int], None] = lambda *_: None
-        self.read_score: Callable[[bytes], int] = lambda _: 0
-        """Returns a seller's score for direct work. The feature `ratings` sets both callbacks."""
+        self._raters = node.services.list_of(Rater)
 
     def note_outcome(self, seller: bytes, is_delivered: bool, price: int) -> None:
         """Count a direct call towards its seller's reputation. `price` is in millionths."""
-        self.on_outcome(seller, is_delivered, price)
+        for rater in self._raters:
+            rater.note_outcome(seller, is_delivered, price)
 
     def select_sellers(self, market: Market) -> None:
         """Choose the sellers to ask: the owner's machines, those in use, the cheapest, and some at
@@ -146,7 +146,8 @@ class QuoteCollector:
                     del records[seller]
         for seller in chosen:
             records.setdefault(seller, SellerRecord(seller))
-            records[seller].score_ppm = self.read_score(seller)
+            for rater in self._raters:
+                records[seller].score_ppm = rater.read_score(seller)
         market.invited = [*chosen, *barred]
         market.waiting = set(chosen)
         market.asked_at = trio.current_time()

@@ -4,6 +4,7 @@ A run is one direct call at its seller. It belongs to the buyer's account, and o
 over which the buyer follows it. Amounts are in millionths of a credit.
 """
 
+import logging
 from dataclasses import dataclass, field
 
 import trio
@@ -15,6 +16,9 @@ from protocols.calls.messages import Frozen
 from protocols.calls.metering import Limits
 from protocols.calls.rates import Rates
 from protocols.calls.selling import SellerTab
+from protocols.runs.states import NEXT_STATES, RunState
+
+logger = logging.getLogger("econode.calls")
 
 
 @dataclass(slots=True, eq=False)
@@ -52,13 +56,18 @@ class Follower:
 
 @dataclass(slots=True, eq=False)
 class SoldRun:
-    """One call at this seller: its terms, input, output and billing."""
+    """One call at this seller: its terms, input, output and billing.
+
+    It is QUEUED while it waits for cover, and RUNNING once its ware has it. It has `work` from
+    QUEUED until ENDED, and `ended_ms` from then on. Its customer lists it until it is RELEASED.
+    """
 
     customer: "Customer"
     id: bytes
     capability: bytes
     rates: Rates
     limits: Limits | None = None
+    state: RunState = RunState.RECEIVING
     is_durable: bool = True
     is_timed: bool = False
     is_stored: bool = False
@@ -110,18 +119,32 @@ class SoldRun:
 
     @property
     def has_input(self) -> bool:
-        return self.work is not None or self.ended_ms is not None
+        return self.state is not RunState.RECEIVING
+
+    @property
+    def is_paid_as_it_runs(self) -> bool:
+        return self.limit_ms > 0
+
+    @property
+    def needs_no_output(self) -> bool:
+        return self.failed is not None or (self.is_cancelled and self.is_timed)
+
+    def change_state(self, state: RunState) -> None:
+        if state is not self.state:
+            assert state in NEXT_STATES[self.state], (self.state, state)
+            self.state = state
+            logger.debug("the call %s is %s", self.id.hex(), state)
 
     def count_units(self) -> tuple[int, int]:
         """The billable units so far."""
         is_working = self.work is not None and self.work.has_begun
         inputs, outputs = self.work.count_units() if self.work and is_working else self.units
-        if self.limit_ms:
+        if self.is_paid_as_it_runs:
             outputs = min(outputs, self.ceiling_ms)
         return inputs, outputs
 
     def compute_price(self) -> int:
-        has_begun = self.work.has_begun if self.work else self.ended_ms is not None
+        has_begun = self.work.has_begun if self.work else self.state.is_over
         if self.failed or not has_begun:
             return 0
         return self.rates.compute_price(*self.count_units()) - self.discount
@@ -131,7 +154,7 @@ class SoldRun:
 
     def fills_window(self) -> bool:
         # After a broken session, a result can be paid in full without a last bill.
-        is_settled = self.limit_ms and self.ended_ms is not None and not self.count_unpaid()
+        is_settled = self.is_paid_as_it_runs and self.state.is_over and not self.count_unpaid()
         return self.is_in_window and not (is_settled or self.is_stored)
 
 

@@ -20,6 +20,7 @@ from node.features.calls.load_reports import LoadReports
 from node.features.calls.sales import Customer, Follower, Session, SoldRun
 from node.features.calls.sold_ceiling import SoldCeiling
 from node.features.calls.sold_runs import SoldRuns
+from node.features.calls.sold_upkeep import Upkeep
 from node.features.calls.stored_calls import StoredCalls
 from node.features.calls.totals import Totals
 from node.features.calls.wares import CallFailed, Ware, Wares
@@ -70,7 +71,8 @@ class Seller:
         self._debts = node.services[Debts]
         self.customers: dict[bytes, Customer] = {}
         self.billing = Billing(node, self.customers)
-        self._runs = SoldRuns(node, self.billing, self._has_queue)
+        self._runs = SoldRuns(node, self.billing)
+        self._upkeep = Upkeep(self._runs, self.billing, self._has_queue)
         self.stored_calls = StoredCalls(self.customers, self._runs, self.billing)
         self.load_reports = LoadReports(self._wares, self._send_quote)
         self._is_running = self._is_stopping = False
@@ -105,10 +107,12 @@ class Seller:
         if self._fail_unfinished():
             await trio.sleep(_SHUTDOWN_FLUSH_SECONDS)
         for customer in list(self.customers.values()):
-            await self._runs.store_results(customer, is_stopping=True)
+            await self._upkeep.store_results(customer, is_stopping=True)
 
     def _fail_unfinished(self) -> bool:
-        unfinished = [run for run in self.list_runs() if run.ended_ms is None and not run.is_stored]
+        unfinished = [
+            run for run in self.list_runs() if not run.state.is_over and not run.is_stored
+        ]
         for run in unfinished:
             self._runs.fail(run, CallFailed("failed", "the seller's node is stopping"))
         return bool(unfinished)
@@ -117,11 +121,11 @@ class Seller:
         while True:
             await await_beat(POLL_SECONDS)
             for customer in list(self.customers.values()):
-                await self._runs.store_results(customer)
+                await self._upkeep.store_results(customer)
 
     def _supervise(self, customer: Customer) -> None:
         buyer = customer.buyer
-        self._runs.supervise(customer)
+        self._upkeep.supervise(customer)
         if (session := customer.session) is None:
             if not customer.runs:
                 del self.customers[buyer]
@@ -152,7 +156,7 @@ class Seller:
     def count_under_way(self, buyer: bytes) -> int:
         customer = self.customers.get(buyer)
         if customer:
-            return sum(run.ended_ms is None for run in customer.runs.values())
+            return sum(not run.state.is_over for run in customer.runs.values())
         return 0
 
     def end_if_idle(self, buyer: bytes, is_last_chance: bool = False) -> bool:
@@ -232,7 +236,7 @@ class Seller:
             run.paid += bill.price
             if not bill.is_last:
                 self._runs.send_pending(run)
-            elif run.limit_ms:
+            elif run.is_paid_as_it_runs:
                 run.is_in_window = False
             else:
                 self._runs.drop(run)
@@ -384,7 +388,7 @@ class Seller:
         lost = 0
         for run in list(session.runs.values()):
             # The buyer's next program knows nothing of this run, and needs the whole window.
-            if run.limit_ms and not (run.follower and run.follower.offset):
+            if run.is_paid_as_it_runs and not (run.follower and run.follower.offset):
                 run.is_in_window = False
             self._runs.detach(run)
             if not run.is_durable:
@@ -483,7 +487,7 @@ class Seller:
         unpaid = [
             other for other in runs if other.fills_window() and other.capability == capability
         ]
-        running = sum(other.ended_ms is None for other in unpaid)
+        running = sum(not other.state.is_over for other in unpaid)
         if not self._accepts_rates(run, ware, data) or running > window:
             self._send_quote(buyer, capability)
             self._runs.fail(run, CallFailed("repriced", "its rates or its window have changed"))
@@ -503,7 +507,7 @@ class Seller:
     def _accepts_rates(self, run: SoldRun, ware: Ware, data: bytes) -> bool:
         """Whether a call names the ware's rates, or those for all the cores that it reserves.
         Buyers of release 0.3.0 always name the rates of one core."""
-        if run.rates == ware.rates and run.capability not in self._wares.derived:
+        if run.rates == ware.rates and not run.is_stored:
             return True
         try:
             cores = read_head(data).cores if self._wares.is_timed(run.capability) else 1

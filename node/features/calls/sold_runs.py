@@ -1,7 +1,6 @@
 """Carries out a seller's runs, and sends their output to whichever session follows them.
 
-A run goes on while its buyer is unreachable. If it is paid by time, it is frozen at the buyer's
-ceiling or at the end of its credit, and its result is stored until the buyer releases it.
+A run goes on while its buyer is unreachable.
 """
 
 import math
@@ -12,44 +11,32 @@ import trio
 from msgspec import UNSET
 
 from identity.errors import InvalidBytes
-from node.features.calls.billing import CHARGE_MS, Billing
-from node.features.calls.kept_results import RETENTION_MS, STORED_RETENTION_MS, ResultStore
-from node.features.calls.sales import Customer, Follower, SoldRun
+from node.features.calls.billing import Billing
+from node.features.calls.kept_results import ResultStore
+from node.features.calls.sales import Follower, SoldRun
 from node.features.calls.wares import CallFailed, Work
 from node.features.calls.wire import Wire, is_interactive, split
 from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from protocols.calls import messages
-from protocols.calls.messages import DETAIL_CHARS_MAX, PIECE_BYTES_MAX, Frozen
+from protocols.calls.messages import DETAIL_CHARS_MAX, PIECE_BYTES_MAX
 from protocols.calls.metering import ByteMeter
 from protocols.calls.rates import compute_max_price
+from protocols.runs.states import RunState
 
 COVER_TIMEOUT_SECONDS = 8.0
 """The longest time that a call waits for this node's log to show a prepayment that the buyer has
 already seen."""
-UNFOLLOWED_SECONDS_MAX = 600.0
-"""How long an incomplete input, or a call that is not paid by time, waits for its buyer."""
-FROZEN_SECONDS_MIN = 60.0
-"""A run that its buyer leaves frozen keeps its worker from other calls for as long as it has run,
-and at least for this time."""
 _COVER_PAUSE_SECONDS = 0.02
-_STORE_DELAY_MS = 3_000
-"""The delay before a short run's result is stored. Most are released sooner."""
 Perform = Callable[[Work], Awaitable[None]]
 
 
 class SoldRuns:
-    """Starts, freezes and ends a seller's runs.
+    """Starts and ends a seller's runs."""
 
-    `has_queue` says whether calls wait for a worker that a given run could free.
-    """
-
-    def __init__(
-        self, node: NodeContext, billing: Billing, has_queue: Callable[[SoldRun], bool]
-    ) -> None:
+    def __init__(self, node: NodeContext, billing: Billing) -> None:
         self._wire = node.services[Wire]
         self._billing = billing
-        self._has_queue = has_queue
         self.stored_results = ResultStore(node)
         self._nursery: trio.Nursery | None = None
         self._unfinished_stored: dict[SoldRun, Callable[[], Awaitable[None]]] = {}
@@ -63,10 +50,11 @@ class SoldRuns:
     def start(self, run: SoldRun, perform: Perform, data: bytes, meter: ByteMeter) -> None:
         price_max = compute_max_price(run.rates, meter)
         work = run.work = Work(run.customer.buyer, data, meter, partial(self._emit, run, meter))
+        run.change_state(RunState.QUEUED)
         run.is_timed = meter.is_timed
         if not (run.is_timed and run.is_durable):
             run.limit_ms = 0
-        if run.limit_ms:
+        if run.is_paid_as_it_runs:
             run.ceiling_ms = max(run.ceiling_ms, meter.outputs_max)
             run.limit_ms = max(run.limit_ms, meter.outputs_max)
             work.limit_ms = meter.outputs_max = run.limit_ms
@@ -93,6 +81,8 @@ class SoldRuns:
             try:
                 if not run.is_stored:
                     await self._wait_for_cover(run, price_max)
+                if run.state is RunState.QUEUED:
+                    run.change_state(RunState.RUNNING)
                 await perform(work)
                 if run.ceiling is not None:  # servers count the input only at the end
                     await run.ceiling.wait_until_allowed(run.compute_price() - work.discount)
@@ -124,6 +114,7 @@ class SoldRuns:
     def _end(self, run: SoldRun) -> None:
         self._unfinished_stored.pop(run, None)
         if run.ended_ms is None:
+            run.change_state(RunState.ENDED)
             run.ended_ms = read_clock_ms()
             run.customer.input_bytes -= run.input_bytes
             run.pieces.clear()
@@ -153,6 +144,7 @@ class SoldRuns:
         self._end(run)
         self.detach(run)
         run.customer.release(run)
+        run.change_state(RunState.RELEASED)
         run.customer.runs.pop(run.id, None)
         self.stored_results.remove(run)
         return unpaid
@@ -173,7 +165,7 @@ class SoldRuns:
 
     def send_pending(self, run: SoldRun) -> None:
         """Send whatever the run's follower is due."""
-        if run.limit_ms:
+        if run.is_paid_as_it_runs:
             self._billing.charge_if_due(run)
         if self._nursery and not run.is_sending:
             self._nursery.start_soon(self._send_output, run)
@@ -207,7 +199,7 @@ class SoldRuns:
 
     def _count_unsent(self, run: SoldRun) -> int:
         follower = run.follower
-        if follower is None or follower.offset is None or _needs_no_output(run):
+        if follower is None or follower.offset is None or run.needs_no_output:
             return 0
         return max(0, run.output_bytes - follower.offset)
 
@@ -244,7 +236,7 @@ class SoldRuns:
         follower = run.follower
         if follower is None or follower.is_outcome_sent or run.ended_ms is None:
             return
-        if not _needs_no_output(run) and (follower.offset is None or self._count_unsent(run)):
+        if not run.needs_no_output and (follower.offset is None or self._count_unsent(run)):
             return
         if run.is_stored and self._billing.withholds(run):
             return  # the last bill may go on account without a limit, so charges must come first
@@ -260,73 +252,3 @@ class SoldRuns:
         detail = failure.detail[:DETAIL_CHARS_MAX]
         fail = messages.Fail(*ids, failure.failure, detail, failure.code, failure.report or UNSET)
         self._wire.send(run.customer.buyer, fail)
-
-    # --- upkeep -----------------------------------------------------------------------------------
-
-    def supervise(self, customer: Customer) -> None:
-        """Freeze, thaw, charge and expire a customer's runs."""
-        running = [run for run in customer.runs.values() if run.limit_ms and run.work]
-        unfunded = set(self._billing.refresh_unfunded_runs(customer, running))
-        for run in running:
-            self._freeze_or_thaw(run, is_funded=run not in unfunded)
-        lost = 0
-        now_ms = read_clock_ms()
-        for run in list(customer.runs.values()):
-            if _has_expired(run, now_ms):
-                lost += run.count_unpaid()
-                self.fail(run, CallFailed("failed", "the result was not fetched in time"))
-                self.drop(run)
-            elif run.limit_ms:
-                self._billing.charge_if_due(run)
-        self._billing.note_loss(customer.buyer, lost)
-
-    def _freeze_or_thaw(self, run: SoldRun, *, is_funded: bool) -> None:
-        if run.work is None or (turn := run.work.turn) is None:
-            return
-        cause: Frozen | None = None
-        if run.ceiling_ms < run.limit_ms and turn.read_ms() >= run.ceiling_ms:
-            cause = "ceiling"
-        elif not is_funded:
-            cause = "credit"
-        turn.set_frozen("payment", cause is not None)
-        now = trio.current_time()
-        if run.frozen in (None, "pause"):
-            run.frozen_at = now
-        is_paused_by_owner = cause is None and turn.is_frozen
-        run.frozen = "pause" if is_paused_by_owner else cause
-        frozen_s = now - run.frozen_at
-        # A stored run gives up its cores while it is frozen, so it can wait.
-        if cause is None or run.is_stored or frozen_s <= max(FROZEN_SECONDS_MIN, turn.used_s):
-            return
-        if 1_000 * frozen_s > RETENTION_MS or self._has_queue(run):
-            self._billing.note_loss(run.customer.buyer, run.count_unpaid())
-            detail = f"the run stood still for {frozen_s:.0f} s at the end of the buyer's {cause}"
-            self.fail(run, CallFailed("failed", detail))
-
-    async def store_results(self, customer: Customer, *, is_stopping: bool = False) -> None:
-        """Move a customer's unfetched results from memory to disk."""
-        waiting_bytes = 0
-        for run in list(customer.runs.values()):
-            if run.ended_ms is None or run.is_stored or not run.output:
-                continue
-            is_old = read_clock_ms() > run.ended_ms + _STORE_DELAY_MS and not run.is_sending
-            _, run_ms = run.units
-            is_due = is_old or is_stopping or run_ms >= CHARGE_MS
-            if run.limit_ms and is_due and not _needs_no_output(run):
-                await self.stored_results.store(run)
-            if (run in self.stored_results or _needs_no_output(run)) and not run.is_sending:
-                run.output = bytearray()
-            elif is_old:
-                waiting_bytes += len(run.output)
-        customer.waiting_bytes = waiting_bytes
-
-
-def _needs_no_output(run: SoldRun) -> bool:
-    return run.failed is not None or (run.is_cancelled and run.is_timed)
-
-
-def _has_expired(run: SoldRun, now_ms: int) -> bool:
-    if run.limit_ms and run.has_input:
-        retention_ms = STORED_RETENTION_MS if run.is_stored else RETENTION_MS
-        return run.ended_ms is not None and now_ms > run.ended_ms + retention_ms
-    return run.follower is None and trio.current_time() > run.detached_at + UNFOLLOWED_SECONDS_MAX

@@ -15,6 +15,7 @@ from node.features.calls.wares import Stopwatch, Work
 from node.machine.clock import read_elapsed_ms
 from protocols.calls.rates import Rates
 from protocols.calls.timed import TimeMeter
+from protocols.runs.states import RunState
 
 
 class CallTerms(msgspec.Struct, frozen=True):
@@ -50,7 +51,7 @@ class StoredCall:
 
     @property
     def is_released(self) -> bool:
-        return self._run.customer.runs.get(self.id) is not self._run
+        return self._run.state is RunState.RELEASED
 
     def is_paid(self) -> bool:
         """Whether signed payments cover nearly all the time so far."""

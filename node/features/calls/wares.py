@@ -4,6 +4,7 @@ A direct call goes from a buyer straight to this node, without a task. A ware ru
 counts its units (bytes, tokens or milliseconds). The units times the ware's rates give the bill.
 """
 
+from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import Protocol
@@ -203,21 +204,32 @@ class _FreeWare:
         self.run = ware.run
 
 
+class TimedWares(ABC):
+    """A service that sells run time by the millisecond."""
+
+    @abstractmethod
+    def make_wares(self, offered: OfferedCapability) -> dict[bytes, Ware]:
+        """The wares, by id, that sell an offered capability's run time."""
+
+
+class StoredWare(ABC):
+    """A service that sells the ware `id`, whose calls wait in a stored queue."""
+
+    id: bytes
+
+    @abstractmethod
+    def make_ware(self, timed: Ware) -> Ware | str:
+        """The ware, with the price and the buyers of a `timed` one; or why it is not for sale."""
+
+
 class Wares:
-    """Finds the ware that a buyer asks for. The feature `models` keeps `models` up to date, and the
-    feature `functions` sets `make_timed`."""
+    """Finds the ware that a buyer asks for. The feature `models` keeps `models` up to date."""
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._offers = node.services[Offers]
         self.models: dict[bytes, ModelWare] = {}
-        self.make_timed: Callable[[OfferedCapability], dict[bytes, Ware]] = lambda _: {}
-        """Given an offered capability, returns the wares, by id, that sell its run time by the
-        millisecond.
-        """
-        self.derived: dict[bytes, Callable[[Ware], Ware | str]] = {}
-        """Factories by capability id. Each takes a ware that is sold by time. It returns a further
-        ware with the same price and buyers, or the reason why that is not for sale."""
+        self._stored = node.services.list_of(StoredWare)
         self._timed: dict[bytes, Ware] = {}
         self._capabilities: dict[bytes, _CapabilityWare] = {}
         self._cache_stamp = (-1, 0.0)
@@ -235,10 +247,10 @@ class Wares:
         ware: Ware | None = self.models.get(capability) or self._capabilities.get(capability)
         ware = ware or self._timed.get(capability)
         if ware is None:
-            if capability not in self.derived or not self._timed:
+            if not ((stored := self.find_stored(capability)) and self._timed):
                 return "it does not offer that now"
             base_ware = next(iter(self._timed.values()))
-            ware_or_refusal = self.derived[capability](base_ware)
+            ware_or_refusal = stored.make_ware(base_ware)
             if isinstance(ware_or_refusal, str):
                 return ware_or_refusal
             ware = ware_or_refusal
@@ -263,11 +275,14 @@ class Wares:
         return next((id_ for id_, ware in wares.items() if ware.serves(buyer)), b"")
 
     def is_timed(self, capability: bytes) -> bool:
-        return capability in self._timed or capability in self.derived
+        return capability in self._timed or self.is_stored(capability)
 
     def is_stored(self, capability: bytes) -> bool:
         """Whether the ware's calls wait in a stored queue; see `stored_calls`."""
-        return capability in self.derived
+        return self.find_stored(capability) is not None
+
+    def find_stored(self, capability: bytes) -> StoredWare | None:
+        return next((stored for stored in self._stored if stored.id == capability), None)
 
     def describe_capacity(self, capability: bytes, slots: int, calls: int) -> Capacity:
         """The load of a ware with so many `slots`, and direct `calls` under way."""
@@ -301,7 +316,8 @@ class Wares:
         for offered in (
             offer for offer in self._offers.list_offered() if offer.id not in unavailable
         ):
-            self._timed |= self.make_timed(offered)
+            for service in self._node.services.list_of(TimedWares):
+                self._timed |= service.make_wares(offered)
             if takes_calls(offered):
                 ware = previous.get(offered.id) or _CapabilityWare(self._node, offered)
                 ware.update(offered)

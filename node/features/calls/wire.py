@@ -11,6 +11,7 @@ from typing import Protocol, TypeVar
 import trio
 
 from identity import schema
+from node.features.calls.roles import BillListener
 from node.place import NodeContext
 from protocols.calls.messages import (
     FEATURE,
@@ -58,10 +59,7 @@ class Wire:
             FEATURE, MESSAGE_BYTES_MAX, self._on_frame, self._end_sessions
         )
         self.can_reach: Callable[[bytes], bool] = self._streams.can_reach
-        self.on_billed: Callable[[bytes, bytes, int, int], None] = lambda *_: None
-        """A callback for each bill. It gets the buyer, the seller, the run time in milliseconds,
-        and the price in millionths of a credit.
-        """
+        self._bill_listeners = node.services.list_of(BillListener)
         self._node = node
         self._streams.look_up_peer = self._look_up_account
         self._is_ending_sessions = False
@@ -73,6 +71,10 @@ class Wire:
         main = self._node.places.get(self._node.main_id)
         if main and main.light and main.chain.state.get_standing_bond(self._node.key.public):
             await main.light.look_up_peer(peer)
+
+    def on_billed(self, buyer: bytes, seller: bytes, run_ms: int, price: int) -> None:
+        for listener in self._bill_listeners:
+            listener.note_bill(buyer, seller, run_ms, price)
 
     async def run(self) -> None:
         await self._streams.run()

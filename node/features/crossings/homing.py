@@ -6,7 +6,7 @@ This depends on the state alone, so a restart loses nothing.
 """
 
 import logging
-from collections.abc import Callable
+from abc import ABC, abstractmethod
 
 import trio
 
@@ -28,6 +28,12 @@ costs two fees: one for the export and one for the import.
 """
 
 
+class CreditHolder(ABC):
+    @abstractmethod
+    def needs_credits_in(self, committee: bytes) -> bool:
+        """Whether this service needs the free credits in a committee."""
+
+
 class Homing:
     """A background service that transfers the credits that this node earns to one committee, if the
     setting `[committees] home` names one."""
@@ -40,8 +46,10 @@ class Homing:
         self._keep_free = settings.keep_free
         self._busy_committees: set[bytes] = set()
         """Committees with a pending export of this node, or that refused one lately."""
-        self.are_credits_reserved: Callable[[bytes], bool] = lambda _: False
-        """Whether another service needs the free credits in a committee."""
+        self._holders = node.services.list_of(CreditHolder)
+
+    def are_credits_reserved(self, committee: bytes) -> bool:
+        return any(holder.needs_credits_in(committee) for holder in self._holders)
 
     async def run(self) -> None:
         """Send surplus credits to the home committee until cancelled."""

@@ -4,11 +4,13 @@ Buyers send packs (batches of function calls). A turn is a stretch of time in wh
 worker. A pack that is asked to end its turn does so between two calls, and queues for another.
 """
 
-from collections import Counter, deque
+from collections import Counter
 
 import trio
 
 from node.machine.turn import Turn
+from protocols.runs.queue import Claim
+from protocols.runs.slots import ONE_SLOT, SlotQueue
 
 
 class Turns:
@@ -21,9 +23,9 @@ class Turns:
 
     def __init__(self, slots: int) -> None:
         self.slots = slots
-        self._running: dict[Turn, bytes] = {}
-        self._waiting: dict[bytes, deque[tuple[Turn, trio.Event]]] = {}
-        """The waiting packs by buyer; the buyer that was served most recently comes last."""
+        self._queue = SlotQueue()
+        self._claims: dict[Turn, Claim] = {}
+        self._grants: dict[Claim, tuple[Turn, trio.Event]] = {}
 
     async def enter(self, buyer: bytes, turn: Turn, *, has_begun: bool = False) -> None:
         """Wait until the pack is granted a turn. The caller must call `leave` afterwards, even if
@@ -32,34 +34,29 @@ class Turns:
         """
         turn.must_end = trio.Event()
         granted = trio.Event()
-        queue = self._waiting.setdefault(buyer, deque())
-        queue.insert(0 if has_begun else len(queue), (turn, granted))
+        claim = self._claims[turn] = Claim(buyer, ONE_SLOT, is_bulk=not has_begun)
+        self._grants[claim] = turn, granted
+        self._queue.enter(claim)
         self._grant()
         if not granted.is_set():
             await granted.wait()
 
-    def leave(self, buyer: bytes, turn: Turn) -> None:
+    def leave(self, turn: Turn) -> None:
         """End a turn, or the wait for it."""
-        self._running.pop(turn, None)
-        waiting = self._waiting.pop(buyer, ())
-        if queue := deque((other, granted) for other, granted in waiting if other is not turn):
-            self._waiting[buyer] = queue
-        self._grant()
+        if claim := self._claims.pop(turn, None):
+            del self._grants[claim]
+            self._queue.leave(claim)
+            self._grant()
 
     def _grant(self) -> None:
-        running_counts = Counter(self._running.values())
-        while self._waiting and len(self._running) < self.slots:
-            buyer = min(self._waiting, key=running_counts.__getitem__)
-            queue = self._waiting.pop(buyer)
-            turn, granted = queue.popleft()
-            if queue:
-                self._waiting[buyer] = queue
-            self._running[turn] = buyer
-            running_counts[buyer] += 1
+        for claim in self._queue.assign(self.slots):
+            _, granted = self._grants[claim]
             granted.set()
-        if self._waiting:
-            fewest = min(running_counts[buyer] for buyer in self._waiting)
+        if waiting := self._queue.list_next():
+            running_counts = Counter(claim.buyer for claim in self._queue.started)
+            fewest = min(running_counts[claim.buyer] for claim in waiting)
             most = max(running_counts.values())
-            for turn, buyer in self._running.items():  # ask all its packs: one may be busy
-                if most > fewest and running_counts[buyer] == most:
+            for claim in self._queue.started:  # ask all its packs: one may be busy
+                if most > fewest and running_counts[claim.buyer] == most:
+                    turn, _ = self._grants[claim]
                     turn.must_end.set()

@@ -40,8 +40,8 @@ from econode.formats.pack_format import (
 from econode.selling.calling import RunFailed, make_output_failure
 from identity.errors import EconodeError
 from node.agents.offers import Offers
-from node.features.calls.sold_runs import UNFOLLOWED_SECONDS_MAX
-from node.features.calls.wares import CallFailed, Ware, Wares, Work, make_rates
+from node.features.calls.sold_upkeep import UNFOLLOWED_SECONDS_MAX
+from node.features.calls.wares import CallFailed, TimedWares, Ware, Work, make_rates
 from node.features.functions.turns import Turns
 from node.machine.clock import read_elapsed_ms
 from node.machine.turn import OVERRUN, Turn
@@ -66,7 +66,7 @@ _REASON_BYTES_MAX = 1_000
 _SELLER_FAULTS = ("unreachable", NO_FILE)
 
 
-class FunctionSales:
+class FunctionSales(TimedWares):
     """Offers direct calls for each version of `native` that this node sells at a price per
     second.
     """
@@ -75,9 +75,8 @@ class FunctionSales:
         self._node = node
         self._offers = node.services[Offers]
         self._turns = Turns(1)
-        node.services[Wares].make_timed = self._make_wares
 
-    def _make_wares(self, offered: OfferedCapability) -> dict[bytes, Ware]:
+    def make_wares(self, offered: OfferedCapability) -> dict[bytes, Ware]:
         # Use the price that the owner has set, not the one that the node has learned for tasks. The
         # learned price reflects the machine's speed, and so does billing by measured time, so the
         # speed would count twice.
@@ -131,7 +130,7 @@ class _FunctionWare:
         except ExecutorClosed:
             raise CallFailed("failed", "the seller's node is stopping") from None
         finally:
-            self._turns.leave(work.buyer, turn)
+            self._turns.leave(turn)
         if turn.used_s:
             input_bytes_run = sum(map(len, items[: len(results.collected)]))
             work.units = (input_bytes_run, 0)
@@ -152,7 +151,7 @@ class _FunctionWare:
                 # The timeout covers only the wait for a worker, not the run.
                 turn.on_worker = lambda: setattr(wait_scope, "deadline", math.inf)
                 if done_count and turn.must_end.is_set():
-                    self._turns.leave(buyer, turn)
+                    self._turns.leave(turn)
                 if not done_count or turn.must_end.is_set():
                     await self._turns.enter(buyer, turn, has_begun=done_count > 0)
                 outcome = await self._node.executor.execute_turn(

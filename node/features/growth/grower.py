@@ -16,7 +16,7 @@ import trio
 from crdt.items import Data
 from identity.errors import EconodeError
 from node.features.crossings.funding import Funder
-from node.features.crossings.homing import Homing
+from node.features.crossings.homing import CreditHolder
 from node.features.growth.grown import Funds, GrownCommittees, read_report
 from node.home.config import COMMITTEES_MAX
 from node.logger.lines import about
@@ -43,7 +43,7 @@ since each refusal costs a fee.
 """
 
 
-class Grower:
+class Grower(CreditHolder):
     """Forms further committees under load and joins them, as a member or as a seller. It also
     publishes their load, and returns unspent credits from them to the founding committee.
     """
@@ -60,7 +60,6 @@ class Grower:
         """The committees in which this node sells work, or is about to."""
         self._paused_until: dict[str, float] = {}
         self._reported_at = float("-inf")
-        node.services[Homing].are_credits_reserved = self._needs_credits_in
 
     async def run(self) -> None:
         """Take steps until cancelled; return at once if no role is enabled. Raises LedgerError."""
@@ -232,7 +231,7 @@ class Grower:
                 await self._submit(place, Export(node.main_id, me, amount), "returned", description)
                 return
 
-    def _needs_credits_in(self, committee: bytes) -> bool:
+    def needs_credits_in(self, committee: bytes) -> bool:
         """Whether this node needs its free credits in a grown committee for tasks or for a bond, so
         that `Homing` must not send them to the owner's home committee.
         """

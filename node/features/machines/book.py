@@ -2,7 +2,8 @@
 
 import logging
 import secrets
-from collections.abc import Callable, Iterable
+from abc import ABC, abstractmethod
+from collections.abc import Iterable
 
 from msgspec.structs import replace
 
@@ -27,6 +28,12 @@ def _has_lost_machines(before: Roster, after: Roster) -> bool:
     return bool(before.machines.keys() - after.machines.keys())
 
 
+class RosterListener(ABC):
+    @abstractmethod
+    def follow_roster(self) -> None:
+        """Act on a change of the owner's machines."""
+
+
 class MachineBook:
     """Holds machines.json. Methods that change it raise Problem if it cannot be written; the change
     then holds until the node stops, so that a full disk cannot delay a removal."""
@@ -36,7 +43,6 @@ class MachineBook:
         self._me = node.key.public
         self.stored = MachinesFile()
         self.roster: Roster | None = None
-        self.on_change: Callable[[], None] = lambda: None
         self._load_error: Problem | None = None
         self._written = self.stored
         self._rivals: dict[bytes, Roster] = {}
@@ -53,7 +59,11 @@ class MachineBook:
         except Problem as problem:
             self._load_error = problem
         self._written = self.stored
-        self.on_change()
+        self._announce_change()
+
+    def _announce_change(self) -> None:
+        for listener in self._node.services.list_of(RosterListener):
+            listener.follow_roster()
 
     def list_alarms(self) -> list[str]:
         if self._load_error:
@@ -204,7 +214,7 @@ class MachineBook:
         self.roster = roster
         self.stored = stored
         self._log_changes(others_before)
-        self.on_change()
+        self._announce_change()
         self.save()
 
     def change(self, **fields: object) -> None:

@@ -4,11 +4,12 @@ from collections import Counter
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from itertools import count
 
 import trio
 
 from node.features.calls.wares import CallFailed
+from protocols.runs.queue import Claim
+from protocols.runs.slots import ONE_SLOT, SlotQueue
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,7 +24,6 @@ class SlotRules:
 
 @dataclass(slots=True, eq=False)
 class _Waiter:
-    buyer: bytes
     decided: trio.Event = field(default_factory=trio.Event)
     refusal: str = ""
 
@@ -35,19 +35,17 @@ class Slots:
     def __init__(self, total: int, rules: SlotRules) -> None:
         self.total = total
         self._rules = rules
-        self._running: set[_Waiter] = set()
-        self._waiting: list[_Waiter] = []
+        self._queue = SlotQueue()
+        self._waiting: dict[Claim, _Waiter] = {}
         self._calls = Counter[bytes]()
-        self._turn_counter = count(1)
-        self._last_turns: dict[bytes, int] = {}
 
     def count_calls_ahead(self, buyer: bytes) -> int:
         """The calls of other buyers that would go before a new one of this buyer."""
-        waiting = {waiter.buyer for waiter in self._waiting} - {buyer}
+        waiting = {claim.buyer for claim in self._waiting} - {buyer}
         if self._rules.is_owner(buyer):
             waiting = set(filter(self._rules.is_owner, waiting))
-        running = sum(waiter.buyer != buyer for waiter in self._running)
-        return running + sum(waiter.buyer in waiting for waiter in self._waiting)
+        running = sum(claim.buyer != buyer for claim in self._queue.started)
+        return running + sum(claim.buyer in waiting for claim in self._waiting)
 
     def count_calls(self, buyer: bytes) -> int:
         return self._calls[buyer]
@@ -55,10 +53,10 @@ class Slots:
     @asynccontextmanager
     async def hold(self, buyer: bytes) -> AsyncIterator[None]:
         """Wait for a slot, and hold it during the block. Raises CallFailed if it is refused."""
-        waiter = _Waiter(buyer)
-        self._waiting.append(waiter)
+        claim = Claim(buyer, ONE_SLOT, goes_first=self._rules.is_owner(buyer))
+        waiter = self._waiting[claim] = _Waiter()
+        self._queue.enter(claim)
         self._calls[buyer] += 1
-        self._last_turns.setdefault(buyer, next(self._turn_counter))
         try:
             self.assign()
             if not waiter.decided.is_set():
@@ -67,41 +65,18 @@ class Slots:
                 raise CallFailed("failed", waiter.refusal)
             yield
         finally:
-            self._forget(waiter)
+            self._waiting.pop(claim, None)
+            self._queue.leave(claim)
+            self._calls -= Counter([buyer])
             self.assign()
 
     def assign(self) -> None:
         """Refuse the waiting calls that may not begin, and give the free slots to the others."""
-        for waiter in list(self._waiting):
-            waiter.refusal = self._rules.find_refusal(waiter.buyer)
+        for claim, waiter in list(self._waiting.items()):
+            waiter.refusal = self._rules.find_refusal(claim.buyer)
             if waiter.refusal:
-                self._wake(waiter)
-        while self._waiting and len(self._running) < self.total:
-            waiter = self._choose_next()
-            self._running.add(waiter)
-            self._wake(waiter)
+                self._queue.leave(claim)
+                self._waiting.pop(claim).decided.set()
+        for claim in self._queue.assign(self.total):
+            self._waiting.pop(claim).decided.set()
         self._rules.on_change()
-
-    def _choose_next(self) -> _Waiter:
-        slots_by_buyer = Counter(waiter.buyer for waiter in self._running)
-
-        def rank(waiter: _Waiter) -> tuple[bool, int, int]:
-            buyer = waiter.buyer
-            return not self._rules.is_owner(buyer), slots_by_buyer[buyer], self._last_turns[buyer]
-
-        return min(self._waiting, key=rank)
-
-    def _wake(self, waiter: _Waiter) -> None:
-        self._waiting.remove(waiter)
-        waiter.decided.set()
-
-    def _forget(self, waiter: _Waiter) -> None:
-        if waiter in self._running:
-            self._running.remove(waiter)
-            self._last_turns[waiter.buyer] = next(self._turn_counter)
-        if not waiter.decided.is_set():
-            self._waiting.remove(waiter)
-        self._calls[waiter.buyer] -= 1
-        if not self._calls[waiter.buyer]:
-            del self._calls[waiter.buyer]
-            del self._last_turns[waiter.buyer]

@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 
 import trio
 
-from node.features.calls.buyer import Buyer
+from node.features.calls.roles import QuoteListener
 from node.features.calls.wire import Wire
 from node.place import NodeContext
 from protocols.calls.messages import Ask, Quote
@@ -25,13 +25,12 @@ class _Inquiry:
     quoted_at: float = float("-inf")
 
 
-class Loads:
+class Loads(QuoteListener):
     """Asks only connected sellers, and opens no connection."""
 
     def __init__(self, node: NodeContext) -> None:
         self._wire = node.services[Wire]
         self._inquiries: dict[bytes, _Inquiry] = {}
-        node.services[Buyer].on_quote = self._note_quote
 
     async def fetch_quotes(self, wares: dict[bytes, bytes]) -> dict[bytes, Quote]:
         """Given a ware's id for each seller, return the quotes of those that reply in time."""
@@ -61,7 +60,7 @@ class Loads:
             self._wire.send(seller, Ask(ware))
         return inquiry
 
-    def _note_quote(self, seller: bytes, quote: Quote) -> None:
+    def note_quote(self, seller: bytes, quote: Quote) -> None:
         inquiry = self._inquiries.get(seller)
         if inquiry and inquiry.ware == quote.capability:
             inquiry.quote = quote

@@ -15,7 +15,7 @@ from crdt.facts import Settled, TaskEnded
 from crdt.facts.tasks import Metered
 from identity.keys import compute_peer_id
 from node.feature import Cut
-from node.features.calls.wire import Wire
+from node.features.calls.roles import BillListener
 from node.features.partners.schemas import Use
 from node.machine.beat import await_beat
 from node.machine.clock import read_clock_ms
@@ -43,7 +43,7 @@ class _File(msgspec.Struct, frozen=True):
     counted: dict[str, int]
 
 
-class UsageBook:
+class UsageBook(BillListener):
     """Counts the work that this node has sold and bought, and saves the counts every minute. A
     crash loses the direct calls since the last save.
     """
@@ -56,7 +56,6 @@ class UsageBook:
         self._is_changed = False
         self._warning = ""
         self._saving = trio.Lock()
-        node.services[Wire].on_billed = self._note_call
         node.services.early_loads.append(self._read_file)
 
     def note(
@@ -89,7 +88,7 @@ class UsageBook:
             self._is_changed = True
             await self.leave()
 
-    def _note_call(self, buyer: bytes, seller: bytes, run_ms: int, price: int) -> None:
+    def note_bill(self, buyer: bytes, seller: bytes, run_ms: int, price: int) -> None:
         self.note(buyer, seller, read_clock_ms(), run_ms / 1_000, price / MICRO)
 
     def list_uses(self) -> list[Use]:

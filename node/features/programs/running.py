@@ -34,7 +34,6 @@ from node.work.guests import NOT_FREE
 from protocols.programs import messages
 from protocols.programs.messages import WARE, Order, Outcome
 from protocols.runs.messages import Member
-from protocols.runs.states import RunState
 
 TOO_LARGE = "the command needs more cores, memory or GPUs than it shares"
 _REVOKED = "its owner has withdrawn a right that the command had"
@@ -108,9 +107,9 @@ class CommandRunner:
             attempt.time_limit_s = min(order.time_limit_s or inf, self.time_limit_s or inf)
             return await self._prepare_and_run(sale, attempt, order)
         except (RunFailed, InvalidBytes) as error:
-            return Outcome(failure=str(getattr(error, "detail", error))[:2_000])
+            return _make_failure(str(getattr(error, "detail", error)))
         except OSError as error:
-            return Outcome(failure=f"the seller cannot run it: {error.strerror}")
+            return _make_failure(f"the seller cannot run it: {error.strerror}")
         finally:
             del self._grants[attempt]
 
@@ -212,7 +211,6 @@ class CommandRunner:
         return usable[: order.gpus]
 
     async def _record_start(self, run: HostedRun, spec: Spec) -> None:
-        """Store the start before it happens, so that no crash can cause a second one."""
         await trio.lowlevel.checkpoint_if_cancelled()
         record = run.record
         if record.starts:
@@ -221,9 +219,7 @@ class CommandRunner:
         targets = (os.fsencode(mount.target) for mount in spec.mounts)
         record.mounted = tuple(x.removeprefix(prefix) for x in targets if x.startswith(prefix))
         record.checkout = spec.folder.name
-        record.starts += 1
-        run.change_state(RunState.RUNNING)
-        await self._store.flush()
+        await run.record_start()
 
     async def _run_container(self, attempt: Attempt, order: Order, spec: Spec) -> Outcome:
         run = attempt.run
@@ -241,6 +237,11 @@ class CommandRunner:
                     try:
                         outcome = Outcome(await container.wait(turn.read_clock_s))
                     except RunFailed as failed:
-                        outcome = Outcome(failure=failed.detail[:2_000])
+                        outcome = _make_failure(failed.detail)
                 nursery.cancel_scope.cancel()
         return Outcome(failure=streams.failure) if streams.failure else outcome
+
+
+def _make_failure(text: str) -> Outcome:
+    """An outcome that can be stored, even if the text quotes a buyer's file name."""
+    return Outcome(failure=text.encode(errors="replace").decode()[:2_000])

@@ -17,7 +17,7 @@ from node.containers.spec import find_mount_obstacle
 from node.features.calls.market import replace_unprintable
 from node.features.calls.seller import Seller
 from node.features.calls.stored_calls import StoredCall
-from node.features.calls.wares import CallFailed, Ware, Wares, Work
+from node.features.calls.wares import CallFailed, StoredWare, Ware, Work
 from node.features.programs.rights import LOST_MACHINE, ContainerRights
 from node.features.programs.running import TOO_LARGE, CommandRunner
 from node.features.programs.storage import COMMANDS_MAX, CommandStorage, Space
@@ -53,7 +53,9 @@ class _CommandWare:
         await self._run(work)
 
 
-class CommandSales:
+class CommandSales(StoredWare):
+    id = WARE
+
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._offers = node.services[Offers]
@@ -62,14 +64,13 @@ class CommandSales:
         self._sales = node.services[Sales]
         self._storage = node.services[CommandStorage]
         self._store = node.services[RunStore]
-        node.services[Wares].derived[WARE] = self._make_ware
 
     async def load(self) -> None:
         await self._sales.restore(self._runner)
         if not self._store.is_unreadable:
             await self._storage.load_spaces()
 
-    def _make_ware(self, functions: Ware) -> Ware | str:
+    def make_ware(self, timed: Ware) -> Ware | str:
         if not self._rights.is_enabled:
             return _NOT_AGREED
         if self._store.is_unreadable:
@@ -77,7 +78,7 @@ class CommandSales:
         if self._sales.is_draining:
             return DRAINING
         cores = self._offers.resources.cores
-        return self._rights.obstacle or _CommandWare(functions, cores, self._sell)
+        return self._rights.obstacle or _CommandWare(timed, cores, self._sell)
 
     async def _sell(self, work: Work) -> None:
         await trio.lowlevel.checkpoint_if_cancelled()

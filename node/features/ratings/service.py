@@ -6,7 +6,7 @@ from crdt.direct_reputation import SUMMARY_ADDRESS, WorkSummary, WorkTally
 from crdt.items import Data
 from crdt.replica import ReplicaFull
 from identity import schema
-from node.features.calls.buyer import Buyer
+from node.features.calls.roles import Rater
 from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from node.replication.outbox import OutboxFull
@@ -19,7 +19,7 @@ _SHUTDOWN_TIMEOUT_SECONDS = 0.5
 _UNPUBLISHED = "this node's ratings of sellers are not published"
 
 
-class Ratings:
+class Ratings(Rater):
     """Rates the sellers of direct work. The published summary is also the counts' only store, so a
     crash loses the outcomes since then."""
 
@@ -29,9 +29,9 @@ class Ratings:
         self._changed = trio.Event()
         self._urgent = trio.Event()
         self._warning = ""
-        scout = node.services[Buyer].scout
-        scout.on_outcome = self._note_outcome
-        scout.read_score = self._scores.read_score
+
+    def read_score(self, seller: bytes) -> int:
+        return self._scores.read_score(seller)
 
     def note_wrong(self, seller: bytes) -> None:
         """Count a result of the seller that a check has outvoted."""
@@ -39,7 +39,7 @@ class Ratings:
         self._changed.set()
         self._urgent.set()
 
-    def _note_outcome(self, seller: bytes, is_delivered: bool, price: int) -> None:
+    def note_outcome(self, seller: bytes, is_delivered: bool, price: int) -> None:
         if is_delivered:
             self._scores.add(WorkTally(seller, read_clock_ms(), delivered=1, paid=price))
         else:

@@ -11,7 +11,7 @@ from crdt.facts.resources import Needs
 from crdt.facts.tasks import TaskTerms
 from econode.machine.machine_size import count_cores
 from node.containers.container import Container
-from node.features.calls.sold_runs import FROZEN_SECONDS_MIN
+from node.features.calls.sold_upkeep import FROZEN_SECONDS_MIN
 from node.features.runs.hosted import HostedRun
 from node.machine.turn import Turn
 from node.text.quantities import render_duration

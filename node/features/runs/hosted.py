@@ -81,6 +81,12 @@ class HostedRun:
             extra=about("run_state", buyer=compute_peer_id(self.buyer), run=self.id.hex()),
         )
 
+    async def record_start(self) -> None:
+        """Store a start before it happens, so that no crash can cause a second one."""
+        self.record.starts += 1
+        self.change_state(RunState.RUNNING)
+        await self._store.flush()
+
     def end(self, outcome: Outcome) -> None:
         self.record.outcome = outcome
         self.record.ended_ms = read_clock_ms()

@@ -39,6 +39,7 @@ class RunStore:
         self._changed: dict[Key, object] = {}
         self._lock = trio.Lock()
         self._error = ""
+        self._damaged_count = 0
         self.is_unreadable = False
         """Whether stored records are unknown. Then nothing is written, and no folder is deleted."""
 
@@ -101,17 +102,26 @@ class RunStore:
             self._db.close()
             self._db = None
 
-    def list_warnings(self) -> list[str]:
-        return [f"no commands are sold, since {self._path} {self._error}"] if self._error else []
+    def list_warnings(self) -> Iterator[str]:
+        if self._error:
+            yield f"no commands are sold, since {self._path} {self._error}"
+        if self._damaged_count:
+            yield f"{self._damaged_count} damaged records in {self._path} were skipped"
 
     async def _select(
         self, type_: type[_T], condition: str, values: tuple[object, ...]
     ) -> list[tuple[bytes, bytes, _T]]:
         def select() -> list[tuple[bytes, bytes, _T]]:
             decode = msgspec.msgpack.Decoder(type_).decode
+            query = f"SELECT peer, id, data FROM records {condition}"
+            records = []
             with self._transaction() as db:
-                rows = db.execute(f"SELECT peer, id, data FROM records {condition}", values)
-                return [(peer, id_, decode(data)) for peer, id_, data in rows]
+                for peer, id_, data in db.execute(query, values):
+                    try:
+                        records.append((peer, id_, decode(data)))
+                    except (msgspec.DecodeError, ValueError):
+                        self._damaged_count += 1
+            return records
 
         async with self._lock:
             return await trio.to_thread.run_sync(select)
@@ -142,7 +152,7 @@ class RunStore:
                 self._db.executescript(_SCHEMA)
             with self._db:
                 yield self._db
-        except (sqlite3.Error, msgspec.DecodeError) as error:
+        except sqlite3.Error as error:
             self.close()
             raise OSError(0, str(error)) from None
 

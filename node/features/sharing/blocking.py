@@ -13,7 +13,7 @@ import trio
 from identity.keys import parse_peer_id
 from identity.schema import Key
 from node.feature import Cut
-from node.features.calls.debts import Debts
+from node.features.calls.roles import InviterBook
 from node.features.forecasts.inviters import CHAIN_MAX, trace_inviters
 from node.home.config_sharing import Sharing
 from node.machine.beat import await_beat
@@ -37,7 +37,7 @@ class _File(msgspec.Struct, frozen=True):
     payers: Annotated[list[tuple[Key, Key | None]], msgspec.Meta(max_length=2 * ACCOUNTS_MAX)]
 
 
-class Blocking:
+class Blocking(InviterBook):
     """Tells whether this node's owner has blocked an account, and records accounts' inviters."""
 
     def __init__(self, node: NodeContext) -> None:
@@ -49,8 +49,9 @@ class Blocking:
         self._lock = trio.Lock()
         self._warning = ""
         self.configure(node.config.sharing)
-        node.services[Debts].count_accounts = lambda: len(self._payers)
-        node.services[Debts].is_new_key = self.is_new_key
+
+    def count_accounts(self) -> int:
+        return len(self._payers)
 
     def is_new_key(self, account: bytes, payer: bytes, known: int) -> bool:
         """Whether an account came after the first `known` ones, by payments that go back to

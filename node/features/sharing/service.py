@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from identity.keys import parse_peer_id
 from node.agents.lone_seller import add_accepted_native
 from node.agents.offers import Offers
-from node.features.machines.book import MachineBook
+from node.features.machines.book import MachineBook, RosterListener
 from node.features.machines.rights import apply_roster
 from node.features.pythons.service import OtherPythons
 from node.features.sharing import unconfirmed
@@ -50,7 +50,7 @@ _SWITCHES = (
 _AGENT_KEYS = ("workers", "cores", "memory_bytes")
 
 
-class Sharing:
+class Sharing(RosterListener):
     """Keeps this node's offers, and the tasks that it runs for others, within the owner's current
     settings.
     """
@@ -73,7 +73,9 @@ class Sharing:
         self._guests.configure(node.config)
         self._is_unconfirmed = node.home.unconfirmed_path.exists()
         self._machines = node.services[MachineBook]
-        self._machines.on_change = self._apply_rights
+
+    def follow_roster(self) -> None:
+        self._apply_rights()
 
     async def load(self) -> None:
         if self._node.home.config_path.exists():

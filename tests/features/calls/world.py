@@ -22,7 +22,7 @@ from node.features.calls.debts import Debts
 from node.features.calls.orders import Order
 from node.features.calls.seller import Seller
 from node.features.calls.totals import Totals
-from node.features.calls.wares import Wares
+from node.features.calls.wares import StoredWare, Wares
 from node.features.calls.wire import Wire
 from node.features.jobs.service import Jobs
 from node.home.config import Config
@@ -235,7 +235,7 @@ class Simulation:
         wares = services.share(Wares.__new__(Wares))
         wares.find = lambda *_: self._models.get(name, "it sells nothing")
         wares.models, wares.is_timed = {MODEL: Model}, lambda id_: id_ != MODEL
-        wares.derived = {}
+        wares._stored = services.list_of(StoredWare)
         wares.describe_capacity = lambda _, slots, calls: messages.Capacity(
             max(0, slots - calls), max(0, calls - slots), 0
         )

@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from econode.formats.direct_packs import Head, decode_input, encode_input
-from node.features.calls import bought_runs, deals, sold_runs
+from node.features.calls import bought_runs, deals, sold_runs, sold_upkeep
 from node.features.calls.buyer import Buyer
 from node.features.calls.prepayments import Prepayments
 from node.features.calls.seller import Seller
@@ -40,7 +40,7 @@ def virtual_clocks(monkeypatch):
         await trio.lowlevel.checkpoint()
         return function(*arguments)
 
-    for module in (bought_runs, deals, sold_runs, purchases):
+    for module in (bought_runs, deals, sold_runs, sold_upkeep, purchases):
         monkeypatch.setattr(module, "read_clock_ms", read_trio_ms)
     monkeypatch.setattr(bought_runs, "read_elapsed_ms", read_trio_ms)
     monkeypatch.setattr(purchases, "_make_meter", make_meter)

@@ -58,10 +58,10 @@ async def test_the_buyer_with_the_fewest_packs_is_next_and_the_other_is_asked_to
     nursery.start_soon(enter, b"lone", lone)
     await wait_all_tasks_blocked()
     assert (first.must_end.is_set(), second.must_end.is_set()) == (True, True)
-    turns.leave(b"map", second)
+    turns.leave(second)
     await wait_all_tasks_blocked()
     assert (order[2:], lone.must_end.is_set()) == ([lone], False)
-    turns.leave(b"lone", lone)
+    turns.leave(lone)
     await wait_all_tasks_blocked()
     assert order[3:] == [third]
 

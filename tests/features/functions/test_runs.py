@@ -7,7 +7,7 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from node.features.calls import bought_runs, sold_runs
+from node.features.calls import bought_runs, sold_upkeep
 from node.features.calls.buyer import Buyer
 from node.features.calls.claims import Claims
 from node.features.calls.debts import Debts
@@ -283,7 +283,7 @@ def test_an_unfetched_result_expires(tmp_path, monkeypatch):
             await pass_time(90)
             assert len(list(tmp_path.glob("m1/call-results/*"))) == files
 
-    monkeypatch.setattr(sold_runs, "RETENTION_MS", 100_000)
+    monkeypatch.setattr(sold_upkeep, "RETENTION_MS", 100_000)
     during_run(tmp_path, act, error="lost the call")
 
 

@@ -5,7 +5,6 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from node.features.calls.buyer import Buyer
 from node.features.calls.wire import Wire
 from node.features.partners.loads import Loads
 from node.features.partners.pool import _add_load
@@ -18,16 +17,15 @@ WARE = bytes(32)
 
 async def test_readers_share_a_question_and_a_late_reply_serves_for_a_while(autojump_clock):
     asked = []
-    buyer = SimpleNamespace()
     wire = SimpleNamespace(
         can_reach=lambda key: key == b"slow", send=lambda key, _: asked.append(key)
     )
-    loads = Loads(SimpleNamespace(services={Wire: wire, Buyer: buyer}))
+    loads = Loads(SimpleNamespace(services={Wire: wire}))
     wares = {b"slow": WARE, b"off": WARE}
     assert await loads.fetch_quotes(wares) == {}
     quote = Quote(WARE, None, 1)
     for sender in (b"slow", b"stranger"):
-        buyer.on_quote(sender, quote)
+        loads.note_quote(sender, quote)
     assert await loads.fetch_quotes(wares) == {b"slow": quote}
     assert asked == [b"slow"]
     await trio.sleep(60)

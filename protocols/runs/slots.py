@@ -1,0 +1,29 @@
+"""The fair queue for equal slots, such as those of a model's server or of functions' workers."""
+
+from protocols.runs.queue import Claim, FairQueue
+
+ONE_SLOT = (0, 1, 0)
+
+
+class SlotQueue(FairQueue):
+    """Its clock ticks when a call ends, and past use fades within a few ticks.
+
+    So a free slot goes to the buyer with the fewest running calls, and among those to the one that
+    was served longest ago.
+    """
+
+    def __init__(self) -> None:
+        super().__init__((0, 0, 0), half_life_s=1.0)
+        self._ticks = 0
+
+    def enter(self, claim: Claim) -> None:
+        self.add(claim, self._ticks)
+
+    def leave(self, claim: Claim) -> None:
+        self._ticks += claim.has_cores
+        self.remove(claim)
+
+    def assign(self, slots: int) -> list[Claim]:
+        """Give out the free ones of so many slots. Returns the claims that have got one."""
+        self.capacity = (0, slots, 0)
+        return self.decide(self._ticks)
