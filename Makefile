@@ -223,6 +223,11 @@ chaos: setup ## Let things go wrong in a local network, one plan after the other
 bench: setup ## Measure; ARGS="limits"
 	@$(BIN)/econode bench $(ARGS)
 
+sim-queues: setup ## Simulate 10,000 weeks of a seller's queue, and the market for commands
+	$(BIN)/python -m devnet.sim.queues.weeks 10000
+	$(BIN)/python -m devnet.sim.queues.figures 20
+
+.PHONY: sim-queues
 sim-nightly: setup ## Simulate all night: seeds, Twins scenarios, defects; ends with 1 at a violation
 	$(BIN)/econode sim run --seeds 20000 --jobs 2 $(ARGS)
 	@for nodes in 5 6 7 10; do \

@@ -15,7 +15,7 @@ from typing import Annotated
 import msgspec
 
 from crdt.directory import Place
-from crdt.reputation import BAD_OFFENCE, BAD_POOR, PPM, Masses
+from crdt.reputation import BAD_OFFENCE, BAD_POOR, PPM, PRIOR, Masses
 from identity import schema
 from identity.errors import InvalidSchema
 from identity.schema import U63, U63_MAX, Key, TimeMs
@@ -82,6 +82,11 @@ def decode_summary(data: bytes) -> WorkSummary:
     if len(sellers) != len(summary.tallies):
         raise InvalidSchema(f"expected {len(summary.tallies)} sellers, got {len(sellers)}")
     return summary
+
+
+def compute_loss_ppm(masses: Masses) -> int:
+    """The share of a seller's runs that it has lost. A short record counts as mostly good."""
+    return PPM * masses.bad // (masses.good + masses.bad + PRIOR)
 
 
 def share_allowances(credits: Mapping[bytes, int], me: bytes) -> dict[bytes, int]:

@@ -55,6 +55,7 @@ jobs:
       matrix:
         command:
           - make sim-nightly
+          - make sim-queues
           - make market-nightly
           - make fuzz-nightly
           - make chaos

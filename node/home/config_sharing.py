@@ -98,6 +98,24 @@ class Sharing(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             description="PeerIds of accounts whose containers may use this machine's GPUs.",
         ),
     ] = ()
+    price_floor: Annotated[
+        float,
+        Meta(
+            ge=0,
+            le=1_000_000,
+            description="The credits that an idle machine bids for a command's second on one core."
+            " 0: [agent] price_per_run_second.",
+        ),
+    ] = 0.0
+    price_ceiling: Annotated[
+        float,
+        Meta(
+            ge=0,
+            le=1_000_000,
+            description="The same with a long queue. 0: twice price_per_run_second if that is 0.1,"
+            " and else just that price.",
+        ),
+    ] = 0.0
     gpus_shared: Annotated[
         bool,
         Meta(description="Let commands without --gpus use all GPUs together, and reserve none."),

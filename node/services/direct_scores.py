@@ -46,10 +46,6 @@ class DirectScores:
             TALLIES_MAX,
         )
 
-    def read_score(self, seller: bytes) -> int:
-        """A seller's recent score in millionths; 0 for an unknown seller."""
-        return self.list_masses().get(seller, Masses()).score_ppm()
-
     def list_masses(self, age_s_max: float = _CACHE_SECONDS) -> dict[bytes, Masses]:
         """Each seller's weighted rating totals (masses), recomputed if older than `age_s_max`."""
         if trio.current_time() >= self._computed_at + age_s_max:

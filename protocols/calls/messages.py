@@ -14,7 +14,7 @@ import msgspec
 from identity import cbor, schema
 from identity.schema import U63, Digest
 from protocols.calls.metering import CONTEXT_MAX, Limits
-from protocols.calls.rates import Rates
+from protocols.calls.rates import RATE_MAX, Rates
 from protocols.economy.operations.tabs import STATEMENT_BYTES_MAX
 
 FEATURE = "calls"
@@ -82,6 +82,20 @@ class ModelLoad(msgspec.Struct, frozen=True):
     output_us: U63
 
 
+class RunBid(msgspec.Struct, frozen=True):
+    """A seller's bid for a command. `rate` is the price of a millisecond on one core.
+
+    Each of `waits` is a rising number of cores, and the expected seconds until so many are free. If
+    the recipient must wait at all, those before it add `turn_s`, unless it outbids them.
+    `idle_cores` are neither reserved nor borrowed.
+    """
+
+    rate: Annotated[int, msgspec.Meta(ge=0, le=RATE_MAX)]
+    idle_cores: U63
+    waits: Annotated[tuple[tuple[U63, U63], ...], msgspec.Meta(min_length=1, max_length=32)]
+    turn_s: U63
+
+
 class Quote(msgspec.Struct, frozen=True, tag="call-quote"):
     """The seller's rates, and how many calls (`window`) one buyer may have under way or unpaid.
 
@@ -95,6 +109,7 @@ class Quote(msgspec.Struct, frozen=True, tag="call-quote"):
     A quote with `load` is sent again whenever that changes, for WATCH_MS after the last `Ask`.
     With `grows`, a call of this model may have a `ceiling`. With `takes_messages`, its input may be
     a request of Anthropic's API. With `queues`, a call may wait for long, and reserves no cover.
+    A buyer that reads the `bid` pays its rate, and any other the posted `rates`.
     """
 
     capability: Digest
@@ -112,6 +127,7 @@ class Quote(msgspec.Struct, frozen=True, tag="call-quote"):
     grows: bool | msgspec.UnsetType = msgspec.UNSET
     takes_messages: bool | msgspec.UnsetType = msgspec.UNSET
     queues: bool | msgspec.UnsetType = msgspec.UNSET
+    bid: RunBid | msgspec.UnsetType = msgspec.UNSET
 
 
 class WantedRun(msgspec.Struct, frozen=True, array_like=True):

@@ -56,6 +56,8 @@ class SellerRecord:
     under_way_at_quote: int = 0
     score_ppm: int = 0
     """The seller's reputation for direct work."""
+    loss_ppm: int = 0
+    """The share of its runs that it has lost, or begun late."""
 
     def note_quote(self, quote: Quote, now_ms: int) -> None:
         self.quote = quote

@@ -15,6 +15,7 @@ import zstandard
 from identity.errors import InvalidSchema
 from protocols.compression import expand, read_plain_size
 from protocols.runs.messages import Add, ListQueue, QueueListing, Tally, Withdraw, Withdrawn
+from protocols.runs.urgency import BID_MAX, NO_BID
 
 FEATURE = "commands"
 WARE = hashlib.sha256(b"econode/commands/1").digest()
@@ -66,6 +67,9 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     the billed time shrinks in proportion: it reserves `cores`, or else one if it `borrows` idle
     ones. An order that `is_array` runs nothing itself, but is common to the members that follow.
     Without `gpus`, the seller chooses their number. A buyer of revision 3 renews a lapsed tab.
+
+    `rate` is that of the seller's bid, if the buyer has read one. `bid` is the buyer's for the next
+    turn, as a percentage of that. The call's rate is their product; a lower price shrinks the time.
     """
 
     job: bytes
@@ -92,6 +96,8 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     time_limit_s: _Count = 0
     may_retry: bool = False
     is_array: bool = False
+    rate: _Count | None = None
+    bid: Annotated[int, msgspec.Meta(ge=NO_BID, le=BID_MAX)] = NO_BID
 
 
 class Leftovers(msgspec.Struct, frozen=True):
@@ -108,13 +114,16 @@ class Leftovers(msgspec.Struct, frozen=True):
 class Outcome(msgspec.Struct, frozen=True):
     """How a command ended: by itself with `exit_code`, or by a `failure`. `changes` is the recipe
     of the manifest of its changes; None if they have yet to be collected. A call's output has the
-    `tally` of its commands."""
+    `tally` of its commands, and the `core_ms` that they have used. A run `is_lost` if the seller's
+    machine has failed it."""
 
     exit_code: Annotated[int, msgspec.Meta(ge=0, le=255)] | None = None
     failure: _Text = ""
     changes: bytes | None = None
     leftovers: Leftovers = Leftovers()
     tally: Tally | None = None
+    core_ms: _Count = 0
+    is_lost: bool = False
 
 
 class Probe(msgspec.Struct, frozen=True, tag="probe"):
@@ -168,6 +177,7 @@ class Progress(msgspec.Struct, frozen=True, tag="progress"):
     log: bytes = b""
     outcome: Outcome | None = None
     is_withheld: bool = False
+    is_queued: bool = False
 
 
 class Input(msgspec.Struct, frozen=True, tag="input"):

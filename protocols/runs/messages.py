@@ -8,7 +8,6 @@ from typing import Annotated
 
 import msgspec
 
-from protocols.calls.messages import RunId
 from protocols.runs.states import RunState
 
 WAITING_MAX = 10_000
@@ -17,6 +16,7 @@ MEMBERS_AT_ONCE = 1_000
 ENTRIES_MAX = 5_000
 NAME_CHARS_MAX = 100
 
+RunId = Annotated[bytes, msgspec.Meta(min_length=16, max_length=16)]
 _Count = Annotated[int, msgspec.Meta(ge=0, le=1 << 50)]
 _Text = Annotated[str, msgspec.Meta(max_length=200)]
 _Key = Annotated[bytes, msgspec.Meta(min_length=32, max_length=32)]

@@ -1,17 +1,18 @@
 """One machine's queue for memory, cores and GPUs. A model's slots count as cores.
 
-The buyer with the least recent use goes first. If its claim does not fit, later ones may pass it
-("backfilling"). Nobody knows how long a run takes, so those only borrow the blocked claim's cores.
-Once nothing else is in its way, they get GRACE_SECONDS to finish, and are then suspended.
+The highest bid goes first, and then the buyer with the least recent use. If a claim does not fit,
+later ones may pass it ("backfilling"). Nobody knows how long a run takes, so those only borrow the
+blocked claim's cores. Once nothing else is in its way, they get GRACE_SECONDS to finish, and are
+then suspended.
 
 Invariants:
 - The claims together never hold more than the capacity, unless the owner has lowered it.
-- A claim that was passed is owed its start. After OVERDUE_SECONDS it goes first, whatever its
-  buyer has used meanwhile. So no claim starves.
+- A claim that was passed or outbid is owed its start. After OVERDUE_SECONDS it goes first, whatever
+  others bid, or its buyer has used. So no claim starves.
 - A suspended claim keeps its memory and GPUs, and is owed its cores.
 """
 
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -22,6 +23,7 @@ from weakref import WeakSet
 
 from crdt.facts.resources import Amounts, is_within, subtract
 from protocols.runs.shares import RecentUse
+from protocols.runs.urgency import NO_BID, compute_price
 
 GRACE_SECONDS = 600.0
 OVERDUE_SECONDS = 86_400.0
@@ -29,6 +31,7 @@ HALF_LIFE_SECONDS = 7 * 86_400.0
 _LOOKAHEAD_SECONDS = 4 * 3_600.0
 """A running claim counts as if it went on for this long. Otherwise one buyer would get all the
 cores that become free at one moment."""
+_LENGTHS_KEPT = 100
 _MEMORY_ROOM = 0.1
 """The share of the memory that must be unused before a run without a reservation starts."""
 
@@ -55,11 +58,15 @@ class Claim:
     goes_first: bool = False
     is_bulk: bool = False
     """Whether it is one of many, and goes after its buyer's other claims."""
+    bid: int = NO_BID
     used_cores: float | None = None
     """None until it has been measured."""
     used_memory_bytes: int = 0
 
     number: int = field(default=0, init=False)
+    price: int = field(default=NO_BID, init=False)
+    """Like `bid`, a percentage of the run's rate. It is fixed at the start."""
+    started_at: float = field(default=inf, init=False)
     has_cores: bool = field(default=False, init=False)
     owed_since: float = field(default=inf, init=False)
     due_at: float = field(default=inf, init=False)
@@ -73,7 +80,8 @@ class Claim:
     @property
     def line(self) -> tuple[object, ...]:
         """Claims of one line are alike, so only the first of each need be looked at."""
-        return self.buyer, self.needs, self.borrows, self.may_suspend, self.goes_first, self.is_bulk
+        flags = self.borrows, self.may_suspend, self.goes_first, self.is_bulk
+        return self.buyer, self.needs, self.bid, flags
 
     def count_amounts(self, with_cores: bool) -> Amounts:
         memory_bytes, cores, gpus = self.needs
@@ -92,6 +100,9 @@ class FairQueue:
         self._resuming: dict[Claim, None] = {}
         self._weights: dict[bytes, float] = {}
         self._numbers = count(1)
+        self._ended: list[Claim] = []
+        self.lengths = deque[float](maxlen=_LENGTHS_KEPT)
+        """The seconds from start to end of the latest commands."""
 
     def add(self, claim: Claim, now: float) -> None:
         """Let a new claim wait for its turn, or a suspended one for its cores."""
@@ -114,11 +125,15 @@ class FairQueue:
 
     def remove(self, claim: Claim) -> None:
         self.suspend(claim)
-        self.started.pop(claim, None)
+        if claim in self.started:
+            del self.started[claim]
+            self._ended.append(claim)
 
     def decide(self, now: float) -> list[Claim]:
         """Start and suspend claims. Returns those whose `has_cores` may have changed."""
         self.use.advance(self._weights, now)
+        self.lengths += (now - claim.started_at for claim in self._ended if claim.may_suspend)
+        self._ended.clear()
         changes: list[Claim] = []
         self._weigh()
         while changed := self._start_next(now):
@@ -134,6 +149,17 @@ class FairQueue:
 
     def count_waiting(self) -> int:
         return len(self._resuming) + sum(map(len, self._lines.values()))
+
+    def count_cores_ahead(self, buyer: bytes) -> int:
+        """The cores of the waiting claims that would go before a new one of this buyer."""
+        use = self._read_use(buyer)
+        cores = 0
+        for line in self._lines.values():
+            claim = next(iter(line))
+            is_own_sweep = claim.is_bulk and claim.buyer == buyer
+            if not is_own_sweep and (claim.bid > NO_BID or self._read_use(claim.buyer) <= use):
+                cores += claim.cores * len(line)
+        return cores
 
     def count_free(self) -> Amounts:
         return _deduct(self.capacity, (x.count_amounts(x.has_cores) for x in self.started))
@@ -218,7 +244,8 @@ class FairQueue:
     def _rank(self, now: float, claim: Claim) -> tuple[float, ...]:
         overdue_since = claim.owed_since if now >= claim.owed_since + OVERDUE_SECONDS else inf
         within_buyer = claim.owed_since, claim.is_bulk, claim.number
-        return not claim.goes_first, overdue_since, self._read_use(claim.buyer), *within_buyer
+        use = self._read_use(claim.buyer)
+        return not claim.goes_first, overdue_since, -claim.bid, use, *within_buyer
 
     def _start_next(self, now: float) -> list[Claim]:
         """Start one claim if possible. Returns it, and those that have made way for it."""
@@ -280,7 +307,8 @@ class FairQueue:
 
         Otherwise yesterday's heavy user would wait for the whole of another buyer's sweep.
         """
-        if first.goes_first or first.owed_since < inf or first.buyer not in self._weights:
+        has_right = first.goes_first or first.bid > NO_BID or first.owed_since < inf
+        if has_right or first.buyer not in self._weights:
             return None
         share = self.capacity[1] / (len(self._weights) + 1)
         for claim in waiting:
@@ -295,11 +323,24 @@ class FairQueue:
             other.owed_since = min(other.owed_since, now)
             other.passers.add(claim)
         self.suspend(claim)  # it leaves its line
-        self.started[claim] = None
+        if claim not in self.started:
+            self.started[claim] = None
+            claim.started_at = now
+            if claim.bid > NO_BID:
+                self._settle_bid(claim, now)
         claim.has_cores = True
         claim.owed_since = inf
         claim.passers.clear()
         return claim
+
+    def _settle_bid(self, winner: Claim, now: float) -> None:
+        rivals: dict[bytes, int] = {}
+        for other in self.list_next():
+            if other.bid < winner.bid:
+                other.owed_since = min(other.owed_since, now)
+            if other.buyer != winner.buyer:
+                rivals[other.buyer] = max(other.bid, rivals.get(other.buyer, NO_BID))
+        winner.price = compute_price(winner.buyer, winner.bid, rivals)
 
 
 def _deduct(amounts: Amounts, parts: Iterable[Amounts]) -> Amounts:

@@ -8,6 +8,7 @@ from math import inf
 
 from protocols.runs.queue import Claim, FairQueue
 from protocols.runs.states import NEXT_STATES, RunState, choose_after_stop
+from protocols.runs.urgency import NO_BID
 
 HOUR_S = 3_600.0
 DAY_S = 24 * HOUR_S
@@ -62,8 +63,8 @@ class Machine:
         self.on_start: Callable[[Job], None] = lambda _: None
         self.on_end: Callable[[Job], None] = lambda _: None
 
-    def add(self, job: Job) -> Claim:
-        claim = Claim(job.buyer, (0, job.cores, 0), may_suspend=True)
+    def add(self, job: Job, bid: int = NO_BID) -> Claim:
+        claim = Claim(job.buyer, (0, job.cores, 0), may_suspend=True, bid=bid)
         self.jobs[claim] = job
         self.queue.add(claim, self.now)
         return claim

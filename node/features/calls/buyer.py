@@ -38,6 +38,7 @@ from node.service_set import Sample
 from protocols.calls import messages, routing
 from protocols.calls.rates import MICRO, compute_max_price
 from protocols.calls.routing import SellerRecord
+from protocols.programs.messages import WARE
 
 MARKETS_MAX = 64
 """The most capabilities and models whose sellers are tracked at a time."""
@@ -181,7 +182,7 @@ class Buyer:
             seller = compute_peer_id(record.seller)
             if isinstance(end, Paid) and exchange.cancelled_at is None:
                 self._note_answer(search, record)
-                self.scout.note_outcome(record.seller, True, end.price)
+                self._note_delivery(exchange, end)
                 return Receipt(record.seller, end, exchange.pieces)
             if exchange.problem is not None:
                 raise exchange.problem
@@ -210,6 +211,10 @@ class Buyer:
             may_retry = end.may_repeat and not exchange.paid
             search.tries[record.seller] += 1 if may_retry else TRIES_PER_SELLER
             record.note = end.detail
+
+    def _note_delivery(self, exchange: Exchange, end: Paid) -> None:
+        if exchange.capability != WARE:  # only a command's outcome says whether it was lost
+            self.scout.note_outcome(exchange.seller, True, end.price)
 
     def _note_silence(self, search: Search, record: SellerRecord, *, has_delivered: bool) -> None:
         """Record that a seller was silent for too long, and exclude it from this call. Raises
@@ -285,7 +290,7 @@ class Buyer:
             record.seller,
             order.capability,
             order.make_meter(data),
-            record.rates.scale_to_cores(order.cores),
+            order.choose_rates(record.rates),
             on_end=partial(self._note_end, search, record, ceiling or price_max),
             data=data,
             limits=search.limits[record.seller],
@@ -337,7 +342,7 @@ class Buyer:
         end = exchange.end
         if isinstance(end, Paid) and exchange.cancelled_at is None:
             self._calls += 1
-            self.scout.note_outcome(run.seller, True, end.price)
+            self._note_delivery(exchange, end)
             return Receipt(run.seller, end, pieces)
         if isinstance(end, Unpaid) and not end.may_repeat:
             detail = f"seller {compute_peer_id(run.seller)} gave no result: {end.detail}"
@@ -393,7 +398,8 @@ class Buyer:
         elif end.rejection is None and not end.may_repeat:
             record.note_failure(end.detail, read_trio_ms())
             self._failed += 1
-            if not end.is_outage:
+            is_refused_command = search.order.capability == WARE and end.is_refusal
+            if not (end.is_outage or is_refused_command):
                 paid = search.order.run.paid if search.order.run else 0
                 self.scout.note_outcome(record.seller, False, paid)
         if search.order.seller is None:

@@ -349,7 +349,10 @@ class Deals:
                 code = replace_unprintable(message.code) if message.failure == "rejected" else None
                 detail = replace_unprintable(message.detail) or "it gave no reason"
                 is_blameless = exchange.cancelled_at is not None or message.failure == "repriced"
-                self.end(deal, exchange, Unpaid(detail, code, is_blameless, message.report or b""))
+                is_prompt = trio.current_time() < exchange.began_at + SILENCE_SECONDS
+                report = message.report or b""
+                end = Unpaid(detail, code, is_blameless, report, is_refusal=is_prompt)
+                self.end(deal, exchange, end)
 
     def _handle_output(self, deal: Deal, exchange: Exchange, data: bytes) -> None:
         if not (data and exchange.wants_output):

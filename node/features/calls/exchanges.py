@@ -43,6 +43,8 @@ class Unpaid:
     """The error response of the seller's model server, which the buyer cannot verify."""
     is_outage: bool = False
     """Whether the seller was merely unreachable, which may be either side's doing."""
+    is_refusal: bool = False
+    """Whether the seller has declined the call at once."""
 
 
 class BoughtRun(msgspec.Struct, array_like=True):

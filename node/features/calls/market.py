@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 import trio
 from msgspec import UNSET
 
+from crdt.direct_reputation import compute_loss_ppm
 from identity.errors import InvalidKey
 from identity.keys import compute_peer_id, parse_peer_id
 from node.features.calls.roles import Rater
@@ -147,7 +148,9 @@ class QuoteCollector:
         for seller in chosen:
             records.setdefault(seller, SellerRecord(seller))
             for rater in self._raters:
-                records[seller].score_ppm = rater.read_score(seller)
+                masses = rater.read_masses(seller)
+                records[seller].score_ppm = masses.score_ppm()
+                records[seller].loss_ppm = compute_loss_ppm(masses)
         market.invited = [*chosen, *barred]
         market.waiting = set(chosen)
         market.asked_at = trio.current_time()

@@ -59,6 +59,8 @@ class Order:
     """Makes the caller's error from a seller's rejection."""
     cores: int = 1
     """The number of cores whose time the call pays for."""
+    rates: Rates | None = None
+    """The rates of an awarded bid, which replace the posted ones."""
     payer: Payer | None = None
     """If given, it already holds the call's highest price, and the caller releases it."""
     run: BoughtRun | None = None
@@ -67,6 +69,9 @@ class Order:
     """Whether the caller would rather begin anew elsewhere than wait for a stalled seller."""
     on_notice: Callable[[str], None] = lambda _: None
     """Receives a line for the user if the call stalls."""
+
+    def choose_rates(self, posted: Rates) -> Rates:
+        return (self.rates or posted).scale_to_cores(self.cores)
 
 
 @dataclass(frozen=True, slots=True)

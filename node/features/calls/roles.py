@@ -2,6 +2,7 @@
 
 from abc import ABC, abstractmethod
 
+from crdt.reputation import Masses
 from protocols.calls.messages import Quote
 
 
@@ -23,7 +24,7 @@ class Rater(ABC):
     def note_outcome(self, seller: bytes, is_delivered: bool, price: int) -> None: ...
 
     @abstractmethod
-    def read_score(self, seller: bytes) -> int: ...
+    def read_masses(self, seller: bytes) -> Masses: ...
 
 
 class InviterBook(ABC):

@@ -215,7 +215,7 @@ class SellerFinder:
             elif objection := order.judge(seller, record.rates):
                 record.note = objection
             elif search.tries[seller] < TRIES_PER_SELLER and not has_failed:
-                eligible.append((record, record.rates.scale_to_cores(order.cores)))
+                eligible.append((record, order.choose_rates(record.rates)))
         cap = self._node.config.calls.credits_max * MICRO
         credits_left = self._spending.find_remaining_micro(search.asker)
         budget = cap if credits_left is None else min(cap, credits_left)

@@ -277,7 +277,7 @@ class Seller:
         if isinstance(ware, str):
             return messages.Quote(requested_id, None, 1, ware, wide_tabs=True, keeps_runs=True)
         is_timed = self._wares.is_timed(capability)
-        is_stored = self._wares.is_stored(capability)
+        stored = self._wares.find_stored(capability)
         model = self._wares.models.get(capability)
         account_max = 0
         if self._debts.may_begin(buyer) and (credit := self.billing.count_credit(buyer)):
@@ -285,7 +285,7 @@ class Seller:
         return messages.Quote(
             requested_id,
             ware.rates,
-            messages.WINDOW_MAX if is_stored else choose_window(ware.jobs),
+            messages.WINDOW_MAX if stored else choose_window(ware.jobs),
             slots=min(ware.jobs, messages.WINDOW_MAX) if is_timed else UNSET,
             context=UNSET if model is None else model.context,
             wide_tabs=True,
@@ -296,7 +296,8 @@ class Seller:
             load=UNSET if model is None else model.describe_load(buyer),
             grows=model is not None or UNSET,
             takes_messages=model is not None or UNSET,
-            queues=is_stored or UNSET,
+            queues=stored is not None or UNSET,
+            bid=stored.make_bid(buyer, ware.rates) if stored else UNSET,
         )
 
     # --- sessions -----------------------------------------------------------------------------
@@ -507,7 +508,9 @@ class Seller:
     def _accepts_rates(self, run: SoldRun, ware: Ware, data: bytes) -> bool:
         """Whether a call names the ware's rates, or those for all the cores that it reserves.
         Buyers of release 0.3.0 always name the rates of one core."""
-        if run.rates == ware.rates and not run.is_stored:
+        if stored := self._wares.find_stored(run.capability):
+            return stored.accepts_rates(run.customer.buyer, ware.rates, run.rates, data)
+        if run.rates == ware.rates:
             return True
         try:
             cores = read_head(data).cores if self._wares.is_timed(run.capability) else 1

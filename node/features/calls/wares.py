@@ -22,7 +22,7 @@ from node.place import NodeContext
 from node.work.context import Emit, RunContext
 from node.work.executor import ExecutorClosed, Failed
 from protocols.agents.strategies import KIB, MIB, Cost
-from protocols.calls.messages import Capacity, Failure, ModelLoad
+from protocols.calls.messages import Capacity, Failure, ModelLoad, RunBid
 from protocols.calls.metering import ByteMeter
 from protocols.calls.rates import MICRO, RATE_MAX, Rates
 from protocols.genesis import PPM
@@ -220,6 +220,13 @@ class StoredWare(ABC):
     @abstractmethod
     def make_ware(self, timed: Ware) -> Ware | str:
         """The ware, with the price and the buyers of a `timed` one; or why it is not for sale."""
+
+    @abstractmethod
+    def make_bid(self, buyer: bytes, posted: Rates) -> RunBid: ...
+
+    @abstractmethod
+    def accepts_rates(self, buyer: bytes, posted: Rates, named: Rates, data: bytes) -> bool:
+        """Whether a call with this input may have the rates that it has `named`."""
 
 
 class Wares:

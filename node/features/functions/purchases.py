@@ -76,6 +76,7 @@ class Purchase:
     market: Market | None = None
     """Set for a ware other than functions. The caller then checks the price, and the run never
     moves to another seller."""
+    rates: Rates | None = None
     allowance_ms: int = 0
     paid: Paid | None = None
     bought: BoughtRun | None = None
@@ -184,7 +185,7 @@ class Purchases:
             job=job,
             payer=self._buyer.runs.make_payer(ASKER.get(), job, purchase.seller),
             seller=purchase.seller,
-            rates=rates.scale_to_cores(cores),
+            rates=(purchase.rates or rates).scale_to_cores(cores),
             size=len(purchase.data),
             asked_ms=asked_ms,
             least_ms=min(max(purchase.least_ms, ALLOWANCE_MS_MIN), asked_ms),
@@ -211,6 +212,7 @@ class Purchases:
             seller=purchase.seller,
             on_paid=partial(setattr, purchase, "paid"),
             cores=cores,
+            rates=purchase.rates,
             payer=claim.payer,
             run=purchase.bought if claim.is_paid_as_it_runs else None,
             on_notice=purchase.on_notice,

@@ -14,6 +14,7 @@ import trio
 from msgspec.structs import replace
 
 from crdt.facts.resources import Needs
+from crdt.reputation import PPM
 from econode.runtime.function_call import CAPABILITY
 from identity.keys import compute_peer_id
 from node.features.calls.buyer import Buyer
@@ -35,6 +36,7 @@ from node.services.trading import describe_trading
 from protocols.calls.rates import MICRO, Rates
 from protocols.calls.routing import SellerRecord
 from protocols.calls.timed import compute_functions_id
+from protocols.runs import award
 
 QUOTED_SELLERS_MAX, LISTED_MAX = 16, 256
 """The most sellers that are asked for quotes, and the most that are listed."""
@@ -56,11 +58,17 @@ def rank_sellers(
     """Sort and number the sellers, the best first. Those without slots or avoided come last."""
     now_ms = read_trio_ms()
 
-    def sort_key(key: bytes) -> tuple[bool, bool, int, bytes]:
+    def sort_key(key: bytes) -> tuple[bool, bool, float, bytes]:
         seller = sellers[key]
         record = market.records.get(key) or SellerRecord(key)
-        rank = record.rank(round(seller.rate * MICRO), now_ms)
-        return not seller.slots, seller.avoided, rank, key
+        demand = award.Demand(cores=1)
+        offer = award.Offer(
+            seller.rate,
+            wait_s=demand.core_s * (record.estimate_finish_ppm(now_ms) - PPM) / PPM,
+            reputation=record.score_ppm / PPM,
+            loss=record.loss_ppm / PPM,
+        )
+        return not seller.slots, seller.avoided, award.compute_score(offer, demand), key
 
     ordered = sorted(sellers, key=sort_key)
     return tuple(replace(sellers[key], rank=rank) for rank, key in enumerate(ordered))

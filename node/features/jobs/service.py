@@ -275,6 +275,9 @@ class Jobs:
     def find(self, id_: bytes) -> Job | None:
         return self._jobs.get(id_)
 
+    def list_newest(self) -> Iterable[Job]:
+        return reversed(self._jobs.values())
+
     def get_run(self, run: str) -> Job:
         """The job whose current attempt has the id `run`. Raises Problem."""
         if run not in self._runs:

@@ -97,6 +97,8 @@ class JobRecord(msgspec.Struct):
     notes: tuple[str, ...] = ()
     """The last report's notes. Release 0.3.0 could not read a `report` that contains them."""
     command: JobCommand | None = None
+    core_ms: int = 0
+    """The core time of a command that has succeeded."""
     is_detached: bool = False
     is_fetched: bool = False
 

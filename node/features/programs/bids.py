@@ -2,9 +2,11 @@
 
 import re
 from statistics import median_low
+from typing import NamedTuple
 
 import trio
 
+from crdt.reputation import PPM
 from econode.runtime.function_call import CAPABILITY
 from identity.keys import compute_peer_id, parse_peer_id
 from node.features.calls.buyer import Buyer
@@ -14,6 +16,7 @@ from node.features.calls.wire import Wire
 from node.features.functions.sellers import QUOTED_SELLERS_MAX, RATE_FACTOR
 from node.features.listings.service import Listings
 from node.features.names.service import Naming
+from node.features.programs.experience import Experience
 from node.features.programs.schemas import CommandBid, CommandBids
 from node.machine.beat import read_trio_ms
 from node.place import NodeContext
@@ -21,11 +24,23 @@ from protocols.calls.messages import Ask
 from protocols.calls.rates import MICRO
 from protocols.calls.routing import SellerRecord
 from protocols.programs.messages import WARE
+from protocols.runs.award import find_wait_s
 
 _POLL_SECONDS = 0.005
 _REPLY_SECONDS = 2.0
 _RECONNECT_SECONDS = 20.0
 _RETRY_SECONDS = 0.2
+_UNSTATED_WAIT_SECONDS = 3_600
+"""The assumed wait at a busy seller that states none."""
+
+
+class Wish(NamedTuple):
+    """The command for which bids are asked."""
+
+    cores: int = 1
+    is_urgent: bool = False
+    name: str = ""
+    folder: str = ""
 
 
 class Bids:
@@ -65,7 +80,9 @@ class Bids:
         """The sellers that this node would ask."""
         return list(filter(self._buyer.scout.allows, self._list_sellers()))[:QUOTED_SELLERS_MAX]
 
-    async def collect(self, only_seller: bytes | None = None) -> CommandBids:
+    async def collect(
+        self, only_seller: bytes | None = None, wish: Wish | None = None
+    ) -> CommandBids:
         """Get the bids of all sellers, or only of the one given. Raises Problem."""
         require_tabs(self._node.main, "commands can be paid")
         await self._buyer.refresh_market(is_known=WARE in self._buyer.markets)
@@ -73,7 +90,7 @@ class Bids:
         connected = set(filter(self._wire.can_reach, self._list_sellers()))
         deadline = trio.current_time() + _RECONNECT_SECONDS
         while True:
-            result = await self._ask_once(only_seller)
+            result = await self._ask_once(only_seller, wish or Wish())
             # After a network change or a suspend, only a request reveals a dead connection.
             has_lost_connection = any(
                 bid.obstacle == UNREACHED and parse_peer_id(bid.peer) in connected
@@ -84,7 +101,7 @@ class Bids:
                 return result
             await trio.sleep(_RETRY_SECONDS)
 
-    async def _ask_once(self, only_seller: bytes | None) -> CommandBids:
+    async def _ask_once(self, only_seller: bytes | None, wish: Wish) -> CommandBids:
         market = self.get_market()
         if market.is_asking:  # an earlier round still waits for absent sellers
             for seller in filter(self._wire.can_reach, market.invited):
@@ -98,7 +115,11 @@ class Bids:
             await trio.sleep(_POLL_SECONDS)
         names = self._node.services[Naming].list_shown()
         asked = (seller for seller in market.invited if only_seller in (None, seller))
-        return CommandBids(tuple(self._make_bid(market.records[seller], names) for seller in asked))
+        experience = self._node.services[Experience]
+        speeds = experience.learn_speeds()
+        demand = experience.estimate_demand(wish.name, wish.folder, speeds)
+        bids = (self._make_bid(market.records[seller], names, speeds, wish) for seller in asked)
+        return CommandBids(tuple(bids), demand.core_s, demand.cores)
 
     def _should_keep_waiting(
         self, market: Market, only_seller: bytes | None, waited_s: float
@@ -120,28 +141,46 @@ class Bids:
             return record.note or "it has not quoted a price"
         if rates.per_call or rates.per_input:
             return ABOVE_POSTED
-        median_price = median_low(self._read_prices().values() or [0])
-        rate_max = (RATE_FACTOR * median_price + 999) // 1_000  # per millisecond, rounded up
-        if rates.per_output > rate_max:
+        if (quote.bid.rate if quote.bid else rates.per_output) > self.compute_rate_max():
             return f"it asks more than {RATE_FACTOR} times the usual price of a second"
         return ""
 
-    def _make_bid(self, record: SellerRecord, names: dict[str, str]) -> CommandBid:
+    def compute_rate_max(self) -> int:
+        median_price = median_low(self._read_prices().values() or [0])
+        return (RATE_FACTOR * median_price + 999) // 1_000  # per millisecond, rounded up
+
+    def _make_bid(
+        self, record: SellerRecord, names: dict[str, str], speeds: dict[str, float], wish: Wish
+    ) -> CommandBid:
         peer = compute_peer_id(record.seller)
         obstacle = self.find_obstacle(record)
         if obstacle or not (record.rates and record.quote and record.quote.capacity):
             return CommandBid(peer, names.get(peer), obstacle or "it has not stated its cores")
         resources = self._node.services[Listings].find_resources(record.seller)
+        free_cores = idle_cores = min(record.slots, record.quote.capacity.free_slots)
+        rate = record.rates.per_output
+        wait_s = 0 if free_cores >= wish.cores else _UNSTATED_WAIT_SECONDS
+        if bid := record.quote.bid:
+            rate = bid.rate
+            idle_cores = min(free_cores, bid.idle_cores)
+            # A bid leaves out functions and tasks, which mostly end within a minute.
+            wait_s = find_wait_s(bid, wish.cores, wish.is_urgent) or min(wait_s, 60)
         return CommandBid(
             peer,
             names.get(peer),
             obstacle="",
             cores=record.slots,
-            free_cores=min(record.slots, record.quote.capacity.free_slots),
+            free_cores=free_cores,
             memory_bytes=resources.memory_bytes if resources else 0,
-            rate=record.rates.per_output * 1_000 / MICRO,
-            rank=float(record.rank(record.rates.per_output, read_trio_ms())),
+            rate=rate * 1_000 / MICRO,
+            rank=float(record.rank(rate, read_trio_ms())),
             machine=self._read_machine(record.seller),
+            idle_cores=idle_cores,
+            wait_s=wait_s,
+            speed=speeds.get(peer, 1.0),
+            reputation=record.score_ppm / PPM,
+            loss=record.loss_ppm / PPM,
+            bytes_per_s=self._node.transport.estimate_speed(record.seller),
         )
 
     def _read_machine(self, seller: bytes) -> str:

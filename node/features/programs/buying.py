@@ -26,6 +26,7 @@ from node.features.jobs.service import Jobs
 from node.features.jobs.store import Job
 from node.features.programs.bids import Bids
 from node.features.programs.channel import Channel
+from node.features.programs.experience import Experience
 from node.features.programs.schemas import CommandLog, JobCover
 from node.features.runs.cover import RunCover
 from node.machine.beat import await_beat
@@ -33,9 +34,12 @@ from node.place import NodeContext
 from node.problem import Problem
 from node.service_set import ServiceSet
 from node.text.terminal import TerminalFilter
+from protocols.calls.rates import Rates
 from protocols.programs import messages
 from protocols.programs.messages import WARE, Fetched, Order, Outcome, Poll, Progress
+from protocols.runs.messages import Tally
 from protocols.runs.states import RunState
+from protocols.runs.urgency import raise_rate
 
 _STAY_CONNECTED_SECONDS = 300.0
 _LOG_TIMEOUT_SECONDS = 3.0
@@ -57,6 +61,7 @@ class CommandPurchases:
         self._jobs = node.services[Jobs]
         self._buyer = node.services[Buyer]
         self._purchases = node.services[Purchases]
+        self._experience = node.services[Experience]
         self._asked_at: dict[bytes, float] = {}
 
     async def run(self) -> None:
@@ -79,8 +84,9 @@ class CommandPurchases:
             receipt = await self._buyer.resume(run, lambda _: None)
             outcome = _decode_outcome(receipt.pieces if receipt else [])
         except Problem as problem:
-            outcome = Outcome(failure=problem.detail)
+            outcome = Outcome(failure=problem.detail, is_lost=problem.type == "seller-failed")
         if (job := self._jobs.find(run.job)) is not None:
+            self._experience.note_outcome(job, run.seller, outcome, run.paid)
             self._record_outcome(job, run.seller, outcome)
         self._buyer.runs.finish(run, 0)
 
@@ -104,7 +110,11 @@ class CommandPurchases:
             if not (purchase.is_kept or self._buyer.runs.is_stopping):
                 self._record_outcome(job, purchase.seller, Outcome(failure="it was interrupted"))
             raise
-        self._record_outcome(job, purchase.seller, _decode_outcome(pieces))
+        outcome = _decode_outcome(pieces)
+        self._experience.note_outcome(job, purchase.seller, outcome, purchase.read_bill()[0])
+        has_moved = job.record.command is not None and outcome.tally == Tally()
+        if not has_moved:
+            self._record_outcome(job, purchase.seller, outcome)
         return pieces
 
     def finish(self, purchase: Purchase, output_bytes: int | None) -> None:
@@ -112,7 +122,7 @@ class CommandPurchases:
 
     async def _check_and_record_order(self, purchase: Purchase, job: Job) -> None:
         try:
-            _, (item,) = decode_input(purchase.data)
+            head, (item,) = decode_input(purchase.data)
             order: Order = messages.decode(item, Order)
         except (InvalidPack, InvalidBytes, ValueError) as error:
             raise Problem("invalid-request", f"the order cannot be read: {error}") from None
@@ -125,6 +135,13 @@ class CommandPurchases:
             obstacle = fresh_bids[0].obstacle if fresh_bids else UNREACHED
             if obstacle:
                 raise Problem("seller-failed", obstacle, status=502)
+        if order.rate is not None:
+            if order.rate > bids.compute_rate_max():
+                raise Problem("too-dear", "the order's rate is far above the usual", status=403)
+            purchase.rates = Rates(0, 0, raise_rate(order.rate, order.bid))
+        if not (order.is_one_of_many or order.gpus != 0 or head.memory_bytes):  # bids are on cores
+            cores = 1 if order.borrows else head.cores
+            self._experience.expect_start(job, records[purchase.seller], cores)
         if not order.is_one_of_many:
             folder = order.path.decode(errors="replace")
             peer = compute_peer_id(purchase.seller)
@@ -198,5 +215,7 @@ def _decode_outcome(pieces: list[bytes]) -> Outcome:
     try:
         outcome: Outcome = messages.decode(b"".join(pieces), Outcome)
     except InvalidBytes:
-        return Outcome(failure="the seller has lost the command, probably by a restart")
+        return Outcome(
+            failure="the seller has lost the command, probably by a restart", is_lost=True
+        )
     return outcome

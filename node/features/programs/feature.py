@@ -6,6 +6,7 @@ from node.features.programs import routes
 from node.features.programs.bids import Bids
 from node.features.programs.buying import CommandPurchases, serve_line
 from node.features.programs.channel import Channel
+from node.features.programs.experience import Experience
 from node.features.programs.handlers import CommandHandlers
 from node.features.programs.queues import QueueViews
 from node.features.programs.rights import ContainerRights
@@ -23,6 +24,7 @@ FEATURE = Feature(
         CommandRunner,
         CommandSales,
         CommandServer,
+        Experience,
         Bids,
         CommandPurchases,
         QueueViews,

@@ -8,7 +8,7 @@ from node.api.bodies import answer
 from node.api.checks import Prefix
 from node.api.handlers.base import Handlers, handles
 from node.features.programs import routes
-from node.features.programs.bids import Bids
+from node.features.programs.bids import Bids, Wish
 from node.features.programs.buying import CommandPurchases
 from node.features.programs.queues import QueueViews
 from node.schemas.peer_ids import read_peer_id
@@ -16,6 +16,10 @@ from node.schemas.peer_ids import read_peer_id
 _Seller = Annotated[
     str | None, Query(min_length=1, max_length=64, description="The only PeerId to ask.")
 ]
+_Cores = Annotated[int, Query(ge=1, le=512, description="The cores that it reserves.")]
+_Urgent = Annotated[bool, Query(description="Whether it will bid for the next turn.")]
+_Name = Annotated[str, Query(max_length=100, description="The name of its job.")]
+_Folder = Annotated[str, Query(max_length=4_096, description="The folder in which it starts.")]
 _Local = Annotated[bool, Query(description="Ask no partner.")]
 
 
@@ -23,10 +27,18 @@ class CommandHandlers(Handlers):
     """Handles the HTTP requests about commands."""
 
     @handles(routes.BIDS)
-    async def _list_bids(self, seller: _Seller = None) -> Response:
+    async def _list_bids(
+        self,
+        seller: _Seller = None,
+        cores: _Cores = 1,
+        urgent: _Urgent = False,
+        name: _Name = "",
+        folder: _Folder = "",
+    ) -> Response:
         """Ask the sellers whether they take a command now, and at which price."""
         only_seller = read_peer_id(seller, "seller") if seller else None
-        return answer(await self._node.services[Bids].collect(only_seller))
+        wish = Wish(cores, urgent, name, folder)
+        return answer(await self._node.services[Bids].collect(only_seller, wish))
 
     @handles(routes.LOG)
     async def _show_log(self, prefix: Prefix) -> Response:

@@ -1,5 +1,6 @@
 """Executes a command whose turn has come: builds its environment, and runs it in a container."""
 
+import errno
 import os
 import secrets
 from contextlib import ExitStack, suppress
@@ -37,6 +38,7 @@ from protocols.runs.messages import Member
 
 TOO_LARGE = "the command needs more cores, memory or GPUs than it shares"
 _REVOKED = "its owner has withdrawn a right that the command had"
+_MACHINE_FAULTS = (errno.EIO, errno.ENOSPC, errno.EROFS)
 _to_thread = trio.to_thread.run_sync
 
 
@@ -109,7 +111,9 @@ class CommandRunner:
         except (RunFailed, InvalidBytes) as error:
             return _make_failure(str(getattr(error, "detail", error)))
         except OSError as error:
-            return _make_failure(f"the seller cannot run it: {error.strerror}")
+            return _make_failure(
+                f"the seller cannot run it: {error.strerror}", error.errno in _MACHINE_FAULTS
+            )
         finally:
             del self._grants[attempt]
 
@@ -242,6 +246,6 @@ class CommandRunner:
         return Outcome(failure=streams.failure) if streams.failure else outcome
 
 
-def _make_failure(text: str) -> Outcome:
+def _make_failure(text: str, is_lost: bool = False) -> Outcome:
     """An outcome that can be stored, even if the text quotes a buyer's file name."""
-    return Outcome(failure=text.encode(errors="replace").decode()[:2_000])
+    return Outcome(failure=text.encode(errors="replace").decode()[:2_000], is_lost=is_lost)

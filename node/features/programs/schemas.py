@@ -7,7 +7,11 @@ from node.schemas.answer import Answer
 class CommandBid(Answer, frozen=True):
     """A seller's quote for commands. `rate` is in credits for a second on one core, and `rank` is
     lower for a better seller. If it takes no command now, `obstacle` says why. `machine` is its
-    processor architecture."""
+    processor architecture.
+
+    `wait_s` is its estimate of the time until the start. `speed` is learnt from this account's
+    runs. `reputation` is its score, and `loss` the share of lost or late runs; both from 0 to 1.
+    """
 
     peer: str
     name: str | None
@@ -18,12 +22,23 @@ class CommandBid(Answer, frozen=True):
     rate: float = 0.0
     rank: float = 0.0
     machine: str = ""
+    idle_cores: int = 0
+    wait_s: int = 0
+    speed: float = 1.0
+    reputation: float = 0.0
+    loss: float = 0.0
+    bytes_per_s: int = 0
 
 
 class CommandBids(Answer, frozen=True):
-    """The quotes of the sellers that share their machines."""
+    """The quotes of the sellers that share their machines.
+
+    `core_s` and `busy_cores` estimate the named command's size, by its last run.
+    """
 
     bids: tuple[CommandBid, ...]
+    core_s: float = 0.0
+    busy_cores: float = 1.0
 
 
 class CommandLog(Answer, frozen=True):

@@ -229,7 +229,13 @@ class CommandServer:
         outcome = command.record.outcome if is_last and command.state.is_over else None
         if outcome is not None:
             outcome = replace(outcome, leftovers=command.record.leftovers)
-        return Progress(True, self._sales.explain_wait(command), log, outcome)
+        return Progress(
+            True,
+            self._sales.explain_wait(command),
+            log,
+            outcome,
+            is_queued=command.state is RunState.QUEUED,
+        )
 
     async def _handle_input(self, space: Space, command: HostedRun, request: Input) -> Done:
         with trio.move_on_after(_INPUT_WAIT_SECONDS) as waiting:

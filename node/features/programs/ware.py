@@ -21,17 +21,20 @@ from node.features.calls.wares import CallFailed, StoredWare, Ware, Work
 from node.features.programs.rights import LOST_MACHINE, ContainerRights
 from node.features.programs.running import TOO_LARGE, CommandRunner
 from node.features.programs.storage import COMMANDS_MAX, CommandStorage, Space
+from node.features.runs.pricing import Pricing
 from node.features.runs.records import RunRecord, SaleRecord
 from node.features.runs.sale import Sale
 from node.features.runs.selling import DRAINING, Sales
 from node.features.runs.store import RunStore
 from node.machine.clock import read_clock_ms, read_elapsed_ms
 from node.place import NodeContext
+from protocols.calls.messages import RunBid
 from protocols.calls.rates import Rates
 from protocols.calls.timed import TimeMeter
 from protocols.programs import manifest, messages
 from protocols.programs.messages import REVISION_OF_QUEUE, WARE, Order, Outcome
 from protocols.runs.messages import NAME_CHARS_MAX, Add
+from protocols.runs.urgency import NO_BID, RESERVE, raise_rate
 
 _NOT_AGREED = "its owner has not agreed to run commands, and can by `econode share --commands`"
 _to_thread = trio.to_thread.run_sync
@@ -79,6 +82,21 @@ class CommandSales(StoredWare):
             return DRAINING
         cores = self._offers.resources.cores
         return self._rights.obstacle or _CommandWare(timed, cores, self._sell)
+
+    def make_bid(self, buyer: bytes, posted: Rates) -> RunBid:
+        group = self._sales.find_group(buyer)
+        return self._node.services[Pricing].make_bid(buyer, group, posted.per_output)
+
+    def accepts_rates(self, buyer: bytes, posted: Rates, named: Rates, data: bytes) -> bool:
+        try:
+            head, (item,) = decode_input(data)
+            order: Order = messages.decode(item, Order)
+        except (InvalidPack, InvalidBytes, ValueError):
+            return True  # `_sell` rejects it, and names the cause
+        rate = posted.per_output if order.rate is None else order.rate
+        if named != Rates(0, 0, raise_rate(rate, order.bid)).scale_to_cores(head.cores):
+            return False
+        return self._node.services[Pricing].accepts(buyer, rate, posted.per_output)
 
     async def _sell(self, work: Work) -> None:
         await trio.lowlevel.checkpoint_if_cancelled()
@@ -157,6 +175,8 @@ class CommandSales(StoredWare):
         borrows = order.borrows and not order.is_array
         cores = 1 if borrows else min(order.cores or width, width)
         words = (word[:NAME_CHARS_MAX].decode(errors="replace") for word in order.argv[:100])
+        terms = call.read_terms()
+        may_bid = terms.rates.per_output or call.buyer in self._node.own_machines
         return SaleRecord(
             job=order.job,
             command=replace_unprintable(shlex.join(words)[:NAME_CHARS_MAX]),
@@ -164,7 +184,8 @@ class CommandSales(StoredWare):
             manifest=order.manifests[0],
             included=order.included,
             created_ms=read_clock_ms(),
-            terms=call.read_terms(),
+            terms=terms,
+            bid=order.bid if may_bid and order.bid >= RESERVE else NO_BID,
             width=width,
             needs=(head.memory_bytes, cores, self._count_gpus(call.buyer, order)),
             borrows=borrows,

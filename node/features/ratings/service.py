@@ -5,6 +5,7 @@ import trio
 from crdt.direct_reputation import SUMMARY_ADDRESS, WorkSummary, WorkTally
 from crdt.items import Data
 from crdt.replica import ReplicaFull
+from crdt.reputation import Masses
 from identity import schema
 from node.features.calls.roles import Rater
 from node.machine.clock import read_clock_ms
@@ -30,8 +31,8 @@ class Ratings(Rater):
         self._urgent = trio.Event()
         self._warning = ""
 
-    def read_score(self, seller: bytes) -> int:
-        return self._scores.read_score(seller)
+    def read_masses(self, seller: bytes) -> Masses:
+        return self._scores.list_masses().get(seller, Masses())
 
     def note_wrong(self, seller: bytes) -> None:
         """Count a result of the seller that a check has outvoted."""

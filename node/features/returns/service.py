@@ -15,6 +15,7 @@ from identity.errors import EconodeError
 from identity.keys import compute_peer_id
 from identity.schema import U63, U63_MAX, Key
 from node.features.returns.schemas import DailyShare, Returns, Surplus
+from node.features.runs.selling import Sales
 from node.home.credits import choose_return_ppm
 from node.machine.json_files import read_json, write_json
 from node.place import NodeContext
@@ -22,6 +23,7 @@ from node.problem import Problem
 from node.services.orders import order, require_rules
 from node.services.trading import describe_trading
 from protocols.agents import returns
+from protocols.calls.rates import MICRO
 from protocols.named_rules import SINCE
 
 FILE = "returns.json"
@@ -79,7 +81,7 @@ class ReturnFlow:
         async with self._lock:
             record = await self._count(self._read())
         books = self._node.main.chain.state.books
-        surpluses = returns.compute_surpluses(books, self._me, dict(record.earned))
+        surpluses = returns.compute_surpluses(books, self._me, self._list_returnable(record))
         rows = (
             Surplus(compute_peer_id(key), credits, returns.count_returned(books, self._me, key))
             for key, credits in sorted(surpluses.items(), key=lambda pair: -pair[1])
@@ -114,12 +116,17 @@ class ReturnFlow:
             today = self._estimate_today()
             days = 0 if record.day is None else today - record.day
             books = place.chain.state.books
-            due = returns.plan_returns(books, self._me, dict(record.earned), share, days)
+            due = returns.plan_returns(books, self._me, self._list_returnable(record), share, days)
             # The day is stored first: a crash then delays returns, and never doubles them.
             if (record := replace(record, day=today)) != stored:
                 await self._write(record)
         for payment in due:
             await order(place, payment)
+
+    def _list_returnable(self, record: _File) -> dict[bytes, int]:
+        """The earnings without the price of urgent turns. Otherwise bids would cost nothing."""
+        surcharges = self._node.services[Sales].count_surcharges()
+        return {key: credits - surcharges[key] // MICRO for key, credits in record.earned}
 
     async def _count(self, record: _File) -> _File:
         """The record with the earnings up to the end of the log."""

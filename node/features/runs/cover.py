@@ -106,6 +106,8 @@ class RunCover:
         rates = [run.rates.per_output for run in runs if _needs_cover(run)]
         record = self._find_record(seller)
         machine_rate = record.slots * record.rates.per_output if record and record.rates else 0
+        if record and record.quote and record.quote.bid:
+            machine_rate = max(machine_rate, record.slots * record.quote.bid.rate)
         return min(sum(rates), max([machine_rate, *rates]))
 
     def _sum_prices(self, runs: list[BoughtRun], ms_max: float) -> int:

@@ -2,7 +2,8 @@
 
 from node.feature import Feature
 from node.features.runs.cover import RunCover
+from node.features.runs.pricing import Pricing
 from node.features.runs.selling import Sales
 from node.features.runs.store import open_store
 
-FEATURE = Feature(per_node=(open_store, Sales, RunCover), works_light=True)
+FEATURE = Feature(per_node=(open_store, Sales, Pricing, RunCover), works_light=True)

@@ -6,6 +6,7 @@ from crdt.facts.resources import Amounts
 from node.features.calls.stored_calls import CallTerms
 from protocols.programs.messages import Leftovers, Outcome
 from protocols.runs.states import RunState
+from protocols.runs.urgency import NO_BID
 
 
 class RunRecord(msgspec.Struct):
@@ -53,6 +54,7 @@ class SaleRecord(msgspec.Struct, kw_only=True):
     width: int
     """The number of cores for which the call's rate is."""
     needs: Amounts
+    bid: int = NO_BID
     borrows: bool = False
     may_retry: bool = False
     is_array: bool = False
@@ -61,6 +63,9 @@ class SaleRecord(msgspec.Struct, kw_only=True):
     """Whether the buyer may still add commands."""
     core_s: float = 0.0
     """The billable core-seconds of all its commands."""
+    surcharge_core_s: float = 0.0
+    """The price of their turns, as further core-seconds."""
+    has_lost_run: bool = False
     ran_s: float = 0.0
     done: int = 0
     failed: int = 0

@@ -27,6 +27,7 @@ from protocols.programs.messages import Outcome
 from protocols.runs.messages import QueueEntry, Tally
 from protocols.runs.queue import Claim, Obstacle
 from protocols.runs.states import RunState, choose_after_stop
+from protocols.runs.urgency import NO_BID
 
 NODE_STOPPED = "the seller's node has stopped during the command"
 WITHDRAWN = Outcome(failure="it was withdrawn before its start")
@@ -111,7 +112,17 @@ class Sale:
     def read_ms(self) -> int:
         for attempt in self._attempts.values():
             self._count_cost(attempt)
-        return math.ceil(1_000 * self.record.core_s / self.record.width)
+        return self._to_billed_ms(self.record.core_s + self.record.surcharge_core_s)
+
+    def _to_billed_ms(self, core_s: float) -> int:
+        return math.ceil(1_000 * core_s * NO_BID / self.record.bid / self.record.width)
+
+    def count_surcharge(self) -> int:
+        """The part of the payments that was for turns, in millionths of a credit."""
+        terms = self.call.read_terms()
+        return min(
+            terms.paid, terms.rates.per_output * self._to_billed_ms(self.record.surcharge_core_s)
+        )
 
     def set_frozen(self, cause: str, is_frozen: bool) -> None:
         """Stop or continue for want of payment. Frozen runs give up their cores."""
@@ -126,6 +137,7 @@ class Sale:
         ran_s, core_s = attempt.take_cost(self.record.width)
         self.record.ran_s += ran_s
         self.record.core_s += core_s
+        self.record.surcharge_core_s += core_s * (attempt.claim.price - NO_BID) / NO_BID
 
     # --- waiting ----------------------------------------------------------------------------------
 
@@ -142,12 +154,17 @@ class Sale:
             outcome = run.record.outcome or record.outcome
             state = choose_after_stop(run.state, run.record.starts, record.may_retry)
             if outcome or state is RunState.ENDED:
-                self._end(run, outcome or Outcome(failure=NODE_STOPPED))
+                self._end(run, outcome or Outcome(failure=NODE_STOPPED, is_lost=True))
                 continue
             if run.state is not RunState.QUEUED:
                 run.change_state(RunState.QUEUED)
             self._waiting[run] = Claim(
-                self._group, record.needs, record.borrows, may_suspend=True, is_bulk=record.is_bulk
+                self._group,
+                record.needs,
+                record.borrows,
+                may_suspend=True,
+                is_bulk=record.is_bulk,
+                bid=record.bid,
             )
         if self._is_queueing:
             self._enqueue([run for run in runs if run in self._waiting])
@@ -216,7 +233,13 @@ class Sale:
                     self.stop(_CANCELLED, 0)
         record = self.record
         outcome = record.outcome or Outcome(exit_code=1 if record.failed else 0)
-        return Outcome(outcome.exit_code, outcome.failure, tally=self.tally())
+        return Outcome(
+            outcome.exit_code,
+            outcome.failure,
+            tally=self.tally(),
+            core_ms=max(0, round(1_000 * record.core_s)),
+            is_lost=record.has_lost_run,
+        )
 
     def _on_decision(self, run: HostedRun) -> None:
         """The queue has given cores to a run, or has taken them."""
@@ -248,6 +271,7 @@ class Sale:
     def _end(self, run: HostedRun, outcome: Outcome) -> None:
         run.end(outcome)
         record = self.record
+        record.has_lost_run |= outcome.is_lost
         if outcome.exit_code == 0:
             record.done += 1
         elif outcome != WITHDRAWN:

@@ -1,6 +1,6 @@
 """All sales and runs of this machine: accepts them, restores them at a start, and lists them."""
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import partial
@@ -45,6 +45,7 @@ class Sales:
         self._sales: dict[tuple[bytes, bytes], Sale] = {}
         self.runs = defaultdict[bytes, dict[bytes, HostedRun]](dict)
         self.arrival = trio.Event()
+        self._past_surcharges = Counter[bytes]()
         self._drains_until = self._use_saved_at = -inf
 
     @property
@@ -62,6 +63,19 @@ class Sales:
     def list_unfinished(self) -> list[Sale]:
         return [sale for sale in self._sales.values() if not sale.is_over]
 
+    def find_group(self, buyer: bytes) -> bytes:
+        """The account under which the queue counts a buyer's use."""
+        if buyer in self._node.own_machines:
+            return self._node.key.public
+        return self._node.services[Blocking].find_guest(buyer)
+
+    def count_surcharges(self) -> Counter[bytes]:
+        """What each buyer has ever paid for its turns here, in millionths of a credit."""
+        surcharges = self._past_surcharges.copy()
+        for sale in self._sales.values():
+            surcharges[sale.call.buyer] += sale.count_surcharge()
+        return surcharges
+
     # --- starting and stopping --------------------------------------------------------------------
 
     async def restore(self, runner: Runner) -> None:
@@ -71,6 +85,8 @@ class Sales:
         stored_sales = await store.read_all("sale", SaleRecord)
         for _, _, use in await store.read_all("use", dict[bytes, float]):
             self._node.executor.admission.queue.use.by_buyer = use
+        for buyer, _, amount in await store.read_all("surcharge", int):
+            self._past_surcharges[buyer] = amount
         if store.is_unreadable:
             return
         by_sale = defaultdict[tuple[bytes, bytes], list[HostedRun]](list)
@@ -155,6 +171,9 @@ class Sales:
                 if not call.is_paid():
                     run.record.is_unpaid = True
                     run.save()
+        if surcharge := sale.count_surcharge():
+            self._past_surcharges[call.buyer] += surcharge
+            self._store.put(("surcharge", call.buyer, b""), self._past_surcharges[call.buyer])
         sale.forget()
         del self._sales[call.buyer, call.id]
 
@@ -182,10 +201,8 @@ class Sales:
         return sale
 
     def _register(self, call: StoredCall, record: SaleRecord, runner: Runner) -> Sale:
-        node = self._node
-        is_own = call.buyer in node.own_machines
-        group = node.key.public if is_own else node.services[Blocking].find_guest(call.buyer)
-        sale = Sale(call, record, group, runner, node.executor, self._store)
+        group = self.find_group(call.buyer)
+        sale = Sale(call, record, group, runner, self._node.executor, self._store)
         sale.set_obstacle("the seller's node is starting")
         call.set_stopwatch(sale)
         self._sales[call.buyer, call.id] = sale

@@ -12,7 +12,6 @@ from crdt.facts import Rejected, TaskTerms
 from devnet.sim.market.crowd import CAPABILITY
 from identity.keys import compute_peer_id
 from node.features.crossings.funding import Funder
-from node.features.crossings.homing import Homing
 from node.features.growth import chooser
 from node.features.growth.chooser import Chooser
 from node.features.growth.grower import Grower
@@ -105,7 +104,7 @@ class Node:
         store = SimpleNamespace(has=lambda _: True, size=lambda _: 0)
         self.blobs = SimpleNamespace(store=SimpleNamespace(store=store))
         funder = SimpleNamespace(is_busy=lambda _: False)
-        self.services = {Funder: funder, Homing: SimpleNamespace()}
+        self.services = {Funder: funder}
         self.services[GrownCommittees] = GrownCommittees(self)
         self.services[Chooser] = Chooser(self)
         named = {place.name: place for place in self.places.values()}
@@ -247,8 +246,8 @@ async def test_a_worker_leaves_a_committee_to_its_strangers_and_takes_the_next(a
         (PEERS[4], Report(other, 1, False)),
     ):
         node.data[key, *REPORT_LOCATION] = encode_load_report(report)
-    assert node.services[Homing].are_credits_reserved(node.grown.id)
+    assert node.grower.needs_credits_in(node.grown.id)
     node.grown.set_members([*PEERS[:4], *node.network.members[:2]])
     await node.live(60)
     assert node.followed[-1:] == [other]
-    assert not node.services[Homing].are_credits_reserved(node.grown.id)
+    assert not node.grower.needs_credits_in(node.grown.id)

@@ -175,9 +175,28 @@ def test_ctrl_c_reaches_the_program_and_a_second_one_kills_it(user):
 
 def test_a_command_waits_for_cores_and_a_killed_one_frees_them(user):
     first, second = user.begin(), user.start("exec", "--cores", "4", "true")
-    assert b"busy" in second.stderr.readline()
+    assert any(b"waits for free cores" in line for line in second.stderr)
     first.kill()
     assert second.wait(60) == 0
+
+
+def test_an_urgent_job_is_next_and_the_rate_follows_the_load(user):
+    first = user.begin()
+    wide = "--cores", "4", "--detach"
+    plain, errors = user.sh("date +%s%N", *wide)
+    assert "for 1,613 credits an hour; it is the only bidder" in errors
+    urgent, errors = user.sh("date +%s%N", "--urgent", *wide)
+    assert "bids 2 times" in errors
+    assert "winning bid" in user.type("job", "show", urgent.strip())[0]
+    first.kill()
+    began = [int(user.type("job", "logs", job.strip(), "-f")[0]) for job in (urgent, plain)]
+    assert began == sorted(began)
+
+
+def test_a_time_limit_is_named_and_lets_the_command_save(user):
+    script = "trap 'echo saved > state.txt; exit' TERM; sleep 999 & wait"
+    errors = user.sh(script, "--time", "1s", code=125)[1]
+    assert ("TERM after 1s" in errors, os.listdir(user.folder)) == (True, ["state.txt"])
 
 
 def test_a_budget_stops_the_command_and_its_files_come(user):
@@ -213,12 +232,17 @@ def test_a_detached_commands_files_come_while_it_runs_and_after_a_crash(lab, use
         other.ask("GET", f"/v1/jobs/{job}/log")
     user.open_gate()
     lab.wait("buyer", has_logged("input"), "get the log")
+    script = "echo x >> n.txt; wc -l < n.txt; [ $(wc -l < n.txt) = 2 ] || sleep 999"
+    retried = user.sh(script, "--detach", "--retry", "--cores", "1")[0].strip()
+    queued = user.sh("cat", "--detach", "--cores", "4", given=b"kept")[0].strip()
+    wait_until(lambda: user.type("job", "logs", retried)[0], "the first start", 60)
     lab.nodes["seller"].kill()
     lab.start("seller")
+    assert [user.type("job", "logs", x, "-f")[0] for x in (retried, queued)] == ["1\n2\n", "kept"]
     assert user.type("job", "logs", job, "-f", code=1)[0] == "begun\nended\ninput"
     user.type("job", "fetch", job)
     assert (user.folder / "last.txt").read_text() == "input"
-    wait_until(lambda: user.read_job()["state"] == "failed", "the job's end", 60)
+    lab.wait("buyer", lambda x: x.ask("GET", f"/v1/jobs/{job}")["state"] == "failed", "see its end")
 
 
 def test_a_cancelled_job_frees_the_seller(user):

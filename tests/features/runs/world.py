@@ -4,6 +4,7 @@ from collections import Counter
 from types import SimpleNamespace
 
 import trio
+from msgspec import UNSET
 
 from crdt.facts.resources import Resources
 from econode.formats.direct_packs import Head, decode_input, encode_input
@@ -54,6 +55,12 @@ class Runner(StoredWare):
 
     def make_ware(self, timed):
         return timed
+
+    def make_bid(self, *_):
+        return UNSET
+
+    def accepts_rates(self, *_):
+        return True
 
     def find_obstacle(self, _):
         return self._lab.obstacle

@@ -1,12 +1,43 @@
 """The commands `econode exec`, and `logs`, `fetch` and `undo` of `econode job`."""
 
-from typing import Annotated
+import re
+from contextlib import suppress
+from typing import Annotated, Any
 
 import typer
 
 from node.commands.common import HomeOption
+from node.commands.group import Verb
 from node.features.jobs.commands import JobArgument
 from node.features.jobs.commands import app as job_app
+
+
+class _ExecVerb(Verb):
+    """Lets --urgent stand without a value, which typer cannot express."""
+
+    def make_parser(self, ctx: Any) -> Any:
+        parser = super().make_parser(ctx)
+        process_option = parser._process_opts
+
+        def complete_option(arg: str, state: Any) -> None:
+            has_number = state.rargs and re.fullmatch(r"-?[\d.,]+x?", state.rargs[0])
+            process_option("--urgent=" if arg == "--urgent" and not has_number else arg, state)
+
+        parser._process_opts = complete_option
+        return parser
+
+
+def _read_bid(text: str) -> int:
+    """The percentage that the value of --urgent stands for."""
+    from protocols.runs.urgency import BID_MAX, NO_BID, RESERVE, USUAL_BID
+
+    with suppress(ValueError):
+        bid = NO_BID * float(text.removesuffix("x")) if text else USUAL_BID
+        if RESERVE <= bid <= BID_MAX:
+            return round(bid)
+    expected = f"a multiple from {RESERVE / NO_BID:g} to {BID_MAX / NO_BID:g}"
+    raise typer.BadParameter(f"expected {expected}, got {text!r}")
+
 
 _Command = Annotated[
     list[str] | None, typer.Argument(metavar="-- COMMAND...", help="The command and its arguments.")
@@ -30,6 +61,14 @@ _Time = Annotated[
 _Retry = Annotated[
     bool,
     typer.Option("--retry", help="After the partner's reboot, begin again with the files so far."),
+]
+_Urgent = Annotated[
+    int | None,
+    typer.Option(
+        metavar="[MULTIPLE]",
+        parser=_read_bid,
+        help="Bid so many times the rate for the next turn. [2]",
+    ),
 ]
 _Env = Annotated[
     list[str] | None, typer.Option(metavar="NAME[=VALUE]", help="Send this environment variable.")
@@ -76,6 +115,7 @@ def _exec(
     gpus: _Gpus = None,
     time: _Time = None,
     retry: _Retry = False,
+    urgent: _Urgent = None,
     env: _Env = None,
     tools: _With = None,
     budget: _Budget = None,
@@ -144,6 +184,7 @@ def _exec(
         gpus=gpus,
         time_limit_s=options.parse_time(time),
         may_retry=retry,
+        bid=urgent or options.Options.bid,
         budget=budget,
         paths=options.list_paths(root, include or [], outputs or []),
         has_fresh_cache=fresh_cache,
@@ -223,7 +264,7 @@ def _undo(job: JobArgument, home: HomeOption = None) -> int:
 
 
 def register(root: typer.Typer) -> None:
-    root.command("exec", context_settings={"allow_interspersed_args": False})(_exec)
+    root.command("exec", cls=_ExecVerb, context_settings={"allow_interspersed_args": False})(_exec)
     job_app.command("logs")(_logs)
     job_app.command("fetch")(_fetch)
     job_app.command("undo")(_undo)

@@ -4,22 +4,19 @@ import os
 import secrets
 import shlex
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from concurrent.futures import Future
 from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any
 
-from econode.pool.termination import start_thread
 from econode.project.filtering import is_environment
 from econode.project.target import Target
-from node.commands.accounts import resolve_recipient
 from node.commands.common import make_printable, shorten
-from node.commands.naming import find_peer, get_noted_home
 from node.commands.sharing_words import format_peer_name
 from node.environments.captured import Captured
 from node.features.jobs import routes as job_routes
 from node.features.jobs.schemas import (
     NAME_CHARS_MAX,
+    NOTES_MAX,
     REASON_CHARS_MAX,
     JobOrder,
     JobReport,
@@ -27,6 +24,7 @@ from node.features.jobs.schemas import (
 )
 from node.features.programs import routes
 from node.features.programs.commands import asking, including, transfer
+from node.features.programs.commands.auction import Auction
 from node.features.programs.commands.display import Meter
 from node.features.programs.commands.environment import Environment, EnvironmentPacker, read_target
 from node.features.programs.commands.link import Link, Seller
@@ -38,6 +36,7 @@ from node.folders.baseline import Baseline, note_unfetched
 from node.folders.consent import Consent
 from node.folders.delivery import Delivery
 from node.folders.held import HeldResults
+from node.folders.history import locate_history
 from node.folders.judging import Run
 from node.folders.placing import UMASK
 from node.folders.project import Project
@@ -46,7 +45,7 @@ from node.folders.shipment import Shipment, pack
 from node.problem import Problem
 from node.schemas.needs import format_memory_size
 from node.text.quantities import DAY_MS, format_count, render_duration
-from protocols.programs.manifest import list_parents
+from protocols.programs.manifest import count_bytes, list_parents
 from protocols.programs.messages import (
     REVISION,
     REVISION_OF_QUEUE,
@@ -56,8 +55,11 @@ from protocols.programs.messages import (
     Order,
     Probe,
 )
+from protocols.runs.urgency import NO_BID
 
 _REVISION_OF_TOOLS = 2
+_SIZE_TOPIC = "size"
+_SIZE_STEP_BYTES = 1 << 20
 _PROBE_SECONDS = 15.0
 _TOO_OLD = "its release is too old for {}; its owner can upgrade"
 _OUTSIDE_INCLUDES = "--include outside the project"
@@ -87,15 +89,17 @@ class Launch:
         self._revisions: dict[str, int] = {}
         self._targets: dict[str, Target] = {}
         self._only_seller: str | None = None
-        self._prefetched_bids: Future[list[CommandBid]] | None = Future()
-        start_thread(self._prefetch_bids, self._prefetched_bids)
+        self._rates: dict[str, int] = {}
+        self._notes: tuple[str, ...] = ()
+        typed_argv = options.typed_argv or options.argv or ["--forget"]
+        name = make_printable(shlex.join(typed_argv))[:NAME_CHARS_MAX]
+        self.auction = Auction(options, link, name, consent.list_sellers())
+        self.auction.project_bytes = self._read_project_bytes()
         self._packer = EnvironmentPacker(options, self.display)
         self._environments: dict[str, Environment] = {}
         self.terms: dict[str, Done] = {}
         """The response of each checked seller to its probe."""
         self._attempt = secrets.token_hex(16)
-        typed_argv = options.typed_argv or options.argv or ["--forget"]
-        name = make_printable(shlex.join(typed_argv))[:NAME_CHARS_MAX]
         order = JobOrder(self._attempt, name, "exec", total=total, budget=options.budget)
         link.job = link.call(job_routes.OPEN, order).id
         self.job = shorten(link.job)
@@ -115,55 +119,30 @@ class Launch:
 
     def report(self, reason: str = "", **counts: Any) -> JobShown:
         report = JobReport(
-            self._attempt, reason=make_printable(reason)[:REASON_CHARS_MAX], **counts
+            self._attempt,
+            reason=make_printable(reason)[:REASON_CHARS_MAX],
+            notes=self._notes,
+            **counts,
         )
         return self.link.call(job_routes.REPORT, report)
 
     # --- sellers ----------------------------------------------------------------------------------
 
-    def _prefetch_bids(self, bids: "Future[list[CommandBid]]") -> None:
-        try:
-            bids.set_result(self._ask_bids())
-        except Exception as error:  # the main thread raises it
-            bids.set_exception(error)
-
     def list_bids(self) -> list[CommandBid]:
         """The bids of the sellers that `--on` allows, the best first."""
-        prefetched = self._prefetched_bids
-        self._prefetched_bids = None
-        known_sellers = self.consent.list_sellers()
+        return self.auction.list_bids()
 
-        def rank(bid: CommandBid) -> tuple[bool, bool, bool, float]:
-            cores = self.options.cores or max(1, bid.free_cores)
-            is_new = bid.peer not in known_sellers
-            return bid.free_cores < cores, bid.rate > 0, is_new, bid.rank / cores
+    def note_award(self, winner: CommandBid) -> None:
+        """Have `econode job show` list the bids."""
+        lines = self.auction.describe_bids(winner)[:NOTES_MAX]
+        self._notes = tuple(make_printable(line)[:REASON_CHARS_MAX] for line in lines)
+        self.report()
 
-        return sorted(prefetched.result() if prefetched else self._ask_bids(), key=rank)
-
-    def _ask_bids(self) -> list[CommandBid]:
-        if (partner := self.options.on) is None:
-            return list(self.link.call(routes.BIDS).bids)
-        nicknamed = find_peer(partner)
-        # This node's own name means a partner with the same host name.
-        if nicknamed != partner and nicknamed != get_noted_home().load_peer_id():
-            partner = nicknamed
-        peer = resolve_recipient(partner, self._fetch_sellers_names)
-        bids = self.link.call(routes.BIDS, seller=peer).bids
-        if matches := [bid for bid in bids if bid.peer == peer]:
-            return matches
-        detail = f"expected one sharing partner named {self.options.on!r}, found 0"
-        remedy = "see `econode status`"
-        if peer is None:
-            sellers = ", ".join(format_peer_name(bid.peer, bid.name) for bid in bids) or "none"
-            remedy = f"name one of these: {sellers}"
-        elif peer != partner:
-            detail = f"{partner!r} has meant {peer} since its first use, which does not share now"
-            remedy += "; if its owner has a new key: econode name set NAME PEERID"
-        raise Problem("no-seller", detail, remedy=remedy)
-
-    def _fetch_sellers_names(self) -> dict[str, str]:
-        bids = self.link.call(routes.BIDS).bids
-        return {bid.peer: (bid.name or "").removeprefix("~") for bid in bids}
+    def _read_project_bytes(self) -> int:
+        """The project's size at its last run. A scan has to wait for the choice of a seller."""
+        roots = (root for root in self.consent.list_roots() if locate_history(root).exists())
+        sizes = (self._open_project(os.fsencode(root)).history.get(_SIZE_TOPIC) for root in roots)
+        return max((int(size) for size in sizes if size), default=0)
 
     def make_seller(self, bid: CommandBid) -> Seller:
         return Seller(self.link, bid.peer, format_peer_name(bid.peer, bid.name))
@@ -188,6 +167,8 @@ class Launch:
         probe = Probe(os.fsencode(needed), self.consent.working_folder, machine, description)
         self._probe(bid, probe)
         self._check_queue_options(seller)
+        if self.has_queue(bid.peer):
+            self._rates[bid.peer] = round(1_000 * bid.rate)
         if not self._revisions[bid.peer] and self.consent.make_scope(()).list_outside_includes():
             raise seller.make_problem(_TOO_OLD.format(_OUTSIDE_INCLUDES))
         if self._revisions[bid.peer] < _REVISION_OF_TOOLS and self.options.tools:
@@ -220,6 +201,7 @@ class Launch:
             "--gpus": options.gpus,
             "--time": options.time_limit_s,
             "--retry": options.may_retry,
+            "--urgent": options.bid > NO_BID,
         }
         for name, value in typed.items():
             if value and not self.has_queue(seller.peer):
@@ -240,6 +222,11 @@ class Launch:
             say(f"{seller.name} sends TERM after {limit} of run time, and kills a minute later")
         elif not self.has_queue(seller.peer):
             say(f"{seller.name} has an older release, which by default kills a command after a day")
+        if self.options.bid > NO_BID and self._rates[seller.peer]:
+            multiple = f"{self.options.bid / NO_BID:g} times the rate"
+            say(f"it bids {multiple} for the next turn, and pays extra only if others wait")
+        elif self.options.bid > NO_BID:
+            say(f"work at {seller.name} is free, so --urgent counts only if that machine is yours")
         if terms.gpus and self.options.gpus is None:
             say(f"a command at {seller.name} gets a GPU, and may wait for it; --gpus 0 declines")
 
@@ -311,6 +298,10 @@ class Launch:
         if asking.confirm(self.display, self.consent, self.shipment, recipients, is_confirmed):
             self._pack(self.consent.find_scope(recipients))
         history = self.shipment.project.history
+        size = count_bytes(b"".join(entry.recipe for entry in self.shipment.entries.values()))
+        if abs(size - self.auction.project_bytes) > _SIZE_STEP_BYTES:
+            history.put(_SIZE_TOPIC, {b"": b"%d" % size})
+            self.auction.project_bytes = size
         new_sellers = {peer.encode() for peer in recipients} - history.read("sellers").keys()
         history.put("sellers", dict.fromkeys(new_sellers, b""))
         if bids:
@@ -407,7 +398,9 @@ class Launch:
             mounts=including.list_mounts(shipment) + environment.mounts,
             zone_rule=zone_rule,
             umask=UMASK & 0o077,
-            gpus=self.options.gpus,
+            gpus=self.options.gpus if self.terms[seller.peer].gpus else 0,
+            rate=self._rates.get(seller.peer),
+            bid=self.options.bid,
             time_limit_s=self.options.time_limit_s,
             may_retry=self.options.may_retry,
             **fields,

@@ -9,6 +9,7 @@ import typer
 
 from node.folders.scope import ExtraKind
 from node.text.quantities import DAY_MS, Unclear, read_duration, read_size
+from protocols.runs.urgency import NO_BID
 
 _MEMORY_BYTES_MIN = 16 << 20
 
@@ -33,6 +34,7 @@ class Options:
     home: Path | None
     gpus: int | None = None
     time_limit_s: int = 0
+    bid: int = NO_BID
     may_retry: bool = False
     tools: Sequence[str] = ()
     """The arguments of --with."""

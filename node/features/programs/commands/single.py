@@ -7,10 +7,10 @@ import stat
 import threading
 import time
 from contextlib import suppress
-from itertools import count
 
 from msgspec.structs import replace
 
+from econode.machine.machine_size import count_cores
 from econode.pool.termination import start_thread
 from node.features.jobs.routes import SHOW
 from node.features.programs.commands import returning, transfer
@@ -24,9 +24,10 @@ from node.folders.project import FileChanged
 from node.problem import Problem
 from node.text.quantities import format_count
 from protocols.programs.messages import BATCH_BYTES, Done, Input, Interrupt, Order
+from protocols.runs.messages import Withdraw, Withdrawn
 
 _BID_SECONDS = 2.0
-_BIDS_BEFORE_QUEUEING = 30
+_CLEARLY_BIGGER = 2
 _OUTPUT_TAIL_BYTES = 32 << 10
 _SCANS_MAX = 3
 _PIPE_SECONDS = 1.0
@@ -37,22 +38,57 @@ _INTERRUPTED = 128 + signal.SIGINT
 def run_single(launch: Launch) -> int:
     """Returns the exit code. Raises Problem."""
     with launch.fail_job_on_error():
-        bid = _choose_bid(launch)
-        launch.prepare([bid])
-        seller = launch.make_seller(bid)
-        borrows = launch.options.cores is None and launch.has_queue(bid.peer)
-        cores = bid.cores if borrows else launch.options.cores or bid.free_cores or bid.cores
-        verb = "runs" if bid.free_cores >= (1 if borrows else cores) else "will run"
-        terms = _describe_terms(bid.rate, cores, borrows)
-        launch.display.print_status(f"job {launch.job} {verb} at {seller.name} {terms}")
-        launch.announce_limits(seller)
-        order = replace(_make_order(launch, seller, *_upload(launch, seller)), borrows=borrows)
-        launch.shipment.baseline.save(launch.shipment.project.history, launch.job)
-    command = RemoteCommand(seller)
-    command.buy(order, cores, launch.options)
+        bid = _choose_bid(launch, launch.list_bids())
+        command, order = _place(launch, bid)
+        while not launch.options.is_detached and (
+            better := _wait_or_withdraw(launch, bid, command)
+        ):
+            bid = better
+            command, order = _place(launch, bid)
     if launch.options.is_detached:
         return _detach(launch, command, order)
     return _run_in_foreground(launch, command, order)
+
+
+def _place(launch: Launch, bid: CommandBid) -> tuple[RemoteCommand, Order]:
+    """Send the project to the winning seller, and order the command."""
+    launch.prepare([bid])
+    seller = launch.make_seller(bid)
+    borrows = launch.options.cores is None and launch.has_queue(bid.peer)
+    cores = bid.cores if borrows else launch.options.cores or bid.free_cores or bid.cores
+    where = f"will run at {seller.name}, which is busy," if bid.wait_s else f"runs at {seller.name}"
+    terms = _describe_terms(bid.rate, cores, borrows)
+    say = launch.display.print_status
+    say(f"job {launch.job} {where} {terms}; {launch.auction.explain_win(bid)}")
+    is_intended = launch.options.on is not None or launch.terms[bid.peer].gpus
+    if not is_intended and (own_cores := count_cores()) >= _CLEARLY_BIGGER * bid.cores:
+        say(f"this machine has {own_cores} cores, and may be quicker than {seller.name}")
+    launch.announce_limits(seller)
+    launch.note_award(bid)
+    order = replace(_make_order(launch, seller, *_upload(launch, seller)), borrows=borrows)
+    launch.shipment.baseline.save(launch.shipment.project.history, launch.job)
+    command = RemoteCommand(seller)
+    command.buy(order, cores, launch.options)
+    return command, order
+
+
+def _wait_or_withdraw(launch: Launch, bid: CommandBid, command: RemoteCommand) -> CommandBid | None:
+    """Wait until the command leaves the queue. Returns the bid for which it was withdrawn."""
+    may_get_rival = launch.options.on is None and (len(launch.auction.bids) > 1 or bid.wait_s)
+    began_s = time.monotonic()
+    while may_get_rival and (progress := command.poll(None)).is_queued:
+        launch.display.print_status_once(f"{command.seller.name}: {progress.phase}")
+        time.sleep(_BID_SECONDS)
+        try:
+            better = _choose_bid(
+                launch, launch.auction.list_better(bid, time.monotonic() - began_s)
+            )
+        except Problem:  # nobody is better, or the own node restarts
+            continue
+        if command.seller.ask(Withdraw((command.run,)), Withdrawn).runs:
+            launch.display.print_status(f"it leaves the queue of {command.seller.name}")
+            return better
+    return None
 
 
 def _describe_terms(rate: float, cores: int, borrows: bool) -> str:
@@ -64,27 +100,16 @@ def _describe_terms(rate: float, cores: int, borrows: bool) -> str:
     return f"on {size}, for {price if rate else 'free'}"
 
 
-def _choose_bid(launch: Launch) -> CommandBid:
-    """The best seller that can run the command. If all are busy, it queues at the best one."""
-    for round_number in count():
-        busy = []
-        problems = []
-        for bid in launch.list_bids():
-            try:
-                launch.check(bid, launch.options.argv[0])
-            except Problem as problem:
-                problems.append(problem)
-                continue
-            if bid.free_cores >= (launch.options.cores or 1):
-                return bid
-            busy.append(bid)
-        if not busy:
-            break
-        who = f"{launch.make_seller(busy[0]).name} is" if len(busy) == 1 else "all partners are"
-        launch.display.print_status_once(f"{who} busy; the command waits for free cores")
-        if len(busy) == 1 or round_number >= _BIDS_BEFORE_QUEUEING:
-            return busy[0]
-        time.sleep(_BID_SECONDS)
+def _choose_bid(launch: Launch, bids: list[CommandBid]) -> CommandBid:
+    """The first of these sellers that can run the command."""
+    problems = []
+    for bid in bids:
+        try:
+            launch.check(bid, launch.options.argv[0])
+        except Problem as problem:
+            problems.append(problem)
+        else:
+            return bid
     raise explain_no_seller(problems, launch.options.argv[0])
 
 

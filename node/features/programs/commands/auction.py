@@ -1,0 +1,166 @@
+"""Asks for the sellers' bids, ranks them by `protocols.runs.award`, and puts that into words."""
+
+import os
+from collections.abc import Collection
+from concurrent.futures import Future
+
+from econode.pool.termination import start_thread
+from node.commands.accounts import resolve_recipient
+from node.commands.naming import find_peer, get_noted_home
+from node.commands.sharing_words import format_peer_name
+from node.features.programs import routes
+from node.features.programs.commands.link import Link
+from node.features.programs.commands.options import Options
+from node.features.programs.schemas import CommandBid
+from node.problem import Problem
+from node.text.quantities import format_count, render_duration
+from protocols.runs import award
+from protocols.runs.award import Demand, Offer
+from protocols.runs.urgency import NO_BID
+
+_SETUP_SECONDS = 20.0
+"""The usual time for which a project's first run at a seller installs packages."""
+_USUAL_BYTES_PER_SECOND = 2_500_000
+
+
+class Auction:
+    """The choice of a seller for one job. `known_sellers` have had the project before.
+
+    Methods raise Problem.
+    """
+
+    def __init__(
+        self, options: Options, link: Link, name: str, known_sellers: Collection[str]
+    ) -> None:
+        self._options = options
+        self._link = link
+        self._name = name
+        self._known_sellers = known_sellers
+        self._demand = Demand()
+        self.project_bytes = 0
+        self.bids: list[CommandBid] = []
+        """The latest result of `list_bids`."""
+        self._prefetched: Future[list[CommandBid]] | None = Future()
+        start_thread(self._prefetch, self._prefetched)
+
+    def _prefetch(self, bids: "Future[list[CommandBid]]") -> None:
+        try:
+            bids.set_result(self._ask_bids())
+        except Exception as error:  # the main thread raises it
+            bids.set_exception(error)
+
+    def list_bids(self) -> list[CommandBid]:
+        """The bids of the sellers that `--on` allows. Those that the project may go to without a
+        question come first, and among them the best."""
+        prefetched = self._prefetched
+        self._prefetched = None
+        bids = prefetched.result() if prefetched else self._ask_bids()
+        self.bids = sorted(bids, key=lambda bid: (not self._is_allowed(bid), self._score(bid)))
+        return self.bids
+
+    def _fetch(self, seller: str | None) -> list[CommandBid]:
+        options = self._options
+        is_urgent = options.bid > NO_BID
+        response = self._link.call(
+            routes.BIDS,
+            seller=seller,
+            cores=options.cores,
+            urgent=is_urgent or None,
+            name=self._name,
+            folder=os.getcwdb().decode(errors="replace"),
+        )
+        self._demand = Demand(response.core_s, options.cores or response.busy_cores, is_urgent)
+        return list(response.bids)
+
+    def _ask_bids(self) -> list[CommandBid]:
+        if (partner := self._options.on) is None:
+            return self._fetch(None)
+        nicknamed = find_peer(partner)
+        # This node's own name means a partner with the same host name.
+        if nicknamed != partner and nicknamed != get_noted_home().load_peer_id():
+            partner = nicknamed
+        peer = resolve_recipient(partner, self._fetch_sellers_names)
+        bids = self._fetch(peer)
+        if matches := [bid for bid in bids if bid.peer == peer]:
+            return matches
+        detail = f"expected one sharing partner named {self._options.on!r}, found 0"
+        remedy = "see `econode status`"
+        if peer is None:
+            sellers = ", ".join(format_peer_name(bid.peer, bid.name) for bid in bids) or "none"
+            remedy = f"name one of these: {sellers}"
+        elif peer != partner:
+            detail = f"{partner!r} has meant {peer} since its first use, which does not share now"
+            remedy += "; if its owner has a new key: econode name set NAME PEERID"
+        raise Problem("no-seller", detail, remedy=remedy)
+
+    def _fetch_sellers_names(self) -> dict[str, str]:
+        bids = self._link.call(routes.BIDS).bids
+        return {bid.peer: (bid.name or "").removeprefix("~") for bid in bids}
+
+    def _is_allowed(self, bid: CommandBid) -> bool:
+        is_first_run = not self._known_sellers
+        return self._options.is_confirmed or is_first_run or bid.peer in self._known_sellers
+
+    def _make_offer(self, bid: CommandBid) -> Offer:
+        upload_s = 0.0
+        if bid.peer not in self._known_sellers:
+            bytes_per_s = bid.bytes_per_s or _USUAL_BYTES_PER_SECOND
+            upload_s = _SETUP_SECONDS + self.project_bytes / bytes_per_s
+        cores = self._options.cores or bid.idle_cores
+        return Offer(bid.rate, bid.wait_s, cores, bid.speed, upload_s, bid.reputation, bid.loss)
+
+    def _score(self, bid: CommandBid) -> tuple[bool, float, int]:
+        score = award.compute_score(self._make_offer(bid), self._demand)
+        return not self._could_run(bid), score, -bid.idle_cores
+
+    def _could_run(self, bid: CommandBid) -> bool:
+        return not bid.obstacle and bid.cores >= (self._options.cores or 1)
+
+    def list_better(self, winner: CommandBid, waited_s: float) -> list[CommandBid]:
+        """Ask again, and return the bids for which a waiting command should leave its seller."""
+        bids = self.list_bids()
+        latest = next((x for x in bids if x.peer == winner.peer and not x.obstacle), winner)
+        current = self._make_offer(winner)._replace(wait_s=max(latest.wait_s, waited_s), upload_s=0)
+        has_consent = (
+            {bid.peer for bid in bids} if self._options.is_confirmed else self._known_sellers
+        )
+        return [
+            bid
+            for bid in bids
+            if bid.peer != winner.peer
+            and bid.peer in has_consent
+            and self._could_run(bid)
+            and award.is_worth_moving(current, self._make_offer(bid), self._demand)
+        ]
+
+    def explain_win(self, winner: CommandBid) -> str:
+        if self._options.on is not None:
+            return "you chose it"
+        behind = self.bids[self.bids.index(winner) + 1 :]
+        if not (rivals := list(filter(self._could_run, behind))):
+            return "it is the only bidder" if len(self.bids) == 1 else "no other can run it"
+        rival = min(rivals, key=self._score)
+        if self._score(rival) < self._score(winner):
+            name = format_peer_name(rival.peer, rival.name)
+            return f"it has had this project, though {name} bids better (--on sends it there)"
+        if self._score(rival)[1] == self._score(winner)[1] and winner.idle_cores > rival.idle_cores:
+            return "it has more idle cores"
+        return award.explain_win(self._make_offer(winner), self._make_offer(rival), self._demand)
+
+    def describe_bids(self, winner: CommandBid) -> list[str]:
+        """One line for each bid, the winner's first."""
+        lines = [f"winning {_describe(winner)}; {self.explain_win(winner)}"]
+        return lines + [_describe(bid) for bid in self.bids if bid.peer != winner.peer]
+
+
+def _describe(bid: CommandBid) -> str:
+    name = format_peer_name(bid.peer, bid.name)
+    if bid.obstacle:
+        return f"no bid of {name}: {bid.obstacle}"
+    minutes = -(-bid.wait_s // 60)
+    start = f"in about {render_duration(60_000 * minutes)}" if minutes else "at once"
+    return (
+        f"bid of {name}: {3_600 * bid.rate:,.0f} credits a core-hour, starts {start},"
+        f" {format_count(bid.idle_cores, 'idle core')}, speed {bid.speed:.1f},"
+        f" {bid.loss:.0%} lost or late"
+    )
