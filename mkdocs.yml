@@ -43,6 +43,7 @@ nav:
       - install.md
       - exec.md
       - projects.md
+      - queue.md
       - pool.md
       - models.md
       - agents-memory.md

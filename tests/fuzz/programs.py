@@ -5,6 +5,7 @@ import zstandard
 
 from protocols.programs import messages
 from protocols.programs.manifest import Entry, Kind, encode_manifest, make_key
+from protocols.runs import messages as runs
 
 
 def make_manifests():
@@ -24,6 +25,10 @@ def make_messages():
     made = (
         messages.Probe(b"python", b"/p", "", b""),
         messages.Forget(b"/p"),
+        runs.Add(bytes(16), (runs.Member(bytes(16), (b"true",), {b"A": b"1"}, b""),), True),
+        runs.Withdraw((bytes(16),)),
+        runs.ListQueue(),
+        runs.QueueListing(4, 1, ()),
         messages.Chunks([b"x"]),
         messages.Input(bytes(16), 0, b"x", True, False),
         messages.Progress(
