@@ -6,6 +6,7 @@ import os
 import platform
 import shutil
 import signal
+import socket
 import stat
 import subprocess
 import sys
@@ -78,6 +79,11 @@ class Bubblewrap:
             seccomp_fd = _make_memory_file(call_filter, inherited)
             arguments_fd = _make_memory_file(os.fsencode("\0".join(options) + "\0"), inherited)
             descriptors = [*streams, self._info_fd, seccomp_fd, arguments_fd]  # these become 3 to 8
+            self.shell_control: socket.socket | None = None
+            if spec.takes_shells:
+                ours, theirs = socket.socketpair()
+                self.shell_control = cleanup.enter_context(ours)
+                descriptors.append(inherited.enter_context(theirs).fileno())
             plan = {
                 "command": [program, "--args", "8", "/bin/sh", START_SCRIPT],
                 "descriptors": descriptors,

@@ -15,7 +15,10 @@ from node.containers.bubblewrap import Bubblewrap
 from node.containers.cores import CpuLease
 from node.containers.disk import DiskQuota
 from node.containers.layout import Layout
+from node.containers.ports import Ports
 from node.containers.processes import PROCESS_GONE_ERRORS, Processes
+from node.containers.script import PROXY_PORT
+from node.containers.shells import Shells
 from node.containers.spec import Spec
 from node.containers.usage import Usage
 from node.machine.held_time import HeldTime
@@ -59,6 +62,8 @@ class Container:
         self.pid = bubblewrap.process.pid
         """The process from which all the container's processes descend."""
         self.services: list[Callable[[], Awaitable[None]]] = [self._watch_disk]
+        self.ports = Ports(processes, PROXY_PORT if spec.has_network else None)
+        self.shells: Shells | None = None
         self._usage = Usage(spec, processes)
         self._threads = trio.CapacityLimiter(2)  # the node's other work must not delay a poll
         self._is_frozen = self._has_ended = False
@@ -147,6 +152,7 @@ class Container:
     async def end(self) -> None:
         """Kill all processes and wait for their end, even if cancelled."""
         self._has_ended = True
+        self.ports.close()
         self._processes.kill()
         with trio.CancelScope(shield=True):
             await _poll_until(self._processes.have_ended)
@@ -263,8 +269,11 @@ async def _start(spec: Spec, streams: Sequence[int], stack: AsyncExitStack) -> C
     await _poll_until(lambda: processes.read(_INIT_PID).state == b"S")
     await trio.to_thread.run_sync(_set_priority, spec.priority._replace(cpus=cpus), init_pid)
     if spec.has_network:
-        listener = await stack.enter_async_context(await proxy.listen_inside(init_pid))
+        listener = await stack.enter_async_context(await proxy.listen_inside(processes))
         container.services.append(partial(proxy.serve, listener, spec.list_own_hosts))
+    if bubblewrap.shell_control is not None:
+        container.shells = Shells(bubblewrap.shell_control, processes, cleanup)
+        container.services.append(container.shells.watch)
     if layout.unshielded:
         container.services.append(partial(granted_folders.watch, layout.unshielded))
     bubblewrap.release()

@@ -79,6 +79,10 @@ class Processes:
         self._proc = f"/proc/self/fd/{open_folder('root/proc')}"
         self._shm_fd = open_folder("root/dev/shm")
 
+    def open_of_init(self, path: str) -> int:
+        """Open a file below /proc of process 1. It never reaches a later process of that id."""
+        return os.open(path, os.O_RDONLY, dir_fd=self._init_fd)
+
     def list_ids(self) -> set[int]:
         return {int(name) for name in os.listdir(self._proc) if name.isdigit()}
 

@@ -3,20 +3,19 @@
 Each connection reaches one server, at the very address that was checked.
 """
 
-import os
 import re
 import socket
-import sys
 from collections.abc import Collection
 from contextlib import suppress
 from http import HTTPStatus
-from pathlib import Path
 from typing import NamedTuple
 
 import trio
 
 from econode.selling.calling import RunFailed
 from node.containers.addresses import is_public, is_same_site
+from node.containers.ports import make_sockets
+from node.containers.processes import Processes
 from node.containers.script import PROXY_PORT
 from node.containers.spec import ListHosts
 from node.machine import open_files
@@ -67,21 +66,12 @@ def parse_request(head: bytes) -> Request:
     return Request(host, port, b"\r\n".join([line, *forwarded, b"Connection: close"]) + _BLANK_LINE)
 
 
-async def listen_inside(pid: int) -> trio.SocketListener:
-    """Listen on the loopback of the container that holds the process `pid`. Raises RunFailed."""
-    script = Path(__file__).with_name("listener.py")
-    command = [sys.executable, "-IS", str(script), str(pid), str(PROXY_PORT)]
-    ours, theirs = socket.socketpair()
-    with ours, theirs:
-        process = await trio.run_process(command, stdin=theirs, capture_stderr=True, check=False)
-        if process.returncode:
-            cause = process.stderr.decode(errors="replace").strip()
-            raise RunFailed("crashed", f"the container cannot get the network: {cause}")
-        descriptors = socket.recv_fds(ours, 1, 1)[1]
-    if not descriptors:
-        raise RunFailed("crashed", "the seller has too many open files", is_passing=True)
-    os.set_inheritable(descriptors[0], False)
-    return trio.SocketListener(trio.socket.socket(fileno=descriptors[0]))
+async def listen_inside(processes: Processes) -> trio.SocketListener:
+    """Listen on the loopback of a container that has not started. Raises RunFailed or OSError."""
+    (listener,) = await make_sockets(processes, socket.AF_INET, 1)
+    listener.bind(("127.0.0.1", PROXY_PORT))
+    listener.listen()
+    return trio.SocketListener(trio.socket.from_stdlib_socket(listener))
 
 
 async def serve(listener: trio.SocketListener, list_own_hosts: ListHosts) -> None:

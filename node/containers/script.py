@@ -5,9 +5,10 @@ The buyer's arguments and variables are only in this script, so they cannot affe
 
 import re
 import shlex
+from functools import cache
 
 from econode.selling.calling import RunFailed
-from node.containers.spec import HOME, SYSTEM_PATH, Spec
+from node.containers.spec import HOME, SYSTEM_PATH, Spec, has_program
 from node.machine.gpus import VISIBLE_DEVICES_VARIABLE
 
 USER = "econode"
@@ -21,6 +22,12 @@ _EXPORTABLE = re.compile(r"(?!(E?UID|PPID|OPTIND|SHELLOPTS|BASH\w*)$)[A-Za-z_]\w
 """Matches the names a shell can export: identifiers, except its own such as UID or BASH_ENV."""
 _SPARE_PROCESSES = 16
 """The kernel permits so many processes beyond the limit, so that the node sees it exceeded."""
+
+
+@cache
+def find_setsid() -> str:
+    """The path of the program that terminals and further shells need; empty if there is none."""
+    return next(filter(has_program, ("/usr/bin/setsid", "/bin/setsid")), "")
 
 
 def _list_variables(spec: Spec) -> dict[str, str]:
@@ -62,6 +69,10 @@ def render_start_script(spec: Spec) -> str:
     prefix = ["/usr/bin/env", "--", *unexportable] if unexportable else []
     if unexportable and "=" in spec.argv[0]:  # `env` would take the program for a variable
         prefix += ["/usr/bin/nice", "-n", "0"]
+    if spec.takes_shells:  # see `shells`
+        lines += [f"{find_setsid()} -f /bin/sh -s <&9 >&9 2>/dev/null 9<&-", "exec 9<&-"]
+    if spec.has_terminal:
+        prefix = [find_setsid(), "-c", "--", *prefix]
     lines.append(f"exec {shlex.join([*prefix, *spec.argv])}\n")
     script = "\n".join(lines)
     # Refuse NUL, and the surrogates that `surrogateescape` cannot encode.

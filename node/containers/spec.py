@@ -77,6 +77,9 @@ class Spec:
     """Further writable folders, which count towards `disk_bytes`. They may replace /tmp or HOME."""
     is_added_by_node: Callable[[os.stat_result], bool] = lambda _: False
     """Whether the node has added this file after the start, so that it does not count."""
+    has_terminal: bool = False
+    """Whether the command's input is a terminal that it controls."""
+    takes_shells: bool = False
     is_pinned: bool = True
     """Whether the container is bound to `cores` CPUs. One that is often idle should not be."""
     subject: str = "the command"

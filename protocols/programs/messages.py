@@ -15,9 +15,11 @@ import zstandard
 from identity.errors import InvalidSchema
 from protocols.compression import expand, read_plain_size
 from protocols.runs.messages import Add, ListQueue, QueueListing, Tally, Withdraw, Withdrawn
+from protocols.runs.streams import Segment, StreamRequest
 from protocols.runs.urgency import BID_MAX, NO_BID
 
 FEATURE = "commands"
+INTERACTIVE_FEATURE = "terminals"
 WARE = hashlib.sha256(b"econode/commands/1").digest()
 """The id under which sellers offer to run commands."""
 REVISION = 3
@@ -70,6 +72,7 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
 
     `rate` is that of the seller's bid, if the buyer has read one. `bid` is the buyer's for the next
     turn, as a percentage of that. The call's rate is their product; a lower price shrinks the time.
+    If it `has_terminal`, its input and output are a stream (`protocols.runs.streams`), and no log.
     """
 
     job: bytes
@@ -96,6 +99,8 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     time_limit_s: _Count = 0
     may_retry: bool = False
     is_array: bool = False
+    has_terminal: bool = False
+    has_forwarded_ports: bool = False
     rate: _Count | None = None
     bid: Annotated[int, msgspec.Meta(ge=NO_BID, le=BID_MAX)] = NO_BID
 
@@ -256,8 +261,11 @@ Request = (
     | Add
     | Withdraw
     | ListQueue
+    | StreamRequest
 )
-Response = Lacking | Chunks | Progress | Collected | Done | Refusal | Withdrawn | QueueListing
+Response = (
+    Lacking | Chunks | Progress | Collected | Done | Refusal | Withdrawn | QueueListing | Segment
+)
 
 
 def encode(message: msgspec.Struct, level: int = 3) -> bytes:

@@ -15,7 +15,8 @@ from econode.selling.calling import RunFailed
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
 from node.agents.offers import Offers
-from node.containers.container import open_container
+from node.containers.container import Container, open_container
+from node.containers.script import find_setsid
 from node.containers.spec import Grants, Mount, Spec
 from node.environments.building import Builder, PreparedEnvironment
 from node.features.programs.rights import LOST_MACHINE, ContainerRights
@@ -27,17 +28,21 @@ from node.features.runs.attempt import Attempt
 from node.features.runs.hosted import HostedRun
 from node.features.runs.sale import Sale
 from node.features.runs.store import RunStore
+from node.features.runs.streams import RunStreams
 from node.home.folder import SCRATCH_NAME
 from node.machine.beat import await_beat
 from node.place import NodeContext
 from node.work.context import RunContext
 from node.work.guests import NOT_FREE
 from protocols.programs import messages
-from protocols.programs.messages import WARE, Order, Outcome
+from protocols.programs.messages import REVISION_OF_QUEUE, WARE, Order, Outcome
 from protocols.runs.messages import Member
 
 TOO_LARGE = "the command needs more cores, memory or GPUs than it shares"
 _REVOKED = "its owner has withdrawn a right that the command had"
+_PORT_POLL_SECONDS = 2.0
+_EPHEMERAL_PORTS_FROM = 32_768
+"""A program that lets the system choose its port mostly talks to itself, as MPI does."""
 _MACHINE_FAULTS = (errno.EIO, errno.ENOSPC, errno.EROFS)
 _to_thread = trio.to_thread.run_sync
 
@@ -106,6 +111,8 @@ class CommandRunner:
             if revocation := self.find_revocation(sale):
                 return Outcome(failure=revocation)
             order = await self._read_order(sale, attempt.run)
+            if order.has_terminal and not find_setsid():
+                return Outcome(failure="it lacks the program setsid, which a terminal needs")
             attempt.time_limit_s = min(order.time_limit_s or inf, self.time_limit_s or inf)
             return await self._prepare_and_run(sale, attempt, order)
         except (RunFailed, InvalidBytes) as error:
@@ -196,6 +203,8 @@ class CommandRunner:
             borrows=sale.record.borrows,
             memory_bytes=memory_bytes or limits.memory_bytes,
             disk_bytes=0,
+            has_terminal=order.has_terminal,
+            takes_shells=_is_interactive(order) and bool(find_setsid()),
             limits=replace(limits, wall_s=inf),  # the attempt enforces the time limit
             priority=self._executor.guests.priority,
             has_network=grants.has_network,
@@ -232,11 +241,15 @@ class CommandRunner:
         with ExitStack() as cleanup:
             streams = Streams(run, order, spec.disk_bytes, cleanup)
             cleanup.callback(streams.drain)
+            if streams.terminal is not None:
+                self._node.services[RunStreams].add_terminal(run, streams.terminal)
             async with (
                 open_container(spec, *streams.container_fds) as container,
                 trio.open_nursery() as nursery,
             ):
                 streams.start(nursery)
+                if _is_interactive(order) and not order.has_forwarded_ports:
+                    nursery.start_soon(_name_first_port, run, container)
                 with streams.scope, attempt.control(container):
                     try:
                         outcome = Outcome(await container.wait(turn.read_clock_s))
@@ -244,6 +257,22 @@ class CommandRunner:
                         outcome = _make_failure(failed.detail)
                 nursery.cancel_scope.cancel()
         return Outcome(failure=streams.failure) if streams.failure else outcome
+
+
+def _is_interactive(order: Order) -> bool:
+    """Whether its buyer could open a shell or a port."""
+    return order.revision >= REVISION_OF_QUEUE and not order.is_one_of_many
+
+
+async def _name_first_port(run: HostedRun, container: Container) -> None:
+    while True:
+        await trio.sleep(_PORT_POLL_SECONDS)
+        port = min(await _to_thread(container.ports.list_listening), default=_EPHEMERAL_PORTS_FROM)
+        if port < _EPHEMERAL_PORTS_FROM:
+            job = run.record.job.hex()[:12]
+            with suppress(OSError):  # the command's own output reports a full disk
+                run.warn(f"to reach the command's port: econode job logs {job} --port {port}")
+            return
 
 
 def _make_failure(text: str, is_lost: bool = False) -> Outcome:

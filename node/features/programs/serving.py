@@ -20,6 +20,7 @@ from node.features.programs.storage import CommandStorage, Space
 from node.features.programs.ware import CommandSales
 from node.features.runs.hosted import HostedRun
 from node.features.runs.selling import Sales
+from node.features.runs.streams import RunStreams
 from node.place import NodeContext
 from protocols.programs import manifest, messages
 from protocols.programs.manifest import CHUNK_BYTES_MAX, count_bytes, make_key, split_keys
@@ -45,6 +46,7 @@ from protocols.programs.messages import (
 )
 from protocols.runs.messages import Add, ListQueue, Withdraw, Withdrawn
 from protocols.runs.states import RunState
+from protocols.runs.streams import Segment, StreamRequest
 
 _LONG_POLL_SECONDS = 10.0
 _ARRIVAL_SECONDS = 1.0
@@ -175,7 +177,10 @@ class CommandServer:
         return Done()
 
     async def _handle_command_request(
-        self, buyer: bytes, job: bytes, request: Poll | Input | Interrupt | Collect | Fetched
+        self,
+        buyer: bytes,
+        job: bytes,
+        request: Poll | Input | Interrupt | Collect | Fetched | StreamRequest,
     ) -> Response:
         with trio.move_on_after(_ARRIVAL_SECONDS):
             while (command := self._sales.find_run(buyer, job, request.run)) is None:
@@ -183,11 +188,13 @@ class CommandServer:
             while not command.is_paid():
                 await trio.sleep(_PAYMENT_POLL_SECONDS)
         if command is None:
-            if isinstance(request, Collect):
+            if isinstance(request, Collect | StreamRequest):
                 return Refusal("it no longer has this command")
             if isinstance(request, Poll):
                 return Progress(is_known=False)
             return Done(is_taken=False)
+        if isinstance(request, StreamRequest):
+            return await self._handle_stream_request(command, request)
         space = self._storage.open_space(buyer)
         match request:
             case Poll():
@@ -207,6 +214,12 @@ class CommandServer:
             case Fetched() if command.state is RunState.ENDED:
                 command.change_state(RunState.RELEASED)
         return Done()
+
+    async def _handle_stream_request(self, command: HostedRun, request: StreamRequest) -> Response:
+        response = await self._node.services[RunStreams].handle(command, request)
+        if isinstance(response, Segment):
+            self._channel.exempt_from_rate_limit(command.buyer, len(response.data))
+        return response
 
     async def _poll(self, buyer: bytes, command: HostedRun, poll: Poll) -> Progress:
         offset = command.record.tail_offset if poll.offset is None else poll.offset

@@ -8,6 +8,7 @@ from contextlib import ExitStack
 
 import trio
 
+from node.containers.shells import configure_terminal
 from node.features.runs.hosted import HostedRun
 from protocols.programs.messages import STDERR, STDOUT, Order
 
@@ -29,12 +30,25 @@ class Streams:
         self._has_input = order.has_input
         self.failure = ""
         self.scope = trio.CancelScope()
+        self._outputs: dict[int, int] = {}
+        self._input: trio.lowlevel.FdStream | None = None
+        self.terminal: int | None = None
+        """The node's end of the terminal, if the command controls one. It is not logged."""
+        if order.has_terminal:
+            self.terminal, container_end = os.openpty()
+            cleanup.callback(os.close, self.terminal)
+            cleanup.callback(os.close, container_end)
+            configure_terminal(container_end, order.size if all(order.size) else None)
+            self.container_fds = [container_end] * 3
+        else:
+            self._open_logged(order, cleanup)
+
+    def _open_logged(self, order: Order, cleanup: ExitStack) -> None:
         read_end, write_end = os.pipe()
         self._input = trio.lowlevel.FdStream(write_end)
         cleanup.callback(self._input.close)
         cleanup.callback(os.close, read_end)
         self.container_fds = [read_end]
-        self._outputs: dict[int, int] = {}
         for stream in (STDOUT, STDERR):
             is_terminal = stream in order.terminals
             if stream == STDERR and order.is_merged:
@@ -51,7 +65,8 @@ class Streams:
             self.container_fds.append(container_end)
 
     def start(self, nursery: trio.Nursery) -> None:
-        nursery.start_soon(self._forward_input)
+        if self._input is not None:
+            nursery.start_soon(self._forward_input, self._input)
         for stream in self._outputs:
             nursery.start_soon(self._forward_output, stream)
 
@@ -61,13 +76,13 @@ class Streams:
             while self._copy_to_log(stream):
                 pass
 
-    async def _forward_input(self) -> None:
+    async def _forward_input(self, pipe: trio.lowlevel.FdStream) -> None:
         try:
             while self._has_input and (data := await self._command.read_input()):
-                await self._input.send_all(data)
+                await pipe.send_all(data)
         except OSError as error:
             self._fail(f"the seller cannot read the command's input: {error.strerror}")
-        self._input.close()
+        pipe.close()
 
     async def _forward_output(self, stream: int) -> None:
         while True:

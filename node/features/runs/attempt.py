@@ -76,6 +76,7 @@ class Attempt:
                 run.change_state(state)
 
         run.container = self._container = container
+        run.notify_change()
         try:
             with self.turn.control(set_frozen), self.turn.measure(), watch:
                 yield

@@ -5,11 +5,12 @@ import select
 import termios
 import threading
 import time
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 
 from node.commands.common import hint, make_printable
 from node.text.quantities import format_count
-from node.text.terminal import TerminalFilter
+from node.text.terminal import ScreenFilter, TerminalFilter
 from protocols.programs.messages import STDERR, STDOUT
 
 YES = ("y", "yes")
@@ -24,10 +25,27 @@ class Display:
     def __init__(self) -> None:
         self.lock = threading.RLock()
         self.terminals = [stream for stream in (STDOUT, STDERR) if os.isatty(stream)]
-        self._filters = {stream: TerminalFilter() for stream in self.terminals}
+        self._is_raw = False
+        self._filters: dict[int, TerminalFilter | ScreenFilter] = {
+            stream: TerminalFilter() for stream in self.terminals
+        }
         self._has_bar = self._is_mid_line = self._is_styled = False
         self._shown_s = time.monotonic()
         self._printed: set[str] = set()
+
+    @contextmanager
+    def use_screen(self) -> Iterator[None]:
+        """Let the command draw on the whole terminal, which is in raw mode during the block."""
+        self.reset_terminal()
+        screen = self._filters[STDOUT] = ScreenFilter()
+        self._is_raw = True
+        try:
+            yield
+        finally:
+            with self.lock, suppress(OSError):  # the terminal may be gone
+                self._filters[STDOUT] = TerminalFilter()
+                self._is_raw = False
+                _write_all(STDOUT, screen.render_reset().encode())
 
     def write(self, stream: int, data: bytes) -> None:
         with self.lock:
@@ -37,10 +55,15 @@ class Display:
                 self._is_styled |= b"\x1b" in data
             if data and (stream in self._filters or stream == STDERR):
                 self._is_mid_line = not data.endswith(b"\n")
+            if self._is_raw and stream == STDERR and stream in self.terminals:
+                data = data.replace(b"\n", b"\r\n")
             _write_all(stream, data)
 
     def print_status(self, text: str) -> None:
         with self.lock:
+            if self._is_raw:
+                self.write(STDERR, f"\neconode: {make_printable(text)}\n".encode())
+                return
             self.reset_terminal()
             hint(f"econode: {text}", False)
 

@@ -201,6 +201,8 @@ class Launch:
             "--gpus": options.gpus,
             "--time": options.time_limit_s,
             "--retry": options.may_retry,
+            "--tty": options.has_terminal,
+            "--port": options.ports,
             "--urgent": options.bid > NO_BID,
         }
         for name, value in typed.items():

@@ -28,6 +28,7 @@ from node.routes.route import Route
 from protocols.programs import messages
 
 _T = TypeVar("_T")
+Sent = tuple[Request, "Future[Ending]"]
 _IN_FLIGHT_MAX = 6
 _RETRY_SECONDS = 0.25
 _NOTICE_SECONDS = 3.0
@@ -83,9 +84,7 @@ class Link:
     def _ignore_notice(self, _: str) -> None:
         """Drop a notice of the node: the seller's responses, or `Seller`, report the same."""
 
-    def send(
-        self, seller: str, data: bytes, terms: bytes = b""
-    ) -> tuple[Request, "Future[Ending]"]:
+    def send(self, seller: str, data: bytes, terms: bytes = b"") -> Sent:
         ending: Future[Ending] = Future()
         request = Request(seller, 0, terms, data, ending.set_result)
         self.connect()
@@ -112,13 +111,16 @@ class Seller:
 
     def ask_all(self, requests: Iterable[bytes], response_type: type[_T]) -> Iterator[_T]:
         """Yield the responses in order, with several requests under way."""
-        sent = deque[tuple[Request, "Future[Ending]"]]()
+        sent = deque[Sent]()
         for request in requests:
             sent.append(self.link.send(self.peer, request))
             if len(sent) >= _IN_FLIGHT_MAX:
-                yield self._decode(self._receive(*sent.popleft()), response_type)
+                yield self.receive(sent.popleft(), response_type)
         while sent:
-            yield self._decode(self._receive(*sent.popleft()), response_type)
+            yield self.receive(sent.popleft(), response_type)
+
+    def receive(self, sent: Sent, response_type: type[_T]) -> _T:
+        return self._decode(self._receive(*sent), response_type)
 
     def _receive(self, request: Request, ending: "Future[Ending]") -> bytes:
         unreachable_s = 0.0

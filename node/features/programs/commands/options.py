@@ -1,9 +1,11 @@
 """Reads the options of `econode exec`."""
 
 import os
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 
 import typer
 
@@ -12,6 +14,11 @@ from node.text.quantities import DAY_MS, Unclear, read_duration, read_size
 from protocols.runs.urgency import NO_BID
 
 _MEMORY_BYTES_MIN = 16 << 20
+
+
+class PortPair(NamedTuple):
+    local: int
+    remote: int
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -35,6 +42,8 @@ class Options:
     gpus: int | None = None
     time_limit_s: int = 0
     bid: int = NO_BID
+    has_terminal: bool = False
+    ports: Sequence[PortPair] = ()
     may_retry: bool = False
     tools: Sequence[str] = ()
     """The arguments of --with."""
@@ -53,6 +62,18 @@ def parse_memory(text: str | None, source: str = "--memory") -> int:
         detail = f"expected at least 16MiB, with a unit, got {text!r}"
         raise typer.BadParameter(detail, param_hint=source)
     return size
+
+
+def parse_ports(texts: Sequence[str]) -> list[PortPair]:
+    pairs = []
+    for text in texts:
+        match = re.fullmatch(r"(?:([0-9]{1,5}):)?([0-9]{1,5})", text)
+        pair = PortPair(int(match[1] or match[2]), int(match[2])) if match else None
+        if pair is None or not all(0 < port < 65_536 for port in pair):
+            detail = f"expected PORT or HERE:THERE, each from 1 to 65535, got {text!r}"
+            raise typer.BadParameter(detail, param_hint="--port")
+        pairs.append(pair)
+    return list(dict.fromkeys(pairs))
 
 
 def parse_time(text: str | None) -> int:

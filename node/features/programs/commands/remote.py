@@ -41,7 +41,7 @@ class RemoteCommand:
     def __init__(self, seller: Seller, run: bytes | None = None) -> None:
         self.run = run or secrets.token_bytes(16)
         self.seller = seller
-        self._polled_seller = replace(seller, on_unreachable=self._on_unreachable)
+        self.polled_seller = replace(seller, on_unreachable=self._on_unreachable)
         self._purchase: Future[Ending] | None = None
         self.cancel: Callable[[], None] = lambda: None
 
@@ -79,7 +79,7 @@ class RemoteCommand:
         empty_polls = 0
         while True:
             is_purchase_pending = self._purchase is not None and not self._purchase.done()
-            progress = self._polled_seller.ask(Poll(self.run, offset, phase), Progress)
+            progress = self.polled_seller.ask(Poll(self.run, offset, phase), Progress)
             if progress.is_known and not progress.is_withheld:
                 return progress
             if not is_purchase_pending:

@@ -6,7 +6,10 @@ import signal
 import stat
 import threading
 import time
-from contextlib import suppress
+from collections.abc import Callable
+from concurrent.futures import Future
+from contextlib import ExitStack, suppress
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -14,17 +17,20 @@ from econode.machine.machine_size import count_cores
 from econode.pool.termination import start_thread
 from node.features.jobs.routes import SHOW
 from node.features.programs.commands import returning, transfer
+from node.features.programs.commands.forwarding import Forwarder
 from node.features.programs.commands.launch import Launch, describe_cost, explain_no_seller
 from node.features.programs.commands.link import Seller
 from node.features.programs.commands.remote import RemoteCommand
 from node.features.programs.commands.reporting import OWN_FAILURE_EXIT_CODE, has_failed
+from node.features.programs.commands.streaming import RemoteStream
 from node.features.programs.schemas import CommandBid
 from node.folders.baseline import note_delivered, note_unfetched
 from node.folders.project import FileChanged
 from node.problem import Problem
 from node.text.quantities import format_count
-from protocols.programs.messages import BATCH_BYTES, Done, Input, Interrupt, Order
+from protocols.programs.messages import BATCH_BYTES, Done, Input, Interrupt, Order, Outcome
 from protocols.runs.messages import Withdraw, Withdrawn
+from protocols.runs.streams import MAIN_TERMINAL, Open
 
 _BID_SECONDS = 2.0
 _CLEARLY_BIGGER = 2
@@ -37,17 +43,24 @@ _INTERRUPTED = 128 + signal.SIGINT
 
 def run_single(launch: Launch) -> int:
     """Returns the exit code. Raises Problem."""
-    with launch.fail_job_on_error():
-        bid = _choose_bid(launch, launch.list_bids())
+    with ExitStack() as cleanup:
+        with launch.fail_job_on_error():
+            ports = Forwarder(launch.options.ports, cleanup)
+            command, order = _award(launch)
+        if launch.options.is_detached:
+            return _detach(launch, command, order)
+        ports.start(command.seller, command.run)
+        return _run_in_foreground(launch, command, order)
+
+
+def _award(launch: Launch) -> tuple[RemoteCommand, Order]:
+    bid = _choose_bid(launch, launch.list_bids())
+    while True:
         command, order = _place(launch, bid)
-        while not launch.options.is_detached and (
-            better := _wait_or_withdraw(launch, bid, command)
-        ):
-            bid = better
-            command, order = _place(launch, bid)
-    if launch.options.is_detached:
-        return _detach(launch, command, order)
-    return _run_in_foreground(launch, command, order)
+        better = None if launch.options.is_detached else _wait_or_withdraw(launch, bid, command)
+        if better is None:
+            return command, order
+        bid = better
 
 
 def _place(launch: Launch, bid: CommandBid) -> tuple[RemoteCommand, Order]:
@@ -138,13 +151,20 @@ def _make_order(launch: Launch, seller: Seller, manifest: bytes, included: bytes
     if terminals:
         variables["TERM"] = "dumb" if os.environ.get("TERM") == "dumb" else "xterm-256color"
         columns, rows = os.get_terminal_size(terminals[0])
+    if options.has_terminal:
+        from node.features.programs.commands.terminal import read_size
+
+        rows, columns = read_size() or (0, 0)
+        variables["PROMPT_TOOLKIT_NO_CPR"] = "1"  # nobody answers where the cursor is
     return launch.make_order(
         seller,
         options.argv,
         variables,
         manifests=(manifest,),
         included=included,
-        has_input=_has_input(launch),
+        has_input=not options.has_terminal and _has_input(launch),
+        has_terminal=options.has_terminal,
+        has_forwarded_ports=bool(options.ports),
         terminals=tuple(terminals),
         is_merged=not options.is_detached and os.path.sameopenfile(1, 2),
         size=(min(rows, 1_000), min(columns, 1_000)),
@@ -253,6 +273,28 @@ class _InputForwarder:
         command.cancel()
 
 
+def _attend_terminal(
+    command: RemoteCommand, follow: Callable[[], Outcome | None]
+) -> Outcome | None:
+    """Connect the command's terminal, while a thread follows the seller's remarks."""
+    from node.features.programs.commands.terminal import TerminalSession
+
+    outcome: Future[Outcome | None] = Future()
+
+    def follow_remarks() -> None:
+        try:
+            outcome.set_result(follow())
+        except (Problem, OSError) as error:
+            outcome.set_exception(error)
+
+    command.poll(None)
+    start_thread(follow_remarks)
+    with suppress(Problem):  # the run has ended, and its outcome says why
+        stream = RemoteStream(command.polled_seller, Open(command.run, MAIN_TERMINAL))
+        TerminalSession(stream, command.seller.link.display).run()
+    return outcome.result()
+
+
 def _run_in_foreground(launch: Launch, command: RemoteCommand, order: Order) -> int:
     display = launch.display
     seller = command.seller
@@ -271,9 +313,12 @@ def _run_in_foreground(launch: Launch, command: RemoteCommand, order: Order) -> 
         start_thread(forwarder.forward_input)
     previous_handler = signal.signal(signal.SIGINT, forwarder.on_interrupt)
     try:
-        outcome = command.follow(
-            write, lambda phase: display.print_status(f"{seller.name}: {phase}")
+        follow = partial(
+            command.follow, write, lambda phase: display.print_status(f"{seller.name}: {phase}")
         )
+        if order.has_terminal:
+            note_unfetched(history, launch.job)
+        outcome = _attend_terminal(command, follow) if order.has_terminal else follow()
     except Problem as problem:
         if forwarder.interrupts:
             return _INTERRUPTED
