@@ -51,10 +51,13 @@ def status(
     with open_client(home, committee) as client:
         state = client.status()
         work = None
-        if state.partners and not json and (shows_all or sys.stdout.isatty()):
+        queue_rows = []
+        if state.partners and not json:
             from node.commands import short_status
 
-            work = short_status.fetch_work(client)
+            queue_rows = short_status.fetch_queue_rows(client)
+            if shows_all or sys.stdout.isatty():
+                work = short_status.fetch_work(client)
     rows = _list_trading(state.trading)
     if work and not shows_all:
         pool, jobs = work
@@ -63,7 +66,7 @@ def status(
         ]
         if state.trading and state.trading.works and short_status.are_all_partners_offline(pool):
             rows = [("trading", "works, but no partner is online")]
-        rows += short_status.list_short_rows(state, pool, jobs)
+        rows += short_status.list_short_rows(state, pool, jobs, queue_rows)
         # One alarm only repeats the rows on trading.
         repeated = f"{state.trading.reason}; {state.trading.remedy}" if state.trading else ""
         rows += [(label, text) for label, text in _list_troubles(state) if text != repeated]
@@ -72,7 +75,9 @@ def status(
         if work:
             pool, jobs = work
             rows += short_status.list_machines(pool, pool.count)
-            rows += short_status.list_jobs(jobs, len(jobs))
+            rows += short_status.list_jobs(jobs, len(jobs), queue_rows)
+        else:
+            rows += queue_rows
         rows += _list_details(state, open_home(home).path)
         rows += _list_troubles(state)
     show(state, json, lambda: render_pairs(rows))

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from node.client.client import NodeClient
 from node.commands.common import shorten
 from node.commands.naming import name_peers_in
+from node.commands.queues import count_commands, fetch_queues, summarise_job
 from node.commands.sharing_words import describe_state, format_peer_name
 from node.features.jobs import routes as job_routes
 from node.features.jobs.schemas import JobShown
@@ -13,6 +14,7 @@ from node.features.partners.schemas import Pool, PoolMachine
 from node.problem import Problem
 from node.schemas.service import Status
 from node.text.quantities import format_count
+from node.text.shell import complete_commands
 
 _MACHINES_SHOWN = 6
 _JOBS_SHOWN = 3
@@ -35,13 +37,31 @@ def fetch_work(client: NodeClient) -> tuple[Pool, Sequence[JobShown]] | None:
     return pool, client.call(job_routes.LIST, state="running").jobs
 
 
+def fetch_queue_rows(client: NodeClient) -> Rows:
+    """The rows on guests' jobs and on unfetched results. No partner is asked."""
+    if (queues := fetch_queues(client, is_local=True)) is None:
+        return []
+    guests = sorted(queues.own.jobs, key=lambda job: not job.started)
+    guest_lines = [summarise_job(job) for job in guests[:_JOBS_SHOWN]]
+    if guests:
+        guest_lines.append(f"{count_commands(queues.own)}: {complete_commands('econode queue')}")
+    unfetched = client.call(job_routes.LIST, unfetched=True, limit=_JOBS_SHOWN + 1).jobs
+    result_lines = [
+        f"{shorten(job.id)}  {job.state}: {_cut(job.name)}" for job in unfetched[:_JOBS_SHOWN]
+    ]
+    if unfetched:
+        lead = "and more; to fetch all" if len(unfetched) > _JOBS_SHOWN else "to fetch the results"
+        result_lines.append(f"{lead}: {complete_commands('econode job fetch --all')}")
+    return _label_first("guests", guest_lines) + _label_first("unfetched", result_lines)
+
+
 def are_all_partners_offline(pool: Pool) -> bool:
     """False if there are no partners. A list that is cut short has the online machines first."""
     others = [machine for machine in pool.machines if machine.relation != "this"]
     return bool(others) and not any(machine.online for machine in others)
 
 
-def list_short_rows(state: Status, pool: Pool, jobs: Sequence[JobShown]) -> Rows:
+def list_short_rows(state: Status, pool: Pool, jobs: Sequence[JobShown], queue_rows: Rows) -> Rows:
     """The rows between the one on trading and the warnings. Their number is bounded."""
     rows = _list_calls(state, pool)
     rows += list_machines(pool, _MACHINES_SHOWN)
@@ -49,7 +69,7 @@ def list_short_rows(state: Status, pool: Pool, jobs: Sequence[JobShown]) -> Rows
         rows.append(("partners", "none yet: econode invite"))
     if state.sharing:
         rows.append(describe_state(state.sharing))
-    rows += list_jobs(jobs, _JOBS_SHOWN)
+    rows += list_jobs(jobs, _JOBS_SHOWN, queue_rows)
     if state.own and state.own.buying and not jobs:
         rows.append(("tasks", f"{state.own.buying} open: econode task list"))
     return [*rows, ("credits", _describe_credits(state))]
@@ -124,11 +144,11 @@ def _describe_offers(machine: PoolMachine) -> list[str]:
     return [f"{noun} {_join_first(machine.models)}"] if machine.models else []
 
 
-def list_jobs(jobs: Sequence[JobShown], limit: int) -> Rows:
+def list_jobs(jobs: Sequence[JobShown], limit: int, queue_rows: Rows) -> Rows:
     lines = [_describe_job(job) for job in jobs[:limit]]
     if len(jobs) > limit:
         lines.append("and more: econode job list")
-    return _label_first("jobs", lines or ["none running"])
+    return [*_label_first("jobs", lines), *queue_rows] or [("jobs", "none running")]
 
 
 def _describe_job(job: JobShown) -> str:
@@ -136,6 +156,8 @@ def _describe_job(job: JobShown) -> str:
     if job.command is None:
         total = "" if job.total is None else f" of {job.total}"
         text += f": {job.done}{total} done"
+    elif job.run_state:
+        text += f": {job.run_state}"
     if job.failed:
         text += f", {job.failed} failed"
     return f"{text}; {name_peers_in(job.waits)}" if job.waits else text

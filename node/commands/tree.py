@@ -46,6 +46,7 @@ _CORE_TITLES = {
 """The headings of `--help`, each with its commands."""
 _TITLES = {
     **_CORE_TITLES,
+    "Pool machines": "exec share job queue peers",
     "Run a node": "init id start config hook relay completion",
     "Buy and sell": "stake run task ask file graph reoffer tabs auction market variable a2a",
     "Members and rules": "member committee genesis upgrade poll rules allowance returns successor",
@@ -58,7 +59,8 @@ _TITLES = {
 _OTHERS = "More"
 _HELP_WORDS = frozenset({"--help", "-h", "--all"})
 _FOOTER = (
-    "In Python, econode.Executor runs your functions on the pooled machines, in place of"
+    "To see who runs and who waits: econode queue."
+    " In Python, econode.Executor runs your functions on the pooled machines, in place of"
     " ProcessPoolExecutor. For all commands, run: econode --help --all"
 )
 

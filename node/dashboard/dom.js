@@ -178,7 +178,8 @@ export function duration(ms) {
 
 const UNITS = [[86_400_000, "days"], [3_600_000, "h"], [60_000, "min"], [1000, "s"]];
 
-const STATES = { running: "busy", open: "busy", stopped: "warn", settled: "good", done: "good", sold: "good", accepted: "good", failed: "bad", byzantine: "bad",
+const STATES = { preparing: "busy", frozen: "warn", unfetched: "warn",
+  running: "busy", open: "busy", stopped: "warn", settled: "good", done: "good", sold: "good", accepted: "good", failed: "bad", byzantine: "bad",
   poor: "warn", stopping: "warn", excellent: "good", satisfactory: "good", met: "good", missed: "bad", halted: "warn", banned: "bad",
   punished: "good", seen: "warn", ordered: "warn", sealed: "", online: "good", offline: "soft", blocked: "bad", used: "good" };
 

@@ -6,6 +6,7 @@ import { BackgroundReader } from "./background.js";
 import { capabilityTitle } from "./capabilities.js";
 import { key } from "./charts.js";
 import { account, credits, duration, figures, foreign, h, lines, link, panel, s, state, table, task, time, told } from "./dom.js";
+import { allQueues } from "./queues.js";
 import { reveal } from "./text.js";
 
 const PAGE = 50;
@@ -18,17 +19,23 @@ const logReader = new BackgroundReader();
 
 export async function jobs(store, cursor = "") {
   const page = await get("/v1/jobs", { limit: PAGE, cursor: cursor || null });
-  return [h("h1", {}, "Jobs"), panel("The last 30 days", jobTable(store, page.jobs),
+  return [h("h1", {}, "Jobs"), ...(cursor ? [] : [panel("Queues", allQueues(store))]),
+    panel("The last 30 days", jobTable(store, page.jobs),
     page.next ? h("p", {}, link(`jobs/${page.next}`, "older")) : null)];
 }
 
 export function jobTable(store, rows) {
   return table("Jobs, newest first", [
     ["job", (row) => h("a", { href: `#/job/${row.id}` }, foreign(jobTitle(row)))],
-    ["state", (row) => [state(row.state), " ", why(row)]], ["on", nameMachines], ["done", progress], ["time left", timeLeft],
+    ["state", (row) => [jobState(row), " ", why(row)]], ["on", nameMachines], ["done", progress], ["time left", timeLeft],
     ["paid", (row) => credits(row.paid), true], ["begun", (row) => time(row.created_ms)],
     ["", (row) => h("span", { class: "row-actions" }, row.command ? link(`job/${row.id}`, "log") : null, cancelButton(store, row, "Cancel"))],
   ], rows, "None yet. Each econode exec, Executor, map and graph is a job.", (row) => row.id);
+}
+
+function jobState(job) {
+  if (job.state === "running") return state(job.run_state ?? job.state);
+  return [state(job.state), job.unfetched ? [" ", state("unfetched")] : null];
 }
 
 function jobTitle({ name, id }) {
@@ -68,7 +75,7 @@ export async function jobDetail(store, id) {
   const bars = [...tasks, ...job.machines.flatMap(listSpans)];
   return [h("h1", {}, "Job ", foreign(jobTitle(job))),
     panel("Progress", figures([
-      ["state", state(job.state)],
+      ["state", jobState(job)],
       ...(job.command ? [["on", account(job.command.seller)], ["exit code", job.command.exit_code]]
         : [["done", progress(job)], ["failed", credits(job.failed)], ["time left", timeLeft(job)], ["tasks", credits(job.tasks)]]),
       ["paid", credits(job.paid)], ["held", credits(job.held)], ["budget", credits(job.budget)], ["begun", time(job.created_ms)],

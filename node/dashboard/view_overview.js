@@ -6,6 +6,7 @@ import { capabilityTitle } from "./capabilities.js";
 import { key } from "./charts.js";
 import { account, credits, duration, figures, foreign, getNames, h, link, panel, table, time, told, wide } from "./dom.js";
 import { machinesPanel } from "./machines.js";
+import { ownQueue } from "./queues.js";
 import { jobTable } from "./view_jobs.js";
 
 const HOUR_MS = 3_600_000;
@@ -20,12 +21,14 @@ export async function overview(store) {
     get("/v1/jobs", { limit: JOBS_READ }), get("/v1/polls"), get("/v1/usage", { limit: USES_SHOWN })]);
   if (own.counting) store.refreshSoon();
   const me = store.status.peer_id;
+  const guests = ownQueue(store);
   const shown = jobs.filter((job, index) => index < JOBS_SHOWN || job.state === "running");
   return [h("h1", {}, "Overview"),
     h("p", { class: "soft" }, "This node is ", link(`account/${me}`, getNames().chosen[me] ?? "not named yet"),
       ", in the network ", foreign(store.status.network), "."),
     h("div", { class: "grid" }, wide("Attention", concerns(store, own, jobs, polls)),
       machinesPanel(store),
+      guests ? wide("Guests' jobs", guests) : null,
       wide("Your jobs", jobTable(store, shown), jobs.length > shown.length ? h("p", {}, link("jobs", "all jobs")) : null),
       panel("Credits", money(own)), panel("What you sell", selling(own, store.status)),
       wide("Who ran what", usage(uses, next)))];
@@ -45,7 +48,7 @@ function concerns(store, own, jobs, polls) {
     .slice(0, JOBS_SHOWN);
   const isLeft = (job) => job.state === "stopped" && job.kind === "executor" && job === jobs.find((each) => each.name === job.name);
   const items = [...alerts,
-    ...recent((job) => job.waits).map((job) => item("warn", "A job does not get on:", [foreign(job.name), ", ", told(job.waits)],
+    ...recent((job) => job.waits && !["queued", "preparing"].includes(job.run_state)).map((job) => item("warn", "A job does not get on:", [foreign(job.name), ", ", told(job.waits)],
       `job/${job.id}`, "see the job")),
     ...recent(isLeft).map((job) => item("warn", "A job has stopped:", [foreign(job.name),
       `, whose program ended with ${credits(job.done)} of ${credits(job.total)} results.`], `job/${job.id}`, "see the job")),

@@ -12,6 +12,8 @@ from node.commands.prepaid import list_call_rows
 from node.features.jobs.schemas import JobPage, JobShown
 from node.features.partners.routes import POOL
 from node.features.partners.schemas import Pool, PoolMachine
+from node.features.programs.routes import QUEUES
+from node.features.programs.schemas import MachineQueue, Queues
 from node.problem import Problem
 from node.schemas.service import OwnTrade, PartnerList, Prepaid, SellerOutlook, Status, Trading
 
@@ -43,6 +45,11 @@ def status(monkeypatch, capsys, tmp_path):
         def call(route, **query):
             if is_old:
                 raise Problem("not-found", "no such route", status=404)
+            if route is QUEUES:
+                assert query == {"local": True}
+                return Queues(make(MachineQueue), ())
+            if query.get("unfetched"):
+                return JobPage(())
             return Pool(machines, len(machines)) if route is POOL else JobPage(20 * (job,))
 
         client = SimpleNamespace(status=lambda: state, call=call)

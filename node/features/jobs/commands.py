@@ -23,7 +23,8 @@ _LIST_COLUMNS = ("job", "name", "state", "done", "failed", "left", "paid", "begu
 
 app = common.make_app("""Follow and cancel jobs.
 
-A job is all tasks of one `map`, `task submit`, graph or Executor, or one `exec`.
+A job is all tasks of one `map`, `task submit`, graph or Executor, or one `exec`. For everybody's
+jobs on each machine, see `econode queue`.
 """)
 
 
@@ -68,16 +69,28 @@ def _show(job: JobArgument, home: HomeOption = None, json: JsonOption = False) -
 def _cancel(job: JobArgument, home: HomeOption = None, json: JsonOption = False) -> None:
     """Cancel a job and its open tasks.
 
-    A task that a seller has begun costs a share of its price.
+    A task that a seller has begun costs a share of its price. A machine's owner can also cancel a
+    guest's job from `econode queue`: it gets TERM, and is killed a minute later.
 
     \b
     Example:
       econode job cancel 3f9a
     """
+    from node.commands.queues import cancel_guest
     from node.features.jobs.routes import CANCEL
+    from node.problem import Problem
 
     with open_client(home) as client:
-        _print_job(client.call(CANCEL, prefix=job), json)
+        try:
+            _print_job(client.call(CANCEL, prefix=job), json)
+        except Problem as problem:
+            queue = cancel_guest(client, job) if problem.status == 404 else None
+            if queue is None:
+                raise
+            text = f"cancelled the guest's job {shorten(job)}"
+            if any(guest.started for guest in queue.jobs if guest.job.startswith(job)):
+                text += "; it gets TERM now, and is killed after a minute"
+            show(queue, json, lambda: [text])
 
 
 def _print_job(job: "JobShown", json: bool) -> None:
@@ -99,7 +112,7 @@ def _describe(job: "JobShown") -> dict[str, object]:
         "job": shorten(job.id),
         "name": job.name,
         "kind": job.kind,
-        "state": job.state,
+        "state": _describe_state(job),
         "done": job.done if job.total is None else f"{job.done} of {job.total}",
         "failed": job.failed,
         "folder": job.command and job.command.folder,
@@ -112,6 +125,12 @@ def _describe(job: "JobShown") -> dict[str, object]:
         "budget": job.budget,
         "begun": tell_day(job.created_ms),
     }
+
+
+def _describe_state(job: "JobShown") -> str:
+    if job.state == "running":
+        return job.run_state or job.state
+    return f"{job.state}, unfetched" if job.unfetched else job.state
 
 
 def register(root: typer.Typer) -> None:

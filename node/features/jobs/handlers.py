@@ -39,10 +39,15 @@ class JobHandlers(Handlers):
 
     @handles(routes.LIST)
     async def _list(
-        self, limit: Limit = 100, cursor: Before = None, state: State | None = None
+        self,
+        limit: Limit = 100,
+        cursor: Before = None,
+        state: State | None = None,
+        unfetched: Annotated[bool, Query(description="Only jobs with unfetched results.")] = False,
     ) -> Response:
         """List this node's jobs of the last 30 days, the newest first: all, or those in `state`."""
-        return answer(await self._node.services[Jobs].list_jobs(limit, cursor, state))
+        jobs = self._node.services[Jobs]
+        return answer(await jobs.list_jobs(limit, cursor, state, unfetched))
 
     @handles(routes.SHOW)
     async def _show(self, prefix: Prefix) -> Response:

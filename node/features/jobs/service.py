@@ -305,7 +305,11 @@ class Jobs:
             yield job
 
     async def list_jobs(
-        self, limit: int, cursor: str | None, state: State | None = None
+        self,
+        limit: int,
+        cursor: str | None,
+        state: State | None = None,
+        only_unfetched: bool = False,
     ) -> JobPage:
         now_ms = read_clock_ms()
         jobs = (
@@ -313,6 +317,10 @@ class Jobs:
             for job in reversed(self._jobs.values())
             if state is None or job.describe(now_ms).state == state
         )
+        if only_unfetched:
+            jobs = (
+                job for job in jobs if job.record.is_detached and job.describe(now_ms).unfetched
+            )
         page = [
             *islice((job for job in jobs if not cursor or job.record.number < int(cursor)), limit)
         ]
@@ -424,7 +432,10 @@ class Jobs:
     async def _describe(self, job: Job) -> JobShown:
         if job.open:
             await self.settling.settle(job)
-        return job.describe(read_clock_ms())
+        shown = job.describe(read_clock_ms())
+        if shown.kind == "exec" and not may_see_command(job):
+            return replace(shown, name="exec")
+        return shown
 
     def _find(self, prefix: str) -> Job:
         matches = [job for id_, job in self._jobs.items() if id_.hex().startswith(prefix)]
@@ -434,6 +445,17 @@ class Jobs:
         if not matches:
             raise self._load_error or not_found("job", prefix, "`econode job list` shows all jobs")
         return matches[0]
+
+
+def may_see_command(job: Job | None) -> bool:
+    """Whether the request's token may see a job's command line, which can hold secrets.
+
+    None stands for the job of a guest.
+    """
+    asker = purse.ASKER.get()
+    if asker is None or asker.grant.may == "operate":
+        return True
+    return job is not None and job.record.grant == asker.grant.id
 
 
 def _check_own(job: Job) -> None:

@@ -1,20 +1,21 @@
 """Shows this machine's queue and those of its sellers, and follows this account's jobs in them."""
 
 from collections import defaultdict
+from math import inf
 
 import trio
+from msgspec.structs import replace
 
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
 from node.features.calls.buyer import Buyer
 from node.features.calls.market import replace_unprintable
-from node.features.jobs.service import Jobs
+from node.features.jobs.service import Jobs, may_see_command
 from node.features.names.service import Naming
 from node.features.programs.bids import Bids
 from node.features.programs.channel import Channel
 from node.features.programs.schemas import MachineQueue, QueuedJob, Queues
 from node.features.runs.selling import Sales
-from node.grants.purse import ASKER
 from node.machine.beat import await_beat
 from node.place import NodeContext
 from node.problem import Problem, not_found
@@ -24,6 +25,8 @@ from protocols.runs.messages import ListQueue, QueueEntry, QueueListing
 from protocols.runs.states import RunState
 
 _REPLY_SECONDS = 3.0
+_STAY_CONNECTED_SECONDS = 60.0
+"""The dashboard asks again and again, and should not need new connections each time."""
 _RUNS_PER_SECOND = 100
 """A buyer with many commands asks less often, so that about so many are listed in a second."""
 _BY_ACTIVITY = (RunState.RUNNING, RunState.PREPARING, RunState.FROZEN, RunState.QUEUED)
@@ -33,6 +36,7 @@ class QueueViews:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._sales = node.services[Sales]
+        self._disconnects_at = inf
 
     async def ask(self, seller: bytes, is_own_only: bool) -> QueueListing | str:
         """A seller's queue, or the reason why it is unknown."""
@@ -62,13 +66,11 @@ class QueueViews:
         if not is_local:
             offering = self._node.services[Bids].list_sellers()
             sellers = list(dict.fromkeys([*self._list_jobs_by_seller(), *offering]))
-        self._node.dial("queues", dict.fromkeys(sellers))
-        try:
-            async with trio.open_nursery() as nursery:
-                for seller in sellers:
-                    nursery.start_soon(fetch, seller)
-        finally:
-            self._node.dial("queues", {})
+            self._node.dial("queues", dict.fromkeys(sellers))
+            self._disconnects_at = trio.current_time() + _STAY_CONNECTED_SECONDS
+        async with trio.open_nursery() as nursery:
+            for seller in sellers:
+                nursery.start_soon(fetch, seller)
         others = tuple(self._describe(seller, listings[seller]) for seller in sellers)
         return Queues(self._describe_own(), others)
 
@@ -92,8 +94,7 @@ class QueueViews:
         return self._describe_own()
 
     def _describe_own(self) -> MachineQueue:
-        asker = ASKER.get()
-        is_owner = asker is None or asker.grant.may == "operate"
+        is_owner = may_see_command(None)
         me = self._node.key.public
         return self._describe(me, self._sales.list_queue(None if is_owner else me))
 
@@ -104,11 +105,17 @@ class QueueViews:
             return MachineQueue(peer, names.get(peer), obstacle=listing)
         by_job = defaultdict[tuple[bytes, bytes], list[QueueEntry]](list)
         for entry in sorted(listing.entries, key=lambda entry: -entry.age_ms):
-            by_job[entry.buyer, entry.job].append(entry)
+            by_job[entry.buyer, entry.job].append(self._redact_for_token(entry))
         jobs = tuple(_describe_job(entries, names) for entries in by_job.values())
         return MachineQueue(
             peer, names.get(peer), "", listing.cores, listing.free_cores, jobs, listing.omitted
         )
+
+    def _redact_for_token(self, entry: QueueEntry) -> QueueEntry:
+        """A seller sends this account's command lines, but not every token here may see them."""
+        is_own = entry.buyer == self._node.key.public
+        job = self._node.services[Jobs].find(entry.job) if is_own else None
+        return entry if may_see_command(job) else replace(entry, command="")
 
     # --- this account's jobs ----------------------------------------------------------------------
 
@@ -116,6 +123,9 @@ class QueueViews:
         """Keep the state of each unfinished job up to date."""
         while True:
             await await_beat(1.0)
+            if trio.current_time() > self._disconnects_at:
+                self._node.dial("queues", {})
+                self._disconnects_at = inf
             by_seller = self._list_jobs_by_seller()
             entries = defaultdict[bytes, list[QueueEntry]](list)
             async with trio.open_nursery() as nursery:

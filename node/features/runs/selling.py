@@ -257,7 +257,8 @@ class Sales:
 
     def list_queue(self, viewer: bytes | None, is_own_only: bool = False) -> QueueListing:
         """The queue as a buyer may see it. The viewer None is the machine's owner."""
-        unfinished = self.list_unfinished()
+        # A list that is cut short must keep the started ones: `down --drain` waits for those.
+        unfinished = sorted(self.list_unfinished(), key=lambda sale: not sale.tally().started)
         sales = [sale for sale in unfinished if sale.call.buyer == viewer]
         if not is_own_only:
             sales += [sale for sale in unfinished if sale.call.buyer != viewer]

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from node.commands.asking import YesOption
 from node.commands.common import HomeOption, JsonOption, hint, open_home, show
 from node.features.invitations.commands.service_manager import Service
 from node.problem import Problem
@@ -92,19 +93,25 @@ def _down(
     ] = False,
     home: HomeOption = None,
     json: JsonOption = False,
+    drain: Annotated[
+        bool, typer.Option("--drain", help="Start no further command, and stop when none runs.")
+    ] = False,
+    yes: YesOption = False,
 ) -> None:
     """Stop your node.
 
     The node hands back its running work, and keeps all data. `econode up` starts it again.
+    Guests' waiting commands stay queued. Their running ones end, after a question on a terminal.
 
     \b
     Example:
       econode down
+      econode down --drain
       econode down --no-service
     """
     node_home = open_home(home)
     node_home.check_initialised()
-    was_running = _stop(node_home)
+    was_running = _stop(node_home, drains=drain, is_confirmed=yes or json)
     service = _find_service(node_home)
     if service.path.exists() and no_service:
         service.remove()
@@ -115,13 +122,18 @@ def _down(
     show(document, json, lambda: ["stopped" if was_running else "the node was not running"])
 
 
-def _stop(home: "Home") -> bool:
+def _stop(home: "Home", *, drains: bool, is_confirmed: bool) -> bool:
     """Stop the home's node, and wait until it has closed its files. False if none was running."""
+    from node.commands.draining import confirm_stop, drain_queue
     from node.commands.running import find_node, is_free
 
     if (client := find_node(home)) is None:
         return False
     with client:
+        if drains:
+            drain_queue(client)
+        else:
+            confirm_stop(client, is_confirmed=is_confirmed)
         client.shutdown()
     deadline = time.monotonic() + _STOP_SECONDS_MAX
     while not is_free(home, deadline):

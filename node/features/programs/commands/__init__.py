@@ -10,6 +10,7 @@ from node.commands.common import HomeOption
 from node.commands.group import Verb
 from node.features.jobs.commands import JobArgument
 from node.features.jobs.commands import app as job_app
+from node.features.programs.commands.queue import show_queue
 
 
 class _ExecVerb(Verb):
@@ -265,6 +266,7 @@ def _undo(job: JobArgument, home: HomeOption = None) -> int:
 
 def register(root: typer.Typer) -> None:
     root.command("exec", cls=_ExecVerb, context_settings={"allow_interspersed_args": False})(_exec)
+    root.command("queue")(show_queue)
     job_app.command("logs")(_logs)
     job_app.command("fetch")(_fetch)
     job_app.command("undo")(_undo)
