@@ -58,7 +58,7 @@ from protocols.agents.plan import (
 from protocols.agents.strategies import STRATEGIES
 from protocols.auction.commit_reveal import encode_rejection
 from protocols.economy.model import Duty
-from protocols.economy.operations.operation import BLOB_BYTES_MAX
+from protocols.economy.operations.operation import BLOB_BYTES_MAX, Offer
 from protocols.economy.tasks.strikes import drop_struck
 from protocols.step import Executed
 
@@ -109,7 +109,8 @@ _DISCOVERY_SECONDS = 20.0
 OFFER_PAUSE_SECONDS = 5.0
 """The least time between two offers, even after the committee has paused this agent.
 
-Changes of `Offers`, such as a program that starts or stops serving, are submitted at once.
+Changes of `Offers`, such as a program that starts or stops serving, are submitted as soon as no
+earlier offer is pending.
 """
 
 
@@ -238,6 +239,8 @@ class Agent(Woken):
         is_current = offered == (wanted or None) and are_offer_details_current(state, me, offer)
         if is_current or state.is_banned(me):
             return
+        if any(isinstance(pending.body, Offer) for pending in self._place.account.get_pending()):
+            return  # while the committee is off, offers would pile up, each with its fee
         is_early = trio.current_time() < self._began_at + LEASE_SECONDS
         if (
             is_early

@@ -14,6 +14,7 @@ import trio
 from crdt.facts import Fact, Rejected
 from identity.errors import EconodeError
 from node.consensus.driver import Driver
+from node.consensus.outbox import Outbox
 from node.machine.beat import await_beat
 from node.schemas.refusals import Rejection
 from protocols.economy.operations.operation import (
@@ -103,6 +104,9 @@ class Account:
         self._seat = seat
         self._submitter = submitter
         self._pending: dict[bytes, Ordered] = {}
+        self._outbox: Outbox | None = None
+        self._recalled: list[Ordered] = []
+        """The pending operations that were sent before this node's restart."""
         self._unsent: list[Request] = []
         self._sent_to_primary: list[Request] = []
         """The requests that only the primary has been sent so far. They are sent to all members
@@ -128,6 +132,20 @@ class Account:
         """
         self._submitter.on_executed(next_nonce)
 
+    def open_outbox(self, outbox: Outbox) -> None:
+        """Take up the operations that were pending at the last stop, and store all further ones.
+
+        Call this before signing anything. Nothing is sent before `run`.
+        """
+        self._outbox = outbox
+        core = self._seat.core
+        account = self._submitter.account
+        next_nonce = core.application.get_next_nonce(account)
+        for request in outbox.read(core.committee, account, next_nonce):
+            for adopted in self._submitter.adopt(request):
+                self._pending[adopted.digest] = Ordered(adopted)
+        self._recalled = list(self._pending.values())
+
     def get_pending(self) -> list[Operation]:
         """Operations that are signed and not executed yet."""
         return [ordered.request.operation for ordered in self._pending.values()]
@@ -145,10 +163,10 @@ class Account:
         If too many operations are pending, callers wait, and are served in order of arrival.
         """
         await trio.lowlevel.checkpoint()
-        if not self._submit_lock.locked() and (ordered := self.try_submit(body)):
+        if not self._submit_lock.locked() and (ordered := self._submit_new(body)):
             return ordered  # Skipping the lock lets concurrent callers share one message.
         async with self._submit_lock:
-            while (ordered := self.try_submit(body)) is None:
+            while (ordered := self._submit_new(body)) is None:
                 await self.wait_room()
             return ordered
 
@@ -159,7 +177,17 @@ class Account:
         await self._capacity_freed.wait()
 
     def try_submit(self, body: AnyBody) -> Ordered | None:
-        """Like `submit`, or None when too many operations are under way."""
+        """Like `submit`, or None when too many operations are under way.
+
+        This is for services that derive their operations from the state, and so derive them again
+        after a restart. They get the equal operation from before, if it is still pending.
+        """
+        for ordered in self._recalled:
+            if ordered.request.operation.body == body:
+                return ordered
+        return self._submit_new(body)
+
+    def _submit_new(self, body: AnyBody) -> Ordered | None:
         ordered = self.prepare(body)
         if ordered is not None:
             self.release(ordered)
@@ -206,6 +234,7 @@ class Account:
 
     async def run(self) -> None:
         """Resend pending operations, until cancelled."""
+        self._queue_for_sending([ordered.request for ordered in self._recalled])
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._broadcast_when_due)
             while True:
@@ -246,6 +275,7 @@ class Account:
             for ordered in self._pending.values():
                 ordered.lose("the account has no credits for the fee: see `econode stake show`")
             self._pending.clear()
+            self._prune_outbox()
             self._unsent.clear()
             self._capacity_freed.set()
 
@@ -269,8 +299,9 @@ class Account:
         if executed.position == self._seat.core.executed:
             self._abandon_superseded(
                 "it was not carried out, so try again: another operation of this account took the "
-                "same nonce, as can happen just after a restart"
+                "same nonce, as can happen after a power cut or a restore"
             )
+        self._prune_outbox()
         self._capacity_freed.set()
 
     def on_transferred(self, transferred: Transferred) -> None:
@@ -278,7 +309,13 @@ class Account:
             "it may have been executed while this node was behind: `econode ledger log` of another "
             "node shows it"
         )
+        self._prune_outbox()
         self._capacity_freed.set()
+
+    def _prune_outbox(self) -> None:
+        if self._outbox is not None:
+            self._recalled = [old for old in self._recalled if old.request.digest in self._pending]
+            self._outbox.prune(self._pending)
 
     def _abandon_superseded(self, reason: str) -> None:
         """Give up each pending operation whose nonce another operation has used.
@@ -338,6 +375,8 @@ class Account:
         core = self._seat.core
         if self._seat.is_halted:
             return Step()
+        if self._outbox is not None:
+            self._outbox.add(requests)
         step = self._seat.on_own_requests(requests, now_ms)
         if to != core.me:
             submits = pack_submits(core.committee.id, requests)

@@ -8,6 +8,7 @@ from crdt import log
 from identity import envelope
 from identity.errors import EconodeError
 from node.consensus.account import BROADCAST_DELAY_SECONDS, Account, Ordered
+from node.consensus.outbox import Outbox
 from protocols import submitter
 from protocols.economy.operations.operation import (
     BidCommitment,
@@ -303,3 +304,46 @@ async def test_a_bid_goes_to_all_at_once_if_the_primary_is_in_doubt(
     bench.seat.core.views.is_active = trouble != "changing"
     bench.account.try_submit(BID)
     assert bench.list_sends() == [(None, [2])]
+
+
+def restart(bench, path):
+    next_nonce = bench.seat.core.application.get_next_nonce(bench.client.public)
+    submitter = Submitter(bench.committee, bench.client, next_nonce)
+    bench.account = Account(bench.queue, bench.seat, submitter)
+    bench.account.open_outbox(Outbox(path))
+    return [operation.nonce for operation in bench.account.get_pending()]
+
+
+async def test_a_restarted_account_gives_no_sent_nonce_to_another_operation(tmp_path):
+    bench, path = Bench(), tmp_path / "outbox"
+    restart(bench, path)
+    first, second = bench.submit().request, bench.submit().request
+    bench.queue.run()
+    bench.account.on_executed(bench.execute(first))
+    assert restart(bench, path) == [2]
+    assert bench.submit().request == second, "a service repeats itself"
+    third = (await bench.account.submit(second.operation.body)).request
+    assert third.operation.nonce == 3, "the owner pays once more"
+    bench.queue.run()
+    assert restart(bench, path) == [2, 3]
+    bench.account.on_executed(bench.execute(second, third))
+    assert not path.exists()
+
+
+@pytest.mark.parametrize("tail", [b"", b"0" * 21, bytes(21), b"\xff"])
+async def test_a_damaged_operation_is_not_taken_up(tmp_path, tail):
+    bench, path = Bench(), tmp_path / "outbox"
+    restart(bench, path)
+    bench.submit()
+    bench.submit()
+    bench.queue.run()
+    path.write_bytes(path.read_bytes()[:-21] + tail)
+    assert restart(bench, path) == [1]
+
+
+async def test_an_unusable_outbox_is_reported_and_stops_nothing(tmp_path, caplog):
+    bench = Bench()
+    restart(bench, tmp_path)
+    bench.submit()
+    assert bench.queue.run()[0].sends
+    assert caplog.text.count("cannot be stored") == 1
