@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 import trio
 
 from node.feature import Cut
-from node.features.hooks.courier import Courier, FindLog
+from node.features.hooks.courier import Courier, FindLog, ListEnds
 from node.features.hooks.post import spell_secret
 from node.features.hooks.records import Target
 from node.features.hooks.schemas import Hook, HookOrder
@@ -63,8 +63,11 @@ class HookBook:
                     f" log: fix the receiver, or remove the hook: econode hook remove {hook.name}"
                 )
 
-    async def add(self, order: HookOrder, committee: str, position: int) -> tuple[str, Hook]:
-        """Add a webhook for the committee's events from log `position` on.
+    async def add(
+        self, order: HookOrder, committee: str, position: int, job_end: int = 0
+    ) -> tuple[str, Hook]:
+        """Add a webhook for the committee's events from log `position` on, and for the ends of
+        jobs after the number `job_end`.
 
         Returns its signing secret and its description. Raises Problem.
         """
@@ -78,6 +81,7 @@ class HookBook:
                 secret=secrets.token_bytes(SECRET_BYTES),
                 created_ms=read_clock_ms(),
                 position=position,
+                job_end=job_end,
             )
             await self._write(self._store.add, target)
             courier = self._couriers[target.name] = Courier(target, self._note)
@@ -113,7 +117,7 @@ class HookBook:
                     self._start(self._couriers[name])
                     await self._write(self._store.update, copy(target))
 
-    async def run(self, find_log: FindLog) -> None:
+    async def run(self, find_log: FindLog, list_ends: ListEnds | None = None) -> None:
         """Send events to all webhooks until cancelled.
 
         A courier can run only once, so new ones are made in case this method is called again.
@@ -121,7 +125,7 @@ class HookBook:
         for name, former in self._couriers.items():
             self._couriers[name] = Courier(former.target, self._note)
         async with trio.open_nursery() as nursery:
-            self._start = lambda courier: nursery.start_soon(courier.run, find_log)
+            self._start = lambda courier: nursery.start_soon(courier.run, find_log, list_ends)
             for courier in self._couriers.values():
                 self._start(courier)
             try:

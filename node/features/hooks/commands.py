@@ -25,9 +25,10 @@ app = make_app("Send events to your URLs (webhooks).")
 class Topic(StrEnum):
     """The kinds of event to which a webhook can subscribe.
 
-    They are copied from `node.schemas.events`, which is slow to import.
+    They are copied from `node.features.hooks.schemas`, which is slow to import.
     """
 
+    JOBS = "jobs"
     TASKS = "tasks"
     AUCTIONS = "auctions"
     ENTRIES = "entries"
@@ -41,7 +42,7 @@ def add_hook(
         typer.Option(
             "--topic",
             metavar="TOPIC",
-            help="tasks, auctions or entries (the whole log); repeatable.",
+            help="jobs (their ends), tasks, auctions or entries (the whole log); repeatable.",
         ),
     ],
     name: Annotated[

@@ -1,19 +1,22 @@
 """Delivers events to one webhook in order, retrying each until it is accepted.
 
-There is no separate queue: after a failure, the events are read again from the committee's log.
+There is no separate queue: after a failure, the events are read again from the committee's log,
+or from the record of jobs.
 """
 
 import logging
 import random
 import sqlite3
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Protocol
 
 import trio
 
 from identity.errors import EconodeError
-from node.features.hooks.post import NotTaken, Post
+from node.features.hooks.post import JobEvent, NotTaken, Post
 from node.features.hooks.records import Target
+from node.features.jobs.schemas import JobShown
 from node.logger.lines import about
 from node.machine.clock import read_clock_ms
 from node.schemas.events import LogEvent, Start, list_events
@@ -26,6 +29,7 @@ PAUSE_S_MIN, PAUSE_S_MAX = 1.0, 300.0
 """The bounds of the pause between two attempts, which doubles after each failure."""
 FAILURES_MAX = 3
 """The number of consecutive failures that raises an alarm."""
+_JOBS_POLL_S = 1.0
 GONE = 410
 """The status by which a receiver says that it wants no more events."""
 NOTED_S = 60.0
@@ -47,6 +51,8 @@ class Log(Protocol):
 
 FindLog = Callable[[str], Log]
 """Returns the log of the committee with the given name. Raises Problem."""
+ListEnds = Callable[[int], Awaitable[list[tuple[int, JobShown]]]]
+"""Returns the numbered ends of jobs after the given number. Raises Problem."""
 
 
 class Courier:
@@ -63,6 +69,7 @@ class Courier:
         """The number of consecutive failures."""
         self._scope = trio.CancelScope()
         self._sending = trio.CancelScope(shield=True)
+        self._send_lock = trio.Lock()
 
     @property
     def is_failing(self) -> bool:
@@ -72,12 +79,12 @@ class Courier:
         self._scope.cancel()
         self._sending.deadline = trio.current_time() + END_S_MAX
 
-    async def run(self, find_log: FindLog) -> None:
+    async def run(self, find_log: FindLog, list_ends: ListEnds | None = None) -> None:
         """Send until stopped, or until the receiver says that it is gone."""
         with self._scope:
             async with Post(self.target.url, self.target.secret) as post:
                 while True:
-                    failure = await self._send_all(find_log, post)
+                    failure = await self._send_all(find_log, list_ends, post)
                     self._tell_failure(failure)
                     await self._write()
                     if failure.status == GONE:
@@ -85,16 +92,39 @@ class Courier:
                     pause_s = min(PAUSE_S_MIN * 2 ** min(self._failures - 1, 16), PAUSE_S_MAX)
                     await trio.sleep(max(failure.wait_s, pause_s * random.uniform(0.5, 1.0)))
 
-    async def _send_all(self, find_log: FindLog, post: Post) -> NotTaken:
-        """Send events until a delivery or a read of the log fails, and return that failure."""
-        try:
-            log = find_log(self.target.committee)
-            while True:
-                await self._send_page(log, post)
-        except NotTaken as error:
-            return error
-        except (EconodeError, sqlite3.Error) as error:
-            return NotTaken(f"the log cannot be read: {error}")
+    async def _send_all(
+        self, find_log: FindLog, list_ends: ListEnds | None, post: Post
+    ) -> NotTaken:
+        """Send events until a delivery or a read fails, and return that failure."""
+        failures = []
+
+        async def follow(source: str, send: Callable[[], Awaitable[None]]) -> None:
+            try:
+                await send()
+            except NotTaken as error:
+                failures.append(error)
+            except (EconodeError, sqlite3.Error) as error:
+                failures.append(NotTaken(f"{source} cannot be read: {error}"))
+            nursery.cancel_scope.cancel()
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(follow, "the log", partial(self._send_log, find_log, post))
+            if list_ends and "jobs" in self.target.topics:
+                nursery.start_soon(follow, "the jobs", partial(self._send_ends, list_ends, post))
+        return failures[0]
+
+    async def _send_ends(self, list_ends: ListEnds, post: Post) -> None:
+        while True:
+            for number, job in await list_ends(self.target.job_end):
+                await self._send(post, JobEvent(number, job), "job")
+            await trio.sleep(_JOBS_POLL_S)
+
+    async def _send_log(self, find_log: FindLog, post: Post) -> None:
+        if self.target.topics == ("jobs",):
+            await trio.sleep_forever()
+        log = find_log(self.target.committee)
+        while True:
+            await self._send_page(log, post)
 
     async def _send_page(self, log: Log, post: Post) -> None:
         target = self.target
@@ -108,30 +138,34 @@ class Courier:
                 await self._write()
             start = Start(target.position, target.item)
             for event in list_events(entry, target.topics, start):
-                await self._send(post, event, log.get_id())
+                # Every node of the committee gives an event the same id.
+                await self._send(post, event, log.get_id().hex()[:16])
             target.position = entry.position + 1
             target.item = 0
         if trio.current_time() - self._noted_at > NOTED_S:
             await self._write()
 
-    async def _send(self, post: Post, event: LogEvent, committee: bytes) -> None:
-        await trio.lowlevel.checkpoint_if_cancelled()
-        with trio.CancelScope(shield=True) as self._sending:
-            # Every node of the committee gives an event the same id. Dots in it are replaced,
-            # because dots separate the fields of the text that the signature covers.
-            await post.send(event, f"{committee.hex()[:16]}-{event.id.replace('.', '-')}")
-            self._tell_taken(event.next)
-            await self._write()
+    async def _send(self, post: Post, event: LogEvent | JobEvent, id_prefix: str) -> None:
+        async with self._send_lock:
+            await trio.lowlevel.checkpoint_if_cancelled()
+            with trio.CancelScope(shield=True) as self._sending:
+                # Dots separate the fields of the text that the signature covers.
+                await post.send(event, f"{id_prefix}-{event.id.replace('.', '-')}")
+                self._tell_taken(event)
+                await self._write()
         await trio.lowlevel.checkpoint_if_cancelled()
 
     async def _write(self) -> None:
         self._noted_at = trio.current_time()
         await self._note(self.target)
 
-    def _tell_taken(self, following: Start) -> None:
+    def _tell_taken(self, event: LogEvent | JobEvent) -> None:
         target = self.target
-        target.position = following.position
-        target.item = following.item
+        if isinstance(event, JobEvent):
+            target.job_end = event.number
+        else:
+            target.position = event.next.position
+            target.item = event.next.item
         target.taken_ms = read_clock_ms()
         if self.is_failing:
             logger.info(

@@ -5,11 +5,12 @@ from node.api.node_service import NodeService
 from node.feature import Feature
 from node.features.hooks.book import HookBook, open_hooks
 from node.features.hooks.handlers import HookHandlers
+from node.features.jobs.service import Jobs
 from node.place import NodeContext
 
 
 async def _deliver_hooks(node: NodeService) -> None:
-    await node.services[HookBook].run(node.at)
+    await node.services[HookBook].run(node.at, node.services[Jobs].list_ends)
 
 
 def _add_hooks(node: NodeContext) -> None:

@@ -10,6 +10,7 @@ from node.api.handlers.base import Handlers, handles
 from node.features.hooks import routes
 from node.features.hooks.book import HookBook
 from node.features.hooks.schemas import HookMade, HookOrder, Hooks
+from node.features.jobs.service import Jobs
 from node.pages import cut_page
 from protocols.genesis import MAIN_COMMITTEE
 
@@ -21,15 +22,17 @@ class HookHandlers(Handlers):
 
     @handles(routes.ADD)
     async def _add(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """Add a webhook: a URL to which the node posts future events from the committee's log.
+        """Add a webhook: a URL to which the node posts future events of the log, or of its jobs.
 
         The body is a `HookOrder`. A repeat with the same `Idempotency-Key` returns the secret again
         until the node stops.
         """
         order = parse(await request.body(), HookOrder)
         status = await self._node.at(committee).status()
+        ends = await self._node.services[Jobs].list_ends(0) if "jobs" in order.topics else []
+        job_end = max((number for number, _ in ends), default=0)
         secret, hook = await self._node.services[HookBook].add(
-            order, status.committee_name, status.position + 1
+            order, status.committee_name, status.position + 1, job_end
         )
         return answer(HookMade(secret=secret, hook=hook))
 

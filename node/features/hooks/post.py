@@ -7,7 +7,7 @@ import ssl
 from datetime import UTC
 from email.utils import parsedate_to_datetime
 from types import TracebackType
-from typing import Self
+from typing import NamedTuple, Self
 
 import httpx
 import msgspec
@@ -16,6 +16,7 @@ import trio
 from econode.client.authorities import make_context
 from econode.errors import Error
 from identity.errors import EconodeError
+from node.features.jobs.schemas import JobShown
 from node.machine import open_files
 from node.machine.clock import read_clock_ms
 from node.schemas.events import LogEvent
@@ -44,6 +45,18 @@ class NotTaken(EconodeError):
         super().__init__(reason)
         self.status = status
         self.wait_s = wait_s
+
+
+class JobEvent(NamedTuple):
+    """The end of one of this node's jobs. `number` orders all ends."""
+
+    number: int
+    document: JobShown
+    name: str = "job"
+
+    @property
+    def id(self) -> str:
+        return f"{self.document.id[:16]}.{self.number}"
 
 
 class Post:
@@ -77,7 +90,7 @@ class Post:
     ) -> None:
         await self._transport.__aexit__(kind, error, traceback)
 
-    async def send(self, event: LogEvent, id_: str) -> None:
+    async def send(self, event: LogEvent | JobEvent, id_: str) -> None:
         """Post one event, and return once the receiver has accepted it. Raises NotTaken."""
         if self._fault:
             raise NotTaken(self._fault)
@@ -102,7 +115,7 @@ class Post:
                 f"the receiver answered with status {status}" if status else reason, status, wait_s
             )
 
-    def _make(self, event: LogEvent, id_: str) -> httpx.Request:
+    def _make(self, event: LogEvent | JobEvent, id_: str) -> httpx.Request:
         body = msgspec.json.encode(event.document)
         timestamp = read_clock_ms() // 1000
         headers = {

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from node.schemas.events import LedgerTopic
+from node.features.hooks.schemas import HookTopic
 
 
 class Target(msgspec.Struct, kw_only=True):
@@ -10,7 +10,7 @@ class Target(msgspec.Struct, kw_only=True):
 
     name: str
     url: str
-    topics: tuple[LedgerTopic, ...]
+    topics: tuple[HookTopic, ...]
     committee: str
     secret: bytes
     """The key with which each request is signed (HMAC-SHA256)."""
@@ -21,3 +21,5 @@ class Target(msgspec.Struct, kw_only=True):
     taken_ms: int | None = None
     failed_ms: int | None = None
     failure: str = ""
+    job_end: int = 0
+    """The number of the last end of a job that needs no delivery any more."""

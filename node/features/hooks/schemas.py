@@ -1,6 +1,6 @@
 """API schemas for webhooks."""
 
-from typing import Annotated
+from typing import Annotated, Literal
 
 import msgspec
 
@@ -8,6 +8,7 @@ from node.schemas.answer import Answer
 from node.schemas.events import LedgerTopic
 
 URL_CHARS_MAX = 2_000
+HookTopic = Literal[LedgerTopic, "jobs"]
 
 
 class HookOrder(Answer, frozen=True, forbid_unknown_fields=True):
@@ -18,7 +19,7 @@ class HookOrder(Answer, frozen=True, forbid_unknown_fields=True):
     """
 
     url: Annotated[str, msgspec.Meta(min_length=1, max_length=URL_CHARS_MAX)]
-    topics: Annotated[tuple[LedgerTopic, ...], msgspec.Meta(min_length=1, max_length=3)]
+    topics: Annotated[tuple[HookTopic, ...], msgspec.Meta(min_length=1, max_length=4)]
     name: Annotated[str, msgspec.Meta(pattern="^[A-Za-z0-9._-]{1,64}$")] | None = None
 
 
@@ -31,7 +32,7 @@ class Hook(Answer, frozen=True):
 
     name: str
     url: str
-    topics: tuple[LedgerTopic, ...]
+    topics: tuple[HookTopic, ...]
     committee: str
     position: int
     created_ms: int

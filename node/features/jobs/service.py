@@ -196,6 +196,7 @@ class Jobs:
             record.changed_ms = now_ms
             record.is_cancelled = False
             record.failed = 0
+            record.end_number = 0
             record.notes = ()
         self._runs[order.run] = job
         self._store.put(id_, record)
@@ -326,6 +327,28 @@ class Jobs:
         ]
         next_cursor = str(page[-1].record.number) if len(page) == limit else None
         return JobPage(tuple([await self._describe(job) for job in page]), next_cursor)
+
+    async def list_ends(self, after: int) -> list[tuple[int, JobShown]]:
+        """The ended jobs whose ends have numbers above `after`, with those numbers, in order.
+
+        An end is numbered when this method first sees it, and keeps its number across restarts.
+        Numbers follow the clock, so that they do not repeat after the database was lost.
+        """
+        now_ms = read_clock_ms()
+        number = max(now_ms, after, *(job.record.end_number for job in self._jobs.values()))
+        ends = {}
+        for job in self._jobs.values():
+            record = job.record
+            may_have_ended = not (record.end_number or job.runs or job.open)
+            if may_have_ended and job.describe(now_ms).state in ("done", "failed", "cancelled"):
+                number += 1
+                record.end_number = number
+                self._store.put(record.id, record)
+            if record.end_number > after:
+                ends[record.end_number] = job.describe(now_ms)
+        if ends:
+            await self._store.flush()
+        return sorted(ends.items())
 
     async def show(self, prefix: str) -> JobShown:
         return await self._describe(self._find(prefix))

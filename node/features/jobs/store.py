@@ -101,6 +101,8 @@ class JobRecord(msgspec.Struct):
     """The core time of a command that has succeeded."""
     is_detached: bool = False
     is_fetched: bool = False
+    end_number: int = 0
+    """Orders the ends of all jobs, for `Jobs.list_ends`; 0 until that has seen this job ended."""
 
 
 @dataclass(slots=True, eq=False)

@@ -1,8 +1,11 @@
 """Hooks: every event in order, until it is taken; nothing is skipped, whatever ends in between."""
 
 import base64
+import json
 import sqlite3
 import stat
+from contextlib import asynccontextmanager, closing
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -13,6 +16,8 @@ from node.features.hooks import courier, post
 from node.features.hooks.book import open_hooks
 from node.features.hooks.records import Target
 from node.features.hooks.schemas import HookOrder
+from node.features.jobs.schemas import JobOrder, JobReport
+from node.features.jobs.service import Jobs
 from node.problem import Problem
 from node.schemas.events import Start, list_events
 from node.schemas.log import Gap, LogEntry, LogPage
@@ -354,3 +359,53 @@ async def test_hooks_go_on_when_they_are_run_again_after_a_failure(receiver, pat
             nursery.start_soon(book.run, lambda _: log)
             await until(lambda: receiver.taken == log.list_ids())
             nursery.cancel_scope.cancel()
+
+
+@asynccontextmanager
+async def run_with_jobs(path, log):
+    jobs = Jobs(SimpleNamespace(home=SimpleNamespace(path=path.parent)))
+    await jobs.load()
+    with open_hooks(path) as book:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(jobs.run)
+            nursery.start_soon(book.run, lambda _: log, jobs.list_ends)
+            yield book, jobs
+            nursery.cancel_scope.cancel()
+
+
+async def test_each_end_of_a_job_is_taken_once_across_a_restart(receiver, path, monkeypatch):
+    def end(name, run, failed=0):
+        jobs.begin(name.encode(), None, JobOrder(run, name))
+        jobs.report(JobReport(run, failed=failed, closed=True))
+
+    monkeypatch.setattr(courier, "_JOBS_POLL_S", 0.01)
+    log = FakeLog()
+    async with run_with_jobs(path, log) as (book, jobs):
+        await add(book, receiver, ("jobs", "tasks"))
+        jobs.begin(b"endless", None, JobOrder("0", "endless"))
+        end("a", "1", failed=1)
+        log.grow(1)
+        await until(lambda: len(receiver.taken) == 2)
+        receiver.statuses = [410]
+        end("b", "2")
+        await until(lambda: book.list()[0].failing)
+    async with run_with_jobs(path, log) as (book, jobs):
+        end("a", "3")
+        await until(lambda: len(receiver.taken) == 4)
+    sent = [
+        (h, json.loads(body)) for _, h, body in receiver.requests if h["econode-event"] == "job"
+    ]
+    ends = [f"{job['name']} {job['state']}" for _, job in sent]
+    assert ends == ["a failed", "b done", "b done", "a done"]
+    ids = [headers["webhook-id"] for headers, _ in sent]
+    assert [ids.index(id_) for id_ in ids] == [0, 1, 1, 3]
+
+
+async def test_the_file_opens_in_releases_with_and_without_the_topic_jobs(receiver, path):
+    with open_hooks(path) as book:
+        await add(book, receiver, ("jobs", "tasks"))
+    with closing(sqlite3.connect(path)) as db:
+        assert db.execute("SELECT topics FROM hooks").fetchall() == [("tasks",)]
+        db.execute("DROP TABLE job_hooks")
+    with open_hooks(path) as book:
+        assert book.list()[0].topics == ("tasks",)
