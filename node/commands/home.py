@@ -262,7 +262,14 @@ def run_home(home: "Home", config: "Config", *, shows_log: bool = False) -> int:
     from node.links import leave_out_autotls
     from node.logger.file import keep_log
     from node.machine.memory import share_one_heap
+    from node.machine.priority import enter_delegated_group
 
+    try:
+        enter_delegated_group()
+    except OSError as error:
+        hint(
+            f"guests get no control group of their own: {error}; check the unit's Delegate=", False
+        )
     share_one_heap()
     leave_out_autotls()
     begin_service()

@@ -17,6 +17,8 @@ from typing import NamedTuple
 CGROUPS = Path("/sys/fs/cgroup")
 MEMBERSHIP = Path("/proc/self/cgroup")
 GROUP_NAME = "econode-guests"
+_NODE_GROUP_NAME = "econode-node"
+_UNIT_SUFFIXES = (".service", ".scope", ".slice")
 _NICEST = 19
 _IOPRIO_SET = {"x86_64": 251, "aarch64": 30}
 _IOPRIO_PROCESS = 1
@@ -89,18 +91,40 @@ def _join_idle_group(pid: int) -> None:
         _write(group / "cgroup.procs", str(pid))
 
 
+def enter_delegated_group() -> None:
+    """Make room for the guests' group inside the node's systemd unit. Raises OSError.
+
+    A unit with `Delegate=` gives its name in DELEGATED_UNIT. A group that distributes resources
+    cannot hold processes itself, so the unit's processes first move into a group below it.
+    """
+    tree, own_group = _read_own_group()
+    if not own_group.name or own_group.name != os.environ.get("DELEGATED_UNIT"):
+        return
+    unit = CGROUPS / tree / own_group
+    (unit / _NODE_GROUP_NAME).mkdir(exist_ok=True)
+    for pid in _read(unit / "cgroup.procs", whole=True).split():
+        with suppress(ProcessLookupError):
+            _write(unit / _NODE_GROUP_NAME / "cgroup.procs", pid)
+    available = _read(unit / "cgroup.controllers", whole=True).split()
+    if wanted := [f"+{name}" for name in ("cpu", "io") if name in available]:
+        _write(unit / "cgroup.subtree_control", " ".join(wanted))
+
+
 def find_parent_group() -> Path | None:
     """Find the control group in which to create the low-priority group; None if there is none.
 
     It is the highest group above this process that distributes CPU time, and in which this user may
     make a group. The search stops at a group that limits CPU or memory, because moving a process
-    out of that group would lift the limit.
+    out of that group would lift the limit. It also stops at a unit of systemd, which could neither
+    count nor stop a process outside.
     """
     tree, own_group = _read_own_group()
     highest = None
     for child, parent in zip((own_group, *own_group.parents), own_group.parents, strict=False):
         limits = (_read(CGROUPS / tree / child / name) for name in _LIMIT_FILES)
-        if any(limit not in _UNLIMITED_VALUES for limit in limits):
+        if child.suffix in _UNIT_SUFFIXES or any(
+            limit not in _UNLIMITED_VALUES for limit in limits
+        ):
             break
         folder = CGROUPS / tree / parent
         # A named tree (version 1) distributes CPU time at every level.

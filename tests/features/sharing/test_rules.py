@@ -93,6 +93,8 @@ def lay_out(folder, files):
         ("0::/a/b", {"a/cgroup.subtree_control": "memory cpuset"}, None),
         ("0::/a/b", {"cgroup.subtree_control": "cpu", "a/memory.max": "max"}, "."),
         ("0::/a/b", {"cgroup.subtree_control": "cpu", "a/memory.max": "4096"}, None),
+        ("0::/a/b.service", {"a/cgroup.subtree_control": "cpu"}, None),
+        ("0::/a/b.scope", {"cgroup.subtree_control": "cpu"}, None),
         ("1:cpu,cpuacct:/a/b\n0::/", {"cpu/a/cpu.cfs_quota_us": "50000"}, "cpu/a"),
     ],
 )
@@ -106,6 +108,26 @@ def test_guests_rise_to_the_highest_group_but_leave_no_limit(
     assert priority.find_parent_group() == (expected and tmp_path / expected)
     assert priority.yields_to_all_programs() == (expected == "." or membership == "0::/")
     lay_out(tmp_path, {"cgroup.type": "domain"})
+    assert not priority.yields_to_all_programs()
+
+
+@pytest.mark.parametrize("delegated", ["a.service", "other.service"])
+def test_only_a_delegated_unit_gets_groups_and_they_lie_inside(tmp_path, monkeypatch, delegated):
+    unit = tmp_path / "a.service"
+    lay_out(
+        tmp_path, {"self": "0::/a.service", "cgroup.subtree_control": "cpu", "cgroup.procs": ""}
+    )
+    written = {"econode-node/cgroup.procs": "", "cgroup.subtree_control": ""}
+    lay_out(unit, {"cgroup.procs": "7", "cgroup.controllers": "cpu memory", **written})
+    monkeypatch.setattr(priority, "CGROUPS", tmp_path)
+    monkeypatch.setattr(priority, "MEMBERSHIP", tmp_path / "self")
+    monkeypatch.setenv("DELEGATED_UNIT", delegated)
+    priority.enter_delegated_group()
+    texts = [(unit / name).read_text().strip() for name in written]
+    assert texts == (["7", "+cpu"] if delegated == unit.name else ["", ""])
+    lay_out(tmp_path, {"self": "0::/a.service/econode-node"})
+    lay_out(unit, {"cgroup.subtree_control": "cpu"})
+    assert priority.find_parent_group() == unit
     assert not priority.yields_to_all_programs()
 
 

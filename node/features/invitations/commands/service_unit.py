@@ -49,6 +49,9 @@ TimeoutStopSec=40
 KillMode=mixed
 # A run that the kernel kills for its memory must not take the node with it.
 OOMPolicy=continue
+# Guests run in a control group of low priority, which the node makes inside this unit.
+Delegate=cpu io
+Environment=DELEGATED_UNIT=%n
 
 [Install]
 WantedBy=default.target
