@@ -8,7 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from econode.legacy.services import find_former_service
-from node.consensus.outbox import Outbox
+from node.consensus.journal import Journal
 from node.feature import load_features
 from node.monitoring.evidence import Docket
 from node.monitoring.fact_lines import FactLines, tell_submitted
@@ -47,7 +47,7 @@ class CommitteeServices:
         place = self.place
         services = self.services
         node = self.place.node
-        place.account.open_outbox(Outbox(node.home.outbox_path / place.id.hex()))
+        place.account.open_journal(Journal(node.home.journal_path / place.id.hex()))
         await services.load()
         keeper = services.share(Keeper(place.chain.state, node.blobs.store.store, node.key.public))
         meter = services[Telemetry].meter(place)

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from node.client.client import NodeClient
 from node.commands.common import shorten
+from node.commands.copying import complete_commands
 from node.commands.naming import name_peers_in
 from node.commands.queues import count_commands, fetch_queues, summarise_job
 from node.commands.sharing_words import describe_state, format_peer_name
@@ -14,7 +15,6 @@ from node.features.partners.schemas import Pool, PoolMachine
 from node.problem import Problem
 from node.schemas.service import Status
 from node.text.quantities import format_count
-from node.text.shell import complete_commands
 
 _MACHINES_SHOWN = 6
 _JOBS_SHOWN = 3

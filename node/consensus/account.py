@@ -14,7 +14,7 @@ import trio
 from crdt.facts import Fact, Rejected
 from identity.errors import EconodeError
 from node.consensus.driver import Driver
-from node.consensus.outbox import Outbox
+from node.consensus.journal import Journal
 from node.machine.beat import await_beat
 from node.schemas.refusals import Rejection
 from protocols.economy.operations.operation import (
@@ -104,7 +104,7 @@ class Account:
         self._seat = seat
         self._submitter = submitter
         self._pending: dict[bytes, Ordered] = {}
-        self._outbox: Outbox | None = None
+        self._journal: Journal | None = None
         self._recalled: list[Ordered] = []
         """The pending operations that were sent before this node's restart."""
         self._unsent: list[Request] = []
@@ -132,16 +132,16 @@ class Account:
         """
         self._submitter.on_executed(next_nonce)
 
-    def open_outbox(self, outbox: Outbox) -> None:
+    def open_journal(self, journal: Journal) -> None:
         """Take up the operations that were pending at the last stop, and store all further ones.
 
         Call this before signing anything. Nothing is sent before `run`.
         """
-        self._outbox = outbox
+        self._journal = journal
         core = self._seat.core
         account = self._submitter.account
         next_nonce = core.application.get_next_nonce(account)
-        for request in outbox.read(core.committee, account, next_nonce):
+        for request in journal.read(core.committee, account, next_nonce):
             for adopted in self._submitter.adopt(request):
                 self._pending[adopted.digest] = Ordered(adopted)
         self._recalled = list(self._pending.values())
@@ -275,7 +275,7 @@ class Account:
             for ordered in self._pending.values():
                 ordered.lose("the account has no credits for the fee: see `econode stake show`")
             self._pending.clear()
-            self._prune_outbox()
+            self._prune_journal()
             self._unsent.clear()
             self._capacity_freed.set()
 
@@ -301,7 +301,7 @@ class Account:
                 "it was not carried out, so try again: another operation of this account took the "
                 "same nonce, as can happen after a power cut or a restore"
             )
-        self._prune_outbox()
+        self._prune_journal()
         self._capacity_freed.set()
 
     def on_transferred(self, transferred: Transferred) -> None:
@@ -309,13 +309,13 @@ class Account:
             "it may have been executed while this node was behind: `econode ledger log` of another "
             "node shows it"
         )
-        self._prune_outbox()
+        self._prune_journal()
         self._capacity_freed.set()
 
-    def _prune_outbox(self) -> None:
-        if self._outbox is not None:
+    def _prune_journal(self) -> None:
+        if self._journal is not None:
             self._recalled = [old for old in self._recalled if old.request.digest in self._pending]
-            self._outbox.prune(self._pending)
+            self._journal.prune(self._pending)
 
     def _abandon_superseded(self, reason: str) -> None:
         """Give up each pending operation whose nonce another operation has used.
@@ -375,8 +375,8 @@ class Account:
         core = self._seat.core
         if self._seat.is_halted:
             return Step()
-        if self._outbox is not None:
-            self._outbox.add(requests)
+        if self._journal is not None:
+            self._journal.add(requests)
         step = self._seat.on_own_requests(requests, now_ms)
         if to != core.me:
             submits = pack_submits(core.committee.id, requests)

@@ -84,7 +84,7 @@ class Home:
         self.genesis_path = path / "genesis.json"
         self.key_path = path / "node.key"
         self.votes_path = path / "votes.sqlite3"
-        self.outbox_path = path / "outbox"
+        self.journal_path = path / "journal"
         self.ledger_path = path / "ledger.sqlite3"
         self.blobs_path = path / "blobs"
         self.token_path = path / "api.token"

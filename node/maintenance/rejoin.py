@@ -156,7 +156,7 @@ def rejoin(home: Home, split: Split, loss: Loss) -> Path:
         votes.execute("DELETE FROM rows WHERE committee = ?", (committee,))
     stop_own_work(home)
     # These operations were decided on in the history that is given up.
-    (home.outbox_path / committee.hex()).unlink(missing_ok=True)
+    (home.journal_path / committee.hex()).unlink(missing_ok=True)
     _cut_log(home.ledger_path, home.load_public_key(), committee, position)
     record = read_record(home.path).settle(split.committee, read_clock_ms())
     others = tuple(other for other in record.splits if other.committee != split.committee)

@@ -184,3 +184,17 @@ def test_direct_work_is_earned_before_it_is_claimed(lab, buyer, open_page, tmp_p
             return is_spent and int(read_figure(page, "earned today")) == claimed + unclaimed
 
         wait_until(is_counted, "the earnings on the page")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("name", ["buyer", "seller"])
+def test_buyer_and_owner_cancel_from_the_queue(lab, command, open_page, name):
+    page = open_page()
+    page.goto(Home(lab.folder / name).find_dashboard())
+    page.wait_for_selector("#link.good")
+    go(page, "jobs")
+    row = page.get_by_role("row").filter(has_text=command)
+    assert "<b>epoch" in row.inner_text()
+    page.once("dialog", lambda dialog: dialog.accept())
+    find_button(row, "Cancel").click()
+    row.wait_for(state="detached")

@@ -8,7 +8,7 @@ from crdt import log
 from identity import envelope
 from identity.errors import EconodeError
 from node.consensus.account import BROADCAST_DELAY_SECONDS, Account, Ordered
-from node.consensus.outbox import Outbox
+from node.consensus.journal import Journal
 from protocols import submitter
 from protocols.economy.operations.operation import (
     BidCommitment,
@@ -310,12 +310,12 @@ def restart(bench, path):
     next_nonce = bench.seat.core.application.get_next_nonce(bench.client.public)
     submitter = Submitter(bench.committee, bench.client, next_nonce)
     bench.account = Account(bench.queue, bench.seat, submitter)
-    bench.account.open_outbox(Outbox(path))
+    bench.account.open_journal(Journal(path))
     return [operation.nonce for operation in bench.account.get_pending()]
 
 
 async def test_a_restarted_account_gives_no_sent_nonce_to_another_operation(tmp_path):
-    bench, path = Bench(), tmp_path / "outbox"
+    bench, path = Bench(), tmp_path / "journal"
     restart(bench, path)
     first, second = bench.submit().request, bench.submit().request
     bench.queue.run()
@@ -332,7 +332,7 @@ async def test_a_restarted_account_gives_no_sent_nonce_to_another_operation(tmp_
 
 @pytest.mark.parametrize("tail", [b"", b"0" * 21, bytes(21), b"\xff"])
 async def test_a_damaged_operation_is_not_taken_up(tmp_path, tail):
-    bench, path = Bench(), tmp_path / "outbox"
+    bench, path = Bench(), tmp_path / "journal"
     restart(bench, path)
     bench.submit()
     bench.submit()
@@ -341,7 +341,7 @@ async def test_a_damaged_operation_is_not_taken_up(tmp_path, tail):
     assert restart(bench, path) == [1]
 
 
-async def test_an_unusable_outbox_is_reported_and_stops_nothing(tmp_path, caplog):
+async def test_an_unusable_journal_is_reported_and_stops_nothing(tmp_path, caplog):
     bench = Bench()
     restart(bench, tmp_path)
     bench.submit()

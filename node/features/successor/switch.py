@@ -36,7 +36,7 @@ KEPT_FILES = (
 )
 """The features' files that stay valid. All their others belong to the former network."""
 _REPLACED_FILES = (debts.FILE, seats.FILE, contacts.FILE, "genesis.json")
-_ARCHIVED_FOLDERS = ("unanswered", "batches", "call-results", "outbox")
+_ARCHIVED_FOLDERS = ("unanswered", "batches", "call-results", "journal")
 _CORE_DATABASES = ("votes.sqlite3", "ledger.sqlite3", "a2a.sqlite3")
 _RESETS = {
     "grants.sqlite3": "DELETE FROM holds",

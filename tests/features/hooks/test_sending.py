@@ -353,7 +353,7 @@ async def test_hooks_go_on_when_they_are_run_again_after_a_failure(receiver, pat
     log.grow(2)
     with open_hooks(path) as book:
         await add(book, receiver)
-        with pytest.RaisesGroup(KeyError):
+        with pytest.RaisesGroup(KeyError, flatten_subgroups=True):
             await book.run({}.__getitem__)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(book.run, lambda _: log)
@@ -375,14 +375,14 @@ async def run_with_jobs(path, log):
 
 async def test_each_end_of_a_job_is_taken_once_across_a_restart(receiver, path, monkeypatch):
     def end(name, run, failed=0):
-        jobs.begin(name.encode(), None, JobOrder(run, name))
-        jobs.report(JobReport(run, failed=failed, closed=True))
+        jobs.begin(name.encode(), None, JobOrder(32 * run, name))
+        jobs.report(JobReport(32 * run, failed=failed, closed=True))
 
     monkeypatch.setattr(courier, "_JOBS_POLL_S", 0.01)
     log = FakeLog()
     async with run_with_jobs(path, log) as (book, jobs):
         await add(book, receiver, ("jobs", "tasks"))
-        jobs.begin(b"endless", None, JobOrder("0", "endless"))
+        jobs.begin(b"endless", None, JobOrder(32 * "0", "endless"))
         end("a", "1", failed=1)
         log.grow(1)
         await until(lambda: len(receiver.taken) == 2)

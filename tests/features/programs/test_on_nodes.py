@@ -11,6 +11,7 @@ from contextlib import closing
 from pathlib import Path
 from subprocess import PIPE
 
+import httpx
 import pytest
 
 import econode
@@ -19,6 +20,7 @@ from econode.client.transport import finish
 from econode.machine.machine_size import read_memory_bytes
 from econode.machine.package_index import find_uv
 from node.containers.bubblewrap import NOT_INSTALLED
+from node.home.folder import Home
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401
 from tests.features.native.wheels import write_wheel
 from tests.features.programs.oracle import Oracle
@@ -96,6 +98,31 @@ def user(lab, tmp_path):
     for process in user.processes:
         with process:
             process.kill()
+
+
+def test_the_owner_sees_and_cancels_and_a_read_token_gets_no_command(lab, user):
+    at_seller = "--home", str(lab.folder / "seller")
+    first, second = (
+        user.sh("sleep 999 # hush", "--detach", "--cores", "4")[0].strip() for _ in range(2)
+    )
+    wait_until(lambda: user.read_job()["run_state"] == "queued", "the finer state")
+    for home in ((), at_seller):
+        assert re.search(f"{second} .* queued .*hush.*\n +it waits", user.type("queue", *home)[0])
+    assert "1 command started, 1 waiting" in user.type("status", *at_seller)[0]
+    for name in lab.names:
+        with lab.connect(name) as node:
+            token = node.ask("POST", "/v1/tokens", body={"name": "wall", "may": "read"})["secret"]
+        url = Home(lab.folder / name).find_dashboard().partition("#")[0]
+        headers = {"authorization": f"Bearer {token}"}
+        with httpx.Client(base_url=url, headers=headers, trust_env=False) as reader:
+            assert second in reader.get("v1/queue").text
+            for path in ("queue", "jobs", f"jobs/{first}", "usage", "status"):
+                assert "hush" not in reader.get(f"v1/{path}").text
+            assert reader.post(f"v1/queue/{first}/cancel").status_code == 403
+    lab.type("seller", "job", "cancel", second)
+    lab.type("seller", "job", "cancel", first)
+    wait_until(lambda: "owner has cancelled" in user.read_job()["reason"], "the buyer knows")
+    assert "job fetch --all" in user.type("status")[0]
 
 
 def test_streams_files_and_the_exit_code_pass_through(user):

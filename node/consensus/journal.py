@@ -23,7 +23,7 @@ from protocols.submitter import IN_FLIGHT_MAX
 logger = logging.getLogger("econode.consensus")
 
 
-class Outbox:
+class Journal:
     """A file with one signed operation on each line, in hex. A failing disk stops no operation."""
 
     def __init__(self, path: Path) -> None:
@@ -83,7 +83,7 @@ class Outbox:
                 logger.warning(
                     "pending operations cannot be stored, so a restart may drop them: %s",
                     error,
-                    extra=about("outbox_failed"),
+                    extra=about("journal_failed"),
                 )
             self._is_failing = True
 
