@@ -7,106 +7,48 @@ A "lent" capability is served by another program of the owner (`econode serve`).
 with many inputs, its items; a turn is one call of a program with several items.
 """
 
-import enum
-import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
-from contextlib import ExitStack, asynccontextmanager, suppress
-from dataclasses import dataclass, field, replace
+from contextlib import ExitStack, asynccontextmanager
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from pkgutil import resolve_name
-from typing import TypeVar
 
 import trio
 
 from crdt.facts.resources import Amounts, Needs
-from econode.selling import worker
-from econode.selling.calling import RunFailed, make_limit_failure, make_timeout_failure
-from identity.errors import EconodeError
 from node.home.capability import CapabilitySpec, InvalidCapability
 from node.home.config import Config, Storage
 from node.machine import open_files
-from node.text.json_text import can_be_seen
+from node.work import running
 from node.work.admission import Admission
 from node.work.context import NO_TASK, RunContext
 from node.work.guests import Guests, Visit
 from node.work.health import Health
-from node.work.items import ItemsRun, RunResult, run_items
+from node.work.items import ItemsRun
 from node.work.limits import Limits as Limits
 from node.work.limits import count_workers
 from node.work.limits import read_limits as read_limits
+from node.work.outcomes import DETAIL_CHARS_MAX as DETAIL_CHARS_MAX
+from node.work.outcomes import Completed as Completed
+from node.work.outcomes import ExecutorClosed as ExecutorClosed
+from node.work.outcomes import Failed as Failed
+from node.work.outcomes import Outcome as Outcome
+from node.work.outcomes import Reason as Reason
+from node.work.outcomes import Timed, make_outcome
+from node.work.outcomes import TurnRun as TurnRun
+from node.work.outcomes import convert_failure as convert_failure
 from node.work.pace import RunTracker
 from node.work.run_logs import RunLogs
 from node.work.runners import RUNNERS
 from node.work.runners.base import Run, Runner, RunnerContext
 from node.work.runners.services import HTTP_CONNECT_S_MAX as HTTP_CONNECT_S_MAX
+from node.work.running import PROGRESS_NAME as PROGRESS_NAME
 from node.work.worker_process import remove_tree
 from protocols.agents.workload import Load
 
-PROGRESS_NAME = worker.PROGRESS_NAME
-"""A run may write how far it is into this file of its working folder: a number of percent."""
-_PROGRESS_BYTES_MAX = 16
-DETAIL_CHARS_MAX = worker.DETAIL_BYTES_MAX
 # Calls that may wait for a free worker; one more is refused.
 WAITING_MAX = 1024
-
-
-class ExecutorClosed(EconodeError):
-    """The executor stopped before the call was done: the node is ending."""
-
-
-class Reason(enum.StrEnum):
-    """Why a call has no output."""
-
-    CRASHED = "crashed"  # it raised, exited, was killed by a signal or left processes behind
-    TIMEOUT = "timeout"  # wall clock or CPU
-    MEMORY = "memory"
-    OUTPUT = "output"  # more than output_bytes_max
-    UNREACHABLE = "unreachable"  # no such module, program or service
-    REFUSED = "refused"  # unknown capability, too large an input, too many waiting, HTTP status
-    FILE = "file"  # a file of the task cannot be fetched or stored
-
-
-@dataclass(frozen=True, slots=True)
-class Completed:
-    """A run's output. `run_us` is how long the run took, without its wait for a worker."""
-
-    output: bytes
-    run_us: int = field(default=0, compare=False)
-
-
-@dataclass(frozen=True, slots=True)
-class Failed:
-    """A run without an output.
-
-    `is_passing`: the failure is transient, so the same run may work a moment later. `rejection`:
-    the input is at fault, and every honest machine gives this code. `limit`: the key of [limits]
-    that the run hit. `is_handed_back`: the run was stopped because the owner needs the machine.
-    """
-
-    reason: Reason
-    detail: str
-    is_passing: bool = field(default=False, compare=False)
-    rejection: str | None = None
-    limit: str | None = field(default=None, compare=False)
-    is_handed_back: bool = field(default=False, compare=False)
-
-    def __post_init__(self) -> None:
-        # The detail comes from user code and is shown in terminals: remove control characters.
-        text = "".join(c if can_be_seen(c) else " " for c in self.detail[:DETAIL_CHARS_MAX])
-        object.__setattr__(self, "detail", text.strip())
-
-
-@dataclass(frozen=True, slots=True)
-class TurnRun:
-    """The outcomes of the items that one turn has run: at least the first one."""
-
-    results: list[RunResult]
-    run_us: int = 0
-
-
-Outcome = Completed | Failed
-Timed = TypeVar("Timed", Completed, ItemsRun, TurnRun)
 
 
 class Executor:
@@ -299,21 +241,7 @@ class Executor:
         if folder is None:
             log = self.logs.get(name)
             return 0 if log is None else log.progress_ppm
-        try:
-            # The run may have put a pipe or a symlink there: neither block on it nor follow it.
-            flags = os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW | os.O_CLOEXEC
-            descriptor = os.open(folder / PROGRESS_NAME, flags)
-        except OSError:
-            return 0
-        try:
-            percent = float(os.read(descriptor, _PROGRESS_BYTES_MAX))
-        except (OSError, ValueError):
-            return 0
-        finally:
-            os.close(descriptor)
-        if percent == percent:  # not NaN
-            return int(min(max(percent, 0.0), 100.0) * 10_000)
-        return 0
+        return running.read_progress_file(folder)
 
     async def execute(
         self,
@@ -332,12 +260,12 @@ class Executor:
         """
 
         async def work(runner: Runner, run: Run) -> Outcome:
-            refusal = _find_refusal(runner, run, data)
+            refusal = running.find_refusal(runner, run, data)
             if refusal is not None:  # without waiting for a worker
-                return _make_outcome(refusal)
+                return make_outcome(refusal)
 
             async def call() -> Outcome:
-                return _make_outcome(await self._call(runner, run, data))
+                return make_outcome(await running.call_one(self.health, runner, run, data))
 
             self._runs_by_name[name] = run
             try:
@@ -360,7 +288,8 @@ class Executor:
         """
 
         async def work(runner: Runner, run: Run) -> ItemsRun | Failed:
-            return await self._run_on_worker(run, partial(self._call_items, runner, run, items))
+            call = partial(running.call_items, self.health, runner, run, items)
+            return await self._run_on_worker(run, call)
 
         return await self._run_with_log(capability_id, name, lease_ms, context, work)
 
@@ -371,16 +300,9 @@ class Executor:
         worker.
         """
 
-        async def call(runner: Runner, run: Run) -> TurnRun:
-            assert context.turn is not None
-            context.turn.on_worker()
-            if (refusal := _find_refusal(runner, run, items[0])) is not None:
-                return TurnRun([refusal])
-            results = await runner.call_several(run, items)
-            return TurnRun(results or [await self._call(runner, run, items[0])])
-
         async def work(runner: Runner, run: Run) -> TurnRun | Failed:
-            return await self._run_on_worker(run, partial(call, runner, run))
+            call = partial(running.call_turn, self.health, runner, run, items)
+            return await self._run_on_worker(run, call)
 
         return await self._run_with_log(capability_id, None, 0, context, work)
 
@@ -406,51 +328,6 @@ class Executor:
                 log.failure = outcome.detail
                 log.limit = outcome.limit or ""
             return outcome
-
-    async def _call(self, runner: Runner, run: Run, data: bytes) -> RunResult:
-        result = None
-        wall_s = runner.get_wall_s(run)
-        with trio.move_on_after(wall_s) as run.timer:
-            try:
-                result = await runner.call(run, data)
-            except RunFailed as failed:
-                result = failed
-            # OSError: no process could be started (out of files or memory, or a bad program).
-            # UnicodeError: the service's host name is invalid.
-            except (OSError, UnicodeError) as error:
-                detail = f"cannot start the task's program: {error}"
-                result = RunFailed("unreachable", detail, is_passing=True)
-        result = make_timeout_failure(wall_s) if result is None else result
-        self._note_health(runner, run, result)
-        return result
-
-    async def _call_items(
-        self, runner: Runner, run: Run, items: Sequence[bytes]
-    ) -> ItemsRun | Failed:
-        async def run_one(data: bytes) -> RunResult:
-            refusal = _find_refusal(runner, run, data)
-            if refusal is None:
-                return await self._call(runner, run, data)
-            return refusal
-
-        async def run_some(batch: Sequence[bytes]) -> list[RunResult]:
-            results: list[RunResult] | None = []
-            with trio.move_on_after(runner.get_wall_s(run)) as run.timer, suppress(OSError):
-                results = await runner.call_several(run, batch)
-            if results:
-                self._note_health(runner, run, results[-1])
-            return [await run_one(batch[0])] if results is None else results
-
-        try:
-            return await run_items(items, run_one, run_some, run.log)
-        except RunFailed as failed:
-            return convert_failure(failed)
-
-    def _note_health(self, runner: Runner, run: Run, result: RunResult) -> None:
-        if runner.counts_for_health(result):
-            self.health.note(
-                run.spec.id, None if isinstance(result, bytes) else convert_failure(result)
-            )
 
     async def _run_on_worker(
         self, run: Run, work: Callable[[], Awaitable[Timed | Failed]]
@@ -493,21 +370,3 @@ class Executor:
         if run.visit.ended_by and not scope.cancel_called:
             return Failed(Reason.UNREACHABLE, run.visit.ended_by, is_handed_back=True)
         raise ExecutorClosed("this node's task runner stopped during the run")
-
-
-def _find_refusal(runner: Runner, run: Run, data: bytes) -> RunResult | None:
-    if len(data) > run.limits.input_bytes_max:
-        cause = f"its input is too large: {len(data)} bytes"
-        return make_limit_failure("refused", cause, "input_bytes_max", run.limits)
-    return runner.find_refusal(run, data)
-
-
-def _make_outcome(result: RunResult) -> Outcome:
-    if isinstance(result, bytes):
-        return Completed(result)
-    return convert_failure(result)
-
-
-def convert_failure(failed: RunFailed) -> Failed:
-    reason = Reason(failed.reason) if failed.reason in set(Reason) else Reason.REFUSED
-    return Failed(reason, failed.detail, failed.is_passing, failed.rejection, failed.limit)
