@@ -1,15 +1,15 @@
 """The executor, which runs the capabilities (bytes -> bytes, the user's own code) of this node.
 
-It queues, times and cancels runs, and leaves the rest to a runner (`node/work/runners/`). Whatever
-a capability does is an Outcome, never a fault of the node.
+It finds a capability in the `registry`, lets its run wait in the `call_queue`, and has `running`
+call its runner (`node/work/runners/`).
+Whatever a capability does is an Outcome, never a fault of the node.
 
 A "lent" capability is served by another program of the owner (`econode serve`). A pack is a task
 with many inputs, its items; a turn is one call of a program with several items.
 """
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
-from contextlib import ExitStack, asynccontextmanager
-from dataclasses import replace
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import AbstractAsyncContextManager
 from functools import partial
 from pathlib import Path
 from pkgutil import resolve_name
@@ -19,12 +19,12 @@ import trio
 from crdt.facts.resources import Amounts, Needs
 from node.home.capability import CapabilitySpec, InvalidCapability
 from node.home.config import Config, Storage
-from node.machine import open_files
 from node.work import running
 from node.work.admission import Admission
+from node.work.call_queue import WAITING_MAX as WAITING_MAX
+from node.work.call_queue import CallQueue
 from node.work.context import NO_TASK, RunContext
-from node.work.guests import Guests, Visit
-from node.work.health import Health
+from node.work.guests import Visit
 from node.work.items import ItemsRun
 from node.work.limits import Limits as Limits
 from node.work.limits import count_workers
@@ -38,7 +38,7 @@ from node.work.outcomes import Reason as Reason
 from node.work.outcomes import Timed, make_outcome
 from node.work.outcomes import TurnRun as TurnRun
 from node.work.outcomes import convert_failure as convert_failure
-from node.work.pace import RunTracker
+from node.work.registry import Registry
 from node.work.run_logs import RunLogs
 from node.work.runners import RUNNERS
 from node.work.runners.base import Run, Runner, RunnerContext
@@ -46,9 +46,6 @@ from node.work.runners.services import HTTP_CONNECT_S_MAX as HTTP_CONNECT_S_MAX
 from node.work.running import PROGRESS_NAME as PROGRESS_NAME
 from node.work.worker_process import remove_tree
 from protocols.agents.workload import Load
-
-# Calls that may wait for a free worker; one more is refused.
-WAITING_MAX = 1024
 
 
 class Executor:
@@ -69,34 +66,28 @@ class Executor:
     ) -> None:
         if workers < 1:
             raise InvalidCapability(f"workers must be at least 1, it is {workers}")
-        self._specs: dict[bytes, CapabilitySpec] = {}
-        for spec in specs:
-            if spec.id in self._specs:
-                raise InvalidCapability(f"capability {spec.name} {spec.version} is named twice")
-            self._specs[spec.id] = spec
-        self._limits = limits
-        self._slots = trio.CapacityLimiter(workers)
-        self._multi_slot_lock = trio.StrictFIFOLock()
-        self._lent_slots: dict[bytes, trio.CapacityLimiter] = {}
-        """The concurrency limit of each lent capability; such calls use none of our workers."""
-        self._lent_limits: dict[bytes, Limits] = {}
         self.logs = RunLogs()
         folder = (folder or Path.cwd()).absolute()
-        self.guests = Guests(self._slots)
+        self._registry = Registry(specs, limits, folder)
+        self._queue = CallQueue(workers, self._registry)
+        self.health = self._registry.health
+        self.guests = self._queue.guests
         self._runner_context = RunnerContext(
             folder, scratch.absolute(), limits, workers, environment_bytes_max, self.guests
         )
         self._runner_context.runners += (
             resolve_name(f"node.work.runners.{name}")(self._runner_context) for name in RUNNERS
         )
-        self.health = Health(self._specs.values(), folder)
-        self._pace = RunTracker()
-        self.admission = Admission()
         self._runs_by_name: dict[bytes | None, Run] = {}
-        self._call_scopes: set[trio.CancelScope] = set()
-        self._last_call_ended = trio.Event()
-        self._is_running = False
         self._nursery: trio.Nursery | None = None
+
+    @property
+    def admission(self) -> Admission:
+        return self._queue.admission
+
+    @admission.setter
+    def admission(self, admission: Admission) -> None:
+        self._queue.admission = admission
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Start the runners, and serve until cancelled. On return all their processes are dead."""
@@ -113,23 +104,16 @@ class Executor:
                     await runner.start(specs, nursery)
                     started.append(runner)
                 nursery.start_soon(self.guests.run)
-                self._is_running = True
+                self._queue.is_open = True
                 self._nursery = nursery
                 task_status.started()
                 await self.health.run()
         finally:
-            self._is_running = False
+            self._queue.is_open = False
             with trio.CancelScope(shield=True):
-                await self._end_calls()
+                await self._queue.end_calls()
                 for runner in started:
                     await runner.close()
-
-    async def _end_calls(self) -> None:
-        for scope in self._call_scopes:
-            scope.cancel()
-        if self._call_scopes:
-            self._last_call_ended = trio.Event()
-            await self._last_call_ended.wait()
 
     def _clear_scratch(self) -> None:
         self._runner_context.scratch.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -142,17 +126,13 @@ class Executor:
         `limits` replaces the executor's default limits for it. Only those on time, input size and
         output size are enforced here.
         """
-        self._lent_limits[spec.id] = limits or self._limits
-        if (former := self._specs.get(spec.id)) and former.target != spec.target:
+        if (former := self._registry.specs.get(spec.id)) and former.target != spec.target:
             self._drop_runner_state(spec.id)
-        self._specs[spec.id] = spec
-        self._lent_slots.setdefault(spec.id, trio.CapacityLimiter(jobs)).total_tokens = jobs
-        self.health.add(spec)
+        self._registry.lend(spec, jobs, limits)
 
     def add(self, spec: CapabilitySpec) -> None:
         """Add a capability. Its runner must have been started: see `prepare_for`."""
-        self._specs[spec.id] = spec
-        self.health.add(spec)
+        self._registry.add(spec)
 
     async def prepare_for(self, spec: CapabilitySpec) -> None:
         """Start the capability's runner, unless it runs others of that kind already."""
@@ -164,8 +144,8 @@ class Executor:
 
     async def resize(self, settings: Config) -> None:
         """Apply new settings for cores, memory and priority to runs that start from now on."""
-        self._limits = self._runner_context.limits = read_limits(settings)
-        self._runner_context.workers = count_workers(settings)
+        self._registry.limits = self._runner_context.limits = read_limits(settings)
+        self._queue.workers = self._runner_context.workers = count_workers(settings)
         self._runner_context.generation += 1
         self.guests.configure(settings)
         await self.end_idle_processes()
@@ -179,15 +159,14 @@ class Executor:
 
     def list_specs(self) -> list[CapabilitySpec]:
         """The node's own capabilities, and those that are lent."""
-        return list(self._specs.values())
+        return list(self._registry.specs.values())
 
     def take_back(self, capability_id: bytes) -> None:
         """Remove a lent capability, so that its calls are refused."""
-        if self._lent_slots.pop(capability_id, None) is not None:
+        if capability_id in self._registry.lent_slots:
             self._drop_runner_state(capability_id)
-            del self._specs[capability_id], self._lent_limits[capability_id]
-            self.health.remove(capability_id)
-            self._pace.forget(capability_id)
+            self._registry.take_back(capability_id)
+            self._queue.pace.forget(capability_id)
 
     def _drop_runner_state(self, capability_id: bytes) -> None:
         for runner in self._runner_context.runners:
@@ -197,26 +176,11 @@ class Executor:
         """The load of the workers that serve a capability: their queued and running calls, the
         capability's recent run times, and the machine's free resources.
         """
-        pool = self._lent_slots.get(capability_id, self._slots)
-        bytes_max = self.get_limits(capability_id).input_bytes_max
-        load = self._pace.get_load(capability_id, pool, bytes_max)
-        return replace(
-            load,
-            whole=self.admission.resources.amounts,
-            left=self.admission.get_unclaimed_resources(),
-        )
+        return self._queue.get_load(capability_id)
 
-    @asynccontextmanager
-    async def occupy(self, workers: int) -> AsyncIterator[None]:
+    def occupy(self, workers: int) -> AbstractAsyncContextManager[None]:
         """Hold so many workers during the block."""
-        with ExitStack() as stack:
-            # Without the lock, two runs could each hold half of what they need.
-            async with self._multi_slot_lock:
-                for _ in range(min(workers, self._runner_context.workers)):
-                    borrower = object()
-                    await self._slots.acquire_on_behalf_of(borrower)
-                    stack.callback(self._slots.release_on_behalf_of, borrower)
-            yield
+        return self._queue.occupy(workers)
 
     def could_fit(self, amounts: Amounts) -> bool:
         """Whether the idle machine would have these resources, and a worker for each core."""
@@ -225,7 +189,7 @@ class Executor:
 
     def count_busy(self) -> int:
         """The workers in use, and the runs that wait for one."""
-        return self._slots.borrowed_tokens + self._slots.statistics().tasks_waiting
+        return self._queue.count_busy()
 
     def keep_workers(self, count: int) -> None:
         """Keep `count` idle workers alive, because work for them is expected."""
@@ -233,7 +197,7 @@ class Executor:
 
     def get_limits(self, capability_id: bytes) -> Limits:
         """The limits that hold for a run of this capability."""
-        return self._lent_limits.get(capability_id, self._limits)
+        return self._registry.get_limits(capability_id)
 
     def read_progress(self, name: bytes) -> int:
         """The progress that the named run reports, in ppm; 0 if it reports nothing readable."""
@@ -269,7 +233,7 @@ class Executor:
 
             self._runs_by_name[name] = run
             try:
-                return await self._run_on_worker(run, call)
+                return await self._queue.run_on_worker(run, call)
             finally:
                 self._runs_by_name.pop(name, None)
 
@@ -289,7 +253,7 @@ class Executor:
 
         async def work(runner: Runner, run: Run) -> ItemsRun | Failed:
             call = partial(running.call_items, self.health, runner, run, items)
-            return await self._run_on_worker(run, call)
+            return await self._queue.run_on_worker(run, call)
 
         return await self._run_with_log(capability_id, name, lease_ms, context, work)
 
@@ -302,7 +266,7 @@ class Executor:
 
         async def work(runner: Runner, run: Run) -> TurnRun | Failed:
             call = partial(running.call_turn, self.health, runner, run, items)
-            return await self._run_on_worker(run, call)
+            return await self._queue.run_on_worker(run, call)
 
         return await self._run_with_log(capability_id, None, 0, context, work)
 
@@ -316,10 +280,10 @@ class Executor:
     ) -> Timed | Failed:
         outcome: Timed | Failed
         with self.logs.open(name) as log:
-            if (spec := self._specs.get(id_)) is None:
+            if (spec := self._registry.specs.get(id_)) is None:
                 outcome = Failed(Reason.REFUSED, f"no capability {id_.hex()[:64]} here")
             else:
-                is_lent = id_ in self._lent_slots
+                is_lent = id_ in self._registry.lent_slots
                 limits = self.get_limits(id_)
                 visit = Visit(context, id_)
                 run = Run(spec, limits, name, lease_ms, context, log, is_lent, visit)
@@ -328,45 +292,3 @@ class Executor:
                 log.failure = outcome.detail
                 log.limit = outcome.limit or ""
             return outcome
-
-    async def _run_on_worker(
-        self, run: Run, work: Callable[[], Awaitable[Timed | Failed]]
-    ) -> Timed | Failed:
-        """Wait for a worker and for the resources that the task needs, then run and time `work`."""
-        capability_id = run.spec.id
-        context = run.context
-        if pause_reason := self.guests.find_refusal(context):
-            return Failed(Reason.UNREACHABLE, pause_reason, is_handed_back=True)
-        if refusal := self.admission.find_refusal(capability_id, context):
-            return Failed(Reason.REFUSED, refusal)
-        slots = self._lent_slots.get(capability_id, self._slots)
-        if slots.statistics().tasks_waiting >= WAITING_MAX:
-            return Failed(Reason.REFUSED, f"{WAITING_MAX} calls are waiting already")
-        if not self._is_running:
-            raise ExecutorClosed("this node's task runner is not running")
-        scope = trio.CancelScope()
-        self._call_scopes.add(scope)
-        try:
-            with (
-                scope,
-                self.guests.receive(run.visit),
-                self._pace.hold(capability_id, slots) as tracked,
-            ):
-                direct_buyer = b"" if context.turn is None else context.buyer
-                async with self.admission.hold(context.terms.needs, direct_buyer), slots:
-                    await open_files.wait_for_room()
-                    tracked.began_s = trio.current_time()
-                    outcome = await work()
-                    if isinstance(outcome, Failed):
-                        return outcome
-                    if context.turn is None:  # a turn is only part of a task, so is not timed
-                        self._pace.record_run_time(tracked)
-                    run_us = round(1e6 * (trio.current_time() - tracked.began_s - run.visit.held_s))
-                    return replace(outcome, run_us=max(1, run_us))
-        finally:
-            self._call_scopes.remove(scope)
-            if not self._call_scopes:
-                self._last_call_ended.set()
-        if run.visit.ended_by and not scope.cancel_called:
-            return Failed(Reason.UNREACHABLE, run.visit.ended_by, is_handed_back=True)
-        raise ExecutorClosed("this node's task runner stopped during the run")

@@ -81,12 +81,12 @@ async def test_a_program_that_left_gives_its_work_back_and_one_that_died_may_ret
     tasks[1] = make_task(offers)
     await trio.sleep(LEASE_SECONDS + 1)
     assert offers.list_away() == {loan.spec.id}
-    assert loan.spec.id in run._specs  # it is asked again, while the task leaves time
+    assert loan.spec.id in run._registry.specs  # it is asked again, while the task leaves time
     assert offers.lend(make_item(), 1) is loan
     assert not offers.list_away()
     offers.withdraw(loan)
     await trio.sleep(LEASE_SECONDS + 1)
-    assert loan.spec.id not in run._specs  # others do it now
+    assert loan.spec.id not in run._registry.specs  # others do it now
     assert "lent" in offers.loans
     tasks.clear()
     await trio.sleep(2 * LOOK_SECONDS)
@@ -97,15 +97,15 @@ async def test_a_program_that_was_started_again_takes_the_place_of_the_former(of
     former = offers.lend(make_item(1), 1)
     now = offers.lend(make_item(2), 4)
     assert now.spec.id == former.spec.id
-    assert offers._executor._specs[now.spec.id].target.endswith(":2/")
+    assert offers._executor._registry.specs[now.spec.id].target.endswith(":2/")
     assert len(offers.list_offered()) == 1
 
 
 async def test_another_number_of_jobs_keeps_run_times_and_runs_under_way(offers):
     executor, id_ = offers._executor, offers.lend(make_item(), 2).spec.id
-    with executor._pace.hold(id_, executor._lent_slots[id_]) as run:
+    with executor._queue.pace.hold(id_, executor._registry.lent_slots[id_]) as run:
         run.began_s = trio.current_time() - 7
-        executor._pace.record_run_time(run)
+        executor._queue.pace.record_run_time(run)
         assert offers.lend(make_item(), 5).jobs == 5
         load = executor.get_load(id_)
     assert (load.workers, load.held, load.mean_ms // 1_000) == (5, 1, 7)
@@ -124,9 +124,9 @@ async def test_a_judge_comes_and_goes_with_what_it_judges(offers):
     judge = "http://node:secret@127.0.0.1:1/judge"
     loan = offers.lend(make_item(verification="judged", judge=judge), 1)
     assert offers.judges[loan.spec.id] == loan.judge.id
-    assert {loan.spec.id, loan.judge.id} == set(offers._executor._specs)
+    assert {loan.spec.id, loan.judge.id} == set(offers._executor._registry.specs)
     offers.withdraw(loan)
-    assert not offers._executor._specs
+    assert not offers._executor._registry.specs
 
 
 async def test_the_capabilities_of_the_config_stay(tmp_path):
