@@ -29,7 +29,7 @@ def list_call_rows(
         )
     if prepaid.selling:
         calls = format_count(prepaid.selling, "direct call")
-        rows.append(("runs here", f"{calls}, whose work is lost if this node stops"))
+        rows.append(("runs here", f"{calls}; running ones lose their work if this node stops"))
     if prepaid.owes:
         owed = format_count(prepaid.owes, "credit")
         rows.append(("owes", f"{owed} for work on account; it pays as soon as the committee can"))

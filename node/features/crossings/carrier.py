@@ -168,7 +168,9 @@ class Carrier:
                 and _can_pay(source, me)
             ):
                 # A new transfer of one credit links to the older ones, and so proves them.
-                source.account.try_submit(Export(target.id, me, 1))
+                link = Export(target.id, me, 1)
+                if all(pending.body != link for pending in source.account.get_pending()):
+                    source.account.try_submit(link)
             await trio.sleep(PROOF_SECONDS)
         else:
             await self._await_import(source, target, operation, backlog)

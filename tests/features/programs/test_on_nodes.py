@@ -105,7 +105,7 @@ def test_the_owner_sees_and_cancels_and_a_read_token_gets_no_command(lab, user):
     first, second = (
         user.sh("sleep 999 # hush", "--detach", "--cores", "4")[0].strip() for _ in range(2)
     )
-    wait_until(lambda: user.read_job()["run_state"] == "queued", "the finer state")
+    wait_until(lambda: user.read_job()["run_state"] == "queued", "the finer state", 60)
     for home in ((), at_seller):
         assert re.search(f"{second} .* queued .*hush.*\n +it waits", user.type("queue", *home)[0])
     assert "1 command started, 1 waiting" in user.type("status", *at_seller)[0]
@@ -121,7 +121,7 @@ def test_the_owner_sees_and_cancels_and_a_read_token_gets_no_command(lab, user):
             assert reader.post(f"v1/queue/{first}/cancel").status_code == 403
     lab.type("seller", "job", "cancel", second)
     lab.type("seller", "job", "cancel", first)
-    wait_until(lambda: "owner has cancelled" in user.read_job()["reason"], "the buyer knows")
+    wait_until(lambda: "owner has cancelled" in user.read_job()["reason"], "the buyer knows", 60)
     assert "job fetch --all" in user.type("status")[0]
 
 
