@@ -24,7 +24,7 @@ POOL_PARTNERS_MAX = 256
 class PoolView:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self._loads = Loads(node)
+        self._loads = node.services.share(Loads(node))
 
     async def describe(self) -> Pool:
         """Describe this machine and its partners. Waits briefly for the partners' loads."""
