@@ -1,112 +1,51 @@
 """The executor, which runs the capabilities (bytes -> bytes, the user's own code) of this node.
 
-It queues, times and cancels runs, and leaves the rest to a runner (`node/work/runners/`). Whatever
-a capability does is an Outcome, never a fault of the node.
+It finds a capability in the `registry`, lets its run wait in the `call_queue`, and has `running`
+call its runner (`node/work/runners/`).
+Whatever a capability does is an Outcome, never a fault of the node.
 
 A "lent" capability is served by another program of the owner (`econode serve`). A pack is a task
 with many inputs, its items; a turn is one call of a program with several items.
 """
 
-import enum
-import os
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
-from contextlib import ExitStack, asynccontextmanager, suppress
-from dataclasses import dataclass, field, replace
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import AbstractAsyncContextManager
 from functools import partial
 from pathlib import Path
 from pkgutil import resolve_name
-from typing import TypeVar
 
 import trio
 
 from crdt.facts.resources import Amounts, Needs
-from econode.selling import worker
-from econode.selling.calling import RunFailed, make_limit_failure, make_timeout_failure
-from identity.errors import EconodeError
 from node.home.capability import CapabilitySpec, InvalidCapability
 from node.home.config import Config, Storage
-from node.machine import open_files
-from node.text.json_text import can_be_seen
+from node.work import running
 from node.work.admission import Admission
+from node.work.call_queue import WAITING_MAX as WAITING_MAX
+from node.work.call_queue import CallQueue
 from node.work.context import NO_TASK, RunContext
-from node.work.guests import Guests, Visit
-from node.work.health import Health
-from node.work.items import ItemsRun, RunResult, run_items
+from node.work.guests import Visit
+from node.work.items import ItemsRun
 from node.work.limits import Limits as Limits
 from node.work.limits import count_workers
 from node.work.limits import read_limits as read_limits
-from node.work.pace import RunTracker
+from node.work.outcomes import DETAIL_CHARS_MAX as DETAIL_CHARS_MAX
+from node.work.outcomes import Completed as Completed
+from node.work.outcomes import ExecutorClosed as ExecutorClosed
+from node.work.outcomes import Failed as Failed
+from node.work.outcomes import Outcome as Outcome
+from node.work.outcomes import Reason as Reason
+from node.work.outcomes import Timed, make_outcome
+from node.work.outcomes import TurnRun as TurnRun
+from node.work.outcomes import convert_failure as convert_failure
+from node.work.registry import Registry
 from node.work.run_logs import RunLogs
 from node.work.runners import RUNNERS
 from node.work.runners.base import Run, Runner, RunnerContext
 from node.work.runners.services import HTTP_CONNECT_S_MAX as HTTP_CONNECT_S_MAX
+from node.work.running import PROGRESS_NAME as PROGRESS_NAME
 from node.work.worker_process import remove_tree
 from protocols.agents.workload import Load
-
-PROGRESS_NAME = worker.PROGRESS_NAME
-"""A run may write how far it is into this file of its working folder: a number of percent."""
-_PROGRESS_BYTES_MAX = 16
-DETAIL_CHARS_MAX = worker.DETAIL_BYTES_MAX
-# Calls that may wait for a free worker; one more is refused.
-WAITING_MAX = 1024
-
-
-class ExecutorClosed(EconodeError):
-    """The executor stopped before the call was done: the node is ending."""
-
-
-class Reason(enum.StrEnum):
-    """Why a call has no output."""
-
-    CRASHED = "crashed"  # it raised, exited, was killed by a signal or left processes behind
-    TIMEOUT = "timeout"  # wall clock or CPU
-    MEMORY = "memory"
-    OUTPUT = "output"  # more than output_bytes_max
-    UNREACHABLE = "unreachable"  # no such module, program or service
-    REFUSED = "refused"  # unknown capability, too large an input, too many waiting, HTTP status
-    FILE = "file"  # a file of the task cannot be fetched or stored
-
-
-@dataclass(frozen=True, slots=True)
-class Completed:
-    """A run's output. `run_us` is how long the run took, without its wait for a worker."""
-
-    output: bytes
-    run_us: int = field(default=0, compare=False)
-
-
-@dataclass(frozen=True, slots=True)
-class Failed:
-    """A run without an output.
-
-    `is_passing`: the failure is transient, so the same run may work a moment later. `rejection`:
-    the input is at fault, and every honest machine gives this code. `limit`: the key of [limits]
-    that the run hit. `is_handed_back`: the run was stopped because the owner needs the machine.
-    """
-
-    reason: Reason
-    detail: str
-    is_passing: bool = field(default=False, compare=False)
-    rejection: str | None = None
-    limit: str | None = field(default=None, compare=False)
-    is_handed_back: bool = field(default=False, compare=False)
-
-    def __post_init__(self) -> None:
-        # The detail comes from user code and is shown in terminals: remove control characters.
-        text = "".join(c if can_be_seen(c) else " " for c in self.detail[:DETAIL_CHARS_MAX])
-        object.__setattr__(self, "detail", text.strip())
-
-
-@dataclass(frozen=True, slots=True)
-class TurnRun:
-    """The outcomes of the items that one turn has run: at least the first one."""
-
-    results: list[RunResult]
-    run_us: int = 0
-
-
-Outcome = Completed | Failed
-Timed = TypeVar("Timed", Completed, ItemsRun, TurnRun)
 
 
 class Executor:
@@ -127,34 +66,28 @@ class Executor:
     ) -> None:
         if workers < 1:
             raise InvalidCapability(f"workers must be at least 1, it is {workers}")
-        self._specs: dict[bytes, CapabilitySpec] = {}
-        for spec in specs:
-            if spec.id in self._specs:
-                raise InvalidCapability(f"capability {spec.name} {spec.version} is named twice")
-            self._specs[spec.id] = spec
-        self._limits = limits
-        self._slots = trio.CapacityLimiter(workers)
-        self._multi_slot_lock = trio.StrictFIFOLock()
-        self._lent_slots: dict[bytes, trio.CapacityLimiter] = {}
-        """The concurrency limit of each lent capability; such calls use none of our workers."""
-        self._lent_limits: dict[bytes, Limits] = {}
         self.logs = RunLogs()
         folder = (folder or Path.cwd()).absolute()
-        self.guests = Guests(self._slots)
+        self._registry = Registry(specs, limits, folder)
+        self._queue = CallQueue(workers, self._registry)
+        self.health = self._registry.health
+        self.guests = self._queue.guests
         self._runner_context = RunnerContext(
             folder, scratch.absolute(), limits, workers, environment_bytes_max, self.guests
         )
         self._runner_context.runners += (
             resolve_name(f"node.work.runners.{name}")(self._runner_context) for name in RUNNERS
         )
-        self.health = Health(self._specs.values(), folder)
-        self._pace = RunTracker()
-        self.admission = Admission()
         self._runs_by_name: dict[bytes | None, Run] = {}
-        self._call_scopes: set[trio.CancelScope] = set()
-        self._last_call_ended = trio.Event()
-        self._is_running = False
         self._nursery: trio.Nursery | None = None
+
+    @property
+    def admission(self) -> Admission:
+        return self._queue.admission
+
+    @admission.setter
+    def admission(self, admission: Admission) -> None:
+        self._queue.admission = admission
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Start the runners, and serve until cancelled. On return all their processes are dead."""
@@ -171,23 +104,16 @@ class Executor:
                     await runner.start(specs, nursery)
                     started.append(runner)
                 nursery.start_soon(self.guests.run)
-                self._is_running = True
+                self._queue.is_open = True
                 self._nursery = nursery
                 task_status.started()
                 await self.health.run()
         finally:
-            self._is_running = False
+            self._queue.is_open = False
             with trio.CancelScope(shield=True):
-                await self._end_calls()
+                await self._queue.end_calls()
                 for runner in started:
                     await runner.close()
-
-    async def _end_calls(self) -> None:
-        for scope in self._call_scopes:
-            scope.cancel()
-        if self._call_scopes:
-            self._last_call_ended = trio.Event()
-            await self._last_call_ended.wait()
 
     def _clear_scratch(self) -> None:
         self._runner_context.scratch.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -200,17 +126,13 @@ class Executor:
         `limits` replaces the executor's default limits for it. Only those on time, input size and
         output size are enforced here.
         """
-        self._lent_limits[spec.id] = limits or self._limits
-        if (former := self._specs.get(spec.id)) and former.target != spec.target:
+        if (former := self._registry.specs.get(spec.id)) and former.target != spec.target:
             self._drop_runner_state(spec.id)
-        self._specs[spec.id] = spec
-        self._lent_slots.setdefault(spec.id, trio.CapacityLimiter(jobs)).total_tokens = jobs
-        self.health.add(spec)
+        self._registry.lend(spec, jobs, limits)
 
     def add(self, spec: CapabilitySpec) -> None:
         """Add a capability. Its runner must have been started: see `prepare_for`."""
-        self._specs[spec.id] = spec
-        self.health.add(spec)
+        self._registry.add(spec)
 
     async def prepare_for(self, spec: CapabilitySpec) -> None:
         """Start the capability's runner, unless it runs others of that kind already."""
@@ -222,8 +144,8 @@ class Executor:
 
     async def resize(self, settings: Config) -> None:
         """Apply new settings for cores, memory and priority to runs that start from now on."""
-        self._limits = self._runner_context.limits = read_limits(settings)
-        self._runner_context.workers = count_workers(settings)
+        self._registry.limits = self._runner_context.limits = read_limits(settings)
+        self._queue.workers = self._runner_context.workers = count_workers(settings)
         self._runner_context.generation += 1
         self.guests.configure(settings)
         await self.end_idle_processes()
@@ -237,15 +159,14 @@ class Executor:
 
     def list_specs(self) -> list[CapabilitySpec]:
         """The node's own capabilities, and those that are lent."""
-        return list(self._specs.values())
+        return list(self._registry.specs.values())
 
     def take_back(self, capability_id: bytes) -> None:
         """Remove a lent capability, so that its calls are refused."""
-        if self._lent_slots.pop(capability_id, None) is not None:
+        if capability_id in self._registry.lent_slots:
             self._drop_runner_state(capability_id)
-            del self._specs[capability_id], self._lent_limits[capability_id]
-            self.health.remove(capability_id)
-            self._pace.forget(capability_id)
+            self._registry.take_back(capability_id)
+            self._queue.pace.forget(capability_id)
 
     def _drop_runner_state(self, capability_id: bytes) -> None:
         for runner in self._runner_context.runners:
@@ -255,26 +176,11 @@ class Executor:
         """The load of the workers that serve a capability: their queued and running calls, the
         capability's recent run times, and the machine's free resources.
         """
-        pool = self._lent_slots.get(capability_id, self._slots)
-        bytes_max = self.get_limits(capability_id).input_bytes_max
-        load = self._pace.get_load(capability_id, pool, bytes_max)
-        return replace(
-            load,
-            whole=self.admission.resources.amounts,
-            left=self.admission.get_unclaimed_resources(),
-        )
+        return self._queue.get_load(capability_id)
 
-    @asynccontextmanager
-    async def occupy(self, workers: int) -> AsyncIterator[None]:
+    def occupy(self, workers: int) -> AbstractAsyncContextManager[None]:
         """Hold so many workers during the block."""
-        with ExitStack() as stack:
-            # Without the lock, two runs could each hold half of what they need.
-            async with self._multi_slot_lock:
-                for _ in range(min(workers, self._runner_context.workers)):
-                    borrower = object()
-                    await self._slots.acquire_on_behalf_of(borrower)
-                    stack.callback(self._slots.release_on_behalf_of, borrower)
-            yield
+        return self._queue.occupy(workers)
 
     def could_fit(self, amounts: Amounts) -> bool:
         """Whether the idle machine would have these resources, and a worker for each core."""
@@ -283,7 +189,7 @@ class Executor:
 
     def count_busy(self) -> int:
         """The workers in use, and the runs that wait for one."""
-        return self._slots.borrowed_tokens + self._slots.statistics().tasks_waiting
+        return self._queue.count_busy()
 
     def keep_workers(self, count: int) -> None:
         """Keep `count` idle workers alive, because work for them is expected."""
@@ -291,7 +197,7 @@ class Executor:
 
     def get_limits(self, capability_id: bytes) -> Limits:
         """The limits that hold for a run of this capability."""
-        return self._lent_limits.get(capability_id, self._limits)
+        return self._registry.get_limits(capability_id)
 
     def read_progress(self, name: bytes) -> int:
         """The progress that the named run reports, in ppm; 0 if it reports nothing readable."""
@@ -299,21 +205,7 @@ class Executor:
         if folder is None:
             log = self.logs.get(name)
             return 0 if log is None else log.progress_ppm
-        try:
-            # The run may have put a pipe or a symlink there: neither block on it nor follow it.
-            flags = os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW | os.O_CLOEXEC
-            descriptor = os.open(folder / PROGRESS_NAME, flags)
-        except OSError:
-            return 0
-        try:
-            percent = float(os.read(descriptor, _PROGRESS_BYTES_MAX))
-        except (OSError, ValueError):
-            return 0
-        finally:
-            os.close(descriptor)
-        if percent == percent:  # not NaN
-            return int(min(max(percent, 0.0), 100.0) * 10_000)
-        return 0
+        return running.read_progress_file(folder)
 
     async def execute(
         self,
@@ -332,16 +224,16 @@ class Executor:
         """
 
         async def work(runner: Runner, run: Run) -> Outcome:
-            refusal = _find_refusal(runner, run, data)
+            refusal = running.find_refusal(runner, run, data)
             if refusal is not None:  # without waiting for a worker
-                return _make_outcome(refusal)
+                return make_outcome(refusal)
 
             async def call() -> Outcome:
-                return _make_outcome(await self._call(runner, run, data))
+                return make_outcome(await running.call_one(self.health, runner, run, data))
 
             self._runs_by_name[name] = run
             try:
-                return await self._run_on_worker(run, call)
+                return await self._queue.run_on_worker(run, call)
             finally:
                 self._runs_by_name.pop(name, None)
 
@@ -360,7 +252,8 @@ class Executor:
         """
 
         async def work(runner: Runner, run: Run) -> ItemsRun | Failed:
-            return await self._run_on_worker(run, partial(self._call_items, runner, run, items))
+            call = partial(running.call_items, self.health, runner, run, items)
+            return await self._queue.run_on_worker(run, call)
 
         return await self._run_with_log(capability_id, name, lease_ms, context, work)
 
@@ -371,16 +264,9 @@ class Executor:
         worker.
         """
 
-        async def call(runner: Runner, run: Run) -> TurnRun:
-            assert context.turn is not None
-            context.turn.on_worker()
-            if (refusal := _find_refusal(runner, run, items[0])) is not None:
-                return TurnRun([refusal])
-            results = await runner.call_several(run, items)
-            return TurnRun(results or [await self._call(runner, run, items[0])])
-
         async def work(runner: Runner, run: Run) -> TurnRun | Failed:
-            return await self._run_on_worker(run, partial(call, runner, run))
+            call = partial(running.call_turn, self.health, runner, run, items)
+            return await self._queue.run_on_worker(run, call)
 
         return await self._run_with_log(capability_id, None, 0, context, work)
 
@@ -394,10 +280,10 @@ class Executor:
     ) -> Timed | Failed:
         outcome: Timed | Failed
         with self.logs.open(name) as log:
-            if (spec := self._specs.get(id_)) is None:
+            if (spec := self._registry.specs.get(id_)) is None:
                 outcome = Failed(Reason.REFUSED, f"no capability {id_.hex()[:64]} here")
             else:
-                is_lent = id_ in self._lent_slots
+                is_lent = id_ in self._registry.lent_slots
                 limits = self.get_limits(id_)
                 visit = Visit(context, id_)
                 run = Run(spec, limits, name, lease_ms, context, log, is_lent, visit)
@@ -406,108 +292,3 @@ class Executor:
                 log.failure = outcome.detail
                 log.limit = outcome.limit or ""
             return outcome
-
-    async def _call(self, runner: Runner, run: Run, data: bytes) -> RunResult:
-        result = None
-        wall_s = runner.get_wall_s(run)
-        with trio.move_on_after(wall_s) as run.timer:
-            try:
-                result = await runner.call(run, data)
-            except RunFailed as failed:
-                result = failed
-            # OSError: no process could be started (out of files or memory, or a bad program).
-            # UnicodeError: the service's host name is invalid.
-            except (OSError, UnicodeError) as error:
-                detail = f"cannot start the task's program: {error}"
-                result = RunFailed("unreachable", detail, is_passing=True)
-        result = make_timeout_failure(wall_s) if result is None else result
-        self._note_health(runner, run, result)
-        return result
-
-    async def _call_items(
-        self, runner: Runner, run: Run, items: Sequence[bytes]
-    ) -> ItemsRun | Failed:
-        async def run_one(data: bytes) -> RunResult:
-            refusal = _find_refusal(runner, run, data)
-            if refusal is None:
-                return await self._call(runner, run, data)
-            return refusal
-
-        async def run_some(batch: Sequence[bytes]) -> list[RunResult]:
-            results: list[RunResult] | None = []
-            with trio.move_on_after(runner.get_wall_s(run)) as run.timer, suppress(OSError):
-                results = await runner.call_several(run, batch)
-            if results:
-                self._note_health(runner, run, results[-1])
-            return [await run_one(batch[0])] if results is None else results
-
-        try:
-            return await run_items(items, run_one, run_some, run.log)
-        except RunFailed as failed:
-            return convert_failure(failed)
-
-    def _note_health(self, runner: Runner, run: Run, result: RunResult) -> None:
-        if runner.counts_for_health(result):
-            self.health.note(
-                run.spec.id, None if isinstance(result, bytes) else convert_failure(result)
-            )
-
-    async def _run_on_worker(
-        self, run: Run, work: Callable[[], Awaitable[Timed | Failed]]
-    ) -> Timed | Failed:
-        """Wait for a worker and for the resources that the task needs, then run and time `work`."""
-        capability_id = run.spec.id
-        context = run.context
-        if pause_reason := self.guests.find_refusal(context):
-            return Failed(Reason.UNREACHABLE, pause_reason, is_handed_back=True)
-        if refusal := self.admission.find_refusal(capability_id, context):
-            return Failed(Reason.REFUSED, refusal)
-        slots = self._lent_slots.get(capability_id, self._slots)
-        if slots.statistics().tasks_waiting >= WAITING_MAX:
-            return Failed(Reason.REFUSED, f"{WAITING_MAX} calls are waiting already")
-        if not self._is_running:
-            raise ExecutorClosed("this node's task runner is not running")
-        scope = trio.CancelScope()
-        self._call_scopes.add(scope)
-        try:
-            with (
-                scope,
-                self.guests.receive(run.visit),
-                self._pace.hold(capability_id, slots) as tracked,
-            ):
-                direct_buyer = b"" if context.turn is None else context.buyer
-                async with self.admission.hold(context.terms.needs, direct_buyer), slots:
-                    await open_files.wait_for_room()
-                    tracked.began_s = trio.current_time()
-                    outcome = await work()
-                    if isinstance(outcome, Failed):
-                        return outcome
-                    if context.turn is None:  # a turn is only part of a task, so is not timed
-                        self._pace.record_run_time(tracked)
-                    run_us = round(1e6 * (trio.current_time() - tracked.began_s - run.visit.held_s))
-                    return replace(outcome, run_us=max(1, run_us))
-        finally:
-            self._call_scopes.remove(scope)
-            if not self._call_scopes:
-                self._last_call_ended.set()
-        if run.visit.ended_by and not scope.cancel_called:
-            return Failed(Reason.UNREACHABLE, run.visit.ended_by, is_handed_back=True)
-        raise ExecutorClosed("this node's task runner stopped during the run")
-
-
-def _find_refusal(runner: Runner, run: Run, data: bytes) -> RunResult | None:
-    if len(data) > run.limits.input_bytes_max:
-        cause = f"its input is too large: {len(data)} bytes"
-        return make_limit_failure("refused", cause, "input_bytes_max", run.limits)
-    return runner.find_refusal(run, data)
-
-
-def _make_outcome(result: RunResult) -> Outcome:
-    if isinstance(result, bytes):
-        return Completed(result)
-    return convert_failure(result)
-
-
-def convert_failure(failed: RunFailed) -> Failed:
-    reason = Reason(failed.reason) if failed.reason in set(Reason) else Reason.REFUSED
-    return Failed(reason, failed.detail, failed.is_passing, failed.rejection, failed.limit)

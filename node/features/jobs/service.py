@@ -196,6 +196,7 @@ class Jobs:
             record.changed_ms = now_ms
             record.is_cancelled = False
             record.failed = 0
+            record.end_number = 0
             record.notes = ()
         self._runs[order.run] = job
         self._store.put(id_, record)
@@ -305,7 +306,11 @@ class Jobs:
             yield job
 
     async def list_jobs(
-        self, limit: int, cursor: str | None, state: State | None = None
+        self,
+        limit: int,
+        cursor: str | None,
+        state: State | None = None,
+        only_unfetched: bool = False,
     ) -> JobPage:
         now_ms = read_clock_ms()
         jobs = (
@@ -313,11 +318,37 @@ class Jobs:
             for job in reversed(self._jobs.values())
             if state is None or job.describe(now_ms).state == state
         )
+        if only_unfetched:
+            jobs = (
+                job for job in jobs if job.record.is_detached and job.describe(now_ms).unfetched
+            )
         page = [
             *islice((job for job in jobs if not cursor or job.record.number < int(cursor)), limit)
         ]
         next_cursor = str(page[-1].record.number) if len(page) == limit else None
         return JobPage(tuple([await self._describe(job) for job in page]), next_cursor)
+
+    async def list_ends(self, after: int) -> list[tuple[int, JobShown]]:
+        """The ended jobs whose ends have numbers above `after`, with those numbers, in order.
+
+        An end is numbered when this method first sees it, and keeps its number across restarts.
+        Numbers follow the clock, so that they do not repeat after the database was lost.
+        """
+        now_ms = read_clock_ms()
+        number = max(now_ms, after, *(job.record.end_number for job in self._jobs.values()))
+        ends = {}
+        for job in self._jobs.values():
+            record = job.record
+            may_have_ended = not (record.end_number or job.runs or job.open)
+            if may_have_ended and job.describe(now_ms).state in ("done", "failed", "cancelled"):
+                number += 1
+                record.end_number = number
+                self._store.put(record.id, record)
+            if record.end_number > after:
+                ends[record.end_number] = job.describe(now_ms)
+        if ends:
+            await self._store.flush()
+        return sorted(ends.items())
 
     async def show(self, prefix: str) -> JobShown:
         return await self._describe(self._find(prefix))
@@ -424,7 +455,10 @@ class Jobs:
     async def _describe(self, job: Job) -> JobShown:
         if job.open:
             await self.settling.settle(job)
-        return job.describe(read_clock_ms())
+        shown = job.describe(read_clock_ms())
+        if shown.kind == "exec" and not may_see_command(job):
+            return replace(shown, name="exec")
+        return shown
 
     def _find(self, prefix: str) -> Job:
         matches = [job for id_, job in self._jobs.items() if id_.hex().startswith(prefix)]
@@ -434,6 +468,17 @@ class Jobs:
         if not matches:
             raise self._load_error or not_found("job", prefix, "`econode job list` shows all jobs")
         return matches[0]
+
+
+def may_see_command(job: Job | None) -> bool:
+    """Whether the request's token may see a job's command line, which can hold secrets.
+
+    None stands for the job of a guest.
+    """
+    asker = purse.ASKER.get()
+    if asker is None or asker.grant.may == "operate":
+        return True
+    return job is not None and job.record.grant == asker.grant.id
 
 
 def _check_own(job: Job) -> None:
