@@ -23,8 +23,9 @@ async def read_all(end):
     for number in count():
         text += (segment := await end.read(number)).data
         if segment.is_last:
-            end.close()
-            return text.decode().strip(), segment.exit_code
+            break
+    end.close()
+    return text.decode().strip(), segment.exit_code
 
 
 @asynccontextmanager

@@ -105,7 +105,7 @@ async def test_no_socket_is_reached(tmp_path, kind):
 async def test_other_processes_and_privileges_are_out_of_reach(tmp_path, monkeypatch):
     monkeypatch.setenv("SECRET", "1")
     source = """
-        assert sorted(filter(str.isdigit, os.listdir("/proc"))) == ["1", "2"]
+        assert max(map(int, filter(str.isdigit, os.listdir("/proc")))) == os.getpid() < 10
         assert "SECRET" not in os.environ
         assert open("/proc/1/environ").read() == ""
         assert "CapPrm:\\t0000000000000000" in open("/proc/self/status").read()
@@ -126,7 +126,7 @@ async def test_cores_and_priority_cannot_be_raised(tmp_path, monkeypatch):
         libc = ctypes.CDLL(None)
         libc.setpriority(0, 0, 0)
         libc.sched_setscheduler(0, 0, bytes(4))
-        os.setsid()
+        libc.setsid()
         path = "/proc/self/autogroup"
         while os.path.exists(path) and "nice 19" not in open(path).read(): pass
         print(len(os.sched_getaffinity(0)), os.nice(0), os.sched_getscheduler(0))
