@@ -94,7 +94,7 @@ BANNED_IN_PURE = frozenset(
 PURE_EXCEPTIONS = {"identity/keys.py": frozenset({"os.urandom"})}
 
 INTEGER_PLACES = ("crdt/", "protocols/")
-ESTIMATES = "protocols/forecast/"
+ESTIMATES = ("protocols/forecast/", "protocols/runs/")
 """No two nodes need to agree on these."""
 BROAD = frozenset({"", "Exception", "BaseException"})  # "" is a bare `except:`
 PRINT_PLACES = ("node/cli", "devnet/")
