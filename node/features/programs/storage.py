@@ -21,6 +21,7 @@ from node.containers.spec import get_container_uid_gid
 from node.features.calls.kept_results import RETENTION_MS, STORED_RETENTION_MS
 from node.features.programs.caches import HomeCaches
 from node.features.runs.hosted import HostedRun
+from node.features.runs.sale import WITHDRAWN
 from node.features.runs.selling import Sales
 from node.features.runs.store import RunStore
 from node.folders.checkout import Checkout, Entries, check_tree, read_chunks, write_file
@@ -174,7 +175,9 @@ class Space:
         oldest_ms = read_clock_ms() - STORED_RETENTION_MS
         for id_, command in list(self.commands.items()):
             is_old = command.record.ended_ms < oldest_ms and command.call is None
-            is_fetched = command.state is RunState.RELEASED
+            # A buyer that has crashed asks again whether a run was withdrawn.
+            may_be_asked = command.call is not None and command.record.outcome == WITHDRAWN
+            is_fetched = command.state is RunState.RELEASED and not may_be_asked
             if command.state.is_over and (is_old or (fetched_too and is_fetched)):
                 await self._drop_command(id_)
 
