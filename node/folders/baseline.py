@@ -1,7 +1,7 @@
 """The buyer's own record of what a run started from. The seller cannot be trusted to supply it."""
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
 
 import msgspec
 
@@ -60,6 +60,14 @@ class Baseline:
         """What the run found at a path."""
         return self.overlay.get(path) or self.sent.get(path) or Entry(path, Kind.DELETED)
 
+    def narrow(self, paths: Iterable[bytes]) -> "Baseline":
+        """The baseline of a run that got only these paths."""
+        seen = set(paths)
+        seen |= {path for path, entry in self.overlay.items() if entry.kind is Kind.DELETED}
+        sent = {path: self.sent[path] for path in seen if path in self.sent}
+        overlay = {path: self.overlay[path] for path in seen if path in self.overlay}
+        return replace(self, sent=sent, overlay=overlay)
+
     def save(self, history: History, job: str) -> None:
         values = {
             b"base": encode_manifest(self.sent.values()),
@@ -93,5 +101,6 @@ def note_unfetched(history: History, job: str) -> None:
 
 
 def note_delivered(history: History, job: str) -> None:
-    history.put(f"job {job}", {b"base": b"", b"overlay": b""})
+    stored = history.read(f"job {job}")  # written again, so that a long job's terms do not expire
+    history.put(f"job {job}", stored | {b"base": b"", b"overlay": b""})
     history.forget(UNFETCHED_TOPIC, [job.encode()])

@@ -21,6 +21,14 @@ CREATE TABLE IF NOT EXISTS notes (
 );
 """
 _JOB_KEPT_SECONDS = 90 * 86_400
+_UNFETCHED_KEPT_SECONDS = 400 * 86_400
+"""A command may run for a year, and its seller keeps the results for two more weeks."""
+_EXPIRE = """
+DELETE FROM notes WHERE topic GLOB 'job *' AND written_s < ? AND (written_s < ? OR NOT EXISTS (
+    SELECT 1 FROM notes AS unfetched WHERE unfetched.topic = 'job unfetched' AND (
+        notes.topic = unfetched.topic
+        OR notes.topic GLOB 'job ' || CAST(unfetched.key AS TEXT) || '*')))
+"""
 
 
 def locate_history(folder: str) -> Path:
@@ -44,8 +52,8 @@ class History:
             self._db = sqlite3.connect(self._path, timeout=60, check_same_thread=False)
             self._db.executescript(_SCHEMA)
             with self._db:
-                query = "DELETE FROM notes WHERE topic GLOB 'job *' AND written_s < ?"
-                self._db.execute(query, (time.time() - _JOB_KEPT_SECONDS,))
+                ages = _JOB_KEPT_SECONDS, _UNFETCHED_KEPT_SECONDS
+                self._db.execute(_EXPIRE, [time.time() - age for age in ages])
 
     def get(self, topic: str, key: bytes = b"") -> bytes | None:
         with self._lock_database():
@@ -84,7 +92,13 @@ class History:
     @contextmanager
     def lock_folder(self) -> Iterator[None]:
         """Keep other threads and commands from delivering to the folder. Not reentrant."""
-        with self._path.with_suffix(".lock").open("ab") as file:
+        with self.lock("lock"):
+            yield
+
+    @contextmanager
+    def lock(self, name: str) -> Iterator[None]:
+        """Hold one of the folder's named locks, against other threads and commands."""
+        with self._path.with_suffix(f".{name}").open("ab") as file:
             fcntl.flock(file, fcntl.LOCK_EX)
             yield
 

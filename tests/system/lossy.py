@@ -26,6 +26,7 @@ ASKED_ANEW = (
     *(f"POST /openai/v1/{path}" for path in ("chat/completions", "completions", "embeddings")),
     *("POST /openai/v1/rerank", "POST /anthropic/v1/messages"),
     *("POST /openai/v1/responses", "PUT /v1/jobs", "POST /v1/functions/sellers"),
+    *("PUT /v1/jobs/{prefix}/sweep", "POST /v1/queue/drain"),
 )
 """Their responses say how things stand at the moment."""
 

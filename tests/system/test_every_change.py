@@ -246,6 +246,29 @@ def work(w: Walk) -> None:
     wait_until(lambda: read(w.me, f"/v1/graphs/{graph['id']}")["ended_ms"], "its end", 120)
 
 
+def queue(w: Walk) -> None:
+    """No node here sells commands, so the sweep's array has ended, and no guest has a job."""
+    order = {"run": "5e" * 16, "name": "sweep", "kind": "exec"}
+    job = w.me.client.change("POST", "/v1/jobs", object, order)["id"]
+    word = base64.b64encode(bytes(16)).decode()
+    given = {"argv": [word], "variables": [], "manifest": "", "seller": OTHER, "may_move": True}
+    plan = {"folder": word, "cores": 1, "inputs": [given] * w.most(10_000)}
+    plan["arrays"] = [{"seller": OTHER, "sale": word, "manifests": []}]
+    w.ask("PUT /v1/jobs/{prefix}/sweep", plan, at=job)
+    w.ask("POST /v1/jobs/{prefix}/cover", at=job)
+    wait_until(lambda: read(w.me, f"/v1/jobs/{job}")["unfetched"], "the sweep's end")
+    w.ask(
+        "PUT /v1/jobs/{prefix}/sweep/receipt",
+        {"done": 1},
+        lambda: read(w.me, f"/v1/jobs/{job}")["done"],
+        at=job,
+    )
+    w.ask("POST /v1/queue/drain")
+    with pytest.raises((econode.Error, Problem), match=job[:8]):
+        w.ask("POST /v1/queue/{prefix}/cancel", at=job)
+    w.ask.asked.add("POST /v1/queue/{prefix}/cancel")
+
+
 def call(w: Walk) -> None:
     def count_calls():
         return sum(x["calls"] for x in read(w.me, "/v1/tabs")["tabs"])
@@ -389,6 +412,7 @@ SCENES = (
     call,
     strike,
     work,
+    queue,
     trade,
     steer,
     govern,

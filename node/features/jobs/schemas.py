@@ -87,8 +87,8 @@ class JobShown(Answer, frozen=True):
     why an input or a task last failed, and `waits` why a running job does not get on. `left_ms`
     assumes the present attempt's speed. `notes` are those of the program's last report.
 
-    `run_state` is the finer state of an `exec`, as last heard from its seller. A detached one that
-    has ended is `unfetched` until its files are at home.
+    `run_state` is the finer state of an `exec`, as last heard from its seller. A `detached` one
+    that has ended is `unfetched` until its files are at home.
     """
 
     id: str
@@ -113,6 +113,7 @@ class JobShown(Answer, frozen=True):
     command: JobCommand | None = None
     run_state: RunStateName | None = None
     unfetched: bool = False
+    detached: bool = False
 
 
 class JobPage(Answer, frozen=True):

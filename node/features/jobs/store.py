@@ -209,6 +209,7 @@ class Job:
             machines=tuple(usage.describe(name) for name, usage in record.machines.items()),
             notes=record.notes,
             command=record.command,
+            detached=record.is_detached,
             run_state=run_state.value if run_state else None,
             unfetched=run_state is RunState.ENDED and record.is_detached and state != "cancelled",
         )

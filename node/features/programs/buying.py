@@ -28,7 +28,9 @@ from node.features.programs.bids import Bids
 from node.features.programs.channel import Channel
 from node.features.programs.experience import Experience
 from node.features.programs.schemas import CommandLog, JobCover
+from node.features.programs.sweeps import Sweeps
 from node.features.runs.cover import RunCover
+from node.features.runs.store import RunStore
 from node.machine.beat import await_beat
 from node.place import NodeContext
 from node.problem import Problem
@@ -89,6 +91,8 @@ class CommandPurchases:
             self._experience.note_outcome(job, run.seller, outcome, run.paid)
             self._record_outcome(job, run.seller, outcome)
         self._buyer.runs.finish(run, 0)
+        with suppress(OSError):  # the store's warning reports it
+            await self._node.services[RunStore].flush()  # the seller soon forgets the outcome
 
     async def buy(self, purchase: Purchase) -> list[bytes]:
         job = self._jobs.get_run(purchase.run)
@@ -153,8 +157,11 @@ class CommandPurchases:
     def _record_outcome(self, job: Job, seller: bytes, outcome: Outcome) -> None:
         record = job.record
         if outcome.exit_code is not None:
-            self._jobs.note_direct(job, compute_peer_id(seller), 1)
+            calls = outcome.tally.done + outcome.tally.failed if outcome.tally else 1
+            calls = min(calls, record.order.total or 1)
+            self._jobs.note_direct(job, compute_peer_id(seller), calls)
         if record.command is None:
+            self._node.services[Sweeps].note_outcome(record.id, seller, outcome)
             return
         is_done = outcome.exit_code == 0
         reason = replace_unprintable(outcome.failure) or f"the exit code is {outcome.exit_code}"

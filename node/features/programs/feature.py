@@ -13,6 +13,7 @@ from node.features.programs.rights import ContainerRights
 from node.features.programs.running import CommandRunner
 from node.features.programs.serving import CommandServer
 from node.features.programs.storage import CommandStorage
+from node.features.programs.sweeps import Sweeps
 from node.features.programs.ware import CommandSales
 
 FEATURE = Feature(
@@ -26,6 +27,7 @@ FEATURE = Feature(
         CommandServer,
         Experience,
         Bids,
+        Sweeps,
         CommandPurchases,
         QueueViews,
     ),

@@ -2,15 +2,17 @@
 
 from typing import Annotated
 
-from fastapi import Query, Response
+from fastapi import Query, Request, Response
 
-from node.api.bodies import answer
+from node.api.bodies import answer, parse
 from node.api.checks import Prefix
 from node.api.handlers.base import Handlers, handles
 from node.features.programs import routes
 from node.features.programs.bids import Bids, Wish
 from node.features.programs.buying import CommandPurchases
 from node.features.programs.queues import QueueViews
+from node.features.programs.schemas import SweepPlan, SweepReceipt
+from node.features.programs.sweeps import Sweeps
 from node.schemas.peer_ids import read_peer_id
 
 _Seller = Annotated[
@@ -49,6 +51,23 @@ class CommandHandlers(Handlers):
     async def _cover(self, prefix: Prefix) -> Response:
         """Put a week's price of a detached job into escrow, so that this node may be off."""
         return answer(await self._node.services[CommandPurchases].cover(prefix.lower()))
+
+    @handles(routes.SWEEP)
+    async def _show_sweep(self, prefix: Prefix) -> Response:
+        """List the seller and the run of each input of a detached `exec --each`."""
+        return answer(self._node.services[Sweeps].show(prefix.lower()))
+
+    @handles(routes.BEGIN_SWEEP)
+    async def _begin_sweep(self, prefix: Prefix, request: Request) -> Response:
+        """Have the node hand a job's inputs to its arrays. Only a job's first plan counts."""
+        plan = parse(await request.body(), SweepPlan)
+        return answer(await self._node.services[Sweeps].begin(prefix.lower(), plan))
+
+    @handles(routes.SWEEP_RECEIPT)
+    async def _note_sweep_fetched(self, prefix: Prefix, request: Request) -> Response:
+        """Mark a detached `exec --each` as fetched."""
+        receipt = parse(await request.body(), SweepReceipt)
+        return answer(self._node.services[Sweeps].note_fetched(prefix.lower(), receipt.done))
 
     @handles(routes.QUEUES)
     async def _list_queues(self, local: _Local = False) -> Response:

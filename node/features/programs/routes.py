@@ -1,12 +1,41 @@
 """Routes of the local API for commands."""
 
-from node.features.programs.schemas import CommandBids, CommandLog, JobCover, MachineQueue, Queues
+from node.features.programs.schemas import (
+    CommandBids,
+    CommandLog,
+    JobCover,
+    MachineQueue,
+    Queues,
+    SweepPlan,
+    SweepReceipt,
+    SweepShown,
+)
 from node.routes.route import Route
 
 BIDS = Route("GET", "/v1/commands/bids", CommandBids, right="trade")
 LOG = Route("GET", "/v1/jobs/{prefix}/log", CommandLog, right="trade", problems=(502,))
 COVER = Route(
     "POST", "/v1/jobs/{prefix}/cover", JobCover, right="trade", repeat="harmless", replay="never"
+)
+SWEEP = Route("GET", "/v1/jobs/{prefix}/sweep", SweepShown, right="trade")
+BEGIN_SWEEP = Route(
+    "PUT",
+    "/v1/jobs/{prefix}/sweep",
+    SweepShown,
+    right="trade",
+    repeat="harmless",
+    replay="never",
+    body=SweepPlan,
+    body_bytes_max=64 << 20,
+)
+SWEEP_RECEIPT = Route(
+    "PUT",
+    "/v1/jobs/{prefix}/sweep/receipt",
+    SweepShown,
+    right="trade",
+    repeat="harmless",
+    replay="never",
+    body=SweepReceipt,
 )
 QUEUES = Route("GET", "/v1/queue", Queues, right="read")
 DRAIN = Route(

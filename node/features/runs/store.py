@@ -16,7 +16,7 @@ from node.machine.beat import await_beat
 from node.place import NodeContext
 
 FOLDER = "commands"
-Kind = Literal["sale", "order", "run", "member", "use", "surcharge", "cover"]
+Kind = Literal["sale", "order", "run", "member", "use", "surcharge", "cover", "sweep", "inputs"]
 Key = tuple[Kind, bytes, bytes]
 """A record's kind, the other account, and an id that is unique for that account."""
 _SCHEMA = """

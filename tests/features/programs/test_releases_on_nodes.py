@@ -62,3 +62,6 @@ def test_a_pair_upgrades_one_side_at_a_time(tmp_path):
         assert "older release" in texts[0]
         for options in (["--include", str(old / "crdt"), "true"], ["--forget"]):
             assert "too old" in attempt(ROOT, "bob", "exec", *options).stderr
+        each = "exec", "--on", lab.type("ann", "id")["peer_id"], "--each", "*.csv"
+        assert "2 of 2 done" in run(ROOT, "bob", *each, "true")
+        assert "too old" in attempt(ROOT, "bob", *each, "--detach", "true").stderr

@@ -1,4 +1,4 @@
-"""The commands `econode exec`, and `logs`, `fetch` and `undo` of `econode job`."""
+"""The commands `econode exec`, and `logs`, `wait`, `fetch` and `undo` of `econode job`."""
 
 import re
 from contextlib import suppress
@@ -8,6 +8,7 @@ import typer
 
 from node.commands.common import HomeOption
 from node.commands.group import Verb
+from node.commands.reading import read_id
 from node.features.jobs.commands import JobArgument
 from node.features.jobs.commands import app as job_app
 from node.features.programs.commands.queue import show_queue
@@ -170,10 +171,6 @@ def _exec(
         raise typer.BadParameter("--all-inputs shares inputs: add --each")
     if each is None and resume:
         raise typer.BadParameter("--resume skips inputs: add --each")
-    if each is not None and detach:
-        raise typer.BadParameter(
-            "--each needs this machine; to detach, run `xargs -P` or `make -j`"
-        )
     if on and command and command[0].startswith("…"):  # `~bob …3kD9fQ`, as printed but unquoted
         raise typer.BadParameter(f"expected one word after --on, got two: give --on {command[0]}")
     parsed = options.Options(
@@ -221,14 +218,43 @@ def _logs(
     return returning.show_log(job, follow, home)
 
 
+def _wait(
+    jobs: Annotated[
+        list[str],
+        typer.Argument(metavar="ID...", help="The jobs' ids or prefixes.", parser=read_id),
+    ],
+    home: HomeOption = None,
+) -> int:
+    """Wait until jobs have ended.
+
+    The exit code is that of the first job that has not succeeded: a single command's own, or else
+    1. It keeps waiting while a partner or this node is off. Ctrl-C leaves the jobs running.
+
+    \b
+    Example:
+      econode job wait 3f9a 62ee
+    """
+    from node.features.programs.commands import waiting
+
+    return waiting.wait(jobs, home)
+
+
 def _fetch(
-    job: JobArgument,
+    job: Annotated[
+        str | None,
+        typer.Argument(
+            metavar="[ID]", help="A job's id, or a prefix of 4 digits or more.", parser=read_id
+        ),
+    ] = None,
     paths: Annotated[
         list[str] | None,
         typer.Argument(metavar="[PATH]...", help="With --accept: only these files and folders."),
     ] = None,
     accept: Annotated[
         bool, typer.Option("--accept", help="Apply held changes, which can carry code.")
+    ] = False,
+    every: Annotated[
+        bool, typer.Option("--all", help="Fetch every detached job, each into its own project.")
     ] = False,
     home: HomeOption = None,
 ) -> int:
@@ -241,9 +267,16 @@ def _fetch(
     Example:
       econode job fetch 3f9a
       econode job fetch 3f9a --accept checkpoints
+      econode job fetch --all
     """
     from node.features.programs.commands import returning
 
+    if every and (job or accept):
+        raise typer.BadParameter("--all takes no ID and no --accept: accept each job by itself")
+    if every:
+        return returning.fetch_all(home)
+    if job is None:
+        raise typer.BadParameter("expected a job's ID, or --all")
     if paths and not accept:
         raise typer.BadParameter("paths choose among held changes: add --accept")
     return returning.fetch(job, accept, paths or [], home)
@@ -268,5 +301,6 @@ def register(root: typer.Typer) -> None:
     root.command("exec", cls=_ExecVerb, context_settings={"allow_interspersed_args": False})(_exec)
     root.command("queue")(show_queue)
     job_app.command("logs")(_logs)
+    job_app.command("wait")(_wait)
     job_app.command("fetch")(_fetch)
     job_app.command("undo")(_undo)

@@ -319,6 +319,20 @@ class Launch:
                     " and drops what the command writes outside the project"
                 )
 
+    def may_join(self, peer: str) -> bool:
+        """Whether the user has agreed earlier that this seller gets all of the shipment."""
+        shipment = self.shipment
+        if peer in self._environments:
+            return True
+        if shipment.baseline.overlay:  # these are the held results of another seller
+            return False
+        is_known = shipment.project.history.get("sellers", peer.encode()) is not None
+        return is_known and shipment.scope.extras <= self.consent.find_scope([peer]).extras
+
+    def admit(self, bid: CommandBid) -> None:
+        """Add a checked seller that `may_join`, after `prepare`."""
+        self._environments[bid.peer] = self._pack_environment(bid)
+
     def _agree_to_packages(self, sellers: Collection[str], packages: set[Extra]) -> None:
         if new := packages - self.consent.read_answers(sellers).keys():
             names = ", ".join(sorted(package.path.decode() for package in new))

@@ -59,6 +59,19 @@ class Link:
             answer = finish(self._client.caller.send(route.method, path, params, content=content))
         return decode(answer, route.response)
 
+    def call_patiently(self, route: Route[_T], **params: Any) -> _T:
+        """Like `call`, but wait while the node is off or restarts."""
+        while True:
+            try:
+                return self.call(route, **params)
+            except Problem as problem:
+                if problem.status not in _PASSING_STATUSES:
+                    raise
+            self.display.print_status_once("waiting for your own node")
+            time.sleep(_RETRY_SECONDS)
+            with suppress(Problem):  # after a restart it may have another port
+                self._client = open_client(self._home)
+
     def connect(self) -> None:
         """Open the WebSocket unless it is open. It stays closed while the node is unavailable."""
         with self._lock:
@@ -109,12 +122,14 @@ class Seller:
     def ask(self, request: messages.Request, response_type: type[_T]) -> _T:
         return next(self.ask_all([messages.encode(request)], response_type))
 
-    def ask_all(self, requests: Iterable[bytes], response_type: type[_T]) -> Iterator[_T]:
+    def ask_all(
+        self, requests: Iterable[bytes], response_type: type[_T], at_once: int = _IN_FLIGHT_MAX
+    ) -> Iterator[_T]:
         """Yield the responses in order, with several requests under way."""
         sent = deque[Sent]()
         for request in requests:
             sent.append(self.link.send(self.peer, request))
-            if len(sent) >= _IN_FLIGHT_MAX:
+            if len(sent) >= at_once:
                 yield self.receive(sent.popleft(), response_type)
         while sent:
             yield self.receive(sent.popleft(), response_type)
@@ -151,15 +166,7 @@ class Seller:
 
     def is_trusted(self) -> bool:
         """Whether the owner trusts this seller now. It waits while the own node restarts."""
-        while True:
-            try:
-                return self.peer in self.link.call(TRUSTED).peers
-            except Problem as problem:
-                if problem.status not in _PASSING_STATUSES:
-                    raise
-            self.link.display.print_status_once("waiting for your own node")
-            time.sleep(_RETRY_SECONDS)
-            self.link.connect()
+        return self.peer in self.link.call_patiently(TRUSTED).peers
 
     def make_problem(self, detail: str, remedy: str = "") -> Problem:
         return Problem("seller-failed", f"{self.name}: {detail}", remedy=remedy)

@@ -31,6 +31,10 @@ from protocols.programs.messages import (
 
 _FIRST_HOLD_MS = 600_000
 """The run time for which credits are reserved at first."""
+_SHARED_HOLD_MS = 1_000
+"""The same for the arrays of a job with a budget, of which the first must not take all."""
+OFFSET_PAST_LOG_END = 1 << 62
+CONNECT_TIMEOUT_SECONDS = 30.0
 _BILLING_TIMEOUT_SECONDS = 10.0
 _WITHHELD_POLLS_MAX = 60
 
@@ -44,6 +48,8 @@ class RemoteCommand:
         self.polled_seller = replace(seller, on_unreachable=self._on_unreachable)
         self._purchase: Future[Ending] | None = None
         self.cancel: Callable[[], None] = lambda: None
+        self.phase = ""
+        """What it waits for, as `follow` has last heard."""
 
     def buy(self, order: Order, cores: int, options: Options) -> None:
         has_whole_budget = options.budget is not None and not order.is_one_of_many
@@ -51,6 +57,8 @@ class RemoteCommand:
         if order.time_limit_s and not order.is_array:
             limit_ms = min(MS_MAX, 1_000 * (order.time_limit_s + 2 * messages.TERM_SECONDS))
         hold_ms = min(limit_ms, MS_MAX if has_whole_budget else _FIRST_HOLD_MS)
+        if order.is_array and options.budget is not None:
+            hold_ms = _SHARED_HOLD_MS
         data = encode_input(
             Head(hold_ms, 0, 1, cores, options.memory_bytes), [messages.encode(order)]
         )
@@ -110,7 +118,7 @@ class RemoteCommand:
                 write(stream, data)
             if progress.phase not in ("", phase):
                 on_phase(progress.phase)
-            phase = progress.phase
+            phase = self.phase = progress.phase
             if progress.outcome is not None:
                 if self._purchase is not None:
                     wait([self._purchase], _BILLING_TIMEOUT_SECONDS)

@@ -2,24 +2,29 @@
 
 import os
 from collections.abc import Iterator, Sequence
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 from econode.machine.cache_folder import find_cache
 from node.commands.common import shorten
 from node.commands.naming import name_end
-from node.features.jobs.routes import SHOW
+from node.features.jobs.routes import LIST, SHOW
 from node.features.jobs.schemas import JobShown
 from node.features.programs.commands.display import Display
 from node.features.programs.commands.launch import describe_cost
 from node.features.programs.commands.link import Link, Seller
 from node.features.programs.commands.paths import PathNames
-from node.features.programs.commands.remote import RemoteCommand
+from node.features.programs.commands.remote import (
+    CONNECT_TIMEOUT_SECONDS,
+    OFFSET_PAST_LOG_END,
+    RemoteCommand,
+)
 from node.features.programs.commands.reporting import (
     OWN_FAILURE_EXIT_CODE,
     Reporter,
     has_failed,
 )
+from node.features.programs.routes import SWEEP
 from node.folders import undoing
 from node.folders.accepting import Acceptance
 from node.folders.baseline import load_baseline, note_delivered
@@ -31,9 +36,6 @@ from node.folders.project import Project
 from node.folders.scope import is_within
 from node.problem import Problem
 from protocols.programs.manifest import list_parents
-
-_CONNECT_TIMEOUT_SECONDS = 30.0
-_OFFSET_PAST_LOG_END = 1 << 62
 
 
 @contextmanager
@@ -54,20 +56,26 @@ def _find_command(link: Link, job: JobShown) -> RemoteCommand:
     """The job's command, once its seller has responded."""
     if job.command is None:
         detail = f"job {shorten(job.id)} has no log or files at a partner; "
-        detail += "only an `exec` without --each has"
+        detail += "only a single or a detached `exec` has"
         raise Problem("not-found", detail, remedy="see `econode job list`")
     link.job = job.id
     seller = Seller(link, job.command.seller, name_end(job.command.seller))
     run = bytes.fromhex(job.command.run)
-    RemoteCommand(seller.with_timeout(_CONNECT_TIMEOUT_SECONDS), run).poll(_OFFSET_PAST_LOG_END)
+    RemoteCommand(seller.with_timeout(CONNECT_TIMEOUT_SECONDS), run).poll(OFFSET_PAST_LOG_END)
     return RemoteCommand(seller, run)
 
 
 def show_log(prefix: str, waits: bool, home: Path | None) -> int:
     display = Display()
     with closing(Link(home, display)) as link:
-        command = _find_command(link, link.call(SHOW, prefix=prefix))
+        job = link.call(SHOW, prefix=prefix)
+        link.job = job.id
         try:
+            if _is_sweep(job):
+                from node.features.programs.commands.sweep_results import show_logs
+
+                return show_logs(link, job, waits)
+            command = _find_command(link, job)
             outcome = command.follow(display.write, display.print_status, waits=waits)
         finally:
             display.reset_terminal()
@@ -80,40 +88,104 @@ def show_log(prefix: str, waits: bool, home: Path | None) -> int:
 
 
 def fetch(prefix: str, accepts: bool, paths: Sequence[str], home: Path | None) -> int:
+    with closing(Link(home, Display())) as link:
+        job = link.call(SHOW, prefix=prefix)
+        with closing(_open_project(link, job)) as project:
+            return _fetch_into(project, link, job, accepts, paths)
+
+
+def fetch_all(home: Path | None) -> int:
+    """Fetch the results of all detached jobs, the oldest first."""
     display = Display()
     with closing(Link(home, display)) as link:
-        job = link.call(SHOW, prefix=prefix)
-        short_id = shorten(job.id)
-        with closing(_open_project(job)) as project:
-            acceptance = Acceptance(project, short_id)
-            report = Report()
-            state = "accepted" if accepts else "delivered before"
-            with explain_delivery_errors(short_id):
-                has_held = bool(acceptance.list_held())
-                if job.command is None:
-                    downloads = not (accepts or has_held)
-                else:
-                    is_delivered = load_baseline(project.history, short_id).is_delivered
-                    downloads = not (accepts and is_delivered and has_held)
-                if downloads:
-                    report, state = _download_changes(link, job, project)
-                if paths:
-                    chosen = _find_held_paths(project, acceptance, paths, report)
-                    report.add(acceptance.accept_paths(chosen))
-                elif accepts:
-                    report.add(acceptance.accept_all())
-                report.held = acceptance.list_held()
-                reporter = _summarize(display, project, short_id, state, report)
-                reporter.finish(report, may_ask=not accepts, repeats=not accepts)
-    return OWN_FAILURE_EXIT_CODE if has_failed(report) else 0
+        page = link.call(LIST)
+        jobs = list(page.jobs)
+        while page.next is not None:
+            page = link.call(LIST, cursor=page.next)
+            jobs += page.jobs
+    # A node that has just started does not know yet which of its jobs have ended.
+    jobs = [job for job in jobs if job.unfetched or (job.detached and job.state == "running")]
+    if not jobs:
+        display.print_status("no job has unfetched results")
+    exit_code = 0
+    for job in reversed(jobs):
+        display.print_status(f"job {shorten(job.id)}: {job.name}")
+        try:
+            with closing(Link(home, display)) as link:
+                exit_code = _fetch_finished(link, job) or exit_code
+        except (Problem, OSError) as error:
+            problem = error if isinstance(error, Problem) else Problem("system", str(error))
+            _print_problem(display, problem)
+            exit_code = OWN_FAILURE_EXIT_CODE
+    return exit_code
+
+
+def _print_problem(display: Display, problem: Problem) -> None:
+    reason = "; ".join(filter(None, (problem.detail, problem.remedy)))
+    display.print_status(f"not fetched: {reason}")
+
+
+def _fetch_finished(link: Link, job: JobShown) -> int:
+    if job.command and _find_command(link, job).poll(OFFSET_PAST_LOG_END).outcome is None:
+        link.display.print_status("still running")
+        return 0
+    if (project := _find_project(link, job)) is None:
+        detail = "its folder is gone, or this user has no record of it"
+        remedy = f"in the right folder, run: econode job fetch {shorten(job.id)}"
+        raise Problem("not-found", detail, remedy=remedy)
+    with closing(project):
+        return _fetch_into(project, link, job, accepts=False, paths=())
+
+
+def _is_sweep(job: JobShown) -> bool:
+    return job.detached and job.command is None
+
+
+def _fetch_into(
+    project: Project, link: Link, job: JobShown, accepts: bool, paths: Sequence[str]
+) -> int:
+    from node.features.programs.commands.sweep_results import SweepFetch  # `exec` never needs it
+
+    link.job = job.id
+    short_id = shorten(job.id)
+    acceptance = Acceptance(project, short_id)
+    report = Report()
+    problems: list[Problem] = []
+    state = "accepted" if accepts else "delivered before"
+    with explain_delivery_errors(short_id):
+        has_held = bool(acceptance.list_held())
+        if job.command or job.detached:
+            is_delivered = load_baseline(project.history, short_id).is_delivered
+            downloads = not (accepts and is_delivered and has_held)
+        else:
+            downloads = not (accepts or has_held)
+        if downloads and _is_sweep(job):
+            sweep = SweepFetch(link, job, project)
+            state = sweep.run()
+            report = sweep.report
+            problems = sweep.problems
+        elif downloads:
+            report, state = _download_changes(link, job, project)
+        if paths:
+            chosen = _find_held_paths(project, acceptance, paths, report)
+            report.add(acceptance.accept_paths(chosen))
+        elif accepts:
+            report.add(acceptance.accept_all())
+        report.held = acceptance.list_held()
+        reporter = _summarize(link.display, project, short_id, state, report)
+        reporter.finish(report, may_ask=not accepts, repeats=not accepts)
+    for problem in problems:
+        _print_problem(link.display, problem)
+    return OWN_FAILURE_EXIT_CODE if problems or has_failed(report) else 0
 
 
 def undo(prefix: str, home: Path | None) -> int:
     display = Display()
     with closing(Link(home, display)) as link:
         job = link.call(SHOW, prefix=prefix)
+        project = _open_project(link, job)
     short_id = shorten(job.id)
-    with closing(_open_project(job)) as project:
+    with closing(project):
         try:
             report = undoing.undo(project, short_id)
         except OSError as error:
@@ -167,25 +239,32 @@ def _find_held_paths(
     return paths
 
 
-def _open_project(job: JobShown) -> Project:
-    """The project in which this user began the job, or else the current folder.
+def _open_project(link: Link, job: JobShown) -> Project:
+    return _find_project(link, job) or Project(os.getcwd())
+
+
+def _find_project(link: Link, job: JobShown) -> Project | None:
+    """The project in which this user began the job.
 
     Any token that may trade can name a job's folder, so the user's own record must confirm it.
     """
     named = [job.command.folder] if job.command else []
+    if _is_sweep(job):
+        with suppress(Problem):  # a restored home lacks the record, which an undo does not need
+            named = [os.fsdecode(link.call(SWEEP, prefix=job.id).folder)]
     for folder in (*named, *map(str, (Path.cwd(), *Path.cwd().parents))):
         if os.path.isdir(folder) and locate_history(folder).exists():
             project = Project(folder)
             if project.history.get(f"job {shorten(job.id)}", b"base") is not None:
                 return project
             project.close()
-    return Project(os.getcwd())
+    return None
 
 
 def _download_changes(link: Link, job: JobShown, project: Project) -> tuple[Report, str]:
     short_id = shorten(job.id)
     command = _find_command(link, job)
-    outcome = command.poll(_OFFSET_PAST_LOG_END).outcome
+    outcome = command.poll(OFFSET_PAST_LOG_END).outcome
     seller = command.seller
     run = Run(short_id, seller.peer, seller.is_trusted(), load_baseline(project.history, short_id))
     report = command.fetch(outcome, Delivery(project, run), link.display)

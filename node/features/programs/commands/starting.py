@@ -100,8 +100,14 @@ def _run(options: Options, link: Link, consent: Consent) -> int:
     if options.each is None:
         with closing(Launch(options, link, consent, 1)) as launch:
             return run_single(launch)
-    from node.features.programs.commands import each, inputs
+    from node.features.programs.commands import detaching, each, inputs, sweep
 
     texts = inputs.read_inputs(options.each, options.argv)
     with closing(Launch(options, link, consent, len(texts))) as launch:
-        return each.EachRunner(launch, texts).run()
+        with launch.fail_job_on_error():
+            job = sweep.Sweep(launch, texts)
+        with closing(job):
+            if not options.is_detached:
+                return each.EachRunner(job).run()
+            with launch.fail_job_on_error():
+                return detaching.Detacher(job).run()

@@ -4,7 +4,7 @@ A key identifies one chunk. A recipe is the concatenated keys of a file's or a m
 """
 
 import time
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from itertools import compress
 from typing import Protocol
 
@@ -13,7 +13,7 @@ from node.features.programs.commands.display import Display, Meter
 from node.features.programs.commands.link import Seller
 from node.folders.chunking import batch_keys, cut_bytes
 from protocols.programs import manifest, messages
-from protocols.programs.manifest import Entry, count_bytes, make_key
+from protocols.programs.manifest import Entry, Kind, count_bytes, make_key
 from protocols.programs.messages import Chunks, Done, Get, Lacking, Offer
 
 _COMPRESSION_LEVELS = (1, 3, 6, 9)
@@ -50,6 +50,28 @@ def upload(
         read = open_source(entries).read
         _send(seller, list(compress(keys, lacking.flags)), read, display)
     return recipe
+
+
+class _KnownChunks(dict[bytes, bytes]):
+    def read(self, keys: Sequence[bytes]) -> list[bytes]:
+        return [self[key] for key in keys]
+
+
+def upload_manifests(
+    seller: Seller, manifests: Iterable[Collection[Entry]]
+) -> tuple[bytes, list[bytes]]:
+    """Send many manifests without their files, in a few round trips. Raises Problem.
+
+    They travel as the files of one further manifest. Returns its recipe, and theirs.
+    """
+    chunks = _KnownChunks()
+    recipes = []
+    for entries in manifests:
+        recipe, own_chunks = cut_bytes(manifest.encode_manifest(entries))
+        recipes.append(recipe)
+        chunks.update(own_chunks)
+    files = [Entry(b"%d" % index, Kind.FILE, x) for index, x in enumerate(recipes) if x]
+    return upload(seller, files, lambda _: chunks, None), recipes
 
 
 def _send(

@@ -5,7 +5,7 @@ machine has failed it.
 """
 
 import threading
-from collections import Counter, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
@@ -24,6 +24,7 @@ class Item:
     """Identifies the input, for `--resume`."""
     is_local_only: bool = False
     failed_machines: set[str] = field(default_factory=set)
+    moves: int = 0
     failure: str = "no machine could run it"
 
 
@@ -38,6 +39,8 @@ class WorkList:
         for item in items:
             queue = self._restricted if item.is_local_only else self._unrestricted
             queue.append(item)
+        self._handed_over = defaultdict[str, deque[Item]](deque)
+        """Items that have left a busy seller's queue, by the idle machine that is to run them."""
         self._running = 0
         self._workers = Counter[str]()
         self._idle = Counter[str]()
@@ -50,6 +53,7 @@ class WorkList:
     def leave(self, machine: str) -> None:
         with self._changed:
             self._workers -= Counter([machine])
+            self._requeue_orphans(machine)
             self._changed.notify_all()
 
     def take(self, machine: str) -> Item | None:
@@ -59,11 +63,7 @@ class WorkList:
             self._changed.wait_for(lambda: self._find_runnable(machine) or self._is_over())
             self._idle[machine] -= 1
             if item := self._find_runnable(machine):
-                queue = (
-                    self._restricted
-                    if item.is_local_only or item.failed_machines
-                    else self._unrestricted
-                )
+                queue = self._handed_over[machine] or self._choose_queue(item)
                 queue.remove(item)
                 self._running += 1
             return item
@@ -77,6 +77,32 @@ class WorkList:
                 self._restricted.appendleft(item)
             if failed_machine is not None or not self._running:
                 self._changed.notify_all()
+
+    def hand_over(self, item: Item, machine: str) -> None:
+        """End a run that never started, and give its item to this machine."""
+        with self._changed:
+            self._running -= 1
+            item.moves += 1
+            self._handed_over[machine].append(item)
+            self._requeue_orphans(machine)
+            self._changed.notify_all()
+
+    def _requeue_orphans(self, machine: str) -> None:
+        if not self._workers[machine]:
+            for item in self._handed_over.pop(machine, ()):
+                self._choose_queue(item).appendleft(item)
+
+    def _choose_queue(self, item: Item) -> deque[Item]:
+        is_restricted = item.is_local_only or item.failed_machines
+        return self._restricted if is_restricted else self._unrestricted
+
+    def count_workers(self, machine: str) -> int:
+        with self._changed:
+            return self._workers[machine]
+
+    def count_idle(self, machine: str) -> int:
+        with self._changed:
+            return self._idle[machine]
 
     def has_idle_elsewhere(self, machine: str) -> bool:
         with self._changed:
@@ -95,6 +121,8 @@ class WorkList:
     def _find_runnable(self, machine: str) -> Item | None:
         if self.is_stopped:
             return None
+        if handed_over := self._handed_over[machine]:
+            return handed_over[0]
         for item in self._restricted:
             if machine not in item.failed_machines and (machine == HOME or not item.is_local_only):
                 return item
