@@ -19,6 +19,7 @@ NAMES = (
     "club",
     "overnight",
     "study",
+    "lab",
 )
 
 
@@ -50,6 +51,7 @@ def jobs(
     """
     from devnet.bench.jobs import batch, chat, club, crowd, functions, media, overnight, pair, study
     from devnet.bench.jobs.result import JobsReport, render
+    from devnet.bench.jobs.shared_machines import run_lab
     from devnet.bench.report import Recorder
 
     if name not in (None, *NAMES):
@@ -57,7 +59,7 @@ def jobs(
     runs = {"batch": batch.run_batch, "takeover": batch.run_takeover, "crowd": crowd.run_crowd}
     runs |= {"data": functions.run_data, "search": functions.run_search, "media": media.run_media}
     runs |= {"chat": chat.run_chat, "pair": pair.run_pair, "club": club.run_club}
-    runs |= {"overnight": overnight.run_overnight, "study": study.run_study}
+    runs |= {"overnight": overnight.run_overnight, "study": study.run_study, "lab": run_lab}
     recorder = Recorder("jobs", {})
     chosen = [name] if name else list(NAMES)
     skipped = []

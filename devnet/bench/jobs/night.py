@@ -7,7 +7,7 @@ import sys
 import time
 import venv
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import chdir, suppress
 from pathlib import Path
 from typing import Any
@@ -27,10 +27,18 @@ class Night:
     """Ann's laptop founds the network, Bob shares 32 workers, and Cy only buys.
 
     The work marks each of its starts by a file `start-NAME-RANDOM`, which is looked for at Bob's.
+    Other scenarios give their own `names`, the founder first, and the `cores` of those who share.
     """
 
-    def __init__(self, folder: Path, site: Site) -> None:
-        self.owners = Owners(folder, NAMES, site)
+    def __init__(
+        self,
+        folder: Path,
+        site: Site,
+        names: Sequence[str] = NAMES,
+        cores: Mapping[str, int] = {BOB: WORKERS},
+    ) -> None:
+        self.owners = Owners(folder, names, site)
+        self._cores = cores
         self.lab = self.owners.lab
         self._site = site
         self._marks: set[str] = set()
@@ -38,22 +46,26 @@ class Night:
 
     def gather(self, names: Sequence[str] = (BOB, CY)) -> None:
         lab = self.lab
-        self.owners.switch_on(ANN, "--no-share")
-        lab.wait_trading(ANN)
+        founder = lab.names[0]
+        self.owners.switch_on(founder, "--no-share")
+        lab.wait_trading(founder)
         for name in names:
             options = self._site.list_options(name)
-            share = "--share" if name == BOB else "--no-share"
+            share = "--share" if name in self._cores else "--no-share"
             listen = options if "--listen" in options else []
-            lab.type(name, "join", self.owners.invite(ANN), share, "--no-start", *listen)
-            usual = dict(lab.environment)
-            if name == BOB:
-                lab.environment |= {
-                    f"ECONODE_AGENT_{x}": str(WORKERS) for x in ("WORKERS", "CORES")
-                }
-            self.owners.switch_on(name)
-            lab.environment = usual
-        for name in (ANN, *names):
-            lab.wait_offer(name, "native", lab.type(BOB, "id")["peer_id"])
+            lab.type(name, "join", self.owners.invite(founder), share, "--no-start", *listen)
+            self.switch_on(name)
+        for seller in self._cores:
+            lab.peer_ids[seller] = lab.type(seller, "id")["peer_id"]
+            for name in (founder, *names):
+                lab.wait_offer(name, "native", lab.peer_ids[seller])
+
+    def switch_on(self, name: str) -> None:
+        usual = dict(self.lab.environment)
+        if cores := self._cores.get(name):
+            self.lab.environment |= {f"ECONODE_AGENT_{x}": str(cores) for x in ("WORKERS", "CORES")}
+        self.owners.switch_on(name)
+        self.lab.environment = usual
 
     def close(self) -> None:
         for program in self._programs:
