@@ -447,7 +447,8 @@ def check_backup(node: RealNode, folder: Path) -> None:
     used = {name for name in declared if (node.home.path / name).exists()}
     assert {name for each in load_features() for name in each.databases} <= used
     backup = folder / "used.backup"
-    assert do(node, "ledger", "backup", backup, "--with-key", "--blobs")["left_out"] == []
+    left_out = do(node, "ledger", "backup", backup, "--with-key", "--blobs")["left_out"]
+    assert left_out == ["commands"]  # a restored queue would start commands a second time
     node.home.path.rename(folder / "lost")
     do(node, "ledger", "restore", backup, "--votes-are-current")
     assert all((node.home.path / name).exists() for name in used)

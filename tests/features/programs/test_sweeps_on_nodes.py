@@ -57,7 +57,7 @@ def test_inputs_move_to_the_free_seller_and_each_is_delivered_once(night, user, 
     (log := user.folder / "all.log").touch()
     for name in names:  # so large that each run gets only its own
         (user.folder / name).write_bytes(bytes(2_000_000))
-    script = f"{SCRIPT}; ls a? >> all.log; [ {{#}} != 10 ] || [ -e fixed ]"
+    script = f"{SCRIPT}; ls a? >> all.log; [ $ECONODE_INPUT_NUMBER != 10 ] || [ -e fixed ]"
     job = detach(user, script, names, "--budget", "200")
     waiting = user.start("job", "wait", job)
     waiting.stderr.readline()
