@@ -378,8 +378,8 @@ class JobShown(TypedDict):
     why an input or a task last failed, and `waits` why a running job does not get on. `left_ms`
     assumes the present attempt's speed. `notes` are those of the program's last report.
 
-    `run_state` is the finer state of an `exec`, as last heard from its seller. A detached one that
-    has ended is `unfetched` until its files are at home."""
+    `run_state` is the finer state of an `exec`, as last heard from its seller. A `detached` one
+    that has ended is `unfetched` until its files are at home."""
 
     id: str
     name: str
@@ -405,6 +405,7 @@ class JobShown(TypedDict):
         Literal["ended", "frozen", "preparing", "queued", "receiving", "released", "running"] | None
     )
     unfetched: bool
+    detached: bool
 
 
 class JobPage(TypedDict):

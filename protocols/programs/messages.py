@@ -183,6 +183,7 @@ class Progress(msgspec.Struct, frozen=True, tag="progress"):
     outcome: Outcome | None = None
     is_withheld: bool = False
     is_queued: bool = False
+    revision: _Count = 0
 
 
 class Input(msgspec.Struct, frozen=True, tag="input"):

@@ -2,8 +2,6 @@
 
 from collections.abc import Mapping
 
-from protocols.auction.mechanisms import Bid, award_forward
-
 NO_BID = 100
 RESERVE = 125
 USUAL_BID = 200
@@ -15,6 +13,9 @@ def compute_price(buyer: bytes, bid: int, rivals: Mapping[bytes, int]) -> int:
 
     Without any, the bid has bought nothing, and costs nothing.
     """
+    # Each `econode exec` loads this module for its constants, and must start quickly.
+    from protocols.auction.mechanisms import Bid, award_forward
+
     if bid < RESERVE or not rivals:
         return NO_BID
     # A higher rival did not fit, so it was no candidate for this turn.

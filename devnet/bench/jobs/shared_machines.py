@@ -40,6 +40,7 @@ def run_lab(full: bool, directory: Path | None, progress: Progress) -> Iterator[
             "Ann detaches a sweep": day.detach_sweep,
             "Bob and Cy queue": day.queue_others,
             "the server restarts": day.restart_server,
+            "Cy is urgent": day.bid_for_turn,
             "the queue empties": day.finish_work,
             "Ann returns": day.fetch_sweep,
         }
@@ -87,6 +88,25 @@ class _Day:
         self._wait("the end of the drain", is_drained)
         self._night.switch_off(SERVER)
         self._night.switch_on(SERVER)
+
+    def bid_for_turn(self) -> None:
+        def has_started() -> bool:
+            for name in ("input", "serial", "short", _WIDE[0]):
+                self._gates.open(name)
+            return any(self._gates.count_starts(name) for name in ("urgent", "plain", _WIDE[1]))
+
+        def is_offered() -> bool:
+            bids = self._night.ask(CY, "/v1/commands/bids")["bids"]
+            return any(
+                bid["cores"] == _CORES[SERVER] and bid["free_cores"] < bid["cores"] for bid in bids
+            )
+
+        self._wait("a bid of the busy server", is_offered)
+        self._detach(CY, "plain", "--cores", str(_CORES[SERVER]))
+        self._detach(CY, "urgent", "--cores", str(_CORES[SERVER]), "--urgent")
+        self._wait("the next wide job", has_started)
+        if not self._gates.count_starts("urgent"):
+            self._faults.append("another wide job has started before the urgent one")
 
     def finish_work(self) -> None:
         def is_finished() -> bool:

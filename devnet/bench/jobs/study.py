@@ -9,15 +9,19 @@ a name that only macOS has. She takes the option from the error, and a local cha
 
 import os
 import shutil
+import socket
 import sqlite3
 import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Iterator
-from contextlib import closing
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
+
+import httpx
 
 from devnet import conda_channel, like_a_mac
 from devnet.bench.jobs.batch import Progress
@@ -70,6 +74,7 @@ _EDITS = {
     "new data": ("data/new.csv", "1000"),
 }
 _QUESTIONS_MAX = 2
+_POLL_SECONDS = 0.2
 _MAKE = "gnumake"
 
 
@@ -98,10 +103,12 @@ def run_study(full: bool, directory: Path | None, progress: Progress) -> Iterato
                 began_s = time.monotonic()
                 sessions = _make_at_partner(folder, project, detaches=title == "detached")
                 seconds = time.monotonic() - began_s
+                job = night.ask(ANN, "/v1/jobs")["jobs"][0]
                 faults = _list_faults(sessions, 0 if number else _QUESTIONS_MAX)
+                if number == len(_EDITS) - 1:
+                    faults += _look_into_run(folder, project)
                 if differing := _read_files(project).items() ^ _read_files(control).items():
                     faults.append(f"these differ from the run at home: {sorted(dict(differing))}")
-                job = night.ask(ANN, "/v1/jobs")["jobs"][0]
                 burned, unsound = night.owners.audit()
                 yield Part(
                     job="study",
@@ -163,6 +170,29 @@ def _make_at_partner(folder: Path, project: Path, detaches: bool) -> list[Sessio
     start = type_command("exec", "--detach", "--with", _MAKE, "--", _MAKE)
     job = start.text.split()[-1]
     return [start, type_command("job", "logs", job, "--follow"), type_command("job", "fetch", job)]
+
+
+def _look_into_run(folder: Path, project: Path) -> list[str]:
+    """Read a file of a run through its web page, and through a shell. Returns the faults."""
+    type_command = partial(_type_command, folder, project)
+    server = "../.venv/bin/python", "-m", "http.server", "6006"
+    start = type_command("exec", "--detach", "--", *server)
+    job = start.text.split()[-1]
+    with socket.create_server(("127.0.0.1", 0)) as unused:
+        port = unused.getsockname()[1]
+    with ThreadPoolExecutor() as pool:
+        forward = pool.submit(type_command, "job", "logs", job, "--port", f"{port}:6006")
+        try:
+            shell = type_command("job", "shell", job, "--", "cat", "params.json")
+            page = ""
+            while not (page or wait([forward], _POLL_SECONDS).done):
+                with suppress(httpx.TransportError):  # the server does not listen yet
+                    page = httpx.get(f"http://127.0.0.1:{port}/params.json", trust_env=False).text
+        finally:
+            type_command("job", "cancel", job)
+    expected = (project / "experiment/params.json").read_text()
+    wrong = [text for text in (page, shell.text) if expected not in text]
+    return _list_faults([start, shell], 0) + [f"expected {expected}, got {x!r}" for x in wrong]
 
 
 def _list_faults(sessions: list[Session], questions_max: int) -> list[str]:

@@ -248,6 +248,7 @@ class CommandServer:
             log,
             outcome,
             is_queued=command.state is RunState.QUEUED,
+            revision=messages.REVISION,
         )
 
     async def _handle_input(self, space: Space, command: HostedRun, request: Input) -> Done:

@@ -2,11 +2,15 @@
 
 import os
 import re
+import select
 import shutil
 import signal
+import socket
 import subprocess
 import sys
+import termios
 import venv
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 from subprocess import PIPE
@@ -184,6 +188,53 @@ def test_a_terminal_gets_colours_and_no_other_sequences(user):
     assert os.read(outer, 99) == b"\x1b[31mred\x1b[0m"
     os.close(outer)
     os.close(inner)
+
+
+@pytest.mark.parametrize("ending", [b"exit 7\r", signal.SIGKILL])
+def test_a_shell_has_a_terminal_and_the_users_is_restored(user, ending):
+    def answer(keys, text):
+        os.write(outer, keys)
+        while text not in shown:
+            assert select.select([outer], [], [], 60)[0], shown
+            shown.extend(os.read(outer, 4_096))
+
+    (outer, inner), shown = os.openpty(), bytearray()
+    modes = termios.tcgetattr(inner)
+    process = user.start("exec", "-yt", "--env", "PS1=go>", "sh", stdin=inner, stdout=inner)
+    answer(b"", b"go>")
+    answer(b"sh -c 'echo $((1+1))x; exec sleep 999'\r", b"2x")
+    termios.tcsetwinsize(inner, (31, 97))
+    process.send_signal(signal.SIGWINCH)
+    answer(b"\x03", b"^C")
+    answer(b"until stty size | grep 31; do :; done\r", b"31 97")
+    answer(rb"printf '\033[?1049h\033]52;c;AA\007\033[6n!'" + b"\r", b"\x1b[?1049h!")
+    if ending == signal.SIGKILL:
+        process.kill()
+    answer(b"" if ending == signal.SIGKILL else ending, b"\x1b[?1049l")
+    assert process.wait(60) == (-9 if ending == signal.SIGKILL else 7)
+    assert termios.tcgetattr(inner) == modes
+    os.close(outer)
+    os.close(inner)
+
+
+def test_a_port_is_named_and_its_connection_outlasts_a_kill_of_the_own_node(lab, user):
+    echo = "import socket; c = socket.create_server(('', 7007)).accept()[0]\n"
+    echo += "while data := c.recv(9999): c.sendall(data)"
+    job = user.type("exec", "-y", "--detach", "python", "-c", echo)[0].strip()
+    assert user.type("job", "shell", job, "--", "wc", "-c", given=b"abc")[0] == "3\n"
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        address = taken.getsockname()
+        words = "job", "logs", job, "--port", f"{address[1]}:7007"
+        assert "cannot be used" in user.type(*words, code=1)[1]
+    process, data = user.start(*words), os.urandom(3_000_000)
+    assert any(b"--port 7007" in line for line in process.stderr)
+    with socket.create_connection(address, 90) as client, ThreadPoolExecutor() as pool:
+        pool.submit(lambda: (client.sendall(data), client.shutdown(socket.SHUT_WR)))
+        received = client.recv(1)
+        lab.nodes["buyer"].kill()
+        lab.start("buyer")
+        assert received + b"".join(iter(lambda: client.recv(1 << 20), b"")) == data
+    assert process.wait(60) == 0
 
 
 def test_two_streams_into_one_pipe_keep_their_order(user):

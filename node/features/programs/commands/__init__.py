@@ -72,6 +72,11 @@ _Urgent = Annotated[
         help="Bid so many times the rate for the next turn. [2]",
     ),
 ]
+_Tty = Annotated[bool, typer.Option("--tty", "-t", help="Give it a terminal, as for a shell.")]
+_Ports = Annotated[
+    list[str] | None,
+    typer.Option("--port", metavar="[HERE:]PORT", help="Forward its port to this machine."),
+]
 _Env = Annotated[
     list[str] | None, typer.Option(metavar="NAME[=VALUE]", help="Send this environment variable.")
 ]
@@ -118,6 +123,8 @@ def _exec(
     time: _Time = None,
     retry: _Retry = False,
     urgent: _Urgent = None,
+    tty: _Tty = False,
+    ports: _Ports = None,
     env: _Env = None,
     tools: _With = None,
     budget: _Budget = None,
@@ -171,6 +178,11 @@ def _exec(
         raise typer.BadParameter("--all-inputs shares inputs: add --each")
     if each is None and resume:
         raise typer.BadParameter("--resume skips inputs: add --each")
+    if (tty or ports) and (detach or each is not None):
+        later = "for a detached one, use `econode job shell` or `econode job logs --port`"
+        raise typer.BadParameter(f"--tty and --port need one command in the foreground; {later}")
+    if tty and retry:
+        raise typer.BadParameter("a terminal does not outlast a reboot: leave out --retry or --tty")
     if on and command and command[0].startswith("…"):  # `~bob …3kD9fQ`, as printed but unquoted
         raise typer.BadParameter(f"expected one word after --on, got two: give --on {command[0]}")
     parsed = options.Options(
@@ -182,6 +194,8 @@ def _exec(
         gpus=gpus,
         time_limit_s=options.parse_time(time),
         may_retry=retry,
+        has_terminal=tty,
+        ports=options.parse_ports(ports or []),
         bid=urgent or options.Options.bid,
         budget=budget,
         paths=options.list_paths(root, include or [], outputs or []),
@@ -205,17 +219,35 @@ def _logs(
     follow: Annotated[
         bool, typer.Option("--follow", "-f", help="Go on until it ends, and exit with its code.")
     ] = False,
+    ports: _Ports = None,
     home: HomeOption = None,
 ) -> int:
     """Print the output of a command.
+
+    With --port it goes on until the command ends. Ctrl-C leaves the command running.
 
     \b
     Example:
       econode job logs 3f9a --follow
     """
+    from node.features.programs.commands import options, returning
+
+    return returning.show_log(job, follow or bool(ports), options.parse_ports(ports or []), home)
+
+
+def _shell(job: JobArgument, command: _Command = None, home: HomeOption = None) -> int:
+    """Open a shell in a running command.
+
+    It has the command's files, variables and limits, and ends with it.
+
+    \b
+    Example:
+      econode job shell 3f9a
+      econode job shell 3f9a -- top
+    """
     from node.features.programs.commands import returning
 
-    return returning.show_log(job, follow, home)
+    return returning.open_shell(job, command or [], home)
 
 
 def _wait(
@@ -301,6 +333,7 @@ def register(root: typer.Typer) -> None:
     root.command("exec", cls=_ExecVerb, context_settings={"allow_interspersed_args": False})(_exec)
     root.command("queue")(show_queue)
     job_app.command("logs")(_logs)
+    job_app.command("shell")(_shell)
     job_app.command("wait")(_wait)
     job_app.command("fetch")(_fetch)
     job_app.command("undo")(_undo)

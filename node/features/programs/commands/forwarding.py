@@ -3,6 +3,7 @@
 import socket
 import threading
 from collections.abc import Sequence
+from concurrent.futures import Future, wait
 from contextlib import ExitStack, closing, suppress
 
 from econode.pool.termination import start_thread
@@ -12,6 +13,8 @@ from node.features.programs.commands.streaming import RemoteStream, make_stream_
 from node.problem import Problem
 from protocols.runs.streams import SEGMENT_BYTES_MAX, STREAMS_MAX, Open
 
+_LAST_OUTPUT_SECONDS = 30.0
+
 
 class Forwarder:
     """Takes the local ports at once, so that a clash is known before anything is paid."""
@@ -19,6 +22,13 @@ class Forwarder:
     def __init__(self, pairs: Sequence[PortPair], cleanup: ExitStack) -> None:
         self._listeners = {pair: cleanup.enter_context(_listen(pair)) for pair in pairs}
         self._slots = threading.Semaphore(STREAMS_MAX * 3 // 4)  # the rest is for terminals
+        self._downloads: set[Future[None]] = set()
+        cleanup.push(self._finish_downloads)
+
+    def _finish_downloads(self, error_type: object, *_: object) -> None:
+        """Pass on what the command has sent just before its end."""
+        if error_type is None:
+            wait(list(self._downloads), _LAST_OUTPUT_SECONDS)
 
     def start(self, seller: Seller, run: bytes) -> None:
         for pair, listener in self._listeners.items():
@@ -36,7 +46,10 @@ class Forwarder:
     def _serve(self, connection: socket.socket, seller: Seller, request: Open) -> None:
         try:
             with connection, closing(RemoteStream(seller, request)) as stream:
-                _relay(connection, stream)
+                download: Future[None] = Future()
+                self._downloads.add(download)
+                download.add_done_callback(self._downloads.discard)
+                _relay(connection, stream, download)
         except Problem as problem:
             seller.link.display.print_status_once(problem.detail)
         finally:
@@ -53,7 +66,7 @@ def _listen(pair: PortPair) -> socket.socket:
         raise Problem("port-taken", detail, remedy=f"try --port {other}:{pair.remote}") from None
 
 
-def _relay(connection: socket.socket, stream: RemoteStream) -> None:
+def _relay(connection: socket.socket, stream: RemoteStream, download: "Future[None]") -> None:
     """Copy in both directions until both have ended, or one has broken."""
     upload = threading.Thread(target=_upload, args=(connection, stream), daemon=True)
     upload.start()
@@ -62,10 +75,13 @@ def _relay(connection: socket.socket, stream: RemoteStream) -> None:
         for segment in stream.read():
             connection.sendall(segment.data)
         connection.shutdown(socket.SHUT_WR)
-        upload.join()
     except (OSError, Problem):
         with suppress(OSError):
             connection.shutdown(socket.SHUT_RDWR)
+        return
+    finally:
+        download.set_result(None)
+    upload.join()
 
 
 def _upload(connection: socket.socket, stream: RemoteStream) -> None:

@@ -2,7 +2,7 @@
 
 import os
 from collections.abc import Iterator, Sequence
-from contextlib import closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
 from econode.machine.cache_folder import find_cache
@@ -11,8 +11,10 @@ from node.commands.naming import name_end
 from node.features.jobs.routes import LIST, SHOW
 from node.features.jobs.schemas import JobShown
 from node.features.programs.commands.display import Display
+from node.features.programs.commands.forwarding import Forwarder
 from node.features.programs.commands.launch import describe_cost
 from node.features.programs.commands.link import Link, Seller
+from node.features.programs.commands.options import PortPair
 from node.features.programs.commands.paths import PathNames
 from node.features.programs.commands.remote import (
     CONNECT_TIMEOUT_SECONDS,
@@ -24,6 +26,7 @@ from node.features.programs.commands.reporting import (
     Reporter,
     has_failed,
 )
+from node.features.programs.commands.streaming import RemoteStream, make_stream_number
 from node.features.programs.routes import SWEEP
 from node.folders import undoing
 from node.folders.accepting import Acceptance
@@ -36,6 +39,8 @@ from node.folders.project import Project
 from node.folders.scope import is_within
 from node.problem import Problem
 from protocols.programs.manifest import list_parents
+from protocols.programs.messages import REVISION_OF_QUEUE
+from protocols.runs.streams import Open
 
 
 @contextmanager
@@ -65,12 +70,45 @@ def _find_command(link: Link, job: JobShown) -> RemoteCommand:
     return RemoteCommand(seller, run)
 
 
-def show_log(prefix: str, waits: bool, home: Path | None) -> int:
+def _find_running(link: Link, job: JobShown) -> RemoteCommand:
+    """The job's command, if it can have a shell or a port. A waiting one will have."""
+    if job.command is None or job.state != "running":
+        cause = "is no single command" if job.command is None else "has ended"
+        raise Problem(
+            "not-found", f"job {shorten(job.id)} {cause}", remedy="see `econode job list`"
+        )
+    command = _find_command(link, job)
+    progress = command.poll(OFFSET_PAST_LOG_END)
+    if progress.revision < REVISION_OF_QUEUE:
+        raise command.seller.make_problem("its release is too old for shells and ports")
+    if progress.phase:
+        link.display.print_status(f"{command.seller.name}: {progress.phase}")
+    return command
+
+
+def open_shell(prefix: str, argv: Sequence[str], home: Path | None) -> int:
+    from node.features.programs.commands.terminal import TerminalSession, read_size
+
+    with closing(Link(home, Display())) as link:
+        command = _find_running(link, link.call(SHOW, prefix=prefix))
+        words = tuple(map(os.fsencode, argv))
+        request = Open(command.run, make_stream_number(), argv=words, size=read_size())
+        try:
+            exit_code = TerminalSession(RemoteStream(command.seller, request), link.display).run()
+        finally:
+            link.display.reset_terminal()
+    return OWN_FAILURE_EXIT_CODE if exit_code is None else exit_code
+
+
+def show_log(prefix: str, waits: bool, ports: Sequence[PortPair], home: Path | None) -> int:
     display = Display()
-    with closing(Link(home, display)) as link:
+    with closing(Link(home, display)) as link, ExitStack() as cleanup:
         job = link.call(SHOW, prefix=prefix)
         link.job = job.id
         try:
+            if ports:
+                command = _find_running(link, job)
+                Forwarder(ports, cleanup).start(command.seller, command.run)
             if _is_sweep(job):
                 from node.features.programs.commands.sweep_results import show_logs
 
