@@ -249,8 +249,8 @@ async def _start(spec: Spec, streams: Sequence[int], stack: AsyncExitStack) -> C
     if spec.cores < 1:
         raise RunFailed("crashed", f"expected at least 1 core, got {spec.cores}")
     cpus = spec.priority.cpus
-    own_count = 1 if spec.borrows else spec.cores
-    lease = CpuLease(own_count if spec.is_pinned else 0, cpus, spec.borrows)
+    own_count = 1 if spec.borrows_up_to else spec.cores
+    lease = CpuLease(own_count if spec.is_pinned else 0, cpus, spec.borrows_up_to)
     lease.hold()
     stack.callback(lease.release)
     if spec.is_pinned:

@@ -22,12 +22,12 @@ def _rank_in_core(cpu: int) -> int:
 class CpuLease:
     """A container's `count` CPUs among the `permitted` ones, or among the node's if that is empty.
 
-    One that `borrows` may also use those that no container holds.
+    It may also use CPUs that no container holds, until `borrows_up_to` are in use.
     """
 
-    def __init__(self, count: int, permitted: Sequence[int], borrows: bool = False) -> None:
+    def __init__(self, count: int, permitted: Sequence[int], borrows_up_to: int = 0) -> None:
         self._count = count
-        self._borrows = borrows
+        self._borrows_up_to = borrows_up_to
         cpus = sorted(permitted or os.sched_getaffinity(0))
         first = os.getpid() % len(cpus)  # several nodes on one machine should not all begin with 0
         self._permitted = sorted(cpus[first:] + cpus[:first], key=_rank_in_core)
@@ -50,8 +50,9 @@ class CpuLease:
             self._is_held = False
 
     def read_cpus(self) -> frozenset[int]:
-        idle = (cpu for cpu in self._permitted if not _CONTAINERS_BY_CPU[cpu])
-        return frozenset([*self._own, *idle] if self._borrows else self._own)
+        idle = [cpu for cpu in self._permitted if not _CONTAINERS_BY_CPU[cpu]]
+        held_count = len(self._permitted) - len(idle)
+        return frozenset([*self._own, *idle[: max(0, self._borrows_up_to - held_count)]])
 
 
 def render_cpu_files(count: int, cpus: Sequence[int]) -> dict[str, str]:

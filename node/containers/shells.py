@@ -26,7 +26,7 @@ SHELLS_MAX = 16
 _LINE_BYTES_MAX = 32 << 10
 _UNLOCK, _GET_NUMBER, _OPEN_PEER = 0x40045431, 0x80045430, 0x5441  # TIOCSPTLCK, TIOCGPT{N,PEER}
 _OPEN_FLAGS = os.O_RDWR | os.O_NOCTTY | os.O_CLOEXEC
-_OUTPUT_FLAGS, _LOCAL_FLAGS = 1, 3
+_INPUT_FLAGS, _OUTPUT_FLAGS, _LOCAL_FLAGS = 0, 1, 3
 _KILLED = 137
 _READ_PAUSE_SECONDS = 0.02
 _USUAL_SHELL = ("/bin/sh", "-c", "command -v bash >/dev/null && exec bash; exec sh")
@@ -98,10 +98,11 @@ class Shells:
 
 
 def configure_terminal(descriptor: int, size: tuple[int, int] | None) -> None:
-    """Give a terminal its size. One without a size serves a pipe, and leaves the bytes alone."""
+    """Give a terminal its size. One without a size serves a pipe, and adds no bytes."""
     modes = termios.tcgetattr(descriptor)
-    modes[0] |= 0x4000  # IUTF8: erasing a character erases all its bytes
+    modes[_INPUT_FLAGS] |= 0x4000  # IUTF8: erasing a character erases all its bytes
     if size is None:
+        modes[_INPUT_FLAGS] &= ~termios.IXON
         modes[_OUTPUT_FLAGS] &= ~termios.OPOST
         modes[_LOCAL_FLAGS] &= ~termios.ECHO
     termios.tcsetattr(descriptor, termios.TCSANOW, modes)

@@ -62,8 +62,8 @@ class Spec:
     granted_folders: Collection[Mount] = ()
     """Those of `mounts` in which the owner's programs may have sockets and named pipes."""
     cores: int
-    borrows: bool = False
-    """Whether only one of the `cores` is its own. It then uses all that nobody has reserved."""
+    borrows_up_to: int = 0
+    """If set, only one core is its own. It borrows others until all containers have so many."""
     memory_bytes: int
     disk_bytes: int
     """The permitted growth of `folder` and `scratch` together."""

@@ -58,6 +58,7 @@ DISPOSABLE = (
     "*.sqlite3-shm",
     "*.sqlite3.schema-*",
     CLAIMED_NAMES_FILE,
+    "journal",  # by the time of a restore, its operations are executed or obsolete
     *("successor.new", "successor.pending"),  # no backup is made while the second exists
 )
 """Patterns of the files that a node recreates or does not need.

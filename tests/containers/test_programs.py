@@ -86,13 +86,13 @@ async def test_a_program_counts_the_cores_that_it_pays_for(tmp_path, cores):
 
 
 def test_a_borrower_has_the_cpus_that_no_other_container_holds():
-    cpus = range(1_000, 1_004)
-    borrower, reserver = CpuLease(1, cpus, borrows=True), CpuLease(2, cpus)
+    cpus = range(1_000, 1_008)
+    borrower, reserver = CpuLease(1, cpus, borrows_up_to=4), CpuLease(2, cpus)
     borrower.hold()
     for _ in range(3):
-        assert borrower.read_cpus() == set(cpus)
+        assert len(shared := borrower.read_cpus()) == 4
         reserver.hold()
-        assert sorted([*borrower.read_cpus(), *reserver.read_cpus()]) == list(cpus)
+        assert sorted([*borrower.read_cpus(), *reserver.read_cpus()]) == sorted(shared)
         assert len(reserver.read_cpus()) == 2
         reserver.release()
     borrower.release()

@@ -32,7 +32,7 @@ def list_versions(description):
     return {x.name: x.version for x in decoded.conda or decoded.read_lock().packages}
 
 
-@pytest.mark.skipif(read_glibc() < (2, 31), reason="this machine's glibc is too old")
+@pytest.mark.skipif(read_glibc() < (2, 31), reason="only glibc 2.31 and later")
 async def test_wheels_are_chosen_for_the_sellers_glibc(buyer):
     buyer.unpack("fast", "1")
     for minor in (28, 31):
@@ -177,7 +177,7 @@ async def test_a_further_channel_needs_the_sellers_consent(buyer, forge):
         buyer.capture("sh")
 
 
-@pytest.mark.skipif(not has_program("/usr/bin/python3"), reason="the system has no Python")
+@pytest.mark.skipif(not has_program("/usr/bin/python3"), reason="there is no system Python")
 async def test_condas_bytecode_arrives_after_the_start(buyer, forge, monkeypatch):
     site = "lib/python3/site-packages"
     files = {"bin/python": b'#!/bin/sh\nexec /usr/bin/python3 "$@"', f"{site}/a.py": b"A = 1"}

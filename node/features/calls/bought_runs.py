@@ -17,7 +17,7 @@ from node.features.calls.bought_ceilings import BoughtCeilings
 from node.features.calls.deals import Deals
 from node.features.calls.debts import Debts
 from node.features.calls.exchanges import BoughtCeiling, BoughtRun, Deal, Exchange, Unpaid
-from node.features.calls.kept_results import RETENTION_MS
+from node.features.calls.kept_results import RETENTION_MS, STORED_RETENTION_MS
 from node.features.calls.payer import Payer
 from node.features.calls.prepayments import Prepayments
 from node.features.calls.spending import Spending
@@ -274,7 +274,8 @@ class BoughtRuns:
             # An unreachable seller may have worked for all the time that this node was away.
             unseen_s = (read_clock_ms() - run.began_ms) / 1_000 - exchange.movable_s
             move_after_s = max(MOVE_SECONDS_MIN, run.paid_ms / 1_000 if cause else unseen_s)
-            give_up_after_s = RETENTION_MS / 1_000
+            retention_ms = STORED_RETENTION_MS if run.capability == WARE else RETENTION_MS
+            give_up_after_s = retention_ms / 1_000
         should_move = is_movable and exchange.movable_s >= move_after_s
         if should_move or exchange.stalled_s > give_up_after_s:
             reason = "it has frozen the call" if cause else "the connection was lost"

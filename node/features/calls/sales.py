@@ -12,6 +12,7 @@ import trio
 from crdt.facts.tasks import FileRef
 from node.features.calls.sold_ceiling import SoldCeiling
 from node.features.calls.wares import CallFailed, Work
+from node.logger.lines import about
 from protocols.calls.messages import Frozen
 from protocols.calls.metering import Limits
 from protocols.calls.rates import Rates
@@ -133,7 +134,7 @@ class SoldRun:
         if state is not self.state:
             assert state in NEXT_STATES[self.state], (self.state, state)
             self.state = state
-            logger.debug("the call %s is %s", self.id.hex(), state)
+            logger.debug("the call %s is %s", self.id.hex(), state, extra=about("call_state"))
 
     def count_units(self) -> tuple[int, int]:
         """The billable units so far."""

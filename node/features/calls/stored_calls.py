@@ -43,6 +43,7 @@ class StoredCall:
         self._billing = billing
         self.buyer = run.customer.buyer
         self.id = run.id
+        self._unsigned_ms_max = UNSIGNED_MS_MAX // 10
 
     @property
     def is_cancelled(self) -> bool:
@@ -57,7 +58,12 @@ class StoredCall:
         """Whether signed payments cover nearly all the time so far."""
         # The ceiling does not count here, since a buyer can lower it as it cancels.
         _, run_ms = self._work.count_units()
-        return self._run.paid >= self._run.rates.per_output * (run_ms - UNSIGNED_MS_MAX)
+        return self._run.paid >= self._run.rates.per_output * (run_ms - self._unsigned_ms_max)
+
+    def set_pace(self, pace: float) -> None:
+        """Note that a real second can cost so many billed ones. A high rate that is never reached
+        must not let more work stay unsigned."""
+        self._unsigned_ms_max = max(self._unsigned_ms_max, round(pace * UNSIGNED_MS_MAX))
 
     def set_stopwatch(self, stopwatch: Stopwatch) -> None:
         self._work.turn = stopwatch

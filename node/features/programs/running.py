@@ -84,11 +84,16 @@ class CommandRunner:
     def _is_served(self, buyer: bytes) -> bool:
         return self._rights.is_enabled and self._offers.serves_functions(buyer)
 
-    def find_obstacle(self, buyer: bytes) -> str:
+    def find_obstacle(self, sale: Sale) -> str:
+        buyer = sale.call.buyer
         if refusal := self._executor.guests.find_refusal(RunContext(buyer)):
             return f"it waits, since {refusal}"
         if self._rights.obstacle is None or self._rights.awaits_gpu_test(buyer):
             return "the seller tests its containers"
+        _, _, gpus = sale.record.needs
+        is_granted = gpus and compute_peer_id(buyer) in self._offers.sharing.gpu
+        if is_granted and not self._rights.read_grants(buyer).gpus:
+            return "it waits, since no GPU passes its self-test"
         return self._rights.obstacle[:200]
 
     def find_revocation(self, sale: Sale) -> str:
@@ -187,6 +192,7 @@ class CommandRunner:
         limits = self._executor.get_limits(WARE)
         memory_bytes, cores, _ = sale.record.needs
         _, free_cores, _ = self._executor.admission.queue.count_free()
+        shared_cores = self._offers.resources.cores
         idle_cores = min(max(0, free_cores), sale.record.width - cores)
         assert attempt.run.checkout is not None
         return Spec(
@@ -200,7 +206,7 @@ class CommandRunner:
             mounts=[*shared, *prepared.mounts, *grants.folders],
             granted_folders=grants.folders,
             cores=cores + idle_cores if sale.record.borrows else cores,
-            borrows=sale.record.borrows,
+            borrows_up_to=min(sale.record.width, shared_cores) if sale.record.borrows else 0,
             memory_bytes=memory_bytes or limits.memory_bytes,
             disk_bytes=0,
             has_terminal=order.has_terminal,

@@ -28,7 +28,7 @@ from node.features.runs.selling import DRAINING, Sales
 from node.features.runs.store import RunStore
 from node.machine.clock import read_clock_ms, read_elapsed_ms
 from node.place import NodeContext
-from protocols.calls.messages import RunBid
+from protocols.calls.messages import WINDOW_MAX, RunBid
 from protocols.calls.rates import Rates
 from protocols.calls.timed import TimeMeter
 from protocols.programs import manifest, messages
@@ -185,7 +185,7 @@ class CommandSales(StoredWare):
             included=order.included,
             created_ms=read_clock_ms(),
             terms=terms,
-            bid=order.bid if may_bid and order.bid >= RESERVE else NO_BID,
+            bid=order.bid if may_bid else NO_BID,
             width=width,
             needs=(head.memory_bytes, cores, self._count_gpus(call.buyer, order)),
             borrows=borrows,
@@ -212,12 +212,19 @@ class CommandSales(StoredWare):
         has_gpus = (order.gpus or 0) <= len(self._rights.read_grants(buyer).gpus)
         if not (has_gpus and self._node.executor.could_fit(record.needs)):
             return TOO_LARGE
+        # The width bounds the bill, and scales the time that may stay unsigned.
+        cores = min(self._sales.count_cores(), WINDOW_MAX)
+        may_use_all = record.borrows or record.is_array
+        if record.width > cores or (may_use_all and record.width < cores):
+            return f"it now shares {cores} cores, and not {record.width}; run the command again"
         return find_mount_obstacle(os.fsdecode(order.path))
 
 
 def _check_order(order: Order) -> None:
     if len(order.job) != 32:
         raise InvalidSchema("the command has no id")
+    if NO_BID < order.bid < RESERVE:
+        raise InvalidSchema(f"expected a bid of at least {RESERVE}, got {order.bid}")
     for recipe in (*order.manifests, order.included):
         manifest.check_size(recipe)
 

@@ -118,17 +118,23 @@ class RunCover:
             if _needs_cover(run)
         )
 
+    def _sum_wanted(self, seller: bytes, runs: list[BoughtRun]) -> int:
+        covered_ms = self._find_covered_ms(seller)
+        at_full_rate = self._sum_rates(seller, runs) * covered_ms
+        return round_up(min(self._sum_prices(runs, covered_ms), at_full_rate))
+
     def _plan(self, seller: bytes, runs: list[BoughtRun]) -> int:
-        """The credits to add to a tab. Half of the account's credits stay free for other uses."""
+        """The credits to add to a tab. The sellers share half of the account's credits."""
         main = self._node.main
         if not main.committee.rules.escrowed_tabs:  # unused cover would not return
             return 0
-        covered_ms = self._find_covered_ms(seller)
-        wanted = min(self._sum_prices(runs, covered_ms), self._sum_rates(seller, runs) * covered_ms)
+        wanted = self._sum_wanted(seller, runs)
+        all_wanted = sum(self._sum_wanted(*pair) for pair in self._list_runs().items())
         unspent = self._buyer.deals.get(seller).tab.unspent_micro // MICRO
         free = main.chain.state.stake.get(self._node.key.public, "free")
-        target = min(round_up(wanted), (free + unspent) // 2)
-        credits = target - unspent
+        half = (free + sum(self._prepayments.list_unspent().values())) // 2
+        target = min(wanted, half * wanted // max(1, all_wanted))
+        credits = min(target - unspent, free - half // 2)  # earlier cover cannot be taken back
         if self._is_limit_lowered:
             limit = self._node.config.calls.prepaid_max
             credits = min(credits, limit - sum(self._prepayments.list_unspent().values()))

@@ -39,8 +39,8 @@ _SAVE_SECONDS = 5.0
 class Runner(Protocol):
     """Executes runs. The feature `programs` has one."""
 
-    def find_obstacle(self, buyer: bytes) -> str:
-        """Why no run of this buyer can start now; empty if one can."""
+    def find_obstacle(self, sale: "Sale") -> str:
+        """Why no run of this sale can start now; empty if one can."""
 
     def find_revocation(self, sale: "Sale") -> str:
         """Why the sale must end; empty if it may go on."""
@@ -129,12 +129,14 @@ class Sale:
         if is_frozen == self._is_unfunded:
             return
         self._is_unfunded = is_frozen
-        self._update_queue()
-        for attempt in list(self._attempts.values()):
-            attempt.set_unfunded(is_frozen)
+        with self._executor.admission.gather_changes():  # the frozen go before the waiting
+            self._update_queue()
+            for attempt in self._attempts.values():
+                attempt.set_unfunded(is_frozen)
 
     def _count_cost(self, attempt: Attempt) -> None:
         ran_s, core_s = attempt.take_cost(self.record.width)
+        self.call.set_pace(attempt.claim.price / self.record.bid)
         self.record.ran_s += ran_s
         self.record.core_s += core_s
         self.record.surcharge_core_s += core_s * (attempt.claim.price - NO_BID) / NO_BID

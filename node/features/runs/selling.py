@@ -63,6 +63,10 @@ class Sales:
     def list_unfinished(self) -> list[Sale]:
         return [sale for sale in self._sales.values() if not sale.is_over]
 
+    def count_cores(self) -> int:
+        executor = self._node.executor
+        return min(executor.get_load(WARE).workers, executor.admission.resources.cores)
+
     def find_group(self, buyer: bytes) -> bytes:
         """The account under which the queue counts a buyer's use."""
         if buyer in self._node.own_machines:
@@ -152,7 +156,7 @@ class Sales:
                 sale.set_obstacle(self._find_obstacle(sale))
 
     def _find_obstacle(self, sale: Sale) -> str:
-        return DRAINING if self.is_draining else sale.runner.find_obstacle(sale.call.buyer)
+        return DRAINING if self.is_draining else sale.runner.find_obstacle(sale)
 
     def _supervise(self, sale: Sale) -> None:
         if not sale.is_over and (reason := sale.runner.find_revocation(sale)):
@@ -264,7 +268,7 @@ class Sales:
             sales += [sale for sale in unfinished if sale.call.buyer != viewer]
         entries = tuple(_redact(sale.describe(), viewer) for sale in sales[:ENTRIES_MAX])
         executor = self._node.executor
-        cores = min(executor.get_load(WARE).workers, executor.admission.resources.cores)
+        cores = self.count_cores()
         free_cores = min(cores - executor.count_busy(), executor.admission.queue.count_free()[1])
         return QueueListing(cores, max(0, free_cores), entries, len(sales) - len(entries))
 

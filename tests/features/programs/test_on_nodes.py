@@ -221,7 +221,8 @@ def test_a_port_is_named_and_its_connection_outlasts_a_kill_of_the_own_node(lab,
     echo = "import socket; c = socket.create_server(('', 7007)).accept()[0]\n"
     echo += "while data := c.recv(9999): c.sendall(data)"
     job = user.type("exec", "-y", "--detach", "python", "-c", echo)[0].strip()
-    assert user.type("job", "shell", job, "--", "wc", "-c", given=b"abc")[0] == "3\n"
+    piped = bytes(range(256)) * 99 + b"x" * 9_000
+    assert os.fsencode(user.type("job", "shell", job, "--", "cat", given=piped)[0]) == piped
     with socket.create_server(("127.0.0.1", 0)) as taken:
         address = taken.getsockname()
         words = "job", "logs", job, "--port", f"{address[1]}:7007"

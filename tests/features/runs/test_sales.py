@@ -169,6 +169,17 @@ async def test_ten_thousand_wait_through_a_crash_and_more_are_refused(lab, autoj
     assert entry.command == ""
 
 
+async def test_frozen_runs_go_on_before_further_ones_start(lab, autojump_clock):
+    await lab.detach(1, 999, 1)
+    (sale,) = lab.sales.list_unfinished()
+    members = {bytes([x]) * 16: RunRecord(JOB, b"/p", (), sale=sale.call.id) for x in range(2, 20)}
+    await lab.sales.add(sale, members, True)
+    for _ in range(3):
+        await pass_time(2)
+        assert sale.tally().started == CORES
+        sale.set_frozen("payment", True)
+
+
 async def test_the_records_of_release_0_4_open(lab, tmp_path, autojump_clock):
     ended = {"outcome": {"exit_code": 3, "changes": b"recipe"}}
     for number, fields in enumerate([ended, ended | {"is_fetched": True}, {}], 1):

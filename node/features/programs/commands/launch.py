@@ -239,6 +239,8 @@ class Launch:
         try:
             lasts_ms = self.link.call(routes.COVER, prefix=self.link.job).lasts_ms
             cover = _describe_cover(lasts_ms)
+            if self.options.budget is not None:
+                cover += ", within its budget"
         except Problem as problem:  # the job goes on, so the user needs its id
             cover = f"its cover could not be arranged ({problem.detail}), so it may be frozen"
         self.display.print_status(f"this machine may be off now; {cover}")

@@ -1,6 +1,7 @@
 """Connects the user's terminal to one in a command's container, and always restores it."""
 
 import os
+import re
 import select
 import signal
 import subprocess
@@ -12,6 +13,7 @@ from collections.abc import Iterator
 from concurrent.futures import Future, wait
 from contextlib import ExitStack, contextmanager, suppress
 from queue import SimpleQueue
+from typing import Any
 
 from econode.pool.termination import start_thread
 from node.features.programs.commands.display import Display
@@ -21,7 +23,8 @@ from node.text.terminal import ScreenFilter
 from protocols.programs.messages import STDOUT
 from protocols.runs.streams import Size
 
-_KEY_BYTES = 4_096
+_KEY_BYTES = 2_000
+"""A terminal drops what exceeds 4,095 bytes in one line."""
 _ESCAPE = b"\r~."
 _CLOSE_SECONDS = 1.0
 _GUARD = """
@@ -61,9 +64,15 @@ def _raw_mode(display: Display) -> Iterator[None]:
         yield
 
 
-def _restore(modes: list[int]) -> None:
+def _restore(modes: list[Any]) -> None:
     with suppress(termios.error):  # the terminal may be gone
-        termios.tcsetattr(0, termios.TCSAFLUSH, list(modes))  # drops keys meant for the command
+        termios.tcsetattr(0, termios.TCSAFLUSH, modes)  # drops keys meant for the command
+
+
+def _quote(data: bytes) -> bytes:
+    """Let piped data pass a terminal unchanged. Ctrl-V quotes a byte, and Ctrl-D flushes."""
+    quoted = re.sub(rb"[\x00-\x09\x0b-\x1f\x7f]", b"\x16\\g<0>", data)
+    return quoted if data[-1:] in (b"", b"\n") else quoted + b"\x04"
 
 
 class TerminalSession:
@@ -121,7 +130,7 @@ class TerminalSession:
                 keys = os.read(0, _KEY_BYTES)
                 typed = typed[-len(_ESCAPE) :] + keys
                 if not self._has_screen:
-                    self._stream.write(keys, is_last=not keys)
+                    self._stream.write(_quote(keys), is_last=not keys)
                 elif typed.endswith(_ESCAPE) or not keys:
                     self._finish(KeyboardInterrupt())
                 else:
