@@ -151,12 +151,20 @@ class CommandSales(StoredWare):
                 if members:
                     raise OSError(0, "it takes no further commands for this job")
                 return
+            if members and self._would_exceed_width(sale, len(members)):
+                raise OSError(0, f"this job pays for at most {sale.record.width} cores at once")
             runs = {}
             for id_, data in encoded.items():
                 self._store.put(("member", buyer, id_), data)
                 manifests = sale.record.manifest, members[id_].manifest
                 runs[id_] = _make_run(sale, manifests, len(data))
             await self._sales.add(sale, runs, request.is_last)
+
+    def _would_exceed_width(self, sale: Sale, count: int) -> bool:
+        tally = sale.tally()
+        _, cores, _ = sale.record.needs
+        wanted = cores * (tally.waiting + tally.started + count)
+        return min(wanted, self._sales.count_cores(), WINDOW_MAX) > sale.record.width
 
     async def _make_room(self, buyer: bytes, space: Space, count: int, size: int) -> None:
         """Raise OSError unless so many commands, whose orders have this size, can be kept."""
@@ -214,8 +222,7 @@ class CommandSales(StoredWare):
             return TOO_LARGE
         # The width bounds the bill, and scales the time that may stay unsigned.
         cores = min(self._sales.count_cores(), WINDOW_MAX)
-        may_use_all = record.borrows or record.is_array
-        if record.width > cores or (may_use_all and record.width < cores):
+        if record.width > cores or (record.borrows and record.width < cores):
             return f"it now shares {cores} cores, and not {record.width}; run the command again"
         return find_mount_obstacle(os.fsdecode(order.path))
 

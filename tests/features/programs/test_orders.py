@@ -10,7 +10,7 @@ from node.features.programs.ware import CommandSales
 
 @pytest.mark.parametrize(
     ("width", "borrows", "is_array", "is_taken"),
-    [(4, 1, 0, True), (1, 0, 0, True), (1, 1, 0, False), (1, 0, 1, False), (999, 0, 0, False)],
+    [(4, 1, 0, True), (1, 0, 0, True), (1, 1, 0, False), (1, 0, 1, True), (999, 0, 0, False)],
 )
 def test_the_width(width, borrows, is_array, is_taken):
     sales = CommandSales.__new__(CommandSales)
@@ -20,3 +20,5 @@ def test_the_width(width, borrows, is_array, is_taken):
     record = SimpleNamespace(width=width, borrows=borrows, is_array=is_array, needs=(0, 1, 0))
     refusal = sales._find_refusal(b"buyer", SimpleNamespace(gpus=0, path=b"/home/a"), record)
     assert (refusal == "") == is_taken
+    sale = SimpleNamespace(record=record, tally=lambda: SimpleNamespace(waiting=0, started=1))
+    assert sales._would_exceed_width(sale, 99) == (width < 4)
