@@ -6,6 +6,8 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
 from functools import partial
+from typing import ClassVar
+from weakref import WeakSet
 
 import trio
 
@@ -32,6 +34,8 @@ _DISK_POLL_S = 1.0
 _FIRST_PAUSE_S = 0.001
 _POLL_SHARE = 0.003
 """The share of a core that polls may take."""
+_POLLS_PER_SECOND = 80
+"""For all containers together. Each poll also costs the event loop a switch of threads."""
 _SLOWEST_POLL_S = 0.5
 """The longest interval between two polls."""
 _INIT_PID = 1
@@ -44,6 +48,8 @@ _COMMAND_PID = 2
 
 class Container:
     """A running command. Its limits are enforced, and its proxy answers, only during `wait`."""
+
+    _watched: ClassVar["WeakSet[Container]"] = WeakSet()
 
     def __init__(
         self,
@@ -135,6 +141,7 @@ class Container:
 
         Either way all processes are dead by then. `wall_s` counts from this call, on that clock.
         """
+        self._watched.add(self)
         watch = partial(self._enforce_limits, read_clock_s, read_clock_s())
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._kill_on_failure, watch)
@@ -152,6 +159,7 @@ class Container:
     async def end(self) -> None:
         """Kill all processes and wait for their end, even if cancelled."""
         self._has_ended = True
+        self._watched.discard(self)
         self.ports.close()
         self._processes.kill()
         with trio.CancelScope(shield=True):
@@ -179,7 +187,8 @@ class Container:
         while True:
             await trio.sleep(pause_s)
             cost_s = await trio.to_thread.run_sync(self._poll, limiter=self._threads)
-            pause_s = min(max(_POLL_S, cost_s / _POLL_SHARE), _SLOWEST_POLL_S)
+            crowded_s = len(self._watched) / _POLLS_PER_SECOND
+            pause_s = min(max(_POLL_S, crowded_s, cost_s / _POLL_SHARE), _SLOWEST_POLL_S)
             if self.memory_bytes > self._spec.memory_bytes:  # the excess awaits confirmation
                 pause_s = _POLL_S
             if read_clock_s() - began_s > self._spec.limits.wall_s:

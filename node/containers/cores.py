@@ -36,7 +36,7 @@ class CpuLease:
 
     def hold(self) -> None:
         """Take the least used CPUs, and preferably the earlier ones again."""
-        if not self._is_held:
+        if self._count and not self._is_held:
             ranked = sorted(
                 self._permitted, key=lambda cpu: (_CONTAINERS_BY_CPU[cpu], cpu not in self._own)
             )
