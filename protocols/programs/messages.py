@@ -14,7 +14,17 @@ import zstandard
 
 from identity.errors import InvalidSchema
 from protocols.compression import expand, read_plain_size
-from protocols.runs.messages import Add, ListQueue, QueueListing, Tally, Withdraw, Withdrawn
+from protocols.runs.messages import (
+    Add,
+    Inspect,
+    Inspection,
+    ListQueue,
+    QueueListing,
+    Tally,
+    Usage,
+    Withdraw,
+    Withdrawn,
+)
 from protocols.runs.streams import Segment, StreamRequest
 from protocols.runs.urgency import BID_MAX, NO_BID
 
@@ -129,6 +139,8 @@ class Outcome(msgspec.Struct, frozen=True):
     tally: Tally | None = None
     core_ms: _Count = 0
     is_lost: bool = False
+    usage: Usage | None = None
+    """Only the output of a single command's call has it."""
 
 
 class Probe(msgspec.Struct, frozen=True, tag="probe"):
@@ -262,10 +274,20 @@ Request = (
     | Add
     | Withdraw
     | ListQueue
+    | Inspect
     | StreamRequest
 )
 Response = (
-    Lacking | Chunks | Progress | Collected | Done | Refusal | Withdrawn | QueueListing | Segment
+    Lacking
+    | Chunks
+    | Progress
+    | Collected
+    | Done
+    | Refusal
+    | Withdrawn
+    | QueueListing
+    | Inspection
+    | Segment
 )
 
 

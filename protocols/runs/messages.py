@@ -15,6 +15,8 @@ WAITING_MAX = 10_000
 MEMBERS_AT_ONCE = 1_000
 ENTRIES_MAX = 5_000
 NAME_CHARS_MAX = 100
+PRICE_POINTS_MAX = 200
+USAGE_STEPS_MAX = 60
 
 RunId = Annotated[bytes, msgspec.Meta(min_length=16, max_length=16)]
 _Count = Annotated[int, msgspec.Meta(ge=0, le=1 << 50)]
@@ -56,6 +58,7 @@ class ListQueue(msgspec.Struct, frozen=True, tag="list-queue"):
     """Asks for the unfinished sales of all buyers, or only for the sender's."""
 
     is_own_only: bool = False
+    wants_prices: bool = False
 
 
 class Tally(msgspec.Struct, frozen=True):
@@ -86,6 +89,14 @@ class QueueEntry(msgspec.Struct, frozen=True, kw_only=True):
     tally: Tally
 
 
+class PricePoint(msgspec.Struct, frozen=True, array_like=True):
+    """A seller's rate and load from `age_ms` ago until the next point."""
+
+    age_ms: _Count
+    rate: _Count
+    load_percent: _Count
+
+
 class QueueListing(msgspec.Struct, frozen=True, tag="queue"):
     """A seller's queue: the sender's sales, and then the others', each the oldest first."""
 
@@ -93,3 +104,27 @@ class QueueListing(msgspec.Struct, frozen=True, tag="queue"):
     free_cores: _Count
     entries: Annotated[tuple[QueueEntry, ...], msgspec.Meta(max_length=ENTRIES_MAX)]
     omitted: _Count = 0
+    prices: Annotated[tuple[PricePoint, ...], msgspec.Meta(max_length=PRICE_POINTS_MAX)] = ()
+
+
+class Usage(msgspec.Struct, frozen=True):
+    """A run's CPU milliseconds and its peak memory in bytes, for each `step_ms` of `ran_ms`."""
+
+    step_ms: Annotated[int, msgspec.Meta(ge=1, le=1 << 50)] = 1_000
+    ran_ms: _Count = 0
+    steps: Annotated[
+        tuple[tuple[_Count, _Count], ...], msgspec.Meta(max_length=USAGE_STEPS_MAX)
+    ] = ()
+
+
+class Inspect(msgspec.Struct, frozen=True, tag="inspect"):
+    """Asks for the state and the usage of one of the sender's runs."""
+
+    run: RunId
+
+
+class Inspection(msgspec.Struct, frozen=True, tag="inspection"):
+    """A run's state and usage. It has no `state` if the seller does not have the run."""
+
+    state: RunState | None = None
+    usage: Usage = Usage()

@@ -74,6 +74,8 @@ class Segment(msgspec.Struct, frozen=True, tag="segment"):
 
 
 class Close(msgspec.Struct, frozen=True, tag="close"):
+    """Closes a stream in both directions."""
+
     run: RunId
     stream: _Number
 

@@ -281,6 +281,11 @@ class Wares:
         wares = {**self._timed, **self.models, **self._capabilities}
         return next((id_ for id_, ware in wares.items() if ware.serves(buyer)), b"")
 
+    def find_timed_rate(self) -> int | None:
+        """The posted price of a millisecond on one core; None if this machine sells no time."""
+        self._refresh_wares()
+        return next((ware.rates.per_output for ware in self._timed.values()), None)
+
     def is_timed(self, capability: bytes) -> bool:
         return capability in self._timed or self.is_stored(capability)
 

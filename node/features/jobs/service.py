@@ -270,6 +270,12 @@ class Jobs:
         job.record.changed_ms = read_clock_ms()
         self._store.put(job.record.id, job.record)
 
+    def note_detached(self, job: Job, is_detached: bool) -> None:
+        """Complete the record of a command that release 0.4.0 has started."""
+        if job.record.is_detached is None and job.record.id in self._jobs:
+            job.record.is_detached = is_detached
+            self._store.put(job.record.id, job.record)
+
     async def flush(self) -> None:
         await self._store.flush()
 

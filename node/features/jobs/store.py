@@ -99,7 +99,10 @@ class JobRecord(msgspec.Struct):
     command: JobCommand | None = None
     core_ms: int = 0
     """The core time of a command that has succeeded."""
-    is_detached: bool = False
+    usage: bytes = b""
+    """An ended command's `Usage`. It stays encoded, since all records are in memory."""
+    is_detached: bool | None = None
+    """Release 0.4.0 did not record it for its commands."""
     is_fetched: bool = False
     end_number: int = 0
     """Orders the ends of all jobs, for `Jobs.list_ends`; 0 until that has seen this job ended."""
@@ -188,6 +191,7 @@ class Job:
                 max(0, now_ms - began_ms) * max(0, total - done - failed) // (done - done_before)
             )
         run_state = self._compute_run_state(state)
+        is_detached = bool(record.is_detached)
         return JobShown(
             record.id.hex(),
             order.name,
@@ -209,9 +213,9 @@ class Job:
             machines=tuple(usage.describe(name) for name, usage in record.machines.items()),
             notes=record.notes,
             command=record.command,
-            detached=record.is_detached,
+            detached=is_detached,
             run_state=run_state.value if run_state else None,
-            unfetched=run_state is RunState.ENDED and record.is_detached and state != "cancelled",
+            unfetched=run_state is RunState.ENDED and is_detached and state != "cancelled",
         )
 
     def _compute_run_state(self, state: State) -> RunState | None:

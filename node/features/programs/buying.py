@@ -82,6 +82,8 @@ class CommandPurchases:
     async def _await_detached(self, run: BoughtRun) -> None:
         if self._buyer.runs.find(run.id) is not run or self._buyer.runs.is_attended(run):
             return
+        if (job := self._jobs.find(run.job)) and job.record.command:
+            self._jobs.note_detached(job, True)
         try:
             receipt = await self._buyer.resume(run, lambda _: None)
             outcome = _decode_outcome(receipt.pieces if receipt else [])
@@ -98,7 +100,7 @@ class CommandPurchases:
         job = self._jobs.get_run(purchase.run)
         if not purchase.id:
             self._note_if_fetched(job, purchase.data)
-            return [await self._forward_request(purchase.seller, job, purchase.data)]
+            return [await self.forward_request(purchase.seller, job, purchase.data)]
         if purchase.limit_ms == MS_MAX:
             purchase.limit_ms = _NO_LIMIT_MS
         purchase.market = self._node.services[Bids].get_market()
@@ -166,6 +168,7 @@ class CommandPurchases:
         is_done = outcome.exit_code == 0
         reason = replace_unprintable(outcome.failure) or f"the exit code is {outcome.exit_code}"
         record.command = replace(record.command, exit_code=outcome.exit_code)
+        record.usage = messages.encode(outcome.usage) if outcome.usage else b""
         record.report = replace(
             record.report,
             done=int(is_done),
@@ -193,7 +196,7 @@ class CommandPurchases:
         await self._jobs.flush()  # the machine may be switched off next
         return JobCover(min((ms for ms in times if ms is not None), default=None))
 
-    async def _forward_request(self, seller: bytes, job: Job, request: bytes) -> bytes:
+    async def forward_request(self, seller: bytes, job: Job, request: bytes) -> bytes:
         self._asked_at[seller] = trio.current_time()
         self._node.dial("commands", self._asked_at)
         return await self._node.services[Channel].ask(seller, job.record.id, request)
@@ -206,7 +209,7 @@ class CommandPurchases:
         request = messages.encode(Poll(bytes.fromhex(command.run), None))
         try:
             with trio.fail_after(_LOG_TIMEOUT_SECONDS):
-                response = await self._forward_request(parse_peer_id(command.seller), job, request)
+                response = await self.forward_request(parse_peer_id(command.seller), job, request)
             progress: Progress = messages.decode(response, Progress)
         except (trio.TooSlowError, InvalidBytes):
             raise Problem("seller-failed", "it has sent no log", status=502) from None

@@ -8,6 +8,7 @@ from node.features.programs.buying import CommandPurchases, serve_line
 from node.features.programs.channel import Channel
 from node.features.programs.experience import Experience
 from node.features.programs.handlers import CommandHandlers
+from node.features.programs.inspecting import Inspector
 from node.features.programs.queues import QueueViews
 from node.features.programs.rights import ContainerRights
 from node.features.programs.running import CommandRunner
@@ -29,6 +30,7 @@ FEATURE = Feature(
         Bids,
         Sweeps,
         CommandPurchases,
+        Inspector,
         QueueViews,
     ),
     sockets=(Socket(routes.BIDS, SUBPROTOCOL, serve_line),),

@@ -10,6 +10,7 @@ from node.api.handlers.base import Handlers, handles
 from node.features.programs import routes
 from node.features.programs.bids import Bids, Wish
 from node.features.programs.buying import CommandPurchases
+from node.features.programs.inspecting import Inspector
 from node.features.programs.queues import QueueViews
 from node.features.programs.schemas import SweepPlan, SweepReceipt
 from node.features.programs.sweeps import Sweeps
@@ -22,6 +23,7 @@ _Cores = Annotated[int, Query(ge=1, le=512, description="The cores that it reser
 _Urgent = Annotated[bool, Query(description="Whether it will bid for the next turn.")]
 _Name = Annotated[str, Query(max_length=100, description="The name of its job.")]
 _Folder = Annotated[str, Query(max_length=4_096, description="The folder in which it starts.")]
+_Prices = Annotated[bool, Query(description="Add each machine's price and load over time.")]
 _Local = Annotated[bool, Query(description="Ask no partner.")]
 
 
@@ -47,6 +49,11 @@ class CommandHandlers(Handlers):
         """Get the end of a command's output from its seller."""
         return answer(await self._node.services[CommandPurchases].read_log(prefix.lower()))
 
+    @handles(routes.USAGE)
+    async def _show_usage(self, prefix: Prefix) -> Response:
+        """Get a command's use of CPU and memory over time."""
+        return answer(await self._node.services[Inspector].read_usage(prefix.lower()))
+
     @handles(routes.COVER)
     async def _cover(self, prefix: Prefix) -> Response:
         """Put a week's price of a detached job into escrow, so that this node may be off."""
@@ -70,9 +77,9 @@ class CommandHandlers(Handlers):
         return answer(self._node.services[Sweeps].note_fetched(prefix.lower(), receipt.done))
 
     @handles(routes.QUEUES)
-    async def _list_queues(self, local: _Local = False) -> Response:
+    async def _list_queues(self, local: _Local = False, prices: _Prices = False) -> Response:
         """List the commands that run or wait on this machine, and at its partners."""
-        return answer(await self._node.services[QueueViews].list_queues(local))
+        return answer(await self._node.services[QueueViews].list_queues(local, prices))
 
     @handles(routes.DRAIN)
     async def _drain(self) -> Response:

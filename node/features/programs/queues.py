@@ -14,14 +14,17 @@ from node.features.jobs.service import Jobs, may_see_command
 from node.features.names.service import Naming
 from node.features.programs.bids import Bids
 from node.features.programs.channel import Channel
-from node.features.programs.schemas import MachineQueue, QueuedJob, Queues
+from node.features.programs.schemas import MachinePrice, MachineQueue, QueuedJob, Queues
+from node.features.runs.pricing import Pricing
 from node.features.runs.selling import Sales
 from node.machine.beat import await_beat
+from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from node.problem import Problem, not_found
 from protocols.programs import messages
 from protocols.programs.messages import TERM_SECONDS, WARE, Refusal
-from protocols.runs.messages import ListQueue, QueueEntry, QueueListing
+from protocols.runs.messages import ListQueue, PricePoint, QueueEntry, QueueListing
+from protocols.runs.series import PRICES_KEPT_MS
 from protocols.runs.states import RunState
 
 _REPLY_SECONDS = 3.0
@@ -38,9 +41,11 @@ class QueueViews:
         self._sales = node.services[Sales]
         self._disconnects_at = inf
 
-    async def ask(self, seller: bytes, is_own_only: bool) -> QueueListing | str:
+    async def ask(
+        self, seller: bytes, is_own_only: bool, wants_prices: bool = False
+    ) -> QueueListing | str:
         """A seller's queue, or the reason why it is unknown."""
-        request = messages.encode(ListQueue(is_own_only))
+        request = messages.encode(ListQueue(is_own_only, wants_prices))
         try:
             with trio.fail_after(_REPLY_SECONDS):
                 data = await self._node.services[Channel].ask(seller, bytes(32), request)
@@ -55,12 +60,12 @@ class QueueViews:
 
     # --- for the local API ------------------------------------------------------------------------
 
-    async def list_queues(self, is_local: bool) -> Queues:
+    async def list_queues(self, is_local: bool, wants_prices: bool = False) -> Queues:
         """This machine's queue, and unless `is_local` those of the sellers."""
         listings: dict[bytes, QueueListing | str] = {}
 
         async def fetch(seller: bytes) -> None:
-            listings[seller] = await self.ask(seller, is_own_only=False)
+            listings[seller] = await self.ask(seller, is_own_only=False, wants_prices=wants_prices)
 
         sellers = []
         if not is_local:
@@ -72,7 +77,7 @@ class QueueViews:
             for seller in sellers:
                 nursery.start_soon(fetch, seller)
         others = tuple(self._describe(seller, listings[seller]) for seller in sellers)
-        return Queues(self._describe_own(), others)
+        return Queues(self._describe_own(wants_prices), others)
 
     def drain(self) -> MachineQueue:
         self._sales.drain()
@@ -93,10 +98,13 @@ class QueueViews:
             sale.stop("the machine's owner has cancelled it", TERM_SECONDS)
         return self._describe_own()
 
-    def _describe_own(self) -> MachineQueue:
+    def _describe_own(self, wants_prices: bool = False) -> MachineQueue:
         is_owner = may_see_command(None)
         me = self._node.key.public
-        return self._describe(me, self._sales.list_queue(None if is_owner else me))
+        listing = self._sales.list_queue(None if is_owner else me)
+        if wants_prices:
+            listing = replace(listing, prices=self._node.services[Pricing].list_prices())
+        return self._describe(me, listing)
 
     def _describe(self, machine: bytes, listing: QueueListing | str) -> MachineQueue:
         names = self._node.services[Naming].list_shown()
@@ -108,7 +116,14 @@ class QueueViews:
             by_job[entry.buyer, entry.job].append(self._redact_for_token(entry))
         jobs = tuple(_describe_job(entries, names) for entries in by_job.values())
         return MachineQueue(
-            peer, names.get(peer), "", listing.cores, listing.free_cores, jobs, listing.omitted
+            peer,
+            names.get(peer),
+            "",
+            listing.cores,
+            listing.free_cores,
+            jobs,
+            listing.omitted,
+            _describe_prices(listing.prices),
         )
 
     def _redact_for_token(self, entry: QueueEntry) -> QueueEntry:
@@ -153,6 +168,15 @@ class QueueViews:
             if run.capability == WARE and not run.has_ended:
                 by_seller[run.seller].add(run.job)
         return by_seller
+
+
+def _describe_prices(points: tuple[PricePoint, ...]) -> tuple[MachinePrice, ...]:
+    now_ms = read_clock_ms()
+    return tuple(
+        MachinePrice(now_ms - point.age_ms, point.rate / 1_000, point.load_percent / 100)
+        for point in points
+        if point.age_ms <= PRICES_KEPT_MS
+    )
 
 
 def _find_foremost(entries: list[QueueEntry]) -> QueueEntry:

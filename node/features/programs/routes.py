@@ -3,6 +3,7 @@
 from node.features.programs.schemas import (
     CommandBids,
     CommandLog,
+    CommandUsage,
     JobCover,
     MachineQueue,
     Queues,
@@ -14,6 +15,7 @@ from node.routes.route import Route
 
 BIDS = Route("GET", "/v1/commands/bids", CommandBids, right="trade")
 LOG = Route("GET", "/v1/jobs/{prefix}/log", CommandLog, right="trade", problems=(502,))
+USAGE = Route("GET", "/v1/jobs/{prefix}/usage", CommandUsage, right="trade")
 COVER = Route(
     "POST", "/v1/jobs/{prefix}/cover", JobCover, right="trade", repeat="harmless", replay="never"
 )

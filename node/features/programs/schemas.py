@@ -54,6 +54,30 @@ class CommandLog(Answer, frozen=True):
     phase: str
 
 
+class CommandUsage(Answer, frozen=True):
+    """A command's mean busy `cores` and its peak memory, for each `step_ms` of its run time.
+
+    The seller measures them. If they are unknown, `obstacle` says why.
+    """
+
+    obstacle: str
+    step_ms: int = 0
+    ran_ms: int = 0
+    cores: tuple[float, ...] = ()
+    memory_bytes: tuple[int, ...] = ()
+
+
+class MachinePrice(Answer, frozen=True):
+    """A machine's `rate` in credits for a second on one core, from `time_ms` until the next entry.
+
+    `load` is the cores that are used or waited for, as a multiple of the machine's.
+    """
+
+    time_ms: int
+    rate: float
+    load: float
+
+
 class QueuedJob(Answer, frozen=True):
     """An unfinished job at one machine. `name` is its buyer's.
 
@@ -87,6 +111,7 @@ class MachineQueue(Answer, frozen=True):
     free_cores: int = 0
     jobs: tuple[QueuedJob, ...] = ()
     omitted: int = 0
+    prices: tuple[MachinePrice, ...] = ()
 
 
 class Queues(Answer, frozen=True):

@@ -19,6 +19,7 @@ from node.features.programs.running import CommandRunner
 from node.features.programs.storage import CommandStorage, Space
 from node.features.programs.ware import CommandSales
 from node.features.runs.hosted import HostedRun
+from node.features.runs.pricing import Pricing
 from node.features.runs.selling import Sales
 from node.features.runs.streams import RunStreams
 from node.place import NodeContext
@@ -44,7 +45,7 @@ from protocols.programs.messages import (
     Request,
     Response,
 )
-from protocols.runs.messages import Add, ListQueue, Withdraw, Withdrawn
+from protocols.runs.messages import Add, Inspect, Inspection, ListQueue, Withdraw, Withdrawn
 from protocols.runs.states import RunState
 from protocols.runs.streams import Segment, StreamRequest
 
@@ -79,6 +80,9 @@ class CommandServer:
                 response = await self._forget(buyer, request)
             elif isinstance(request, Add | Withdraw | ListQueue):
                 response = await self._handle_queue_request(buyer, job, request)
+            elif isinstance(request, Inspect):
+                run = self._sales.find_run(buyer, job, request.run)
+                response = Inspection(run.state, run.record.usage) if run else Inspection()
             elif isinstance(request, Get):
                 return await self._handle_download(buyer, request)
             else:
@@ -167,7 +171,8 @@ class CommandServer:
             if not (has_account and self._node.services[Offers].serves_functions(buyer)):
                 return Refusal("it serves other buyers only")
             await self._channel.wait_for_send_capacity(buyer)
-            return self._sales.list_queue(buyer, request.is_own_only)
+            prices = self._node.services[Pricing].list_prices() if request.wants_prices else ()
+            return replace(self._sales.list_queue(buyer, request.is_own_only), prices=prices)
         with trio.move_on_after(_ARRIVAL_SECONDS):
             while (sale := self._sales.find(buyer, request.sale)) is None:
                 await self._sales.arrival.wait()

@@ -20,9 +20,12 @@ from node.work.executor import Executor
 from node.work.guests import Visit
 from protocols.programs.messages import TERM_SECONDS, WARE, Outcome
 from protocols.runs.queue import Claim, Obstacle
+from protocols.runs.series import extend_usage
 from protocols.runs.states import RunState
 
 _MEASURE_SECONDS = 3.0
+_SAMPLE_MS_MIN = 500
+"""Over a shorter time, the lag of the container's counters would look like a peak."""
 _NO_CORES = "cores"
 
 
@@ -46,6 +49,7 @@ class Attempt:
         self._unfunded_at = math.inf
         self._counted_s = self._counted_core_s = 0.0
         self._measured_at_s = self._measured_cpu_s = 0.0
+        self._sampled_at_ms = self._sampled_cpu_ms = 0
 
     async def supervise(self, execute: Callable[["Attempt"], Awaitable[Outcome]]) -> Outcome | None:
         """Execute the run, and give up its claim. None if it was killed; see `stop_reason`."""
@@ -155,6 +159,8 @@ class Attempt:
             return
         self.claim.used_memory_bytes = container.memory_bytes
         clock_s = self.turn.used_s + self.visit.held_s
+        if not self.claim.is_bulk:  # nothing shows the series of a sweep's many runs
+            self._sample(container, round(1_000 * clock_s))
         passed_s = clock_s - self._measured_at_s
         if not self.claim.borrows or passed_s < _MEASURE_SECONDS:
             return
@@ -167,3 +173,13 @@ class Attempt:
         self.claim.used_cores = cores if is_saturating else min(demand, cores)
         self._measured_at_s = clock_s
         self._measured_cpu_s = container.cpu_s
+
+    def _sample(self, container: Container, clock_ms: int) -> None:
+        passed_ms = clock_ms - self._sampled_at_ms
+        if passed_ms < _SAMPLE_MS_MIN:
+            return
+        cpu_ms = max(0, round(1_000 * container.cpu_s) - self._sampled_cpu_ms)
+        record = self.run.record
+        record.usage = extend_usage(record.usage, passed_ms, cpu_ms, container.memory_bytes)
+        self._sampled_at_ms = clock_ms
+        self._sampled_cpu_ms += cpu_ms

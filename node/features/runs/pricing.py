@@ -5,14 +5,19 @@ from math import inf
 import trio
 
 from node.agents.offers import Offers
+from node.features.calls.wares import Wares
 from node.home.config import NEW_HOME
+from node.machine.beat import await_beat, read_trio_ms
 from node.place import NodeContext
 from protocols.bounded import put_newest
 from protocols.calls.messages import RunBid
 from protocols.runs import bidding
+from protocols.runs.messages import PricePoint
+from protocols.runs.series import PriceHistory
 
 BID_SECONDS = 6 * 3_600.0
 """How long a bid holds. Its buyer may have much to upload before it orders."""
+_SAMPLE_SECONDS = 5.0
 _BUYERS_MAX = 4_096
 _USUAL_CEILING_FACTOR = 2
 
@@ -23,6 +28,21 @@ class Pricing:
         self._offers = node.services[Offers]
         self._lowest_bids: dict[bytes, tuple[int, float]] = {}
         """By buyer: the lowest rate that still holds for it, and until when."""
+        self._history = PriceHistory()
+
+    async def run(self) -> None:
+        """Record the rate and the load. While nothing is for sale, the last posted rate counts."""
+        posted = None
+        while True:
+            await await_beat(_SAMPLE_SECONDS)
+            if (offered := self._node.services[Wares].find_timed_rate()) is not None:
+                posted = offered
+            if posted is not None:
+                load = bidding.compute_load(self._node.executor.admission.queue)
+                self._history.note(read_trio_ms(), self.read_rate(posted), round(100 * load))
+
+    def list_prices(self) -> tuple[PricePoint, ...]:
+        return self._history.list_points(read_trio_ms())
 
     def read_rate(self, posted: int) -> int:
         """The rate at the present load. An owner's own price is fixed unless it has a range."""

@@ -5,6 +5,7 @@ import msgspec
 from crdt.facts.resources import Amounts
 from node.features.calls.stored_calls import CallTerms
 from protocols.programs.messages import Leftovers, Outcome
+from protocols.runs.messages import Usage
 from protocols.runs.states import RunState
 from protocols.runs.urgency import NO_BID
 
@@ -27,6 +28,7 @@ class RunRecord(msgspec.Struct):
     starts: int = 0
     ran_s: float = 0.0
     """The run time of all its starts."""
+    usage: Usage = Usage()
     checkout: str = ""
     mounted: tuple[bytes, ...] = ()
     tail_offset: int = 0
@@ -71,3 +73,5 @@ class SaleRecord(msgspec.Struct, kw_only=True):
     failed: int = 0
     outcome: Outcome | None = None
     """That of its single command, or the reason why an array was stopped."""
+    usage: Usage | None = None
+    """That of its single command, once it has ended."""

@@ -241,6 +241,7 @@ class Sale:
             tally=self.tally(),
             core_ms=max(0, round(1_000 * record.core_s)),
             is_lost=record.has_lost_run,
+            usage=record.usage,
         )
 
     def _on_decision(self, run: HostedRun) -> None:
@@ -280,6 +281,7 @@ class Sale:
             record.failed += 1
         if not record.is_array:
             record.outcome = outcome
+            record.usage = run.record.usage
 
     def _note_progress(self) -> None:
         self._moved_at = trio.current_time()

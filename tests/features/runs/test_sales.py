@@ -15,6 +15,7 @@ from node.home.config_calls import Calls
 from node.machine.beat import read_trio_ms
 from protocols.programs.messages import Outcome
 from protocols.runs.messages import WAITING_MAX
+from protocols.runs.series import list_busy_cores
 from protocols.runs.states import RunState
 from tests.features.calls.test_worlds import repeatable  # noqa: F401
 from tests.features.calls.world import pass_time
@@ -43,6 +44,7 @@ async def test_a_borrower_pays_for_its_use_and_others_for_their_cores(
     await lab.detach(1, 50, cores, threads)
     outcome, price = await lab.collect(1)
     assert (outcome.exit_code, price) == (0, pytest.approx(50 * paid * CORE_SECOND, rel=0.03))
+    assert list_busy_cores(outcome.usage)[:45] == pytest.approx([threads] * 45, abs=0.01)
     (usage,) = lab.job.record.machines.values()
     assert usage.run_ms == pytest.approx(50_000, rel=0.03)
 
