@@ -12,14 +12,15 @@ const looks = new Map();
 
 /**
  * `series`: Map of name -> [[time_ms, value], …], each value until the next. `format` writes a value,
- * `name` a series; the last values hold until `now_ms`.
+ * `name` a series; the last values hold until `now_ms`. `formatTime` labels the time axis. The other
+ * axis reaches at least `top`.
  */
-export function lineChart(title, series, format, { name = (text) => text, now_ms = 0 } = {}) {
+export function lineChart(title, series, format, { name = (text) => text, now_ms = 0, formatTime = clockTime, top = 0 } = {}) {
   const shown = [...series].filter(([, points]) => points.length).slice(-SERIES_MAX);
   if (!shown.length) return h("p", { class: "soft" }, "nothing yet");
   const all = shown.flatMap(([, points]) => points);
   const [start, end] = bounds([...all.map((point) => point[0]), Math.max(now_ms, all[0][0])]);
-  const [low, high] = bounds([0, ...all.map((point) => point[1])]);
+  const [low, high] = bounds([0, top, ...all.map((point) => point[1])]);
   const x = (value) => LEFT + ((value - start) / (end - start)) * (WIDTH - LEFT - 8);
   const y = (value) => HEIGHT - BOTTOM - ((value - low) / (high - low)) * (HEIGHT - BOTTOM - 10);
   const chart = s("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, role: "img",
@@ -32,7 +33,7 @@ export function lineChart(title, series, format, { name = (text) => text, now_ms
   }
   for (const [place, anchor] of [[start, "start"], [end, "end"]]) {
     chart.append(s("text", { x: x(place), y: HEIGHT - 6, "text-anchor": anchor },
-      new Date(place).toLocaleTimeString([], { hour12: false })));
+      formatTime(place)));
   }
   shown.forEach(([label, points]) => {
     const path = points.map((point, at) => {
@@ -43,6 +44,10 @@ export function lineChart(title, series, format, { name = (text) => text, now_ms
     chart.append(s("path", { d: path.join(""), fill: "none", "stroke-width": 2, ...stroke(label) }));
   });
   return h("figure", {}, chart, legend(shown, name));
+}
+
+function clockTime(ms) {
+  return new Date(ms).toLocaleTimeString([], { hour12: false });
 }
 
 function bounds(values) {

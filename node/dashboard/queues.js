@@ -3,21 +3,41 @@
 import { actionButton } from "./actions.js";
 import { post } from "./api.js";
 import { BackgroundReader } from "./background.js";
-import { account, credits, duration, foreign, h, link, state, table, told } from "./dom.js";
+import { lineChart } from "./charts.js";
+import { account, credits, duration, foreign, h, link, panel, shortPeer, state, table, told } from "./dom.js";
 import { reveal } from "./text.js";
 
 const JOBS_SHOWN = 50;
 const COMMAND_CHARS = 80;
+const ALL_PATH = "/v1/queue?prices=true";
+const DAY_AND_TIME = { weekday: "short", hour: "2-digit", minute: "2-digit", hourCycle: "h23" };
 const allReader = new BackgroundReader();
 const ownReader = new BackgroundReader();
 
 export function allQueues(store) {
-  const { response, error } = allReader.read("/v1/queue");
+  const { response, error } = allReader.read(ALL_PATH);
   if (error) return h("p", { class: "warn" }, "The queues cannot be read: ", told(error.message));
   if (!response) return h("p", { class: "soft" }, "Asking the machines…");
   const { own, sellers } = response;
   const machines = own.jobs.length || !sellers.length ? [own, ...sellers] : sellers;
   return machines.map((queue) => machineQueue(store, queue));
+}
+
+/** Charts of the machines' prices and loads; none while no machine has any. */
+export function priceCharts() {
+  const { response } = allReader.read(ALL_PATH);
+  // A chart with too many series keeps the last ones.
+  const machines = response ? [...response.sellers, response.own].filter((queue) => queue.prices.length) : [];
+  if (!machines.length) return [];
+  const options = { now_ms: Date.now(), top: 1, formatTime: (ms) => new Date(ms).toLocaleString([], DAY_AND_TIME),
+    name: (peer) => (peer === response.own.peer ? "this machine" : shortPeer(peer)) };
+  const chart = (title, read, format) => {
+    const series = machines.map(({ peer, prices }) => [peer, prices.map((point) => [point.time_ms, read(point)])]);
+    return panel(title, lineChart(title, new Map(series), format, options));
+  };
+  return [h("div", { class: "grid charts" },
+    chart("Price of a core-hour", (point) => 3600 * point.rate, (price) => credits(Math.round(price))),
+    chart("Load, with waiting jobs", (point) => point.load, (load) => `${credits(Math.round(100 * load))} %`))];
 }
 
 /** This machine's queue, or null while it is empty. */

@@ -4,9 +4,9 @@ import { actionButton } from "./actions.js";
 import { get, post } from "./api.js";
 import { BackgroundReader } from "./background.js";
 import { capabilityTitle } from "./capabilities.js";
-import { key } from "./charts.js";
+import { key, lineChart } from "./charts.js";
 import { account, credits, duration, figures, foreign, h, lines, link, panel, s, state, table, task, time, told } from "./dom.js";
-import { allQueues } from "./queues.js";
+import { allQueues, priceCharts } from "./queues.js";
 import { reveal } from "./text.js";
 
 const PAGE = 50;
@@ -15,11 +15,13 @@ const [LANE_WIDTH, ROW_HEIGHT, ROWS_MAX, LANES_MAX] = [1000, 10, 12, 40];
 const OWN = "own machine";
 const KINDS = { open: "busy", settled: "good", failed: "bad", cancelled: "soft" };
 const MACHINES_NAMED = 3;
+const [MIB, GIB] = [2 ** 20, 2 ** 30];
+const usageReader = new BackgroundReader();
 const logReader = new BackgroundReader();
 
 export async function jobs(store, cursor = "") {
   const page = await get("/v1/jobs", { limit: PAGE, cursor: cursor || null });
-  return [h("h1", {}, "Jobs"), ...(cursor ? [] : [panel("Queues", allQueues(store))]),
+  return [h("h1", {}, "Jobs"), ...(cursor ? [] : [panel("Queues", allQueues(store)), ...priceCharts()]),
     panel("The last 30 days", jobTable(store, page.jobs),
     page.next ? h("p", {}, link(`jobs/${page.next}`, "older")) : null)];
 }
@@ -83,7 +85,7 @@ export async function jobDetail(store, id) {
     job.waits ? h("p", { class: "warn" }, "It does not get on: ", told(job.waits)) : null,
     job.notes.map((note) => h("p", { class: "soft" }, told(note))),
     h("p", { class: "actions", "data-key": "cancel" }, cancelButton(store, job, "Cancel the job"))),
-    ...(job.command ? [panel("Log", commandLog(store, job))] : []),
+    ...(job.command ? [panel("Log", commandLog(store, job)), ...usageCharts(store, job)] : []),
     panel("Timeline", bars.length ? timeline(bars, job.open_tasks ? Date.now() : 0) : h("p", { class: "soft" }, "nothing yet"),
       skipped ? h("p", { class: "soft" }, `The newest ${credits(tasks.length)} of ${credits(job.tasks)} tasks.`) : null),
     ...(job.machines.length ? [panel("Machines", table("Direct calls, by machine", [
@@ -107,6 +109,26 @@ function commandLog(store, job) {
     log && !text ? h("p", { class: "soft" }, told(log.phase || withoutText)) : null,
     error ? h("p", { class: "warn" }, "The log cannot be fetched from ", account(job.command.seller), ": ", told(error.message)) : null,
     log || error ? null : h("p", { class: "soft" }, "Asking the machine…")];
+}
+
+function usageCharts(store, job) {
+  if (!store.may("trade")) return [];
+  const { response: usage, error } = usageReader.read(`/v1/jobs/${job.id}/usage`);
+  const obstacle = error?.message || usage?.obstacle;
+  if (obstacle) return [panel("CPU and memory", h("p", { class: "soft" }, "Unknown: ", told(obstacle)))];
+  if (!usage?.cores.length) return [];
+  const options = { now_ms: usage.ran_ms, top: 1, formatTime: (ms) => (ms ? `${duration(ms)} of run time` : "start") };
+  const chart = (title, label, values, format) => {
+    const points = values.map((value, index) => [index * usage.step_ms, value]);
+    return panel(title, lineChart(title, new Map([[label, points]]), format, options));
+  };
+  return [h("div", { class: "grid charts" },
+    chart("CPU", "busy cores", usage.cores, (cores) => cores.toFixed(1)),
+    chart("Memory", "peak use", usage.memory_bytes, memorySize))];
+}
+
+function memorySize(bytes) {
+  return bytes < GIB ? `${(bytes / MIB).toFixed(bytes < 10 * MIB ? 1 : 0)} MiB` : `${(bytes / GIB).toFixed(1)} GiB`;
 }
 
 /** The times at which a machine ran calls without a task, in the shape of tasks. */

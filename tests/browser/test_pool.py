@@ -198,3 +198,23 @@ def test_buyer_and_owner_cancel_from_the_queue(lab, command, open_page, name):
     page.once("dialog", lambda dialog: dialog.accept())
     find_button(row, "Cancel").click()
     row.wait_for(state="detached")
+
+
+@pytest.mark.full
+def test_prices_loads_and_a_commands_usage_are_drawn(lab, buyer, open_page, tmp_path):
+    user = User(lab, tmp_path)
+    job = user.sh("timeout 3 yes >/dev/null; sleep 999", "--detach", "--cores", "3")[0].strip()
+    page = open_page()
+    go(page, "jobs")
+    page.get_by_role("img", name="75 %, this machine 0 %").wait_for()
+    page.get_by_role("img", name="497, this machine 360").wait_for()
+    shoot(page, "prices")
+    go(page, f"job/{job}")
+    page.get_by_role("img", name="CPU, now: busy cores 0.0").wait_for()
+    page.get_by_role("img", name="Memory, now").wait_for()
+    shoot(page, "usage")
+    buyer.jobs.cancel(job)
+    user.sh("sleep 3")
+    shown = user.type("job", "show")[0]
+    assert all(text in shown for text in ("sleep 3", "each bar is 1s", "won because"))
+    assert {"partner", "duration", "exit"} <= set(user.type("job", "list")[0].split())
