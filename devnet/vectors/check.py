@@ -37,6 +37,7 @@ from protocols.messages import (
     NewView,
     ViewChange,
 )
+from protocols.programs import messages as commands
 from protocols.requests import parse_request
 from protocols.router import decode_frame
 
@@ -185,6 +186,10 @@ CHECKS: dict[str, Check] = {
     "machine_record": lambda setting, data: verify_change(data, bytes.fromhex(setting.network)),
     "machine_message": lambda _, data: decode_machine_message(data),
     "space_message": lambda _, data: decode_space_message(data),
+    "command_order": lambda _, data: commands.decode(data, commands.Order),
+    "command_outcome": lambda _, data: commands.decode(data, commands.Outcome),
+    "command_request": lambda _, data: commands.decode(data, commands.Request),
+    "command_response": lambda _, data: commands.decode(data, commands.Response),
     "frames": check_frames,
     "fact": check_fact,
     "item": check_item,

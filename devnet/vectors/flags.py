@@ -2,6 +2,7 @@
 
 FLAGS = {
     "Valid": "What an honest peer sends; refusing it breaks the network.",
+    "OptionalField": "Fields that earlier releases leave out; refusing them breaks newer peers.",
     "EdgeOfBounds": "Values at the ends of their ranges: the last ones that are still allowed.",
     "Rejection": "An operation that the rules reject. The batch is valid, and its entry must name "
     "the same reason and move the same fee everywhere.",

@@ -9,6 +9,7 @@ import msgspec
 
 from devnet.vectors import (
     auction_results,
+    commands,
     consensus_traces,
     contradictions,
     economy_traces,
@@ -45,6 +46,7 @@ MAKERS = (
     file_proofs.make_files,
     view_changes.make_files,
     auction_results.make_files,
+    commands.make_files,
 )
 
 

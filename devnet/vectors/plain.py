@@ -55,7 +55,7 @@ def make_files() -> Iterator[VectorFile]:
             yield make_file(f"{name}-{tag}", name, about, setting, drafts, cell_max)
     for check, family, size_max, list_drafts in (
         ("file_message", FileMessage, MESSAGE_BYTES_MAX, _list_file_message),
-        ("call_message", calls.CallMessage, calls.MESSAGE_BYTES_MAX, _list_side_message),
+        ("call_message", calls.CallMessage, calls.MESSAGE_BYTES_MAX, _list_call_message),
         (
             "machine_message",
             machines.MachineMessage,
@@ -71,8 +71,21 @@ def make_files() -> Iterator[VectorFile]:
             yield make_file(tag, check, describe(struct), setting, drafts, UNION_TESTS_MAX)
 
 
+def _list_call_message(struct: type[msgspec.Struct]) -> Iterator[Draft]:
+    """Yield test vectors of a message of direct calls, with one that has all optional fields."""
+    yield from _list_plain(struct, is_open=True)
+    rule = name_rule(struct)
+    value = Sampler(rule, with_optional=True).make(struct, "usual")
+    assert isinstance(value, dict)
+    if value != Sampler(rule).make(struct, "usual"):
+        yield plain("OptionalField", "with all optional fields", value)
+    if struct is calls.Quote:
+        bid = value["bid"] | {"waits": []}
+        yield plain("Malformed", "a bid without a wait", value | {"bid": bid}, "schema")
+
+
 def _list_side_message(struct: type[msgspec.Struct]) -> Iterator[Draft]:
-    """Yield test vectors of a message that belongs to direct calls or to shared memory (spaces).
+    """Yield test vectors of a message that belongs to an owner's machines or to spaces.
 
     The `heads` field of `SpaceWantEntries` gets a real value, since its type (bytes) does not
     describe its format.

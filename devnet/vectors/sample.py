@@ -25,9 +25,13 @@ _LETTERS = "abcdefghijklmnopqrstuvwxyz"
 
 
 class Sampler:
-    """Draws sample values; the same seed always gives the same values."""
+    """Draws sample values; the same seed always gives the same values.
 
-    def __init__(self, seed: str) -> None:
+    Fields that may be left out are drawn only `with_optional`.
+    """
+
+    def __init__(self, seed: str, with_optional: bool = False) -> None:
+        self._with_optional = with_optional
         self._random = random.Random(seed)
 
     def make(self, kind: type[msgspec.Struct], size: Size) -> dict[str, Any] | list[Any]:
@@ -37,7 +41,8 @@ class Sampler:
         return self._make_struct(info, size)
 
     def _make_struct(self, info: types.StructType, size: Size) -> dict[str, Any] | list[Any]:
-        values = {each.encode_name: self._make(each.type, size) for each in list_always(info)}
+        fields = info.fields if self._with_optional else list_always(info)
+        values = {each.encode_name: self._make(each.type, size) for each in fields}
         if info.array_like:
             return [*([] if info.tag is None else [info.tag]), *values.values()]
         if info.tag is None:
@@ -61,6 +66,8 @@ class Sampler:
             case types.VarTupleType():
                 count = self._choose_size(kind, size, ITEMS_USUAL_MAX)
                 return [self._make(kind.item_type, size) for _ in range(count)]
+            case types.TupleType():
+                return [self._make(item, size) for item in kind.item_types]
             case types.StructType():
                 return self._make_struct(kind, size)
             case types.UnionType():

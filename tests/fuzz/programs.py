@@ -1,11 +1,15 @@
 """Seeds and readers for the decoders of `econode exec`."""
 
+from contextlib import suppress
+
 import msgspec
 import zstandard
 
+from devnet.vectors.commands import CASES
+from identity.errors import InvalidSchema
 from protocols.programs import messages
 from protocols.programs.manifest import Entry, Kind, encode_manifest, make_key
-from protocols.runs import messages as runs
+from protocols.runs.series import list_busy_cores
 
 
 def make_manifests():
@@ -16,7 +20,14 @@ def make_manifests():
 def read_message(data):
     """A frame as it is, or else the content of one."""
     frame = data if data.startswith(zstandard.FRAME_HEADER) else zstandard.compress(data)
-    message = messages.decode(frame, messages.Request | messages.Response)
+    with suppress(InvalidSchema):  # orders and outcomes have no tag
+        messages.decode(frame, messages.Order)
+    try:
+        message = messages.decode(frame, messages.Request | messages.Response)
+    except InvalidSchema:
+        message = messages.decode(frame, messages.Outcome)
+    if usage := getattr(message, "usage", None):
+        list_busy_cores(usage)
     list(messages.split_log(getattr(message, "log", b"")))
 
 
@@ -25,10 +36,7 @@ def make_messages():
     made = (
         messages.Probe(b"python", b"/p", "", b""),
         messages.Forget(b"/p"),
-        runs.Add(bytes(16), (runs.Member(bytes(16), (b"true",), {b"A": b"1"}, b""),), True),
-        runs.Withdraw((bytes(16),)),
-        runs.ListQueue(),
-        runs.QueueListing(4, 1, ()),
+        *(message for message, _ in CASES),
         messages.Chunks([b"x"]),
         messages.Input(bytes(16), 0, b"x", True, False),
         messages.Progress(

@@ -27,8 +27,10 @@ from devnet.vectors.operation_steps import name_kind
 from devnet.vectors.verify import find_vector, read_folder, read_traces, replay, verify
 from identity import envelope, schema
 from node.cli import run
+from protocols.calls.messages import decode_call_message
 from protocols.economy.operations.operation import AnyBody, decode_operation
 from protocols.economy.semantics import SUPPORTED
+from protocols.programs.messages import Request, Response
 from protocols.state_tree import digest_state
 
 FOLDER = Path(__file__).resolve().parent.parent / "vectors"
@@ -93,6 +95,18 @@ def test_every_message_and_fact_has_a_file(files):
         f"{missing} have no vector: run `make generate`. "
         "A new family of messages must first join devnet/vectors/plain.py"
     )
+
+
+def test_bids_the_queue_and_streams_have_valid_vectors(files):
+    valid = {
+        file.kind: [bytes.fromhex(test.data) for test in file.tests if test.verdict == "valid"]
+        for file in files
+    }
+    for kind, field in (("call-quote", "bid"), ("call-quote", "queues"), ("call-bill", "ran_ms")):
+        assert {getattr(decode_call_message(data), field) for data in valid[kind]} - {msgspec.UNSET}
+    for struct in get_args(Request | Response):
+        if struct.__module__.startswith("protocols.runs."):
+            assert valid[f"command-{struct.__struct_config__.tag}"]
 
 
 @pytest.mark.parametrize("body", get_args(AnyBody), ids=lambda body: body.__name__)
