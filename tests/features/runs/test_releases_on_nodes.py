@@ -1,0 +1,138 @@
+"""Nodes of release 0.4.0, which has no queue, trade commands with this one's and become them."""
+
+import os
+import re
+import subprocess
+import sys
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from devnet.bench.jobs.lab import Lab
+from devnet.processes import stop_all
+from tests.containers.conftest import _require_bubblewrap  # noqa: F401
+from tests.system.releases import unpack_release
+from tests.waiting import wait_until
+
+ROOT = Path(__file__).parents[3]
+POSTED_PRICE = 0.1
+PARTNERS = {"ann": "bob", "bob": "ann"}
+
+pytestmark = [pytest.mark.full, pytest.mark.timeout(600)]
+
+
+class Pair(Lab):
+    """Two nodes of the old release. Each user has a project, and types its node's release."""
+
+    def __init__(self, folder):
+        old = unpack_release("58f1d4d9", folder)
+        super().__init__(folder, list(PARTNERS), {"PYTHONPATH": str(old), "PYTHONSAFEPATH": "1"})
+        self.releases = dict.fromkeys(self.names, old)
+        self.projects = {name: folder / f"project-{name}" for name in self.names}
+        self.from_before = {}
+        for project in self.projects.values():
+            project.mkdir()
+            for stem in "ab":
+                (project / f"{stem}.txt").write_text(stem)
+
+    def run(self, name, *words):
+        variables = {
+            "PYTHONPATH": str(self.releases[name]),
+            "PATH": os.defpath,
+            "ECONODE_HOME": str(self.folder / name),
+            "ECONODE_CACHE": str(self.folder / f"cache-{name}"),
+        }
+        command = [sys.executable, "-m", "node.cli", *words]
+        options = {"input": "", "capture_output": True, "text": True, "timeout": 120}
+        done = subprocess.run(command, cwd=self.projects[name], env=variables, **options)
+        assert done.returncode == 0, done.stderr
+        return done.stdout + done.stderr
+
+    def get(self, name, path):
+        with self.visit(name) as node:
+            return node.ask("GET", f"/v1/{path}")
+
+    def detach(self, name, script, cores=1):
+        text = self.run(name, "exec", "-y", "--detach", "--cores", str(cores), "sh", "-c", script)
+        return re.search(r"job (\w{12})", text)[1]
+
+    def wait_done(self, name, job):
+        self.wait(name, lambda node: node.jobs.get(job)["state"] != "running", "end its job")
+        shown = self.get(name, f"jobs/{job}")
+        assert shown["state"] == "done", shown
+        return shown
+
+    def restart_as_new(self, name):
+        def has_bid(node):
+            return any(not bid["obstacle"] for bid in node.ask("GET", "/v1/commands/bids")["bids"])
+
+        stop_all([self.nodes[name]])
+        self.releases[name] = ROOT
+        self.environment["PYTHONPATH"] = str(ROOT)
+        self.start(name)
+        for buyer in (name, PARTNERS[name]):
+            self.wait(buyer, has_bid, "get a bid")
+
+    def read(self, name, path):
+        return (self.projects[name] / path).read_text()
+
+
+@pytest.fixture(scope="module")
+def pair(tmp_path_factory):
+    """Ann's node is old, and Bob's new. Each has an unfetched job from when both were old."""
+    with closing(Pair(tmp_path_factory.mktemp("releases"))) as pair:
+        pair.pair()
+        pair.run("bob", "exec", "-y", "true")
+        for name in pair.names:
+            job = pair.detach(name, "echo logged; cp a.txt before.csv")
+            pair.from_before[name] = pair.wait_done(name, job)
+        pair.restart_as_new("bob")
+        yield pair
+
+
+@pytest.mark.parametrize("buyer", PARTNERS)
+def test_the_releases_buy_from_each_other(pair, buyer):
+    pair.run(buyer, "exec", "-y", "cp", "a.txt", "plain.csv")
+    job = pair.detach(buyer, "cp b.txt detached.csv")
+    pair.wait_done(buyer, job)
+    pair.run(buyer, "job", "fetch", job)
+    assert ("too old" in pair.run(buyer, "job", "show", job)) == (buyer == "bob")
+    pair.run(buyer, "exec", "-y", "--each", "*.txt", "cp", "{}", "{}.csv")
+    stems = "plain", "detached", "a.txt", "b.txt"
+    assert [pair.read(buyer, f"{stem}.csv") for stem in stems] == list("abab")
+
+
+def test_an_old_buyers_job_waits_through_a_restart_and_pays_the_posted_price(pair):
+    def list_states():
+        return [job["state"] for job in pair.get("bob", "queue")["own"]["jobs"]]
+
+    pair.detach("ann", "sleep 600", pair.get("bob", "queue")["own"]["cores"])
+    job = pair.detach("ann", "sleep 1; echo once >> waited.csv")
+    wait_until(lambda: list_states() == ["running", "queued"], "a full seller", 60)
+    pair.restart_as_new("bob")
+    (bill,) = pair.wait_done("ann", job)["machines"]
+    assert bill["paid"] == pytest.approx(POSTED_PRICE * bill["run_ms"] / 1_000, rel=0.01)
+    assert bill["paid"] > 0
+    pair.run("ann", "job", "fetch", job)
+    assert pair.read("ann", "waited.csv") == "once\n"
+
+
+def test_unfetched_jobs_outlast_both_upgrades(pair):
+    """This comes last, since it leaves no old node."""
+
+    def has_fetched_all(node):
+        return not any(job["unfetched"] for job in node.jobs.list()["jobs"])
+
+    pair.restart_as_new("ann")
+    pair.restart_as_new("bob")  # it would otherwise ask Ann again only after a long pause
+    for name, before in pair.from_before.items():
+        job = before["id"][:12]
+        shown = pair.get(name, f"jobs/{job}")
+        assert (shown["state"], shown["paid"]) == ("done", before["paid"])
+        pair.wait(name, lambda node, job=job: node.jobs.get(job)["unfetched"], "mark the old job")
+        assert job in pair.run(name, "status")
+        assert "logged" in pair.run(name, "job", "logs", job)
+        pair.run(name, "job", "fetch", job)
+        assert pair.read(name, "before.csv") == "a"
+        pair.wait(name, has_fetched_all, "mark all jobs as fetched")
