@@ -21,8 +21,12 @@ _Seller = Annotated[
 ]
 _Cores = Annotated[int, Query(ge=1, le=512, description="The cores that it reserves.")]
 _Urgent = Annotated[bool, Query(description="Whether it will bid for the next turn.")]
-_Name = Annotated[str, Query(max_length=100, description="The name of its job.")]
-_Folder = Annotated[str, Query(max_length=4_096, description="The folder in which it starts.")]
+_Name = Annotated[
+    str | None, Query(min_length=1, max_length=100, description="The name of its job.")
+]
+_Folder = Annotated[
+    str | None, Query(min_length=1, max_length=4_096, description="The folder in which it starts.")
+]
 _Prices = Annotated[bool, Query(description="Add each machine's price and load over time.")]
 _Local = Annotated[bool, Query(description="Ask no partner.")]
 
@@ -36,12 +40,12 @@ class CommandHandlers(Handlers):
         seller: _Seller = None,
         cores: _Cores = 1,
         urgent: _Urgent = False,
-        name: _Name = "",
-        folder: _Folder = "",
+        name: _Name = None,
+        folder: _Folder = None,
     ) -> Response:
         """Ask the sellers whether they take a command now, and at which price."""
         only_seller = read_peer_id(seller, "seller") if seller else None
-        wish = Wish(cores, urgent, name, folder)
+        wish = Wish(cores, urgent, name or "", folder or "")
         return answer(await self._node.services[Bids].collect(only_seller, wish))
 
     @handles(routes.LOG)

@@ -9,7 +9,7 @@ import typer
 from node.commands.common import HomeOption
 from node.commands.group import Verb
 from node.commands.reading import read_id
-from node.features.jobs.commands import JobArgument
+from node.features.jobs.commands import JobArgument, OptionalJobArgument
 from node.features.jobs.commands import app as job_app
 from node.features.programs.commands.queue import show_queue
 
@@ -214,8 +214,14 @@ def _exec(
     return starting.execute(parsed)
 
 
+def _find_last_job(home: HomeOption) -> str:
+    from node.features.jobs.commands.last_job import find_last_job
+
+    return find_last_job(home)
+
+
 def _logs(
-    job: JobArgument,
+    job: OptionalJobArgument = None,
     follow: Annotated[
         bool, typer.Option("--follow", "-f", help="Go on until it ends, and exit with its code.")
     ] = False,
@@ -232,7 +238,9 @@ def _logs(
     """
     from node.features.programs.commands import options, returning
 
-    return returning.show_log(job, follow or bool(ports), options.parse_ports(ports or []), home)
+    return returning.show_log(
+        job or _find_last_job(home), follow or bool(ports), options.parse_ports(ports or []), home
+    )
 
 
 def _shell(job: JobArgument, command: _Command = None, home: HomeOption = None) -> int:
@@ -252,9 +260,11 @@ def _shell(job: JobArgument, command: _Command = None, home: HomeOption = None) 
 
 def _wait(
     jobs: Annotated[
-        list[str],
-        typer.Argument(metavar="ID...", help="The jobs' ids or prefixes.", parser=read_id),
-    ],
+        list[str] | None,
+        typer.Argument(
+            metavar="[ID]...", help="Ids or prefixes. [this project's last job]", parser=read_id
+        ),
+    ] = None,
     home: HomeOption = None,
 ) -> int:
     """Wait until jobs have ended.
@@ -268,7 +278,7 @@ def _wait(
     """
     from node.features.programs.commands import waiting
 
-    return waiting.wait(jobs, home)
+    return waiting.wait(jobs or [_find_last_job(home)], home)
 
 
 def _fetch(
