@@ -15,7 +15,7 @@ _MAY_BE_EMPTY = frozenset({"value", "words", "arguments", "text", "specification
 """Names of parameters that may be empty: they hold content, and do not select or limit anything."""
 _MAY_BE_EMPTY_IN_VERBS = {
     "key": ("doc put", "doc delete"),
-    "command": ("lock", "elect", "once"),
+    "command": ("lock", "elect", "once", "exec", "job shell"),
     "data": ("run",),
 }
 

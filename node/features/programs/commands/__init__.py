@@ -7,14 +7,15 @@ from typing import Annotated, Any
 import typer
 
 from node.commands.common import HomeOption
-from node.commands.group import Verb
+from node.commands.empty import CheckedVerb
 from node.commands.reading import read_id
 from node.features.jobs.commands import JobArgument, OptionalJobArgument
 from node.features.jobs.commands import app as job_app
 from node.features.programs.commands.queue import show_queue
+from protocols.runs.urgency import BID_MAX, NO_BID, RESERVE, USUAL_BID
 
 
-class _ExecVerb(Verb):
+class _ExecVerb(CheckedVerb):
     """Lets --urgent stand without a value, which typer cannot express."""
 
     def make_parser(self, ctx: Any) -> Any:
@@ -23,7 +24,8 @@ class _ExecVerb(Verb):
 
         def complete_option(arg: str, state: Any) -> None:
             has_number = state.rargs and re.fullmatch(r"-?[\d.,]+x?", state.rargs[0])
-            process_option("--urgent=" if arg == "--urgent" and not has_number else arg, state)
+            is_bare = arg == "--urgent" and not has_number
+            process_option(f"--urgent={USUAL_BID / NO_BID}" if is_bare else arg, state)
 
         parser._process_opts = complete_option
         return parser
@@ -31,10 +33,8 @@ class _ExecVerb(Verb):
 
 def _read_bid(text: str) -> int:
     """The percentage that the value of --urgent stands for."""
-    from protocols.runs.urgency import BID_MAX, NO_BID, RESERVE, USUAL_BID
-
     with suppress(ValueError):
-        bid = NO_BID * float(text.removesuffix("x")) if text else USUAL_BID
+        bid = NO_BID * float(text.removesuffix("x"))
         if RESERVE <= bid <= BID_MAX:
             return round(bid)
     expected = f"a multiple from {RESERVE / NO_BID:g} to {BID_MAX / NO_BID:g}"
@@ -172,7 +172,7 @@ def _exec(
 
     if forget and (command or each is not None or dry_run):
         raise typer.BadParameter("--forget runs nothing: give no command, --each or --dry-run")
-    if not (command or forget):
+    if not ((command and command[0]) or forget):
         raise typer.BadParameter("expected a command, as in: econode exec -- python train.py")
     if each is None and all_inputs:
         raise typer.BadParameter("--all-inputs shares inputs: add --each")
@@ -196,7 +196,7 @@ def _exec(
         may_retry=retry,
         has_terminal=tty,
         ports=options.parse_ports(ports or []),
-        bid=urgent or options.Options.bid,
+        bid=urgent or NO_BID,
         budget=budget,
         paths=options.list_paths(root, include or [], outputs or []),
         has_fresh_cache=fresh_cache,
