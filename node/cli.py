@@ -11,21 +11,21 @@ import shutil
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import NoReturn
+from typing import TYPE_CHECKING, NoReturn
 
 import typer
 
 from identity.errors import EconodeError
-from node.commands.common import make_printable
-from node.commands.copying import complete_commands
+from node.commands.common import make_app, make_printable
+from node.commands.copying import complete_commands, register_command_tree
 from node.commands.naming import note_home
-from node.commands.network import status
-from node.commands.tree import COMMANDS_GROUP as COMMANDS_GROUP
-from node.commands.tree import app as app
-from node.commands.tree import choose_branch
 from node.problem import Problem
 from node.text.json_text import escape_json
 from node.text.shell import remember_command
+
+if TYPE_CHECKING:
+    from node.commands.tree import COMMANDS_GROUP as COMMANDS_GROUP
+    from node.commands.tree import app as app
 
 HELP_COLUMNS_MAX = 100
 DONE = 0
@@ -45,6 +45,7 @@ def run(arguments: Sequence[str]) -> int:
     is_exec = list(arguments[:1]) == ["exec"]  # there --json belongs to the command to run
     as_json = "--json" in arguments and not is_exec
     remember_command(arguments)
+    register_command_tree(choose_branch)
     try:
         code = _call_verb(list(arguments))
         sys.stdout.flush()
@@ -83,6 +84,8 @@ def run(arguments: Sequence[str]) -> int:
 
 def _call_verb(arguments: list[str]) -> object:
     if arguments == ["status"]:  # skip the parser, which takes a third of the time
+        from node.commands.network import status
+
         note_home(arguments)
         status()
         return DONE
@@ -92,6 +95,21 @@ def _call_verb(arguments: list[str]) -> object:
         standalone_mode=False,
         terminal_width=_compute_help_columns(),
     )
+
+
+def choose_branch(arguments: Sequence[str]) -> typer.Typer:
+    """The part of the command tree for these arguments. `exec` imports no other commands."""
+    if list(arguments[:1]) != ["exec"]:
+        from node.commands import tree
+
+        return tree.choose_branch(arguments)
+    from node.features.programs.commands import register_exec
+
+    root = make_app("")
+    # Without a callback, Typer would make the only command the root.
+    root.callback(add_help_option=False)(lambda: None)
+    register_exec(root)
+    return root
 
 
 def _compute_help_columns() -> int:
@@ -121,6 +139,15 @@ def _report_usage(error: typer.TyperException, as_json: bool) -> int:
     else:
         typer.echo(f"error: {error.format_message()}", err=True)
     return error.exit_code
+
+
+def __getattr__(name: str) -> object:
+    """Import the whole tree only when it is asked for."""
+    if name not in ("app", "COMMANDS_GROUP"):
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    from node.commands import tree
+
+    return getattr(tree, name)
 
 
 if __name__ == "__main__":

@@ -35,7 +35,12 @@ def main() -> "NoReturn":
         # An entry of None makes the module's import fail.
         sys.modules |= dict.fromkeys(set(_UNUSED) - sys.modules.keys())  # type: ignore[arg-type]
     try:
+        import msgspec  # noqa: F401  (a client-only installation lacks it)
+
         from node.cli import run
+
+        if not is_quick:
+            import node.commands.tree  # noqa: F401
     except ModuleNotFoundError as error:
         sys.exit(_explain(error))
 

@@ -13,8 +13,6 @@ from base64 import b64encode
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
-import httpx
-
 SUBPROTOCOL = "econode-calls"
 INPUT_BYTES_MAX = 64 * 1024
 READ_BYTES = 1 << 18
@@ -79,7 +77,8 @@ class CallSocket:
     async def ask(self, key: str, data: bytes, wait_s: float) -> tuple[int, bytes, dict[str, str]]:
         """Send one call, and return the status, body and headers of its response. Raises
         httpx.TransportError."""
-        import httpcore  # imported here because it is slow to load; httpx has loaded it by now
+        import httpcore  # both are slow to load, and the transport has loaded them by now
+        import httpx
 
         try:
             await self.write(make_frame(b"%s\n%s" % (key.encode(), data)), wait_s)
@@ -90,6 +89,8 @@ class CallSocket:
             raise httpx.ReadError(str(error)) from error
 
     async def _receive(self, timeout_s: float) -> tuple[int, bytes, dict[str, str]]:
+        import httpx
+
         frame = bytearray()
 
         async def fill(size: int) -> None:

@@ -23,14 +23,14 @@ from functools import partial
 from socket import socket as Socket
 from ssl import SSLContext
 from threading import Thread
-from typing import Any, Generic, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast
 from urllib.parse import urlsplit
 
-import httpx
-
 from econode.client.call_socket import INPUT_BYTES_MAX, READ_BYTES, CallSocket, make_handshake
-from econode.client.quiet import unlogged
 from econode.errors import NoAnswer, NotRunning
+
+if TYPE_CHECKING:  # slow to import, so that waits for the first request
+    import httpx
 
 CONNECT_S_MAX = 3.0
 ANSWER_S_MAX = 60.0
@@ -115,19 +115,19 @@ class Transport(Protocol):
     async def close(self) -> None: ...
 
 
-class _Client(httpx.Client):
-    def send(self, request: httpx.Request, **options: Any) -> httpx.Response:
-        with unlogged():
-            return super().send(request, **options)
+def _make_client(**options: Any) -> "httpx.Client":
+    from econode.client.quiet_clients import QuietClient
+
+    return QuietClient(**options)
 
 
-class _AsyncClient(httpx.AsyncClient):
-    async def send(self, request: httpx.Request, **options: Any) -> httpx.Response:
-        with unlogged():
-            return await super().send(request, **options)
+def _make_async_client(**options: Any) -> "httpx.AsyncClient":
+    from econode.client.quiet_clients import QuietAsyncClient
+
+    return QuietAsyncClient(**options)
 
 
-Http = TypeVar("Http", httpx.Client, httpx.AsyncClient)
+Http = TypeVar("Http", "httpx.Client", "httpx.AsyncClient")
 
 
 class _Pools(Generic[Http]):
@@ -137,13 +137,13 @@ class _Pools(Generic[Http]):
     responses to other requests.
     """
 
-    def __init__(self, client_class: type[Http], verify: SSLContext | bool) -> None:
-        self._client_class: type[Http] = client_class
+    def __init__(self, make_client: Callable[..., Http], verify: SSLContext | bool) -> None:
+        self._make_client: Callable[..., Http] = make_client
         self._verify = verify
         self._clients: dict[tuple[int, bool], Http] = {}
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return type(self), (self._client_class, self._verify)
+        return type(self), (self._make_client, self._verify)
 
     def get_client(self, request: Request, is_stream: bool = False) -> Http:
         """Return the httpx client for a request.
@@ -153,6 +153,8 @@ class _Pools(Generic[Http]):
         occupy the shared connections for too long. Renewals of a lock's lease must not wait for a
         free connection.
         """
+        import httpx
+
         params = request.params
         needs_unlimited_pool = (
             is_stream or params.get("changed_from") is not None or params.get("lasts_ms")
@@ -164,7 +166,7 @@ class _Pools(Generic[Http]):
                 max_connections=connections_max, max_keepalive_connections=IDLE_MAX
             )
             # Ignore proxy variables, which could send the token to another host.
-            new_client = self._client_class(verify=self._verify, trust_env=False, limits=limits)
+            new_client = self._make_client(verify=self._verify, trust_env=False, limits=limits)
             client = self._clients.setdefault(key, new_client)
         return client
 
@@ -193,6 +195,8 @@ class _Sockets:
 
         Raises httpx.TransportError.
         """
+        import httpx
+
         data = request.content
         key = request.headers.get("idempotency-key")
         if key is None:
@@ -245,7 +249,7 @@ class Waiting:
     def __init__(self, verify: SSLContext | bool) -> None:
         """Create the async HTTP transport. `verify` is the TLS context for HTTPS; for plain HTTP it
         is False, which avoids loading certificates."""
-        self._pools: _Pools[httpx.AsyncClient] = _Pools(_AsyncClient, verify)
+        self._pools: _Pools[httpx.AsyncClient] = _Pools(_make_async_client, verify)
         self._sockets = _Sockets(partial(_connect_async, self._pools))
 
     async def ask(self, request: Request) -> Answer:
@@ -257,6 +261,8 @@ class Waiting:
             return Answer(answer.status_code, answer.content, answer.headers)
 
     async def stream(self, request: Request) -> AsyncGenerator[bytes | Answer, None]:
+        import httpx
+
         with _translate_errors(request):
             async with self._pools.get_client(request, is_stream=True).stream(
                 **_to_httpx_arguments(request)
@@ -298,7 +304,7 @@ class Blocking:
     """The blocking HTTP transport. Its coroutines never suspend, so they need no event loop."""
 
     def __init__(self, verify: SSLContext | bool) -> None:
-        self._pools: _Pools[httpx.Client] = _Pools(_Client, verify)
+        self._pools: _Pools[httpx.Client] = _Pools(_make_client, verify)
         self._sockets = _Sockets(partial(_connect_blocking, self._pools))
 
     async def ask(self, request: Request) -> Answer:
@@ -345,7 +351,7 @@ class Blocking:
             client.close()
 
 
-async def _connect_async(pools: _Pools[httpx.AsyncClient], request: Request) -> CallSocket | None:
+async def _connect_async(pools: "_Pools[httpx.AsyncClient]", request: Request) -> CallSocket | None:
     client = pools.get_client(request, is_stream=True)
     answer = await client.send(client.build_request(**_to_httpx_arguments(request)), stream=True)
     if answer.status_code != 101:
@@ -356,7 +362,7 @@ async def _connect_async(pools: _Pools[httpx.AsyncClient], request: Request) -> 
     return CallSocket(partial(stream.read, READ_BYTES), stream.write, answer.aclose, has_ended)
 
 
-async def _connect_blocking(pools: _Pools[httpx.Client], request: Request) -> CallSocket | None:
+async def _connect_blocking(pools: "_Pools[httpx.Client]", request: Request) -> CallSocket | None:
     client = pools.get_client(request, is_stream=True)
     answer = client.send(client.build_request(**_to_httpx_arguments(request)), stream=True)
     if answer.status_code != 101:
@@ -394,6 +400,8 @@ def iterate(source: AsyncGenerator[T, None]) -> Iterator[T]:
 
 
 def _to_httpx_arguments(request: Request, is_async: bool = False) -> dict[str, Any]:
+    import httpx
+
     if isinstance(upload := request.content, Upload):
         headers = {**request.headers, "content-length": str(upload.size)}
         answer_s = ANSWER_S_MAX + upload.size / _STORED_BYTES_PER_S
@@ -421,6 +429,8 @@ def tell_late(request: Request) -> NoAnswer:
 
 @contextmanager
 def _translate_errors(request: Request) -> Iterator[None]:
+    import httpx
+
     try:
         yield
     except (httpx.ConnectError, httpx.ConnectTimeout) as error:

@@ -13,8 +13,9 @@ from crdt.facts.resources import Needs, Resources
 from econode.runtime.function_call import ACCEPTED_CAPABILITY, CAPABILITY, NO_GPUS
 from node.place import Place
 from node.problem import Problem
-from node.schemas.needs import format_memory_size, format_resources
+from node.schemas.needs import format_resources
 from node.services.orders import require_rules
+from node.text.memory_sizes import format_memory_size
 from node.text.quantities import format_count
 from protocols.briefs.content import SELLERS_MAX
 from protocols.economy.books import Books

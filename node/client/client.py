@@ -13,11 +13,11 @@ from node.client.graphs import GraphClient
 from node.client.history import HistoryClient
 from node.client.hooks import HookClient
 from node.client.http import HttpClient, quote
+from node.client.http import not_running as not_running
 from node.client.invitations import InvitationClient
 from node.client.market import MarketClient
 from node.client.offers import OfferClient
 from node.client.tokens import TokenClient
-from node.client.unanswered import Unanswered
 from node.features.crossings import routes as crossings_routes
 from node.features.crossings.schemas import (
     Crossing,
@@ -42,7 +42,6 @@ from node.schemas import service
 from node.schemas import upgrades as service_upgrades
 from node.schemas import views as service_views
 from node.schemas.task_options import PLAIN, TaskOptions
-from node.text.shell import render_command
 
 if TYPE_CHECKING:  # only `prove` needs this type
     from econode.formats.subject import Subject
@@ -53,29 +52,7 @@ def connect(home: Home, tell: Callable[[str], None] = lambda _: None) -> "NodeCl
 
     `tell` receives notices for the user, which are not part of the responses.
     """
-    home.check_initialised()
-    info = home.load_info()
-    if info is None:
-        raise not_running(home)
-    client = NodeClient(info, home.load_token(), unanswered=Unanswered(home.path), tell=tell)
-    try:
-        client.open()
-    except Problem:
-        client.close()
-        raise not_running(home) from None
-    return client
-
-
-def not_running(home: Home) -> Problem:
-    # In a home that still waits for others' genesis, `up` would found a network of its own.
-    verb = "up" if home.genesis_path.exists() else "start"
-    return Problem(
-        "not-running",
-        "the node of this home (its data folder) is not running",
-        where=str(home.path),
-        remedy=f"start it: {render_command(verb, home=home.path)}",
-        status=503,
-    )
+    return NodeClient.connect(home, tell)
 
 
 POLL_S = 1.0

@@ -26,12 +26,11 @@ from econode.errors import Error, NoAnswer, NotRunning, Refused
 from econode.formats.file_list import InvalidFileList, NamedFile
 from econode.legacy import find_former
 from node.client.unanswered import Note, Unanswered, make_note
-from node.features.history.schemas import HISTORY_PER_PAGE_MAX
-from node.home.folder import NodeInfo
+from node.home.folder import Home, NodeInfo
 from node.problem import Problem
 from node.routes.route import Route
 from node.schemas.answer import TEMPORARY
-from protocols.genesis import MAIN_COMMITTEE
+from node.text.shell import render_command
 
 PATIENCE_S = 1.0
 """How long to keep trying an unreachable node. It is shorter than the public client's default,
@@ -51,11 +50,13 @@ class HttpClient:
     for the user.
     """
 
+    _transport_class = Blocking
+
     def __init__(
         self,
         info: NodeInfo,
         token: str,
-        committee: str = MAIN_COMMITTEE,
+        committee: str = "main",
         *,
         unanswered: Unanswered | None = None,
         tell: Callable[[str], None] = lambda _: None,
@@ -65,8 +66,23 @@ class HttpClient:
         self._notify_user = tell
         self.committee = committee
         address = Address(info.api_url, token, info.peer_id)
-        transport = Blocking(verify=False)  # `api_url` is http, without certificates
+        transport = self._transport_class(verify=False)  # `api_url` is http, without certificates
         self._caller = Caller(lambda: address, transport, committee, PATIENCE_S)
+
+    @classmethod
+    def connect(cls, home: Home, tell: Callable[[str], None] = lambda _: None) -> Self:
+        """Connect to the node that runs on `home`. Raises Problem `not-running` if none does."""
+        home.check_initialised()
+        info = home.load_info()
+        if info is None:
+            raise not_running(home)
+        client = cls(info, home.load_token(), unanswered=Unanswered(home.path), tell=tell)
+        try:
+            client.open()
+        except Problem:
+            client.close()
+            raise not_running(home) from None
+        return client
 
     @property
     def caller(self) -> Caller:
@@ -135,6 +151,8 @@ class HttpClient:
 
         Returns the last page, whose field named by `items` holds the items of all pages.
         """
+        from node.features.history.schemas import HISTORY_PER_PAGE_MAX
+
         collected: tuple[Any, ...] = ()
         while True:
             if most is not None:
@@ -242,6 +260,18 @@ class HttpClient:
         if self._unanswered is None:
             return contextlib.nullcontext()
         return self._unanswered.together()
+
+
+def not_running(home: Home) -> Problem:
+    # In a home that still waits for others' genesis, `up` would found a network of its own.
+    verb = "up" if home.genesis_path.exists() else "start"
+    return Problem(
+        "not-running",
+        "the node of this home (its data folder) is not running",
+        where=str(home.path),
+        remedy=f"start it: {render_command(verb, home=home.path)}",
+        status=503,
+    )
 
 
 def _is_unsafe_to_repeat(method: str, path: str) -> bool:

@@ -1,6 +1,7 @@
 """Typer command and group classes with better errors, such as suggestions for unknown commands."""
 
 import re
+from contextlib import suppress
 from typing import Any
 
 import typer
@@ -45,6 +46,46 @@ class Verb(TyperCommand):
         ):
             parser._process_opts = process_argument  # type: ignore[method-assign]
         return parser
+
+
+class QuickVerb(Verb):
+    """A command that mostly starts without pydantic, whose import takes a tenth of a second.
+
+    Its parameters' parsers may be called twice, so they must have no side effects.
+    """
+
+    def __init__(self, *args: Any, **options: Any) -> None:
+        super().__init__(*args, **options)
+        for parameter in self.params:
+            _Conversion(parameter).install()
+
+    def get_help_option(self, ctx: Any) -> Any:
+        option: Any = super().get_help_option(ctx)
+        option.default = False  # Typer would pass None through pydantic
+        return option
+
+
+class _Conversion:
+    """Converts absent values, and those that a parameter's own parser accepts.
+
+    Typer would only wrap that parser in pydantic. It still handles all other values and errors.
+    """
+
+    def __init__(self, parameter: Any) -> None:
+        self._parameter = parameter
+        self._get_typers_conversion = parameter.get_runtime_param
+
+    def install(self) -> None:
+        self._parameter.get_runtime_param = lambda: self
+
+    def coerce(self, value: Any, param: Any, ctx: Any) -> Any:
+        is_list = param.type_descriptor.is_list
+        if value is None:
+            return () if is_list else None
+        if parse := param.type_descriptor.parameter_info.parser:
+            with suppress(ValueError):
+                return list(map(parse, value)) if is_list else parse(value)
+        return self._get_typers_conversion().coerce(value, param=param, ctx=ctx)
 
 
 class Group(TyperGroup):

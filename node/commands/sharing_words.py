@@ -2,9 +2,13 @@
 status` and `econode share`.
 """
 
-from node.schemas.needs import format_memory_size
-from node.schemas.service import PartnerList, SharingState
+from typing import TYPE_CHECKING
+
+from node.text.memory_sizes import format_memory_size
 from node.text.quantities import format_count
+
+if TYPE_CHECKING:  # slow to import
+    from node.schemas.service import PartnerList, SharingState
 
 _NAMED_MAX = 8
 _REMEDIES = {
@@ -15,7 +19,7 @@ _REMEDIES = {
 """The command that resumes selling, by the first word of the reason why nothing is sold."""
 
 
-def describe_state(state: SharingState) -> tuple[str, str]:
+def describe_state(state: "SharingState") -> tuple[str, str]:
     if state.absence:
         # A node of a later release may give a reason that this command does not know.
         remedy = _REMEDIES.get(state.absence.split()[0], "see econode share --help")
@@ -25,7 +29,7 @@ def describe_state(state: SharingState) -> tuple[str, str]:
     return "sharing", "off; to run others' Python functions: econode share on"
 
 
-def describe_limits(state: SharingState) -> list[tuple[str, str]]:
+def describe_limits(state: "SharingState") -> list[tuple[str, str]]:
     priority = "normal; to put your own programs first: econode share --priority idle"
     return [
         (
@@ -54,7 +58,7 @@ def format_peer_name(peer_id: str, name: str | None) -> str:
     return f"{name or ''} …{peer_id[-8:]}".lstrip()
 
 
-def _describe_links(listing: PartnerList) -> str:
+def _describe_links(listing: "PartnerList") -> str:
     parts = []
     for kind, label in (("direct", "direct to"), ("relayed", "through a relay to")):
         names = [
@@ -68,7 +72,7 @@ def _describe_links(listing: PartnerList) -> str:
     return "; ".join(parts)
 
 
-def list_partners(listing: PartnerList) -> list[tuple[str, str]]:
+def list_partners(listing: "PartnerList") -> list[tuple[str, str]]:
     lines = []
     for partner in listing.partners[:_NAMED_MAX]:
         state = "online" if partner.online else "offline"

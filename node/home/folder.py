@@ -11,13 +11,12 @@ import secrets
 import stat
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import msgspec
 
 from econode.client.address import make_url
-from identity import keys
 from identity.errors import InvalidKey
-from node.home.addresses import read_address
 from node.home.passphrase import PASSPHRASE_VARIABLE, ask_passphrase, list_spellings
 from node.machine.disk_words import explain
 from node.machine.files import PRIVATE_MODE, write_atomic
@@ -25,13 +24,10 @@ from node.problem import Problem
 from node.text.files import explain_json, read_text
 from node.text.quantities import Unclear
 from node.text.shell import quote, render_command
-from protocols.genesis import (
-    GENESIS_BYTES_MAX,
-    Genesis,
-    InvalidGenesis,
-    dump_genesis,
-    parse_genesis,
-)
+
+if TYPE_CHECKING:  # slow to import, and a command that only calls its node needs neither
+    from identity import keys
+    from protocols.genesis import Genesis
 
 HOME_VARIABLE = "ECONODE_HOME"
 SCRATCH_NAME = "scratch"
@@ -196,13 +192,17 @@ class Home:
 
     # --- the key
 
-    def write_key(self, key: keys.PrivateKey, passphrase: str | None) -> None:
+    def write_key(self, key: "keys.PrivateKey", passphrase: str | None) -> None:
+        from identity import keys
+
         write_atomic(
             self.key_path, keys.dump_private_key(key, passphrase).encode(), mode=PRIVATE_MODE
         )
 
-    def load_key(self, ask: Callable[[], str | None] = ask_passphrase) -> keys.PrivateKey:
+    def load_key(self, ask: Callable[[], str | None] = ask_passphrase) -> "keys.PrivateKey":
         """Load the private key. `ask` is called for the pass phrase if the file is encrypted."""
+        from identity import keys
+
         text = self._read_private(self.key_path)
         entered = ask() if keys.is_sealed(text) else None
         error = InvalidKey("")
@@ -216,12 +216,16 @@ class Home:
 
     def load_public_key(self) -> bytes:
         """Load the public key, which needs no pass phrase even if the file is encrypted."""
+        from identity import keys
+
         try:
             return keys.load_public_key(self._read_private(self.key_path))
         except InvalidKey as error:
             raise self._make_key_problem(error) from None
 
     def load_peer_id(self) -> str:
+        from identity import keys
+
         return keys.compute_peer_id(self.load_public_key())
 
     def _make_key_problem(self, error: InvalidKey) -> Problem:
@@ -278,7 +282,7 @@ class Home:
 
     # --- genesis
 
-    def load_genesis(self) -> Genesis:
+    def load_genesis(self) -> "Genesis":
         if self.switch_path.exists():
             raise Problem(
                 "switch-unfinished",
@@ -297,7 +301,9 @@ class Home:
             )
         return read_genesis(self.genesis_path)
 
-    def write_genesis(self, genesis: Genesis) -> None:
+    def write_genesis(self, genesis: "Genesis") -> None:
+        from protocols.genesis import dump_genesis
+
         write_atomic(self.genesis_path, dump_genesis(genesis).encode())
 
     def check_no_history(self) -> None:
@@ -358,8 +364,10 @@ class Home:
         return f"{info.api_url}/#token={self.load_token()}"
 
 
-def read_genesis(path: Path) -> Genesis:
+def read_genesis(path: Path) -> "Genesis":
     """The genesis in any file. Raises Problem naming the file and the field at fault."""
+    from protocols.genesis import GENESIS_BYTES_MAX
+
     try:
         text = read_text(path, GENESIS_BYTES_MAX)
     except OSError as error:
@@ -372,8 +380,10 @@ def read_genesis(path: Path) -> Genesis:
     return read_genesis_text(text, str(path))
 
 
-def read_genesis_text(text: str, where: str) -> Genesis:
+def read_genesis_text(text: str, where: str) -> "Genesis":
     """The genesis in a text that came from `where`. Raises Problem."""
+    from protocols.genesis import InvalidGenesis, parse_genesis
+
     try:
         return parse_genesis(text)
     except InvalidGenesis as error:
@@ -385,8 +395,10 @@ def read_genesis_text(text: str, where: str) -> Genesis:
         ) from None
 
 
-def check_member_addresses(genesis: Genesis, where: Path) -> None:
+def check_member_addresses(genesis: "Genesis", where: Path) -> None:
     """Raise Problem if a member's address is invalid. Call it for a genesis not yet in use."""
+    from node.home.addresses import read_address
+
     for member in genesis.members:
         try:
             if member.address:
@@ -405,7 +417,7 @@ def check_member_addresses(genesis: Genesis, where: Path) -> None:
             ) from None
 
 
-def check_network(genesis: Genesis, recorded: bytes, path: Path) -> None:
+def check_network(genesis: "Genesis", recorded: bytes, path: Path) -> None:
     """Refuse a genesis other than the one that `path` (ledger or votes) was made with."""
     network = genesis.compute_network_id()
     if recorded != network:

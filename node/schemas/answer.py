@@ -7,6 +7,7 @@ import msgspec
 
 from node.problem import TYPE_PREFIX
 
+RunId = Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{32}$")]
 FactDocument = Annotated[
     dict[str, Any], msgspec.Meta(extra_json_schema={"$ref": "#/components/schemas/Fact"})
 ]

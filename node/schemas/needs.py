@@ -19,6 +19,7 @@ from identity.errors import InvalidKey
 from identity.keys import parse_peer_id
 from node.problem import Problem
 from node.schemas.views import Machine
+from node.text.memory_sizes import format_memory_size
 from node.text.quantities import Unclear, format_count, read_size, read_whole
 
 Written = int | str | tuple[str, ...]
@@ -27,8 +28,6 @@ _ALIASES = {"ram": "memory", "cpu": "cores", "cpus": "cores", "tags": "labels"}
 _MEMORY_BYTES_MIN = 10**6
 _MEMORY_BYTES_MAX = 1 << 50
 _EXAMPLE = "memory=4GB, cores=2, gpus=1 or labels=eu"
-_UNITS = (("TB", 10**12), ("GB", 10**9), ("MB", 10**6))
-_BINARY_UNITS = (("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20))
 
 
 def read_needs(written: Mapping[str, Written] | None) -> Needs | UnsetType:
@@ -109,20 +108,6 @@ def read_avoided(names: Sequence[str]) -> tuple[bytes, ...] | UnsetType:
         return tuple(sorted(map(parse_peer_id, set(names)))) or UNSET
     except InvalidKey as error:
         raise Problem("invalid-option", str(error), where="avoid", remedy=remedy) from None
-
-
-def format_memory_size(size: int, like: int | None = None) -> str:
-    """Format a size, rounded down to a hundredth of its unit.
-
-    The unit is decimal (GB) if `like` is a round decimal number, and otherwise binary (GiB). `like`
-    defaults to `size`; pass another size to show both in the same kind of unit.
-    """
-    like = size if like is None else like
-    is_round_decimal = like % 10**6 == 0
-    is_round_binary = like % (1 << 27) == 0
-    units = _UNITS if is_round_decimal and not is_round_binary else _BINARY_UNITS
-    name, factor = next((unit for unit in units if size >= unit[1]), units[-1])
-    return f"{size * 100 // factor / 100:g} {name}"
 
 
 def format_resources(resources: Needs | Resources | Machine | None) -> str:

@@ -14,6 +14,7 @@ from econode.formats.pack_format import PACK_ITEMS_MAX
 from identity.schema import U63_MAX, Positive
 from node.schemas.answer import Answer as Answer
 from node.schemas.answer import FactDocument
+from node.schemas.answer import RunId as RunId
 from node.schemas.committees import Committee as Committee
 from node.schemas.committees import CommitteeRole as CommitteeRole
 from node.schemas.committees import Committees as Committees
@@ -26,6 +27,8 @@ from node.schemas.log import Gap as Gap
 from node.schemas.log import LogEntry as LogEntry
 from node.schemas.log import LogPage as LogPage
 from node.schemas.log import choose_gaps as choose_gaps
+from node.schemas.sharing import SharingState as SharingState
+from node.schemas.sharing import Trusted as Trusted
 from node.schemas.task_options import PLAIN, Checks, TaskOptions, TaskScore
 from node.schemas.task_options import TaskAnswer as TaskAnswer
 from node.schemas.task_options import TaskState as TaskState
@@ -79,12 +82,6 @@ class Trading(Answer, frozen=True):
     `ledger-split`, `committee-halted`, `program-too-old` or `account-closed`."""
     reason: str = ""
     remedy: str = ""
-
-
-class Trusted(Answer, frozen=True):
-    """The PeerIds of the sellers that the node's owner trusts."""
-
-    peers: tuple[str, ...]
 
 
 class SellerOutlook(Answer, frozen=True):
@@ -169,23 +166,6 @@ class ModelNames(Answer, frozen=True):
 
     sold: tuple[str, ...]
     usable: tuple[str, ...]
-
-
-class SharingState(Answer, frozen=True):
-    """Whether this machine works for others now.
-
-    `functions`: its owner shares it for Python functions. `absence` says why nothing is sold now,
-    and is empty otherwise. The other fields are the settings of `econode share`.
-    """
-
-    functions: bool
-    absence: str
-    priority: str
-    cores: int
-    memory_bytes: int
-    hours: str
-    on_battery: bool
-    paused: bool = False
 
 
 class Partner(Answer, frozen=True):
@@ -386,9 +366,6 @@ class Vote(Answer, frozen=True, forbid_unknown_fields=True):
 
 CAPABILITY_CHARS_MAX = 129
 """The longest capability name in a request: NAME@VERSION, with 64 characters for each part."""
-
-
-RunId = Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{32}$")]
 
 
 class TaskRequest(Answer, frozen=True, forbid_unknown_fields=True):

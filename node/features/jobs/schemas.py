@@ -4,8 +4,7 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from node.schemas.answer import Answer
-from node.schemas.service import RunId
+from node.schemas.answer import Answer, RunId
 
 NAME_CHARS_MAX = 100
 REASON_CHARS_MAX = 500

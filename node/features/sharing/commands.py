@@ -150,7 +150,7 @@ def _check_cores(cores: int | None) -> None:
 def _read_memory(text: str) -> int:
     from econode.machine.machine_size import read_memory_bytes
     from node.home.config import MEMORY_BYTES_MIN
-    from node.schemas.needs import format_memory_size
+    from node.text.memory_sizes import format_memory_size
     from node.text.quantities import Unclear, read_size
 
     try:

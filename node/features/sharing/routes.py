@@ -2,7 +2,7 @@
 
 from node.features.sharing.schemas import PauseOrder
 from node.routes.route import Route
-from node.schemas.service import SharingState, Trusted
+from node.schemas.sharing import SharingState, Trusted
 
 TRUSTED = Route("GET", "/v1/trusted", Trusted, right="read")
 RELOAD = Route(

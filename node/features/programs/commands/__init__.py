@@ -8,6 +8,7 @@ import typer
 
 from node.commands.common import HomeOption
 from node.commands.empty import CheckedVerb
+from node.commands.group import QuickVerb
 from node.commands.reading import read_id
 from node.features.jobs.commands import JobArgument, OptionalJobArgument
 from node.features.jobs.commands import app as job_app
@@ -15,7 +16,7 @@ from node.features.programs.commands.queue import show_queue
 from protocols.runs.urgency import BID_MAX, NO_BID, RESERVE, USUAL_BID
 
 
-class _ExecVerb(CheckedVerb):
+class _ExecVerb(QuickVerb, CheckedVerb):
     """Lets --urgent stand without a value, which typer cannot express."""
 
     def make_parser(self, ctx: Any) -> Any:
@@ -339,8 +340,12 @@ def _undo(job: JobArgument, home: HomeOption = None) -> int:
     return returning.undo(job, home)
 
 
-def register(root: typer.Typer) -> None:
+def register_exec(root: typer.Typer) -> None:
     root.command("exec", cls=_ExecVerb, context_settings={"allow_interspersed_args": False})(_exec)
+
+
+def register(root: typer.Typer) -> None:
+    register_exec(root)
     root.command("queue")(show_queue)
     job_app.command("logs")(_logs)
     job_app.command("shell")(_shell)

@@ -43,7 +43,7 @@ from node.folders.project import Project
 from node.folders.scope import Extra, ExtraKind, Scope, is_within
 from node.folders.shipment import Shipment, pack
 from node.problem import Problem
-from node.schemas.needs import format_memory_size
+from node.text.memory_sizes import format_memory_size
 from node.text.quantities import DAY_MS, format_count, render_duration
 from protocols.programs.manifest import count_bytes, list_parents
 from protocols.programs.messages import (

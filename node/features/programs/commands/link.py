@@ -19,10 +19,11 @@ from econode.pool.remote.line import Ending, Line
 from econode.pool.remote.runs import PackRequests, Request
 from identity.errors import InvalidBytes
 from node.client.http import decode, explain, fill_path
-from node.commands.common import open_client
+from node.client.quick import QuickClient
 from node.features.programs import routes
 from node.features.programs.commands.display import Display
 from node.features.sharing.routes import TRUSTED
+from node.home.folder import find_home
 from node.problem import Problem
 from node.routes.route import Route
 from protocols.programs import messages
@@ -46,8 +47,8 @@ class Link:
 
     def __init__(self, home: Path | None, display: Display) -> None:
         self.display = display
-        self._home = home
-        self._client = open_client(home)
+        self._home = find_home(home)
+        self._client = QuickClient.connect(self._home)
         self._lock = threading.Lock()
         self.runs = PackRequests()
 
@@ -70,7 +71,7 @@ class Link:
             self.display.print_status_once("waiting for your own node")
             time.sleep(_RETRY_SECONDS)
             with suppress(Problem):  # after a restart it may have another port
-                self._client = open_client(self._home)
+                self._client = QuickClient.connect(self._home)
 
     def connect(self) -> None:
         """Open the WebSocket unless it is open. It stays closed while the node is unavailable."""
@@ -89,7 +90,7 @@ class Link:
                 if problem.status not in _PASSING_STATUSES:
                     raise
                 with suppress(Problem):  # after a restart it may have another port
-                    self._client = open_client(self._home)
+                    self._client = QuickClient.connect(self._home)
 
     def _report_fault(self, error: Exception) -> None:
         self.display.print_status_once(f"the connection to the node has failed: {error}")

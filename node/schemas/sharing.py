@@ -1,0 +1,26 @@
+"""The responses about sharing and trust. Quick to import, since `econode exec` needs them."""
+
+from node.schemas.answer import Answer
+
+
+class Trusted(Answer, frozen=True):
+    """The PeerIds of the sellers that the node's owner trusts."""
+
+    peers: tuple[str, ...]
+
+
+class SharingState(Answer, frozen=True):
+    """Whether this machine works for others now.
+
+    `functions`: its owner shares it for Python functions. `absence` says why nothing is sold now,
+    and is empty otherwise. The other fields are the settings of `econode share`.
+    """
+
+    functions: bool
+    absence: str
+    priority: str
+    cores: int
+    memory_bytes: int
+    hours: str
+    on_battery: bool
+    paused: bool = False
