@@ -8,7 +8,7 @@ from io import BytesIO
 from pyfastcdc import FastCDC
 
 from protocols.programs.manifest import CHUNK_BYTES_MAX, count_bytes, make_key
-from protocols.programs.messages import BATCH_BYTES
+from protocols.programs.messages import BATCH_BYTES, ENCLOSED_BYTES_MAX
 
 READ_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
 _CHUNK_BYTES_MIN = 8 << 10
@@ -64,3 +64,11 @@ def batch_keys(keys: Iterable[bytes]) -> Iterator[list[bytes]]:
             size = 0
     if batch:
         yield batch
+
+
+def choose_enclosed(manifest_keys: list[bytes], file_keys: list[bytes]) -> list[bytes]:
+    """The keys of the chunks to send unasked. A part of either list would save no round trip."""
+    for keys in (manifest_keys + file_keys, manifest_keys):
+        if len(keys) <= _BATCH_KEYS and count_bytes(b"".join(keys)) <= ENCLOSED_BYTES_MAX:
+            return keys
+    return []

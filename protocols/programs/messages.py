@@ -46,6 +46,9 @@ LEFTOVER_FILES_MAX = 10_000
 LEFTOVER_NAMES_MAX = 20
 BATCH_BYTES = 1 << 20
 """The content that one message carries, give or take a chunk."""
+ENCLOSED_BYTES_MAX = 128 << 10
+"""The content that goes unasked with an offer or an outcome. A home line carries it in about the
+time of the round trip that this saves."""
 MESSAGE_BYTES_MAX = 4 << 20
 STDOUT = 1
 STDERR = 2
@@ -60,6 +63,7 @@ _Name = Annotated[bytes, msgspec.Meta(max_length=1_000)]
 _Names = Annotated[tuple[_Name, ...], msgspec.Meta(max_length=LEFTOVER_NAMES_MAX)]
 _PackagingName = Annotated[str, msgspec.Meta(pattern=r"\A[a-z0-9_-]+\Z", max_length=2_200)]
 _PackagingNames = Annotated[tuple[_PackagingName, ...], msgspec.Meta(max_length=1_024)]
+_Chunks = Annotated[list[bytes], msgspec.Meta(max_length=65_536)]
 _Mounts = Annotated[tuple[tuple[bytes, bytes], ...], msgspec.Meta(max_length=INCLUDED_MOUNTS_MAX)]
 
 
@@ -153,9 +157,10 @@ class Probe(msgspec.Struct, frozen=True, tag="probe"):
 
 
 class Offer(msgspec.Struct, frozen=True, tag="offer"):
-    """Asks which chunks of a folder the seller lacks."""
+    """Asks which chunks of a folder the seller lacks, once it has stored these `chunks`."""
 
     manifest: bytes
+    chunks: _Chunks = []
 
 
 class Lacking(msgspec.Struct, frozen=True, tag="lacking"):
@@ -169,7 +174,7 @@ class Lacking(msgspec.Struct, frozen=True, tag="lacking"):
 class Chunks(msgspec.Struct, frozen=True, tag="chunks"):
     """Chunks for the seller to store, or the response to `Get`."""
 
-    chunks: Annotated[list[bytes], msgspec.Meta(max_length=65_536)]
+    chunks: _Chunks
 
 
 class Get(msgspec.Struct, frozen=True, tag="get"):
@@ -183,6 +188,7 @@ class Poll(msgspec.Struct, frozen=True, tag="poll"):
     run: _RunId
     offset: _Count | None
     phase: _Text | None = None
+    wants_chunks: bool = False
 
 
 class Progress(msgspec.Struct, frozen=True, tag="progress"):
@@ -196,6 +202,8 @@ class Progress(msgspec.Struct, frozen=True, tag="progress"):
     is_withheld: bool = False
     is_queued: bool = False
     revision: _Count = 0
+    chunks: _Chunks = []
+    """For a poll that `wants_chunks`: those of the outcome's changes, if they are small."""
 
 
 class Input(msgspec.Struct, frozen=True, tag="input"):

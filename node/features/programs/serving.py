@@ -4,6 +4,7 @@ import math
 import os
 import platform
 import signal
+from contextlib import suppress
 from itertools import compress
 
 import trio
@@ -22,11 +23,13 @@ from node.features.runs.hosted import HostedRun
 from node.features.runs.pricing import Pricing
 from node.features.runs.selling import Sales
 from node.features.runs.streams import RunStreams
+from node.folders.chunking import choose_enclosed
 from node.place import NodeContext
 from protocols.programs import manifest, messages
 from protocols.programs.manifest import CHUNK_BYTES_MAX, count_bytes, make_key, split_keys
 from protocols.programs.messages import (
     BATCH_BYTES,
+    ENCLOSED_BYTES_MAX,
     Chunks,
     Collect,
     Collected,
@@ -105,9 +108,10 @@ class CommandServer:
             return Refusal(obstacle[:2_000]) if obstacle else await self._describe(buyer, request)
         space = self._storage.open_space(buyer)
         async with space.lock:
-            if isinstance(request, Chunks):
+            if request.chunks:
                 await self._storage.ensure_free_bytes(space, sum(map(len, request.chunks)))
                 await _to_thread(_store, space, request.chunks)
+            if isinstance(request, Chunks):
                 return Done()
             manifest.check_size(request.manifest)
             space.offered = (*space.offered[-_OFFERS_KEPT:], request.manifest)
@@ -247,12 +251,18 @@ class CommandServer:
         outcome = command.record.outcome if is_last and command.state.is_over else None
         if outcome is not None:
             outcome = replace(outcome, leftovers=command.record.leftovers)
+        chunks = []
+        if poll.wants_chunks and outcome is not None and outcome.changes:
+            space = self._storage.open_space(buyer)
+            with suppress(OSError, InvalidBytes):  # the buyer then asks, and gets the cause
+                chunks = await _to_thread(_read_if_small, space, outcome.changes)
         return Progress(
             True,
             self._sales.explain_wait(command),
             log,
             outcome,
             is_queued=command.state is RunState.QUEUED,
+            chunks=chunks,
             revision=messages.REVISION,
         )
 
@@ -271,6 +281,14 @@ class CommandServer:
 
 def _store(space: Space, chunks: list[bytes]) -> None:
     space.store.put({make_key(chunk): chunk for chunk in chunks})
+
+
+def _read_if_small(space: Space, recipe: bytes) -> list[bytes]:
+    """The chunks of a manifest if they fit into a poll's response, and likewise of its files."""
+    if count_bytes(recipe) > ENCLOSED_BYTES_MAX:
+        return []
+    file_keys = manifest.list_keys(space.store.read_manifest(recipe))
+    return space.store.get(choose_enclosed(split_keys(recipe), file_keys))
 
 
 def _list_lacking(space: Space, recipe: bytes) -> tuple[Lacking, int]:

@@ -7,7 +7,9 @@ from contextlib import closing
 from node.commands.naming import name_end
 from node.features.programs.commands.launch import Launch
 from node.features.programs.commands.link import Seller
+from node.features.programs.commands.probing import PROBES_TOPIC
 from node.features.programs.commands.reporting import OWN_FAILURE_EXIT_CODE
+from node.features.programs.commands.transfer import SENT_TOPIC
 from node.folders.baseline import UNFETCHED_TOPIC
 from node.folders.history import History
 from node.problem import Problem
@@ -58,6 +60,8 @@ def _forget_answers(roots: list[str], peer: str) -> None:
         with closing(History(root)) as history:
             history.forget(f"answers {peer}")
             history.forget(f"approved {peer}")
+            history.forget(PROBES_TOPIC)
+            history.forget(SENT_TOPIC, [peer.encode()])
 
 
 def _forget_root(seller: Seller, root: str) -> None:

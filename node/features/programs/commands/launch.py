@@ -30,13 +30,14 @@ from node.features.programs.commands.environment import Environment, Environment
 from node.features.programs.commands.link import Link, Seller
 from node.features.programs.commands.notices import Notices
 from node.features.programs.commands.options import Options
+from node.features.programs.commands.probing import Probes
 from node.features.programs.commands.reporting import Reporter
 from node.features.programs.schemas import CommandBid
 from node.folders.baseline import Baseline, note_unfetched
 from node.folders.consent import Consent
 from node.folders.delivery import Delivery
 from node.folders.held import HeldResults
-from node.folders.history import locate_history
+from node.folders.history import History, locate_history
 from node.folders.judging import Run
 from node.folders.placing import UMASK
 from node.folders.project import Project
@@ -60,7 +61,6 @@ from protocols.runs.urgency import NO_BID
 _REVISION_OF_TOOLS = 2
 _SIZE_TOPIC = "size"
 _SIZE_STEP_BYTES = 1 << 20
-_PROBE_SECONDS = 15.0
 _TOO_OLD = "its release is too old for {}; its owner can upgrade"
 _OUTSIDE_INCLUDES = "--include outside the project"
 _START_IN_SUBFOLDER = (b"/bin/sh", b"-c", b'cd "./$0" && exec "$@"')
@@ -95,6 +95,7 @@ class Launch:
         name = make_printable(shlex.join(typed_argv))[:NAME_CHARS_MAX]
         self.auction = Auction(options, link, name, consent.list_sellers())
         self.auction.project_bytes = self._read_project_bytes()
+        self.probes = Probes(link, options.on)
         self._packer = EnvironmentPacker(options, self.display)
         self._environments: dict[str, Environment] = {}
         self.terms: dict[str, Done] = {}
@@ -140,9 +141,16 @@ class Launch:
 
     def _read_project_bytes(self) -> int:
         """The project's size at its last run. A scan has to wait for the choice of a seller."""
-        roots = (root for root in self.consent.list_roots() if locate_history(root).exists())
-        sizes = (self._open_project(os.fsencode(root)).history.get(_SIZE_TOPIC) for root in roots)
+        sizes = (history.get(_SIZE_TOPIC) for history in self._list_histories())
         return max((int(size) for size in sizes if size), default=0)
+
+    def _list_histories(self) -> list[History]:
+        roots = (root for root in self.consent.list_roots() if locate_history(root).exists())
+        return [self._open_project(os.fsencode(root)).history for root in roots]
+
+    def probe_early(self) -> None:
+        for history in self._list_histories():
+            self.probes.repeat_last(history)
 
     def make_seller(self, bid: CommandBid) -> Seller:
         return Seller(self.link, bid.peer, format_peer_name(bid.peer, bid.name))
@@ -175,7 +183,7 @@ class Launch:
             raise seller.make_problem(_TOO_OLD.format("--with"))
 
     def _probe(self, bid: CommandBid, probe: Probe) -> None:
-        response = self.make_seller(bid).with_timeout(_PROBE_SECONDS).ask(probe, Done)
+        response = self.probes.ask(self.make_seller(bid), probe)
         self.terms[bid.peer] = response
         self._revisions[bid.peer] = response.revision
         self._targets[bid.peer] = read_target(bid.machine, response)

@@ -17,7 +17,7 @@ from node.folders.delivery import Delivery
 from node.folders.placing import Report
 from node.problem import Problem
 from protocols.programs import messages
-from protocols.programs.manifest import count_bytes
+from protocols.programs.manifest import count_bytes, make_key
 from protocols.programs.messages import (
     Collect,
     Collected,
@@ -43,6 +43,8 @@ class RemoteCommand:
     """Buys one run, follows its log and fetches its files. Methods raise Problem."""
 
     def __init__(self, seller: Seller, run: bytes | None = None) -> None:
+        self._enclosed: dict[bytes, bytes] = {}
+        """The chunks that have come with the outcome."""
         self.run = run or secrets.token_bytes(16)
         self.seller = seller
         self.polled_seller = replace(seller, on_unreachable=self._on_unreachable)
@@ -84,10 +86,11 @@ class RemoteCommand:
 
     def poll(self, offset: int | None, phase: str | None = None) -> Progress:
         """Ask for the log, once the seller has the command and its payment."""
+        will_fetch = self._purchase is not None and phase is not None
         empty_polls = 0
         while True:
             is_purchase_pending = self._purchase is not None and not self._purchase.done()
-            progress = self.polled_seller.ask(Poll(self.run, offset, phase), Progress)
+            progress = self.polled_seller.ask(Poll(self.run, offset, phase, will_fetch), Progress)
             if progress.is_known and not progress.is_withheld:
                 return progress
             if not is_purchase_pending:
@@ -120,6 +123,7 @@ class RemoteCommand:
                 on_phase(progress.phase)
             phase = self.phase = progress.phase
             if progress.outcome is not None:
+                self._enclosed = {make_key(chunk): chunk for chunk in progress.chunks}
                 if self._purchase is not None:
                     wait([self._purchase], _BILLING_TIMEOUT_SECONDS)
                 return progress.outcome
@@ -133,12 +137,15 @@ class RemoteCommand:
         recipe = outcome.changes if outcome else None
         if recipe is None:
             recipe = seller.ask(Collect(self.run), Collected).changes
-        changes = transfer.download_manifest(seller, recipe)
-        delivery.deliver(changes, partial(transfer.download, seller, display))
+        changes = transfer.download_manifest(seller, recipe, self._enclosed)
+        delivery.deliver(
+            changes, partial(transfer.download, seller, display, enclosed=self._enclosed)
+        )
         if outcome is not None:
             self._fetch_leftovers(outcome.leftovers, delivery, display)
             delivery.close()
             self.release()
+        self._enclosed = {}
         return delivery.report
 
     def _fetch_leftovers(

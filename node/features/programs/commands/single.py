@@ -54,6 +54,7 @@ def run_single(launch: Launch) -> int:
 
 
 def _award(launch: Launch) -> tuple[RemoteCommand, Order]:
+    launch.probe_early()
     bid = _choose_bid(launch, launch.list_bids())
     while True:
         command, order = _place(launch, bid)
@@ -66,6 +67,7 @@ def _award(launch: Launch) -> tuple[RemoteCommand, Order]:
 def _place(launch: Launch, bid: CommandBid) -> tuple[RemoteCommand, Order]:
     """Send the project to the winning seller, and order the command."""
     launch.prepare([bid])
+    launch.probes.remember(launch.shipment.project.history, bid.peer)
     seller = launch.make_seller(bid)
     borrows = launch.options.cores is None and launch.has_queue(bid.peer)
     cores = bid.cores if borrows else launch.options.cores or bid.free_cores or bid.cores
@@ -132,9 +134,9 @@ def _upload(launch: Launch, seller: Seller) -> tuple[bytes, bytes]:
     def attempt() -> tuple[bytes, bytes]:
         included = launch.upload_surroundings(seller)
         entries = launch.shipment.entries.values()
-        return transfer.upload(
-            seller, entries, launch.shipment.open_chunks, launch.display
-        ), included
+        source = launch.shipment.open_chunks
+        history = launch.shipment.project.history if launch.has_queue(seller.peer) else None
+        return transfer.upload(seller, entries, source, launch.display, history), included
 
     for _ in range(_SCANS_MAX - 1):
         with suppress(FileChanged):

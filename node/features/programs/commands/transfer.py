@@ -4,18 +4,22 @@ A key identifies one chunk. A recipe is the concatenated keys of a file's or a m
 """
 
 import time
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from functools import cache
 from itertools import compress
 from typing import Protocol
 
 from identity.errors import InvalidBytes
 from node.features.programs.commands.display import Display, Meter
 from node.features.programs.commands.link import Seller
-from node.folders.chunking import batch_keys, cut_bytes
+from node.folders.chunking import batch_keys, choose_enclosed, cut_bytes
+from node.folders.history import History
 from protocols.programs import manifest, messages
 from protocols.programs.manifest import Entry, Kind, count_bytes, make_key
 from protocols.programs.messages import Chunks, Done, Get, Lacking, Offer
 
+SENT_TOPIC = "sent keys"
+"""Has for each seller the keys of the last upload. They are a guess: it may have deleted any."""
 _COMPRESSION_LEVELS = (1, 3, 6, 9)
 _BATCHES_PER_ADJUSTMENT = 12
 
@@ -29,12 +33,23 @@ def upload(
     entries: Collection[Entry],
     open_source: Callable[[Collection[Entry]], ChunkSource],
     display: Display | None,
+    history: History | None = None,
 ) -> bytes:
-    """Have the seller store these entries, and return their manifest's recipe. Raises Problem."""
+    """Have the seller store these entries, and return their manifest's recipe. Raises Problem.
+
+    With a `history`, a small change since the last upload takes one round trip instead of four.
+    """
     recipe, manifest_chunks = cut_bytes(manifest.encode_manifest(entries))
     if not recipe:
         return recipe
-    lacking = seller.ask(Offer(recipe), Lacking)
+    list_keys = cache(lambda: manifest.list_keys(sorted(entries, key=lambda entry: entry.path)))
+    enclosed = []
+    if history is not None:
+        new_keys = _note_upload(history, seller.peer, list(manifest_chunks), list_keys)
+        enclosed = [manifest_chunks[key] for key in new_keys if key in manifest_chunks]
+        if file_keys := [key for key in new_keys if key not in manifest_chunks]:
+            enclosed += open_source(entries).read(file_keys)
+    lacking = seller.ask(Offer(recipe, enclosed), Lacking)
     if not lacking.of_files:  # the seller first needs chunks of the manifest itself
         _send(
             seller,
@@ -46,10 +61,25 @@ def upload(
     if not lacking.of_files:
         raise seller.make_problem("it has not kept the list of files")
     if any(lacking.flags):
-        keys = manifest.list_keys(sorted(entries, key=lambda entry: entry.path))
         read = open_source(entries).read
-        _send(seller, list(compress(keys, lacking.flags)), read, display)
+        _send(seller, list(compress(list_keys(), lacking.flags)), read, display)
     return recipe
+
+
+def _note_upload(
+    history: History, peer: str, manifest_keys: list[bytes], list_keys: Callable[[], list[bytes]]
+) -> list[bytes]:
+    """Remember an upload's keys, and return the new ones that should go with its offer."""
+    earlier = history.get(SENT_TOPIC, peer.encode()) or b""
+    if earlier.startswith(b"".join(manifest_keys)):
+        return []
+    file_keys = list_keys()
+    history.put(SENT_TOPIC, {peer.encode(): b"".join(manifest_keys + file_keys)})
+    known = set(manifest.split_keys(earlier))
+    return choose_enclosed(
+        [key for key in manifest_keys if key not in known],
+        [key for key in file_keys if key not in known],
+    )
 
 
 class _KnownChunks(dict[bytes, bytes]):
@@ -106,8 +136,13 @@ def _compress(batches: Iterator[list[bytes]]) -> Iterator[bytes]:
             working_s = waiting_s = 0.0
 
 
-def download(seller: Seller, display: Display | None, keys: list[bytes]) -> Iterator[bytes]:
-    """Yield the verified chunks of these keys. Raises Problem."""
+def download(
+    seller: Seller, display: Display | None, keys: list[bytes], enclosed: Mapping[bytes, bytes] = {}
+) -> Iterator[bytes]:
+    """Yield the verified chunks of these keys. Those `enclosed` are here. Raises Problem."""
+    if all(key in enclosed for key in keys):
+        yield from (enclosed[key] for key in keys)
+        return
     batches = list(batch_keys(keys))
     meter = Meter(display, "fetching", count_bytes(b"".join(keys)))
     requests = (messages.encode(Get(b"".join(batch))) for batch in batches)
@@ -118,12 +153,14 @@ def download(seller: Seller, display: Display | None, keys: list[bytes]) -> Iter
         yield from response.chunks
 
 
-def download_manifest(seller: Seller, recipe: bytes) -> list[Entry]:
+def download_manifest(
+    seller: Seller, recipe: bytes, enclosed: Mapping[bytes, bytes] = {}
+) -> list[Entry]:
     """Download the list of a command's changed files. Raises Problem."""
     try:
         manifest.check_size(recipe)
         return manifest.decode_manifest(
-            b"".join(download(seller, None, manifest.split_keys(recipe)))
+            b"".join(download(seller, None, manifest.split_keys(recipe), enclosed))
         )
     except InvalidBytes as error:
         raise seller.make_problem(f"its list of changes is invalid: {error}") from None
