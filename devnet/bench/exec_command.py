@@ -14,6 +14,10 @@ def commands(
         bool,
         typer.Option("--sizes", help="Also 50,000 files, and one of 5 GB; needs 20 GB of disk."),
     ] = False,
+    loop: Annotated[
+        bool,
+        typer.Option("--loop", help="Only an edit, a key's echo and a port; no large folders."),
+    ] = False,
     directory: Annotated[
         Path | None,
         typer.Option(metavar="DIR", exists=True, file_okay=False, help="Folder for all files."),
@@ -22,14 +26,14 @@ def commands(
 ) -> None:
     """Measure `econode exec` beside rsync and ssh, at 20 Mbit/s and 40 ms.
 
-    It needs root on Linux, ip, nft, rsync and OpenSSH with its server.
+    It needs root on Linux, ip, nft, python3, rsync and OpenSSH with its server.
 
     \b
     Example:
-      econode bench exec --rounds 1
+      econode bench exec --loop --rounds 1
     """
     from devnet.bench.exec_figures import measure
     from devnet.bench.report import render
 
-    report = measure(rounds, sizes, directory)
+    report = measure(rounds, sizes, directory, loop)
     show(report, json, lambda: render(report))

@@ -2,53 +2,45 @@
 
 import os
 import random
-import shlex
 import shutil
 import subprocess
-import sys
 import tempfile
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from collections.abc import Callable
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 
+from devnet.bench.exec_loop import compare_edits, compare_streams
+from devnet.bench.exec_ways import Exec, open_ways
 from devnet.bench.jobs.night import ANN, BOB, NAMES, Night
 from devnet.bench.jobs.overnight import LINE
-from devnet.bench.jobs.sites import Loopback, Routers, open_routers
+from devnet.bench.jobs.sites import Loopback
 from devnet.bench.report import Recorder, Report
 from node.problem import Problem
 
 SMALL_FILES = 5_000
 CSV_BYTES = 100_000_000
-_SSH_PORT = 2222
 _MIB = 1 << 20
 
 Run = Callable[[Path], object]
 
 
-def measure(rounds: int, has_sizes: bool, directory: Path | None) -> Report:
+def measure(rounds: int, has_sizes: bool, directory: Path | None, is_loop_only: bool) -> Report:
     """Raises Problem."""
     if missing := [
-        name for name in ("rsync", "ssh", "ssh-keygen", "sshd") if not shutil.which(name)
+        name for name in ("rsync", "ssh", "ssh-keygen", "sshd", "python3") if not shutil.which(name)
     ]:
         raise Problem("bench", f"this benchmark needs {', '.join(missing)} on PATH")
     recorder = Recorder("exec", {"rounds": rounds})
-    with tempfile.TemporaryDirectory(prefix="econode-exec-", dir=directory) as name:
-        folder = Path(name).resolve()
-        with (
-            open_routers((ANN, BOB), (ANN, BOB), folder, {BOB: LINE}) as site,
-            closing(Night(folder, site)) as night,
-        ):
-            night.gather([BOB])
-            with _serve_ssh(folder, site) as rival, site.enter(ANN):
-                _compare(
-                    recorder,
-                    folder,
-                    {"exec": partial(_exec, folder), "rsync and ssh": rival},
-                    rounds,
-                )
+    with open_ways(directory, LINE) as (top, ways):
+        compare_edits(recorder, top, ways, rounds, "home line")
+        compare_streams(recorder, top, ways, rounds)
+        if not is_loop_only:
+            _compare(recorder, top, {way.name: way.run for way in ways}, rounds)
+    with open_ways(directory, None) as (top, ways):
+        compare_edits(recorder, top, ways, rounds, "LAN")
     if has_sizes:
         with tempfile.TemporaryDirectory(prefix="econode-exec-", dir=directory) as name:
             _measure_sizes(recorder, Path(name).resolve())
@@ -57,15 +49,8 @@ def measure(rounds: int, has_sizes: bool, directory: Path | None) -> Report:
 
 def _exec(top: Path, project: Path) -> int:
     """Run `true` at the partner, and return the command's peak memory in bytes."""
-    variables = {
-        "ECONODE_HOME": str(top / ANN),
-        "ECONODE_CACHE": str(top / "cache"),
-        "PATH": os.defpath,
-    }
-    command = [str(Path(sys.executable).with_name("econode")), "exec", "--yes", "--", "true"]
-    with subprocess.Popen(
-        command, cwd=project, env=variables, stdin=subprocess.DEVNULL, stderr=subprocess.PIPE
-    ) as process:
+    streams = {"stdin": subprocess.DEVNULL, "stderr": subprocess.PIPE}
+    with Exec(top).start(project, ["true"], [], **streams) as process:
         peak = 0
         while process.poll() is None:
             peak = max(peak, _read_peak(process.pid))
@@ -78,47 +63,6 @@ def _exec(top: Path, project: Path) -> int:
 def _read_peak(pid: int | None) -> int:
     words = Path(f"/proc/{pid}/status").read_text().partition("VmHWM:")[2].split()
     return 1_024 * int(words[0]) if words else 0
-
-
-@contextmanager
-def _serve_ssh(top: Path, site: Routers) -> Iterator[Run]:
-    """Run sshd at Bob's, and yield a function that does with it what `exec` does."""
-    key = top / "key"
-    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
-    site.internet.forward(BOB, _SSH_PORT)
-    host = site.internet.addresses[BOB]
-    (top / "hosts").write_text(f"[{host}]:{_SSH_PORT} {key.with_suffix('.pub').read_text()}")
-    settings = f"AuthorizedKeysFile={key}.pub StrictModes=no PidFile=none PasswordAuthentication=no"
-    server = [str(shutil.which("sshd")), "-De", "-f", os.devnull, "-h", str(key), f"-p{_SSH_PORT}"]
-    server += [f"-o{each}" for each in (*settings.split(), "LogLevel=error", f"SetEnv=HOME={top}")]
-    ssh = [
-        "ssh",
-        "-F",
-        os.devnull,
-        "-i",
-        str(key),
-        f"-p{_SSH_PORT}",
-        f"-oUserKnownHostsFile={top}/hosts",
-    ]
-    rsync = ["rsync", "-az", "-e", shlex.join(ssh), f"--rsync-path={shutil.which('rsync')}"]
-
-    def run(project: Path) -> None:
-        there = f"{host}:{project}-copy/"
-        for command in (
-            [*rsync, f"{project}/", there],
-            [*ssh, host, "true"],
-            [*rsync, there, f"{project}/"],
-        ):
-            if subprocess.run(command, stdin=subprocess.DEVNULL).returncode:
-                raise Problem("bench", f"{command[0]} failed")
-
-    with site.enter(BOB):
-        process = subprocess.Popen(server)
-    try:
-        yield run
-    finally:
-        process.terminate()
-        process.wait()
 
 
 def make_rows(chance: random.Random, size: int) -> bytes:
@@ -156,9 +100,6 @@ def _time(run: Run, project: Path) -> float:
 
 
 def _compare(recorder: Recorder, top: Path, ways: dict[str, Run], rounds: int) -> None:
-    (top / "empty").mkdir()
-    for run in ways.values():  # the first command opens a tab
-        run(top / "empty")
     times = defaultdict[str, list[float]](list)
     for number in range(rounds):
         chance = random.Random(number)
