@@ -129,6 +129,42 @@ def test_the_owner_sees_and_cancels_and_a_read_token_gets_no_command(lab, user):
     assert "job fetch --all" in user.type("status")[0]
 
 
+NAME_REQUESTS = """
+import sys
+from node import cli
+from node.features.programs.commands.link import Link, messages
+from node.features.programs.commands.auction import Auction
+send, list_bids = Link.send, Auction.list_bids
+def name_request(link, seller, data, terms=b""):
+    print("order" if terms else messages.decode(data, dict)["type"])
+    return send(link, seller, data, terms)
+Link.send = name_request
+Auction.list_bids = lambda auction: print("bids") or list_bids(auction)
+cli.main()
+"""
+
+
+def test_an_edit_needs_few_requests_and_few_modules(user):
+    def copy(text):
+        (user.folder / "a.txt").write_text(text)
+        words = [sys.executable, "-c", NAME_REQUESTS, "exec", "-y", "cp", "a.txt", "b.csv"]
+        out = subprocess.check_output(
+            words, cwd=user.folder, env=user.variables, stdin=subprocess.DEVNULL, text=True
+        )
+        assert (user.folder / "b.csv").read_text() == text
+        return " ".join(word for word in out.split() if word != "poll")
+
+    large = os.urandom(100_000).hex()
+    assert copy(large) == "bids probe probe offer chunks order get fetched"
+    assert copy("edited") == "probe probe bids offer order fetched"
+    user.variables["PYTHONPROFILEIMPORTTIME"] = "1"
+    modules = set(re.findall(r"\d \| +(\S+)", user.sh("true")[1]))
+    assert not modules & {"pydantic", "httpx", "crdt", "node.commands.tree", "importlib.metadata"}
+    assert 100 < len(modules) < 450
+    user.type("exec", "--forget", "-y")
+    assert copy("again").startswith("bids")
+
+
 def test_streams_files_and_the_exit_code_pass_through(user):
     data = os.urandom(3_000_000)
     script = "cat; echo $PWD $X $(nproc) >&2; echo 1 | tee a.csv > b.py; exit 3"

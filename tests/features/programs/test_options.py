@@ -2,6 +2,12 @@
 
 import subprocess
 
+import pytest
+
+from node import cli
+from node.commands import tree
+from node.commands.group import QuickVerb
+from node.features.programs.commands import starting
 from node.machine.installation import make_command
 
 
@@ -10,3 +16,25 @@ def test_an_unquoted_name_with_its_short_id_is_not_taken_for_the_program(tmp_pat
     done = subprocess.run([*make_command("node.cli"), *arguments], capture_output=True, text=True)
     assert done.returncode != 0
     assert "give --on …3kD9fQ" in done.stderr
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "--help",
+        "",
+        "--jsno",
+        "--home /nowhere --cores 2 --urgent --env A=1 --env B=ü --port 80 -- cp -r a b",
+        "--cores 0 true",
+        "--urgent 0.1 true",
+        "--env A=\udcff true",
+        "echo \udcff",
+    ],
+)
+def test_the_quick_start_reads_a_line_as_the_whole_tree_does(line, monkeypatch, capsys):
+    monkeypatch.setattr(starting, "execute", print)
+    quick = cli.run(["exec", *line.split()]), capsys.readouterr()
+    monkeypatch.setattr(cli, "choose_branch", tree.choose_branch)
+    monkeypatch.delattr(QuickVerb, "__init__")
+    monkeypatch.delattr(QuickVerb, "get_help_option")
+    assert quick == (cli.run(["exec", *line.split()]), capsys.readouterr())
