@@ -12,8 +12,7 @@ from pathlib import Path
 
 from node.folders.history import History
 from node.folders.repository import find_repository
-from node.folders.scanning import check_root
-from node.folders.scope import Extra, ExtraKind, Scope, holds_home, is_within
+from node.folders.scope import Extra, ExtraKind, Scope, check_root, holds_home, is_within
 from node.folders.settings import find_settings
 from node.problem import Problem
 

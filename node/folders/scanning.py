@@ -17,7 +17,7 @@ from econode.project.filtering import RESULTS_FOLDER, Omission, is_environment, 
 from econode.project.ignoring import IGNORE_FILE, IgnoreRules, Verdict, load_ignore_rules
 from node.folders.project import Project
 from node.folders.repository import TrackedPaths
-from node.folders.scope import Extra, ExtraKind, Scope, holds_home, is_within
+from node.folders.scope import Extra, ExtraKind, Scope, check_root, holds_home, is_within
 from node.problem import Problem
 from protocols.programs import manifest
 from protocols.programs.manifest import Entry, Kind, list_parents
@@ -84,15 +84,6 @@ def survey_project(project: Project, scope: Scope, open_extras: set[Extra]) -> S
     surveyor = _Surveyor(project, scope, open_extras)
     surveyor.run()
     return surveyor.survey
-
-
-def check_root(root: bytes) -> None:
-    """Raise Problem if a folder is too private to be a project."""
-    if holds_home(root):
-        detail = "this folder would be sent whole, and it is or holds a home directory"
-        raise Problem(
-            "home-folder", detail, where=os.fsdecode(root), remedy="go to a project's folder"
-        )
 
 
 class _Scanner:

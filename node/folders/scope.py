@@ -5,6 +5,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import NamedTuple
 
+from node.problem import Problem
+
 
 class ExtraKind(StrEnum):
     """The values are stored."""
@@ -61,3 +63,12 @@ def holds_home(folder: bytes) -> bool:
     """Whether a real path is a node's data directory, or contains the user's home directory."""
     user_home = os.path.realpath(os.path.expanduser(b"~"))
     return is_within(user_home, folder) or os.path.exists(folder + b"/node.key")
+
+
+def check_root(root: bytes) -> None:
+    """Raise Problem if a folder is too private to be a project."""
+    if holds_home(root):
+        detail = "this folder would be sent whole, and it is or holds a home directory"
+        raise Problem(
+            "home-folder", detail, where=os.fsdecode(root), remedy="go to a project's folder"
+        )

@@ -211,7 +211,9 @@ def _exec(
         tools=tools or [],
     )
     if dry_run:
-        return starting.print_dry_run(parsed)
+        from node.features.programs.commands.dry_run import print_dry_run
+
+        return print_dry_run(parsed, starting.read_consent(parsed))
     return starting.execute(parsed)
 
 

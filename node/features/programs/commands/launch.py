@@ -1,43 +1,31 @@
-"""Sets up the job, the folder and the sellers, for a single command and for `--each`."""
+"""Sets up the folder and the sellers, for a single command and for `--each`."""
 
 import os
-import secrets
-import shlex
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 from typing import Any
 
 from econode.project.filtering import is_environment
 from econode.project.target import Target
-from node.commands.common import make_printable, shorten
+from node.commands.common import shorten
 from node.commands.sharing_words import format_peer_name
 from node.environments.captured import Captured
-from node.features.jobs import routes as job_routes
 from node.features.jobs.schemas import (
-    NAME_CHARS_MAX,
-    NOTES_MAX,
-    REASON_CHARS_MAX,
-    JobOrder,
-    JobReport,
     JobShown,
 )
 from node.features.programs import routes
 from node.features.programs.commands import asking, including, transfer
-from node.features.programs.commands.auction import Auction
 from node.features.programs.commands.display import Meter
 from node.features.programs.commands.environment import Environment, EnvironmentPacker, read_target
-from node.features.programs.commands.link import Link, Seller
+from node.features.programs.commands.link import Seller
 from node.features.programs.commands.notices import Notices
-from node.features.programs.commands.options import Options
-from node.features.programs.commands.probing import Probes
+from node.features.programs.commands.open_job import OpenJob
 from node.features.programs.commands.reporting import Reporter
 from node.features.programs.schemas import CommandBid
 from node.folders.baseline import Baseline, note_unfetched
-from node.folders.consent import Consent
 from node.folders.delivery import Delivery
 from node.folders.held import HeldResults
-from node.folders.history import History, locate_history
+from node.folders.history import locate_history
 from node.folders.judging import Run
 from node.folders.placing import UMASK
 from node.folders.project import Project
@@ -80,52 +68,31 @@ class Launch:
 
     shipment: Shipment
 
-    def __init__(self, options: Options, link: Link, consent: Consent, total: int) -> None:
-        self.options = options
-        self.link = link
-        self.display = link.display
-        self.consent = consent
+    def __init__(self, job: OpenJob) -> None:
+        self.options = job.options
+        self.link = job.link
+        self.display = job.link.display
+        self.consent = job.consent
+        self.auction = job.auction
+        self.probes = job.probes
+        self.report = job.report
+        self.note_award = job.note_award
+        self.fail_job_on_error = job.fail_on_error
         self._projects: dict[bytes, Project] = {}
         self._revisions: dict[str, int] = {}
         self._targets: dict[str, Target] = {}
         self._only_seller: str | None = None
         self._rates: dict[str, int] = {}
-        self._notes: tuple[str, ...] = ()
-        typed_argv = options.typed_argv or options.argv or ["--forget"]
-        name = make_printable(shlex.join(typed_argv))[:NAME_CHARS_MAX]
-        self.auction = Auction(options, link, name, consent.list_sellers())
         self.auction.project_bytes = self._read_project_bytes()
-        self.probes = Probes(link, options.on)
-        self._packer = EnvironmentPacker(options, self.display)
+        self._packer = EnvironmentPacker(self.options, self.display)
         self._environments: dict[str, Environment] = {}
         self.terms: dict[str, Done] = {}
         """The response of each checked seller to its probe."""
-        self._attempt = secrets.token_hex(16)
-        order = JobOrder(self._attempt, name, "exec", total=total, budget=options.budget)
-        link.job = link.call(job_routes.OPEN, order).id
-        self.job = shorten(link.job)
+        self.job = shorten(self.link.job)
 
     def close(self) -> None:
         for project in self._projects.values():
             project.close()
-
-    @contextmanager
-    def fail_job_on_error(self) -> Iterator[None]:
-        try:
-            yield
-        except (Problem, OSError, KeyboardInterrupt) as error:
-            with suppress(Problem):  # the first error is the one to report
-                self.report(str(error) or "it was interrupted", failed=1, closed=True)
-            raise
-
-    def report(self, reason: str = "", **counts: Any) -> JobShown:
-        report = JobReport(
-            self._attempt,
-            reason=make_printable(reason)[:REASON_CHARS_MAX],
-            notes=self._notes,
-            **counts,
-        )
-        return self.link.call(job_routes.REPORT, report)
 
     # --- sellers ----------------------------------------------------------------------------------
 
@@ -133,24 +100,11 @@ class Launch:
         """The bids of the sellers that `--on` allows, the best first."""
         return self.auction.list_bids()
 
-    def note_award(self, winner: CommandBid) -> None:
-        """Have `econode job show` list the bids."""
-        lines = self.auction.describe_bids(winner)[:NOTES_MAX]
-        self._notes = tuple(make_printable(line)[:REASON_CHARS_MAX] for line in lines)
-        self.report()
-
     def _read_project_bytes(self) -> int:
         """The project's size at its last run. A scan has to wait for the choice of a seller."""
-        sizes = (history.get(_SIZE_TOPIC) for history in self._list_histories())
-        return max((int(size) for size in sizes if size), default=0)
-
-    def _list_histories(self) -> list[History]:
         roots = (root for root in self.consent.list_roots() if locate_history(root).exists())
-        return [self._open_project(os.fsencode(root)).history for root in roots]
-
-    def probe_early(self) -> None:
-        for history in self._list_histories():
-            self.probes.repeat_last(history)
+        sizes = (self._open_project(os.fsencode(root)).history.get(_SIZE_TOPIC) for root in roots)
+        return max((int(size) for size in sizes if size), default=0)
 
     def make_seller(self, bid: CommandBid) -> Seller:
         return Seller(self.link, bid.peer, format_peer_name(bid.peer, bid.name))

@@ -54,7 +54,6 @@ def run_single(launch: Launch) -> int:
 
 
 def _award(launch: Launch) -> tuple[RemoteCommand, Order]:
-    launch.probe_early()
     bid = _choose_bid(launch, launch.list_bids())
     while True:
         command, order = _place(launch, bid)

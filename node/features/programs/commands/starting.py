@@ -1,29 +1,26 @@
-"""The entry points of `econode exec` and of its `--dry-run`."""
+"""The entry point of `econode exec`. It imports late what the first requests do not need."""
 
 import os
 import signal
 from contextlib import closing, suppress
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 import typer
 
-from node.commands.common import hint, make_printable
-from node.features.programs.commands.asking import describe_size
+from node.commands.common import hint
 from node.features.programs.commands.display import Display
-from node.features.programs.commands.launch import Launch
 from node.features.programs.commands.link import Link
+from node.features.programs.commands.open_job import OpenJob
 from node.features.programs.commands.options import Options, parse_memory
-from node.features.programs.commands.paths import PathNames
-from node.features.programs.commands.reporting import OWN_FAILURE_EXIT_CODE
-from node.features.programs.commands.single import run_single
 from node.folders.consent import Consent
-from node.folders.project import Project
-from node.folders.scanning import scan_project
 from node.problem import Problem
-from protocols.programs.manifest import Kind
+
+if TYPE_CHECKING:
+    from node.features.programs.commands.launch import Launch
 
 
-def _read_consent(options: Options) -> Consent:
+def read_consent(options: Options) -> Consent:
     """Raises Problem, or BadParameter for a mistake in a typed path."""
     try:
         return Consent(os.getcwdb(), options.paths)
@@ -34,35 +31,18 @@ def _read_consent(options: Options) -> Consent:
         raise
 
 
-def print_dry_run(options: Options) -> int:
-    """List the most that any seller gets without a further question."""
-    consent = _read_consent(options)
-    scopes = [consent.find_scope([seller]) for seller in consent.list_sellers()]
-    scope = consent.make_scope(extra for known in scopes for extra in known.extras)
-    with closing(Project(os.fsdecode(scope.root), options.variables)) as project:
-        scan = scan_project(project, scope)
-    show = PathNames(scope.root, scope.working_folder).show
-    entries = scan.entries | scan.included
-    lines = [f"goes   {show(x)}" for x in sorted(entries) if entries[x].kind is not Kind.FOLDER]
-    lines += [f"stays  {show(path)}: {scan.left[path].value}" for path in sorted(scan.left)]
-    lines += [
-        f"asks   {show(path)}: it needs your yes, or --{kind}"
-        for kind, path in sorted(consent.proposed - scope.extras)
-    ]
-    typer.echo("\n".join(map(make_printable, [*lines, f"{describe_size(scan)} would go"])))
-    return 0
-
-
 def execute(options: Options) -> int:
     display = Display()
     try:
-        consent = _read_consent(options)
+        consent = read_consent(options)
         with closing(Link(options.home, display)) as link:
             options = _resolve_launcher(options, display)
             return _run(_apply_settings(options, consent), link, consent)
     except BrokenPipeError:
         return 128 + signal.SIGPIPE
     except (Problem, OSError) as error:
+        from node.features.programs.commands.reporting import OWN_FAILURE_EXIT_CODE
+
         display.reset_terminal()
         problem = error if isinstance(error, Problem) else Problem("system", str(error))
         for line in problem.render().splitlines():
@@ -95,15 +75,14 @@ def _run(options: Options, link: Link, consent: Consent) -> int:
     if options.forgets:
         from node.features.programs.commands.forgetting import forget_project
 
-        with closing(Launch(options, link, consent, 1)) as launch, launch.fail_job_on_error():
+        with _launch(OpenJob(options, link, consent, 1)) as launch, launch.fail_job_on_error():
             return forget_project(launch)
     if options.each is None:
-        with closing(Launch(options, link, consent, 1)) as launch:
-            return run_single(launch)
+        return _run_single(OpenJob(options, link, consent, 1))
     from node.features.programs.commands import detaching, each, inputs, sweep
 
     texts = inputs.read_inputs(options.each, options.argv)
-    with closing(Launch(options, link, consent, len(texts))) as launch:
+    with _launch(OpenJob(options, link, consent, len(texts))) as launch:
         with launch.fail_job_on_error():
             job = sweep.Sweep(launch, texts)
         with closing(job):
@@ -111,3 +90,18 @@ def _run(options: Options, link: Link, consent: Consent) -> int:
                 return each.EachRunner(job).run()
             with launch.fail_job_on_error():
                 return detaching.Detacher(job).run()
+
+
+def _run_single(job: OpenJob) -> int:
+    with job.fail_on_error():
+        job.probe_early()
+        from node.features.programs.commands.single import run_single
+    with _launch(job) as launch:
+        return run_single(launch)
+
+
+def _launch(job: OpenJob) -> "closing[Launch]":
+    with job.fail_on_error():
+        from node.features.programs.commands.launch import Launch
+
+        return closing(Launch(job))
