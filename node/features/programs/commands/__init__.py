@@ -24,8 +24,8 @@ class _ExecVerb(QuickVerb, CheckedVerb):
         process_option = parser._process_opts
 
         def complete_option(arg: str, state: Any) -> None:
-            has_number = state.rargs and re.fullmatch(r"-?[\d.,]+x?", state.rargs[0])
-            is_bare = arg == "--urgent" and not has_number
+            has_value = state.rargs and re.fullmatch(r"-?[\d.,]+x?|[\s,]*", state.rargs[0])
+            is_bare = arg == "--urgent" and not has_value
             process_option(f"--urgent={USUAL_BID / NO_BID}" if is_bare else arg, state)
 
         parser._process_opts = complete_option
