@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
-from devnet.bench.exec_command import commands
-from devnet.bench.idle_command import idle
 from devnet.bench.jobs.command import jobs
-from devnet.bench.owner_command import owner
-from devnet.bench.routing_command import routing
-from devnet.bench.transfers_command import transfers
+from devnet.bench.models.routing_command import routing
+from devnet.bench.network.idle_command import idle
+from devnet.bench.network.transfers_command import transfers
+from devnet.bench.sharing.exec_command import commands
+from devnet.bench.sharing.owner_command import owner
 from devnet.bench.work.scale_command import scale
 from node.commands.common import JsonOption, hint, make_app, show
 
@@ -83,7 +83,7 @@ def consensus(
     Example:
       econode bench consensus --nodes 7 --seconds 60
     """
-    from devnet.bench.consensus import measure_consensus
+    from devnet.bench.ledger.consensus import measure_consensus
 
     _show(measure_consensus(nodes, seconds, directory, repetitions, _tell(json), short), json)
 
@@ -103,7 +103,7 @@ def failover(
     Example:
       econode bench failover --kills 10
     """
-    from devnet.bench.failover import measure_failover
+    from devnet.bench.ledger.failover import measure_failover
 
     _show(measure_failover(nodes, kills, directory, _tell(json)), json)
 
@@ -121,7 +121,7 @@ def endurance(
     Example:
       econode bench endurance --operations 20000
     """
-    from devnet.bench.endurance import measure_endurance
+    from devnet.bench.ledger.endurance import measure_endurance
 
     _show(measure_endurance(nodes, operations, directory, _tell(json)), json)
 
@@ -150,8 +150,8 @@ def floods(
     Example:
       econode bench floods --misdeed forged --misdeed together
     """
-    from devnet.bench.floods import TOGETHER, measure_floods, render
-    from devnet.bench.misdeeds import MISDEEDS
+    from devnet.bench.overload.floods import TOGETHER, measure_floods, render
+    from devnet.bench.overload.misdeeds import MISDEEDS
 
     names = (*MISDEEDS, TOGETHER)
     unknown = sorted(set(misdeed or ()) - set(names))
@@ -184,7 +184,7 @@ def year(
     Example:
       econode bench year --tasks 7300 --jump 3
     """
-    from devnet.bench.year import measure_year
+    from devnet.bench.ledger.year import measure_year
 
     _show(measure_year(tasks, days, jump, minutes, directory, _tell(json)), json)
 
@@ -203,7 +203,7 @@ def upgrade(
     Example:
       econode bench upgrade --rounds 3
     """
-    from devnet.bench.rolling import measure_rolling
+    from devnet.bench.ledger.rolling import measure_rolling
 
     _show(measure_rolling(rounds, directory, _tell(json)), json)
 
@@ -229,7 +229,7 @@ def recovery(
     Example:
       econode bench recovery --operations 2000
     """
-    from devnet.bench.recovery import measure_recovery
+    from devnet.bench.ledger.recovery import measure_recovery
 
     _show(measure_recovery(operations, outstanding, nodes, directory, _tell(json)), json)
 
@@ -250,7 +250,7 @@ def data(
     Example:
       econode bench data --authors 1000
     """
-    from devnet.bench.data import measure_data
+    from devnet.bench.ledger.data import measure_data
 
     _show(measure_data(authors, entries, _tell(json)), json)
 
@@ -275,7 +275,7 @@ def auctions(
     Example:
       econode bench auctions --repetitions 100
     """
-    from devnet.bench.auctions import measure_auctions
+    from devnet.bench.trading.auctions import measure_auctions
 
     if kind not in ("vickrey", "first_price", "multi_unit"):
         raise typer.BadParameter("KIND is vickrey, first_price or multi_unit")
@@ -300,7 +300,7 @@ def tasks(
     Example:
       econode bench tasks --repetitions 3
     """
-    from devnet.bench.tasks import measure_tasks
+    from devnet.bench.trading.tasks import measure_tasks
 
     _show(measure_tasks(nodes, count, repetitions, directory, _tell(json)), json)
 
@@ -354,7 +354,7 @@ def combinatorial(
       econode bench combinatorial --instances 3 --family arbitrary
     """
     from devnet.bench.cats.families import FAMILIES
-    from devnet.bench.combinatorial import measure_combinatorial
+    from devnet.bench.trading.combinatorial import measure_combinatorial
 
     families = tuple(family or FAMILIES)
     unknown = sorted(set(families) - set(FAMILIES))
@@ -393,7 +393,7 @@ def scripts(
     Example:
       econode bench scripts
     """
-    from devnet.bench.scripts import measure_scripts
+    from devnet.bench.trading.scripts import measure_scripts
 
     _show(measure_scripts(repetitions, _tell(json)), json)
 
@@ -413,7 +413,7 @@ def graphs(
     Example:
       econode bench graphs
     """
-    from devnet.bench.graphs import measure_graphs
+    from devnet.bench.trading.graphs import measure_graphs
 
     _show(measure_graphs(width, wait, workers, _tell(json)), json)
 
@@ -442,7 +442,7 @@ def market(
     Example:
       econode bench market --seconds 20
     """
-    from devnet.bench.market import measure_market
+    from devnet.bench.trading.market import measure_market
 
     if 0 < nodes < 4:
         raise typer.BadParameter("--nodes must be 0, or 4 or more")
@@ -466,7 +466,7 @@ def workers(
     Example:
       econode bench workers --most 2000
     """
-    from devnet.bench.workers import measure_workers
+    from devnet.bench.trading.workers import measure_workers
 
     _show(measure_workers((10, 200, most), passes, _tell(json)), json)
 
@@ -484,7 +484,7 @@ def light(
     Example:
       econode bench light --most 50
     """
-    from devnet.bench.light import measure_light
+    from devnet.bench.trading.light import measure_light
 
     _show(measure_light((10, most), tasks, directory, _tell(json)), json)
 
@@ -510,7 +510,7 @@ def committees(
     Example:
       econode bench committees --run-ms 200
     """
-    from devnet.bench.committees import measure_committees
+    from devnet.bench.ledger.committees import measure_committees
 
     _show(measure_committees(run_ms or (0, 20, 200), seconds, directory, _tell(json)), json)
 
@@ -534,7 +534,7 @@ def api(
     Example:
       econode bench api --tasks 10000
     """
-    from devnet.bench.api import measure_api
+    from devnet.bench.ledger.api import measure_api
 
     _show(measure_api(tasks, repetitions, directory, _tell(json)), json)
 
@@ -585,7 +585,7 @@ def _calls(
     Example:
       econode bench calls --calls 1000
     """
-    from devnet.bench.calls import measure_calls
+    from devnet.bench.models.calls import measure_calls
 
     _show(measure_calls(calls, prompts, real, directory, _tell(json)), json)
 
@@ -605,7 +605,7 @@ def _files(
     Example:
       econode bench files --megabytes 100
     """
-    from devnet.bench.files import measure_files
+    from devnet.bench.network.files import measure_files
 
     _show(measure_files(megabytes, mbit, directory), json)
 
@@ -623,7 +623,7 @@ def _put(
     Example:
       econode bench put --megabytes 100
     """
-    from devnet.bench.put import measure_put
+    from devnet.bench.network.put import measure_put
 
     _show(measure_put(megabytes, repetitions, directory), json)
 
@@ -645,7 +645,7 @@ def _memory(
     Example:
       econode bench memory --data questions.json
     """
-    from devnet.bench.memory import measure_memory
+    from devnet.bench.models.memory import measure_memory
 
     _show(measure_memory(data, notes, sets, directory, model), json)
 

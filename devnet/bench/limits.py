@@ -16,7 +16,7 @@ from typing import Any
 
 import trio
 
-from devnet.bench.links import measure_links
+from devnet.bench.network.links import measure_links
 from devnet.bench.report import Recorder, Report
 from identity import cbor, envelope, schema
 from identity.envelope import Context

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import trio
 
-from devnet.bench import consensus
 from devnet.bench.compare import add_ratios, take_turns
-from devnet.bench.group import open_group
+from devnet.bench.ledger import consensus
+from devnet.bench.ledger.group import open_group
 from devnet.bench.report import Recorder, Report, Setting
 from devnet.bench.work.compare import add_work, choose_systems
 from devnet.bench.work.functions import add_functions
@@ -73,7 +73,7 @@ async def _measure_own(nodes: int, seconds: float, directory: Path | None) -> Re
 
 
 def _measure_raft(nodes: int, seconds: float, directory: Path | None) -> Report:
-    from devnet.bench import raft
+    from devnet.bench.ledger import raft
 
     recorder = Recorder("", {})
     for phase, outstanding in PHASES.items():

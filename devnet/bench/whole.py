@@ -11,8 +11,8 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
-from devnet.bench.auctions import read_cpu_ms
 from devnet.bench.report import Recorder, Report
+from devnet.bench.trading.auctions import read_cpu_ms
 from node.home.folder import Home
 from node.machine.installation import make_command
 from node.problem import Problem

@@ -7,34 +7,39 @@ import math
 import pytest
 
 from devnet.bench.actors.calls import measure_actors
-from devnet.bench.calls import measure_calls
 from devnet.bench.cli import app
-from devnet.bench.committees import measure_committees
-from devnet.bench.consensus import PHASES, compute_signature_ceiling, evaluate, measure_consensus
-from devnet.bench.crowd import assign, make_account_key
-from devnet.bench.data import measure_data
-from devnet.bench.endurance import compute_slope, measure_endurance
-from devnet.bench.failover import evaluate as evaluate_failover
-from devnet.bench.failover import measure_failover
-from devnet.bench.floods import Measured
-from devnet.bench.floods import evaluate as evaluate_flood
-from devnet.bench.graphs import count_turns, measure_graphs
-from devnet.bench.honest import JOIN_SECONDS_MAX
-from devnet.bench.idle import measure_idle
-from devnet.bench.light import measure_light
+from devnet.bench.ledger.committees import measure_committees
+from devnet.bench.ledger.consensus import (
+    PHASES,
+    compute_signature_ceiling,
+    evaluate,
+    measure_consensus,
+)
+from devnet.bench.ledger.data import measure_data
+from devnet.bench.ledger.endurance import compute_slope, measure_endurance
+from devnet.bench.ledger.failover import evaluate as evaluate_failover
+from devnet.bench.ledger.failover import measure_failover
+from devnet.bench.ledger.member_protocol import Event, Reading
+from devnet.bench.ledger.rolling import TASKS, find_gap, measure_rolling
+from devnet.bench.ledger.year import compare_thirds, measure_year
 from devnet.bench.limits import measure_limits
-from devnet.bench.market import measure_market
-from devnet.bench.member_protocol import Event, Reading
-from devnet.bench.misdeeds import MISDEEDS
-from devnet.bench.model_servers import GGUF_VARIABLE, choose_model_command
-from devnet.bench.put import measure_put
+from devnet.bench.models.calls import measure_calls
+from devnet.bench.models.model_servers import GGUF_VARIABLE, choose_model_command
+from devnet.bench.network.idle import measure_idle
+from devnet.bench.network.put import measure_put
+from devnet.bench.overload.crowd import assign, make_account_key
+from devnet.bench.overload.floods import Measured
+from devnet.bench.overload.floods import evaluate as evaluate_flood
+from devnet.bench.overload.honest import JOIN_SECONDS_MAX
+from devnet.bench.overload.misdeeds import MISDEEDS
 from devnet.bench.report import Recorder, Report, render
-from devnet.bench.rolling import TASKS, find_gap, measure_rolling
-from devnet.bench.scripts import measure_scripts
 from devnet.bench.simulator import measure_simulator
-from devnet.bench.tasks import measure_tasks
-from devnet.bench.workers import measure_workers
-from devnet.bench.year import compare_thirds, measure_year
+from devnet.bench.trading.graphs import count_turns, measure_graphs
+from devnet.bench.trading.light import measure_light
+from devnet.bench.trading.market import measure_market
+from devnet.bench.trading.scripts import measure_scripts
+from devnet.bench.trading.tasks import measure_tasks
+from devnet.bench.trading.workers import measure_workers
 from node.problem import Problem
 from protocols.genesis import Parameters
 from tests.system import namespaces

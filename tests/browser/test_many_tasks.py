@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from devnet.bench.api_home import make_home
+from devnet.bench.ledger.api_home import make_home
 from devnet.processes import run_homes
 from node.client.client import connect
 from tests.browser.conftest import DESK

@@ -2,7 +2,7 @@
 
 import pytest
 
-from devnet.bench.floods import GROWTH_MIB_MAX, measure_floods
+from devnet.bench.overload.floods import GROWTH_MIB_MAX, measure_floods
 
 SECONDS = (5.0, 30.0)
 """On a busy machine a short flood may end before any peer has sent enough to be banned."""

@@ -16,7 +16,7 @@ import pytest
 import trio
 
 from crdt.log import HEAD_KIND, Head
-from devnet.bench.misdeeds import make_garbage
+from devnet.bench.overload.misdeeds import make_garbage
 from identity import envelope, keys, schema
 from identity.envelope import Context
 from identity.keys import PrivateKey, compute_peer_id, parse_peer_id

@@ -2,7 +2,7 @@
 
 import pytest
 
-from devnet.bench.recovery import WAYS, measure_recovery
+from devnet.bench.ledger.recovery import WAYS, measure_recovery
 from protocols.genesis import Parameters
 from protocols.messages import BATCHES_MAX
 from tests.system.network import Network, RealNode, wait_reached, wait_until

@@ -20,10 +20,10 @@ from statistics import median
 
 import econode
 from devnet.bench.actors import others, programs
-from devnet.bench.auctions import open_village, read_cpu_ms, wait_connected
 from devnet.bench.limits import measure_syncs
-from devnet.bench.links import measure_links
+from devnet.bench.network.links import measure_links
 from devnet.bench.report import Recorder, Report
+from devnet.bench.trading.auctions import open_village, read_cpu_ms, wait_connected
 from econode.actor import ActorRef
 from node.client.client import NodeClient
 from node.features.actors.schemas import ActorOrder

@@ -13,11 +13,17 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
-from devnet.bench.calls import await_totals, sum_tabs
 from devnet.bench.jobs.batch import NAMES, SELLERS, Progress
 from devnet.bench.jobs.lab import Lab, open_lab
 from devnet.bench.jobs.result import Part
-from devnet.bench.model_servers import MODEL, Endpoint, choose_model_command, open_model, sell_model
+from devnet.bench.models.calls import await_totals, sum_tabs
+from devnet.bench.models.model_servers import (
+    MODEL,
+    Endpoint,
+    choose_model_command,
+    open_model,
+    sell_model,
+)
 from node.problem import Problem
 
 _QUESTIONS = (

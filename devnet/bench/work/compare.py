@@ -14,10 +14,10 @@ from pathlib import Path
 
 import econode
 from devnet.bench.actors.calls import ISOLATED, find_ray_obstacle
-from devnet.bench.auctions import open_village, wait_connected
 from devnet.bench.compare import take_turns
 from devnet.bench.report import Recorder, Report
-from devnet.bench.tasks import run_batches, wait_offered
+from devnet.bench.trading.auctions import open_village, wait_connected
+from devnet.bench.trading.tasks import run_batches, wait_offered
 from devnet.bench.work import others
 from econode.node import Node
 from econode.work import Terms

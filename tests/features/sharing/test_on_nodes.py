@@ -12,7 +12,7 @@ import pytest
 
 import econode
 from devnet.bench.jobs.lab import Lab
-from devnet.bench.owner import list_function_processes
+from devnet.bench.sharing.owner import list_function_processes
 from node.features.sharing.blocking import FILE
 from node.home.config_file import load_config
 from node.problem import Problem

@@ -1,0 +1,1 @@
+"""Benchmarks of committees, of their ledger, and of reading it."""

@@ -1,0 +1,1 @@
+"""Benchmarks of direct calls, shared models and shared memory."""

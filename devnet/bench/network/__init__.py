@@ -1,0 +1,1 @@
+"""Benchmarks of connections, of idle traffic, and of moving large data."""

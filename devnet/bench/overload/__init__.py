@@ -1,0 +1,1 @@
+"""`econode bench floods`: honest users beside misbehaving peers."""

@@ -1,0 +1,1 @@
+"""Benchmarks of a shared machine: `econode exec`, and the cost to its owner."""

@@ -1,0 +1,1 @@
+"""Benchmarks of auctions and tasks."""
