@@ -36,6 +36,7 @@ ALLOWED = {
     "Node.js is not installed": "only the verifier and the peer in JavaScript need it",
     "the history of this checkout lacks": "a shallow clone has no earlier release to run",
     "npm ": "the packages of those two come from a registry, which may be out of reach",
+    "JupyterLab cannot be installed": "it comes from an index, which may be out of reach",
 }
 """The start of each reason for which CI may skip a test, with the explanation."""
 NOT_IN_WORKFLOWS = {
