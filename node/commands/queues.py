@@ -94,9 +94,10 @@ def _list_cells(job: QueuedJob) -> tuple[str, ...]:
 
 
 def _describe_state(job: QueuedJob) -> str:
+    state = f"{job.state}, urgent" if job.urgent and job.waiting else job.state
     if job.started + job.waiting > 1:
-        return f"{job.state} ({job.started:,} started, {job.waiting:,} waiting)"
-    return job.state
+        return f"{state} ({job.started:,} started, {job.waiting:,} waiting)"
+    return state
 
 
 def _format_age(age_ms: int) -> str:

@@ -87,6 +87,7 @@ class QueueEntry(msgspec.Struct, frozen=True, kw_only=True):
     memory_bytes: _Count
     gpus: _Count
     tally: Tally
+    is_urgent: bool = False
 
 
 class PricePoint(msgspec.Struct, frozen=True, array_like=True):

@@ -200,6 +200,7 @@ def _describe_job(entries: list[QueueEntry], names: dict[str, str]) -> QueuedJob
         borrows=entry.borrows,
         memory_bytes=entry.memory_bytes,
         gpus=entry.gpus,
+        urgent=entry.is_urgent,
         waiting=sum(each.tally.waiting for each in entries),
         started=sum(each.tally.started for each in entries),
     )

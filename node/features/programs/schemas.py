@@ -99,6 +99,7 @@ class QueuedJob(Answer, frozen=True):
     gpus: int
     waiting: int
     started: int
+    urgent: bool = False
 
 
 class MachineQueue(Answer, frozen=True):

@@ -15,7 +15,7 @@ from node.replication.peer_logs import LogClosed
 from node.services.direct_scores import DirectScores
 
 PAUSE_SECONDS, URGENT_PAUSE_SECONDS = 3_600.0, 300.0
-"""The least time between two summaries, and the least before one that reports wrong work."""
+"""The least time between two summaries, and the least before one that reports bad work."""
 _SHUTDOWN_TIMEOUT_SECONDS = 0.5
 _UNPUBLISHED = "this node's ratings of sellers are not published"
 
@@ -45,6 +45,7 @@ class Ratings(Rater):
             self._scores.add(WorkTally(seller, read_clock_ms(), delivered=1, paid=price))
         else:
             self._scores.add(WorkTally(seller, read_clock_ms(), failed=1))
+            self._urgent.set()
         self._changed.set()
 
     async def run(self) -> None:

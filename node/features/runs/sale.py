@@ -336,5 +336,6 @@ class Sale:
             borrows=record.borrows,
             memory_bytes=memory_bytes,
             gpus=gpus,
+            is_urgent=record.bid > NO_BID,
             tally=self.tally(),
         )

@@ -166,6 +166,8 @@ class Reporter:
             return f"{line} To overwrite your version of one: {command} PATH"
         if len(places) > _PLACES_SUGGESTED:
             places = [b""]
+        if sources:  # accepting a folder leaves these alone
+            line += f" To overwrite your version of one: {command} PATH."
         return f"{line} To take the results: {command} {' '.join(map(self._names.quote, places))}"
 
 

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from econode.machine.machine_size import count_cores
 from econode.pool.termination import start_thread
+from node.commands.common import shorten
 from node.features.jobs.routes import SHOW
 from node.features.programs.commands import returning, transfer
 from node.features.programs.commands.forwarding import Forwarder
@@ -292,7 +293,14 @@ def _attend_terminal(
     start_thread(follow_remarks)
     with suppress(Problem):  # the run has ended, and its outcome says why
         stream = RemoteStream(command.polled_seller, Open(command.run, MAIN_TERMINAL))
-        TerminalSession(stream, command.seller.link.display).run()
+        link = command.seller.link
+        try:
+            TerminalSession(stream, link.display).run()
+        except KeyboardInterrupt:  # the line may be down, so nothing waits for the files
+            with suppress(OSError):
+                fetch = f"econode job fetch {shorten(link.job)}"
+                link.display.print_status(f"that ends the command; to get its files: {fetch}")
+            raise
     return outcome.result()
 
 
