@@ -17,7 +17,7 @@ from tests.containers.conftest import _require_bubblewrap  # noqa: F401
 from tests.features.programs.test_on_nodes import User
 from tests.waiting import wait_until
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.timeout(1800)]  # it downloads JupyterLab
 
 WAIT_S = 180
 JUPYTER = (
