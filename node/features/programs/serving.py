@@ -176,7 +176,7 @@ class CommandServer:
                 return Refusal("it serves other buyers only")
             await self._channel.wait_for_send_capacity(buyer)
             prices = self._node.services[Pricing].list_prices() if request.wants_prices else ()
-            return replace(self._sales.list_queue(buyer, request.is_own_only), prices=prices)
+            return replace(self._sales.list_queue(buyer, request.is_own_only, job), prices=prices)
         with trio.move_on_after(_ARRIVAL_SECONDS):
             while (sale := self._sales.find(buyer, request.sale)) is None:
                 await self._sales.arrival.wait()

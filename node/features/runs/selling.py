@@ -31,6 +31,7 @@ DRAIN_SECONDS = 10.0
 DRAINING = "its owner is about to stop the node"
 _STOP_GRACE_SECONDS = 3.0
 _STOP_SECONDS_MAX = 5.0
+_NO_JOB = bytes(32)
 _SHOWN_JOB_BYTES = 6
 _SAVE_USE_SECONDS = 60.0
 
@@ -259,21 +260,26 @@ class Sales:
             return ""
         return sale.explain_wait(run) or run.phase
 
-    def list_queue(self, viewer: bytes | None, is_own_only: bool = False) -> QueueListing:
-        """The queue as a buyer may see it. The viewer None is the machine's owner."""
+    def list_queue(
+        self, viewer: bytes | None, is_own_only: bool = False, job: bytes = _NO_JOB
+    ) -> QueueListing:
+        """The queue as a buyer may see it. The viewer None is the machine's owner.
+
+        A request in the name of a `job` may come from any token, so it sees only that job's line.
+        """
         # A list that is cut short must keep the started ones: `down --drain` waits for those.
         unfinished = sorted(self.list_unfinished(), key=lambda sale: not sale.tally().started)
         sales = [sale for sale in unfinished if sale.call.buyer == viewer]
         if not is_own_only:
             sales += [sale for sale in unfinished if sale.call.buyer != viewer]
-        entries = tuple(_redact(sale.describe(), viewer) for sale in sales[:ENTRIES_MAX])
+        entries = tuple(_redact(sale.describe(), viewer, job) for sale in sales[:ENTRIES_MAX])
         executor = self._node.executor
         cores = self.count_cores()
         free_cores = min(cores - executor.count_busy(), executor.admission.queue.count_free()[1])
         return QueueListing(cores, max(0, free_cores), entries, len(sales) - len(entries))
 
 
-def _redact(entry: QueueEntry, viewer: bytes | None) -> QueueEntry:
-    if viewer in (None, entry.buyer):
+def _redact(entry: QueueEntry, viewer: bytes | None, job: bytes) -> QueueEntry:
+    if viewer in (None, entry.buyer) and job in (_NO_JOB, entry.job):
         return entry
     return replace(entry, job=entry.job[:_SHOWN_JOB_BYTES], command="")

@@ -168,7 +168,8 @@ async def test_ten_thousand_wait_through_a_crash_and_more_are_refused(lab, autoj
     await pass_time(2)
     (entry,) = lab.sales.list_queue(b"other").entries
     assert (entry.tally.waiting, entry.tally.started) == (WAITING_MAX - CORES, CORES)
-    assert entry.command == ""
+    own, by_token = (lab.sales.list_queue(entry.buyer, job=x).entries[0] for x in (JOB, b"other"))
+    assert (entry.command, own.command, by_token.command) == ("", "work", "")
 
 
 async def test_frozen_runs_go_on_before_further_ones_start(lab, autojump_clock):

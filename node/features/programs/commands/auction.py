@@ -38,6 +38,8 @@ class Auction:
         self._known_sellers = known_sellers
         self._demand = Demand()
         self.project_bytes = 0
+        self.holder = ""
+        """The seller of the newest held results. Only a run there continues from them."""
         self.bids: list[CommandBid] = []
         """The latest result of `list_bids`."""
         self._prefetched: Future[list[CommandBid]] | None = Future()
@@ -55,8 +57,11 @@ class Auction:
         prefetched = self._prefetched
         self._prefetched = None
         bids = prefetched.result() if prefetched else self._ask_bids()
-        self.bids = sorted(bids, key=lambda bid: (not self._is_allowed(bid), self._score(bid)))
+        self.bids = sorted(bids, key=self._rank)
         return self.bids
+
+    def _rank(self, bid: CommandBid) -> tuple[float, ...]:
+        return bid.peer != self.holder, not self._is_allowed(bid), *self._score(bid)
 
     def _fetch(self, seller: str | None) -> list[CommandBid]:
         options = self._options
@@ -121,14 +126,10 @@ class Auction:
         bids = self.list_bids()
         latest = next((x for x in bids if x.peer == winner.peer and not x.obstacle), winner)
         current = self._make_offer(winner)._replace(wait_s=max(latest.wait_s, waited_s), upload_s=0)
-        has_consent = (
-            {bid.peer for bid in bids} if self._options.is_confirmed else self._known_sellers
-        )
         return [
             bid
             for bid in bids
             if bid.peer != winner.peer
-            and bid.peer in has_consent
             and self._could_run(bid)
             and award.is_worth_moving(current, self._make_offer(bid), self._demand)
         ]
@@ -142,7 +143,9 @@ class Auction:
         rival = min(rivals, key=self._score)
         if self._score(rival) < self._score(winner):
             name = format_peer_name(rival.peer, rival.name)
-            return f"it has had this project, though {name} bids better (--on sends it there)"
+            is_holder = winner.peer == self.holder
+            cause = "it continues from held results" if is_holder else "it has had this project"
+            return f"{cause}, though {name} bids better (--on sends it there)"
         if self._score(rival)[1] == self._score(winner)[1] and winner.idle_cores > rival.idle_cores:
             return "it has more idle cores"
         return award.explain_win(self._make_offer(winner), self._make_offer(rival), self._demand)

@@ -83,7 +83,7 @@ class Launch:
         self._targets: dict[str, Target] = {}
         self._only_seller: str | None = None
         self._rates: dict[str, int] = {}
-        self.auction.project_bytes = self._read_project_bytes()
+        self._inform_auction()
         self._packer = EnvironmentPacker(self.options, self.display)
         self._environments: dict[str, Environment] = {}
         self.terms: dict[str, Done] = {}
@@ -100,11 +100,15 @@ class Launch:
         """The bids of the sellers that `--on` allows, the best first."""
         return self.auction.list_bids()
 
-    def _read_project_bytes(self) -> int:
-        """The project's size at its last run. A scan has to wait for the choice of a seller."""
+    def _inform_auction(self) -> None:
+        """Use what earlier runs have left. A scan has to wait for the choice of a seller."""
         roots = (root for root in self.consent.list_roots() if locate_history(root).exists())
-        sizes = (self._open_project(os.fsencode(root)).history.get(_SIZE_TOPIC) for root in roots)
-        return max((int(size) for size in sizes if size), default=0)
+        projects = [self._open_project(os.fsencode(root)) for root in roots]
+        sizes = (project.history.get(_SIZE_TOPIC) for project in projects)
+        self.auction.project_bytes = max((int(size) for size in sizes if size), default=0)
+        held = [x for project in projects for x in HeldResults(project).list_all() if x.counts]
+        if held:
+            self.auction.holder = max(held, key=lambda record: record.held_ns).seller
 
     def make_seller(self, bid: CommandBid) -> Seller:
         return Seller(self.link, bid.peer, format_peer_name(bid.peer, bid.name))
@@ -283,7 +287,7 @@ class Launch:
                     " and drops what the command writes outside the project"
                 )
 
-    def may_join(self, peer: str) -> bool:
+    def may_join(self, peer: str, is_confirmed: bool = False) -> bool:
         """Whether the user has agreed earlier that this seller gets all of the shipment."""
         shipment = self.shipment
         if peer in self._environments:
@@ -291,6 +295,7 @@ class Launch:
         if shipment.baseline.overlay:  # these are the held results of another seller
             return False
         is_known = shipment.project.history.get("sellers", peer.encode()) is not None
+        is_known = is_known or is_confirmed
         return is_known and shipment.scope.extras <= self.consent.find_scope([peer]).extras
 
     def admit(self, bid: CommandBid) -> None:

@@ -135,7 +135,7 @@ class PartnerRuns:
         if self._local.shares_real_folder:
             self._display.print_status_once("its runs get only the files that --dry-run lists")
         self._sweep.announce_hidden_inputs()
-        self._workers.start(bid.peer, partial(self._open_partner, bid))
+        self._workers.start(bid.peer, partial(self._open_partner, bid, is_late=True))
 
     def _add_workers(self, partner: _Partner, bid: CommandBid) -> None:
         def work() -> None:
@@ -166,7 +166,7 @@ class PartnerRuns:
 
     # --- running ----------------------------------------------------------------------------------
 
-    def _open_partner(self, bid: CommandBid) -> None:
+    def _open_partner(self, bid: CommandBid, is_late: bool = False) -> None:
         seller = self._launch.make_seller(bid)
         self._launch.announce_limits(seller)
         common = dict(self._sweep.division.common)
@@ -182,6 +182,10 @@ class PartnerRuns:
                     seller, common.values(), self._local.open_chunks, self._display
                 )
             except FileChanged as changed:
+                if is_late:  # the earlier runs had that file
+                    cause = f"{os.fsdecode(changed.path)} has changed since the start"
+                    self._display.print_status_once(f"{seller.name} gets no inputs: {cause}")
+                    return
                 del common[changed.path]  # a run on this machine writes it, so it is an output
                 message = f"{os.fsdecode(changed.path)} is being written here, so partners lack it"
                 self._display.print_status_once(message)

@@ -138,11 +138,12 @@ class RemoteCommand:
         if recipe is None:
             recipe = seller.ask(Collect(self.run), Collected).changes
         changes = transfer.download_manifest(seller, recipe, self._enclosed)
+        if outcome is not None:  # first, since repeating a delivery would append its lines again
+            self._fetch_leftovers(outcome.leftovers, delivery, display)
         delivery.deliver(
             changes, partial(transfer.download, seller, display, enclosed=self._enclosed)
         )
         if outcome is not None:
-            self._fetch_leftovers(outcome.leftovers, delivery, display)
             delivery.close()
             self.release()
         self._enclosed = {}

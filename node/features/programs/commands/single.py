@@ -95,9 +95,9 @@ def _wait_or_withdraw(launch: Launch, bid: CommandBid, command: RemoteCommand) -
         launch.display.print_status_once(f"{command.seller.name}: {progress.phase}")
         time.sleep(_BID_SECONDS)
         try:
-            better = _choose_bid(
-                launch, launch.auction.list_better(bid, time.monotonic() - began_s)
-            )
+            rivals = launch.auction.list_better(bid, time.monotonic() - began_s)
+            allowed = [x for x in rivals if launch.may_join(x.peer, launch.options.is_confirmed)]
+            better = _choose_bid(launch, allowed)
         except Problem:  # nobody is better, or the own node restarts
             continue
         if command.seller.ask(Withdraw((command.run,)), Withdrawn).runs:

@@ -60,7 +60,7 @@ def _poll(
 
 def show_logs(link: Link, job: JobShown, waits: bool) -> int:
     """Print each input's output whole; unless it `waits`, also that so far of running inputs."""
-    printed = set[int]()
+    printed = set[bytes]()  # by run, since an input that moves gets a new one
     while True:
         is_last = not waits or job.state != "running"
         is_whole = True
@@ -77,13 +77,13 @@ def show_logs(link: Link, job: JobShown, waits: bool) -> int:
         job = await_end(link, job, or_progress=True)
 
 
-def _print_logs(link: Link, part: SweepPart, printed: set[int], is_last: bool) -> None:
+def _print_logs(link: Link, part: SweepPart, printed: set[bytes], is_last: bool) -> None:
     seller = _make_seller(link, part).with_timeout(CONNECT_TIMEOUT_SECONDS)
-    skipped = set(printed)
+    skipped = {x for x, run in zip(part.inputs, part.runs, strict=True) if run in printed}
     if not is_last:
-        polls = _poll(seller, part, printed, OFFSET_PAST_LOG_END)
+        polls = _poll(seller, part, set(skipped), OFFSET_PAST_LOG_END)
         skipped.update(index for index, _, progress in polls if progress.outcome is None)
-    for index, command, progress in _poll(seller, part, skipped, 0):
+    for _, command, progress in _poll(seller, part, skipped, 0):
         if not progress.is_known:
             link.display.print_status_once(f"{seller.name} no longer has the logs of some inputs")
         elif progress.outcome is not None:
@@ -91,7 +91,7 @@ def _print_logs(link: Link, part: SweepPart, printed: set[int], is_last: bool) -
                 link.display.write(stream, data)
         elif progress.log:
             command.follow(link.display.write, lambda _: None, waits=False)
-        printed.add(index)
+        printed.add(command.run)
 
 
 class SweepFetch:
@@ -121,7 +121,8 @@ class SweepFetch:
             if not self._baseline.is_delivered:
                 self._fetch_all()
             left = len(self._notes.inputs) - len(self._failures)
-            if not left or self._job.state != "running":
+            has_all = not (self._job.state == "running" or self.problems)
+            if not left or has_all or self._job.state == "cancelled":
                 self._resume_log.note_fetched(self._job.id)
             if not (left or self._baseline.is_delivered):
                 receipt = SweepReceipt(sum(not text for text in self._failures.values()))
