@@ -13,13 +13,14 @@ from node.commands.reading import read_id
 from node.features.jobs.commands import JobArgument, OptionalJobArgument
 from node.features.jobs.commands import app as job_app
 from node.features.programs.commands.queue import show_queue
-from protocols.runs.urgency import BID_MAX, NO_BID, RESERVE, USUAL_BID
 
 
 class _ExecVerb(QuickVerb, CheckedVerb):
     """Lets --urgent stand without a value, which typer cannot express."""
 
     def make_parser(self, ctx: Any) -> Any:
+        from protocols.runs.urgency import NO_BID, USUAL_BID
+
         parser = super().make_parser(ctx)
         process_option = parser._process_opts
 
@@ -34,6 +35,8 @@ class _ExecVerb(QuickVerb, CheckedVerb):
 
 def _read_bid(text: str) -> int:
     """The percentage that the value of --urgent stands for."""
+    from protocols.runs.urgency import BID_MAX, NO_BID, RESERVE
+
     with suppress(ValueError):
         bid = NO_BID * float(text.removesuffix("x"))
         if RESERVE <= bid <= BID_MAX:
@@ -197,7 +200,7 @@ def _exec(
         may_retry=retry,
         has_terminal=tty,
         ports=options.parse_ports(ports or []),
-        bid=urgent or NO_BID,
+        bid=urgent or options.Options.bid,
         budget=budget,
         paths=options.list_paths(root, include or [], outputs or []),
         has_fresh_cache=fresh_cache,
