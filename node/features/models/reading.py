@@ -111,18 +111,27 @@ class Reader:
         with trio.CancelScope() as reading:
             async for chunk in response.aiter_raw():
                 buffer += chunk
-                if b"\n" in chunk and not reading.cancel_called:
+                if b"\n" in chunk and not (reading.cancel_called or self._is_whole(buffer)):
                     *lines, buffer = buffer.split(b"\n")
                     await self._handle_events(lines)
                 if len(buffer) > BODY_BYTES_MAX or self._failure or self._is_cut:
                     reading.cancel()
         if self._failure is not None:
             return
+        if self._is_whole(buffer):
+            self._is_stream = False
+            await self.forward_whole(bytes(buffer))
+            return
         if self._is_cut:
             await self._send_truncation_events()
         self._is_done |= self._finished_choices >= self._meter.request.count_choices()
         if self._joiner is not None and self._is_done and self._finished_choices:
             await self._work.emit(msgspec.json.encode(self._joiner.finish()) + b"\n")
+
+    def _is_whole(self, unread: bytearray) -> bool:
+        """Whether a server that cannot stream has ignored this node's own request for a stream."""
+        is_first = self._joiner is not None and not self._last_fields
+        return is_first and unread[:64].lstrip().startswith(b"{")
 
     async def _handle_events(self, lines: list[bytearray]) -> None:
         ready = []

@@ -7,7 +7,7 @@ import pytest
 from identity.errors import InvalidBytes
 from node.features.calls.wares import CallFailed
 from protocols.calls.metering import TokenMeter, join_request
-from tests.features.models.upstream import Upstream, make_meter
+from tests.features.models.upstream import Upstream, make_meter, make_whole
 
 TEXT = b'data: {"choices":[{"delta":{"content":"word"}}]}\n\n'
 STOP = b'data: {"choices":[{"delta":{},"finish_reason":"stop"}]}\n\n'
@@ -29,6 +29,15 @@ async def test_asking_for_choices_that_the_server_ignores_makes_no_answer_free(f
 async def test_a_stream_that_breaks_off_is_no_answer(answer):
     with pytest.raises(CallFailed, match="did not finish"):
         await ask(make_meter(stream=True, n=2), answer)
+
+
+@pytest.mark.parametrize("separator", [b", ", b",\n"])
+async def test_a_server_that_cannot_stream_may_answer_whole(separator):
+    usage = {"prompt_tokens": 1, "completion_tokens": 2}
+    server = Upstream(make_whole("hello there", usage).replace(b", ", separator))
+    (answer,), work = await server.ask(make_meter(ignore_eos=True))
+    assert server.seen["stream"]
+    assert (answer["choices"][0]["message"]["content"], work.units) == ("hello there", (1, 2))
 
 
 async def test_a_request_of_any_depth_is_answered_or_rejected():
