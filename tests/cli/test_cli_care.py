@@ -119,6 +119,7 @@ def test_check_and_show_what_was_changed(founder: Person) -> None:
     changed = [
         "network.listen",
         "agent.price_per_run_second",
+        "limits.command_wall_s",
         "storage.file_retention_hours",
         "storage.blob_retention_hours",
         "ledger.retention_hours",

@@ -73,6 +73,7 @@ async def test_a_listing_hides_others_commands_and_omits_started_ones_last(tmp_p
         return [entry.command for entry in selling.Sales.list_queue(sales, viewer).entries]
 
     sales = SimpleNamespace(
+        count_cores=lambda: 1,
         list_unfinished=lambda: [make_sale(b"ann", 0), make_sale(b"bob", 1)],
         _node=SimpleNamespace(executor=Executor([], Limits(), 1, tmp_path)),
     )

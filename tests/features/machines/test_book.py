@@ -11,6 +11,7 @@ from node.features.machines.file import Terms, end_joining
 from node.features.machines.joining import Joining
 from node.home.folder import Home
 from node.problem import Problem
+from node.service_set import ServiceSet
 from protocols.machines.messages import MachinesRecords
 from protocols.machines.roster import Roster
 from tests.features.machines.test_roster import GROUP, KEYS, add, remove
@@ -25,6 +26,7 @@ def book(tmp_path):
     node = SimpleNamespace(
         key=KEYS["b"],
         home=Home(tmp_path),
+        services=ServiceSet(),
         transport=SimpleNamespace(list_connected=dict, open_side=lambda *_: None),
         main=SimpleNamespace(committee=SimpleNamespace(is_member=lambda _: False)),
     )

@@ -5,10 +5,10 @@ from types import SimpleNamespace
 from crdt import log
 from crdt.directory import Directory
 from crdt.items import encode_item
-from node.features.calls.buyer import Buyer
 from node.features.calls.market import QuoteCollector
 from node.features.ratings.service import PAUSE_SECONDS, URGENT_PAUSE_SECONDS, Ratings
 from node.home.config import Config
+from node.service_set import ServiceSet
 from node.services.direct_scores import DirectScores
 from tests.features.calls.world import pass_time
 
@@ -27,9 +27,10 @@ class Logs:
 
 async def test_summaries_are_rare_and_outlast_a_restart(nursery, autojump_clock):
     node = SimpleNamespace(key=SimpleNamespace(public=ME), logs=Logs(), config=Config())
+    node.services = ServiceSet()
     scout = QuoteCollector(node, None, None)
-    node.services = {DirectScores: DirectScores(node), Buyer: SimpleNamespace(scout=scout)}
-    ratings = Ratings(node)
+    node.services.share(DirectScores(node))
+    ratings = node.services.share(Ratings(node))
     nursery.start_soon(ratings.run)
     for _ in range(101):
         scout.note_outcome(SELLER, True, 2)
