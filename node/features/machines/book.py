@@ -43,6 +43,7 @@ class MachineBook:
         self._me = node.key.public
         self.stored = MachinesFile()
         self.roster: Roster | None = None
+        self._listeners = node.services.list_of(RosterListener)
         self._load_error: Problem | None = None
         self._written = self.stored
         self._rivals: dict[bytes, Roster] = {}
@@ -62,7 +63,7 @@ class MachineBook:
         self._announce_change()
 
     def _announce_change(self) -> None:
-        for listener in self._node.services.list_of(RosterListener):
+        for listener in self._listeners:
             listener.follow_roster()
 
     def list_alarms(self) -> list[str]:
