@@ -77,7 +77,7 @@ CASES: tuple[tuple[msgspec.Struct, list[tuple[str, Any]]], ...] = (
 )
 """A valid message of each type, and values that its fields must not have."""
 _SINGLE_SEGMENT = b"\xa0"
-"""A frame's descriptor: a size of four bytes follows, and there is no checksum."""
+"""The header byte of a Zstandard frame that has a size of four bytes, and no checksum."""
 
 
 def make_files() -> Iterator[VectorFile]:

@@ -36,7 +36,7 @@ def explain_old_node() -> Problem:
 
 
 def cancel_guest(client: NodeClient, prefix: str) -> MachineQueue | None:
-    """Cancel a guest's job on this machine. None if there is no such job, or no queue."""
+    """Cancel a guest's job on this machine. None if the job is unknown, or the node too old."""
     try:
         return client.call(routes.CANCEL_GUEST, prefix=prefix)
     except Problem as problem:

@@ -20,6 +20,7 @@ from protocols.runs.messages import (
     Inspection,
     ListQueue,
     QueueListing,
+    RunId,
     Tally,
     Usage,
     Withdraw,
@@ -57,7 +58,6 @@ LOG_HEAD = struct.Struct(">BI")
 
 _Count = Annotated[int, msgspec.Meta(ge=0, le=1 << 62)]
 _Text = Annotated[str, msgspec.Meta(max_length=2_000)]
-_RunId = Annotated[bytes, msgspec.Meta(min_length=16, max_length=16)]
 _TerminalDimension = Annotated[int, msgspec.Meta(ge=0, le=10_000)]
 _Name = Annotated[bytes, msgspec.Meta(max_length=1_000)]
 _Names = Annotated[tuple[_Name, ...], msgspec.Meta(max_length=LEFTOVER_NAMES_MAX)]
@@ -185,7 +185,7 @@ class Poll(msgspec.Struct, frozen=True, tag="poll"):
     """Asks for a run's log from `offset` on, or for its end if that is None. If the buyer gives the
     `phase` that it knows, the response waits some seconds for news."""
 
-    run: _RunId
+    run: RunId
     offset: _Count | None
     phase: _Text | None = None
     wants_chunks: bool = False
@@ -209,7 +209,7 @@ class Progress(msgspec.Struct, frozen=True, tag="progress"):
 class Input(msgspec.Struct, frozen=True, tag="input"):
     """Standard input from `offset` on. Unless it `is_spooled`, the command's reading paces it."""
 
-    run: _RunId
+    run: RunId
     offset: _Count
     data: bytes
     is_last: bool
@@ -219,13 +219,13 @@ class Input(msgspec.Struct, frozen=True, tag="input"):
 class Interrupt(msgspec.Struct, frozen=True, tag="interrupt"):
     """Ctrl-C. Only a run's first counts."""
 
-    run: _RunId
+    run: RunId
 
 
 class Collect(msgspec.Struct, frozen=True, tag="collect"):
     """Asks for a run's changes so far."""
 
-    run: _RunId
+    run: RunId
 
 
 class Collected(msgspec.Struct, frozen=True, tag="collected"):
@@ -235,7 +235,7 @@ class Collected(msgspec.Struct, frozen=True, tag="collected"):
 class Fetched(msgspec.Struct, frozen=True, tag="fetched"):
     """The buyer has a run's final files, so the seller may delete them when it needs the space."""
 
-    run: _RunId
+    run: RunId
 
 
 class Forget(msgspec.Struct, frozen=True, tag="forget"):

@@ -38,7 +38,7 @@ from protocols.programs.messages import WARE
 UNPAID_RUN_MS_MAX = 3 * 86_400_000
 """Without a budget, a run may go on for this long after its last payment: a long weekend."""
 UNPAID_COMMAND_MS_MAX = 8 * 86_400_000
-"""The same for a detached command: the life of a tab."""
+"""The run time of a detached command after its last payment: a tab's term and grace period."""
 REATTACH_TIMEOUT_SECONDS = 60.0
 """How long a run waits for its program after this node's restart."""
 STREAM_WAIT_SECONDS = 150.0

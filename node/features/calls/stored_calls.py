@@ -19,7 +19,7 @@ from protocols.runs.states import RunState
 
 
 class CallTerms(msgspec.Struct, frozen=True):
-    """What a buyer has agreed to and paid for a call, in millionths of a credit."""
+    """A stored call's rates, limits and payments. Amounts are in millionths of a credit."""
 
     rates: Rates
     ceiling_ms: int

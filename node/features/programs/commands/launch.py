@@ -79,7 +79,6 @@ class Launch:
         self.note_award = job.note_award
         self.fail_job_on_error = job.fail_on_error
         self._projects: dict[bytes, Project] = {}
-        self._revisions: dict[str, int] = {}
         self._targets: dict[str, Target] = {}
         self._only_seller: str | None = None
         self._rates: dict[str, int] = {}
@@ -135,15 +134,17 @@ class Launch:
         self._check_queue_options(seller)
         if self.has_queue(bid.peer):
             self._rates[bid.peer] = round(1_000 * bid.rate)
-        if not self._revisions[bid.peer] and self.consent.make_scope(()).list_outside_includes():
+        if (
+            not self.terms[bid.peer].revision
+            and self.consent.make_scope(()).list_outside_includes()
+        ):
             raise seller.make_problem(_TOO_OLD.format(_OUTSIDE_INCLUDES))
-        if self._revisions[bid.peer] < _REVISION_OF_TOOLS and self.options.tools:
+        if self.terms[bid.peer].revision < _REVISION_OF_TOOLS and self.options.tools:
             raise seller.make_problem(_TOO_OLD.format("--with"))
 
     def _probe(self, bid: CommandBid, probe: Probe) -> None:
         response = self.probes.ask(self.make_seller(bid), probe)
         self.terms[bid.peer] = response
-        self._revisions[bid.peer] = response.revision
         self._targets[bid.peer] = read_target(bid.machine, response)
 
     def _capture_widest(self, bid: CommandBid) -> Captured:
@@ -257,7 +258,7 @@ class Launch:
         packages = {
             Extra(ExtraKind.PACKAGE, name.encode())
             for bid in bids
-            if self._revisions[bid.peer]
+            if self.terms[bid.peer].revision
             for name in self._capture_widest(bid).carried
         }
         self.consent.proposed |= packages
@@ -281,7 +282,7 @@ class Launch:
         self.consent.note_root(self.shipment.scope.root)
         for bid in bids:
             self._environments[bid.peer] = self._pack_environment(bid)
-            if not self._revisions[bid.peer]:
+            if not self.terms[bid.peer].revision:
                 self.display.print_status(
                     f"{self.make_seller(bid).name} has an older release: it keeps no ~/.cache,"
                     " and drops what the command writes outside the project"
@@ -310,7 +311,7 @@ class Launch:
 
     def _pack_environment(self, bid: CommandBid) -> Environment:
         scope = self.shipment.scope
-        if not self._revisions[bid.peer]:
+        if not self.terms[bid.peer].revision:
             return self._packer.pack(
                 scope, self._targets[bid.peer], (), "the seller's release is too old"
             )
@@ -346,7 +347,7 @@ class Launch:
     def upload_surroundings(self, seller: Seller) -> bytes:
         """Clear the seller's cache if asked, and send the included files. Returns their recipe."""
         shipment = self.shipment
-        is_current = self._revisions[seller.peer] > 0
+        is_current = self.terms[seller.peer].revision > 0
         if self.options.has_fresh_cache and is_current:
             seller.ask(Forget(shipment.scope.root, is_cache_only=True), Done)
         if including.list_mounts(shipment) and not is_current:
@@ -367,7 +368,7 @@ class Launch:
         pairs = {**including.list_cache_variables(shipment), **variables, **typed, "TZ": zone}
         words = tuple(map(os.fsencode, argv))
         working_folder = shipment.baseline.terms.working_folder
-        if working_folder and not self._revisions[seller.peer]:
+        if working_folder and not self.terms[seller.peer].revision:
             words = (*_START_IN_SUBFOLDER, working_folder, *words)
             working_folder = b""
         environment = self._environments[seller.peer]

@@ -32,7 +32,7 @@ from protocols.programs.messages import (
 _FIRST_HOLD_MS = 600_000
 """The run time for which credits are reserved at first."""
 _SHARED_HOLD_MS = 1_000
-"""The same for the arrays of a job with a budget, of which the first must not take all."""
+"""The run time that an array reserves of a budget at first. The job's other arrays need some."""
 OFFSET_PAST_LOG_END = 1 << 62
 CONNECT_TIMEOUT_SECONDS = 30.0
 _BILLING_TIMEOUT_SECONDS = 10.0
@@ -51,7 +51,7 @@ class RemoteCommand:
         self._purchase: Future[Ending] | None = None
         self.cancel: Callable[[], None] = lambda: None
         self.phase = ""
-        """What it waits for, as `follow` has last heard."""
+        """The reason why the command waits, from the last poll of `follow`."""
 
     def buy(self, order: Order, cores: int, options: Options) -> None:
         has_whole_budget = options.budget is not None and not order.is_one_of_many

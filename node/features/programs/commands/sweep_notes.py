@@ -1,4 +1,4 @@
-"""What a project's history keeps of a detached `--each`, to deliver its results later."""
+"""The record of a detached `--each` in its project's history, for delivering its results later."""
 
 import msgspec
 
