@@ -43,6 +43,10 @@ each, and the [API reference](api.md) lists their keys.
 SECTIONS = {
     "Connecting": ["econode.connect", "econode.connection.Connection"],
     "The client": ["econode.async_node.AsyncNode", "econode.node.Node"],
+    "Running commands": [
+        *(f"econode.commands.{name}" for name in ("run", "start", "attach", "fetch")),
+        *(f"econode.async_commands.{name}" for name in ("run", "start", "attach", "fetch")),
+    ],
     "Running your own functions": ["econode.Executor", "econode.Pool", "econode.Unchecked"],
     "Offering functions": ["econode.capability", "econode.offering.Capability", "econode.progress"],
     "LangGraph": ["econode.langgraph.EconodeStore", "econode.langgraph.NoteItem"],
@@ -52,6 +56,7 @@ SECTIONS = {
         "econode.NotRunning",
         "econode.NoAnswer",
         "econode.Refused",
+        "econode.CommandFailed",
         "econode.TaskFailed",
         "econode.InputRejected",
         "econode.FunctionFailed",
@@ -80,7 +85,7 @@ NOT_IMPORTED = {"econode.langgraph": "EconodeStore"}
 INTERNAL = {
     "EconodeStore": {"batch", "abatch"},
     "NoteItem": {"dict"},
-    "Connection": {"asker", "copy"},
+    "Connection": {"asker", "copy", "describe"},
     "Lease": {"pause_s", "take", "renew", "conclude", "release"},
 }
 """Members of public classes that only the client itself uses."""
@@ -151,7 +156,9 @@ def find(module: str, name: str) -> Entry | None:
     body = _parse(module).body
     for statement, following in zip(body, [*body[1:], None], strict=True):
         match statement, following:
-            case ast.ClassDef() | ast.FunctionDef(), _ if statement.name == name:
+            case ast.ClassDef() | ast.FunctionDef() | ast.AsyncFunctionDef(), _ if (
+                statement.name == name
+            ):
                 text = ast.get_docstring(statement) or ""
                 return Entry(name, f"{module}.{name}", module, statement, text)
             case ast.Assign([ast.Name(target)], value), after if target == name:

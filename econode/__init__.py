@@ -1,5 +1,5 @@
-"""Python client for an Econode node: run tasks, offer functions, call actors and coordinate
-programs.
+"""Python client for an Econode node: run commands and tasks, offer functions, call actors and
+coordinate programs.
 
     import econode
 
@@ -10,6 +10,7 @@ On asyncio or trio, use `async with` and `await node.run(...)`. docs/reference/p
 public API; everything else in this package is internal.
 
 A buyer's program calls `Node`, or the Executor in pool/, which reach its node through client/.
+Commands go from commands.py to exec/, which sends folders/ and environments/.
 A seller's node runs an offered function through selling/. A function that the buyer sends runs in a
 sandbox, by runtime/. Both sides share formats/, values/ and machine/. gateways/ serves MCP and A2A
 over the client.
@@ -23,6 +24,7 @@ from typing import TYPE_CHECKING
 from econode.actor import Actor
 from econode.errors import (
     ActorFailed,
+    CommandFailed,
     Error,
     FunctionFailed,
     GraphFailed,
@@ -58,6 +60,7 @@ _FOLDERS = ("client", "formats", "gateways", "machine", "runtime", "selling")
 __all__ = [
     "Actor",
     "ActorFailed",
+    "CommandFailed",
     "Error",
     "Executor",
     "FunctionFailed",
@@ -97,7 +100,8 @@ def connect(
             `~/.econode`.
         url: The address of the node's HTTP API, such as `"http://127.0.0.1:4711"`. Default: the
             address of the node that runs in `home`.
-        token: The bearer token for the API. Default: the content of `api.token` in `home`.
+        token: The bearer token for the API. Default: `$ECONODE_TOKEN`, or else the content of
+            `api.token` in `home`.
         committee: The name or id of the committee that calls go to. Default: `"main"`, and `map`
             may also use the further committees that the node's `[growth]` settings allow.
         ca_file: A PEM file of the certificate authorities to trust for an `https` URL. Default:
@@ -114,7 +118,7 @@ def connect(
 def __getattr__(name: str) -> object:
     if name in _LAZY:
         return getattr(import_module(f"econode.{_LAZY[name]}"), name)
-    if _FormerModules().find_spec(f"econode.{name}"):
+    if name in ("commands", "async_commands") or _FormerModules().find_spec(f"econode.{name}"):
         return import_module(f"econode.{name}")
     raise AttributeError(f"module 'econode' has no attribute {name!r}")
 

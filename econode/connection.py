@@ -26,7 +26,7 @@ class Connection(Node):
     Args:
         home: The node's home directory, or None for `$ECONODE_HOME`, or else `~/.econode`.
         url: The address of the node's HTTP API, or None for the node that runs in `home`.
-        token: The bearer token for the API, or None for the content of `api.token` in `home`.
+        token: The bearer token for the API, or None as for `econode.connect`.
         committee: The name or id of the committee that calls go to, or None as for
             `econode.connect`.
         ca_file: A PEM file of the certificate authorities to trust for an `https` URL. Default: as
@@ -59,6 +59,15 @@ class Connection(Node):
         """A hash of the API token passed to `connect`. It identifies the user of this connection
         without exposing the token."""
         return hashlib.sha256((self._place.token or "").encode()).digest()
+
+    def describe(self) -> dict[str, str | None]:
+        """Return the arguments with which a process in another folder reaches the same node."""
+        return {
+            "home": os.path.abspath(self._place.home),
+            "url": self._place.url,
+            "token": self._place.token,
+            "ca_file": os.path.abspath(self._ca_file) if self._ca_file else None,
+        }
 
     def copy(self) -> "Connection":
         """Return a client of the same node that shares no HTTP connections with this one."""

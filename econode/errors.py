@@ -2,7 +2,10 @@
 
 import copyreg
 import json
-from typing import Any
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from econode.exec.summary import Summary
 
 TYPE_PREFIX = "urn:econode:problem:"
 MORE_CREDITS = (
@@ -80,6 +83,26 @@ class Refused(Error):
     def __init__(self, status: int, type_: str, detail: str, where: str, remedy: str) -> None:
         super().__init__(type_, detail, where, remedy)
         self.status = status
+
+
+class CommandFailed(Error):
+    """Econode could not run a command, or has stopped it. The arguments become attributes.
+
+    A command that merely exits with another code than 0 does not raise this.
+
+    Args:
+        summary: The job, its cost, and the files that have arrived all the same.
+        stdout: The output so far, if it was captured. Default: None.
+        stderr: The standard error so far, if it was captured. Default: None.
+    """
+
+    def __init__(self, summary: "Summary", stdout: Any = None, stderr: Any = None) -> None:
+        assert summary.error is not None
+        error = summary.error
+        super().__init__(error["type"], error["detail"], error["where"], error["remedy"])
+        self.summary = summary
+        self.stdout = stdout
+        self.stderr = stderr
 
 
 class TaskFailed(Error):

@@ -1,21 +1,8 @@
 """Errors for invalid bytes from outside, by the layer that refuses them."""
 
-
-class EconodeError(Exception):
-    """Base of every error that Econode raises on purpose."""
-
-
-class InvalidBytes(EconodeError):
-    """Foreign bytes that no honest peer sends.
-
-    `layer` names the layer that refused them: frame, cbor, cose, schema or semantics.
-    """
-
-    layer = "semantics"
-
-    def __init__(self, reason: str) -> None:
-        super().__init__(f"{self.layer}: {reason}")
-        self.reason = reason
+from econode.problem import EconodeError as EconodeError
+from econode.problem import InvalidBytes as InvalidBytes
+from econode.problem import InvalidSchema as InvalidSchema
 
 
 class InvalidCbor(InvalidBytes):
@@ -37,10 +24,6 @@ class ForgedSignature(InvalidSignature):
 
     A peer that verifies what it forwards never sends one.
     """
-
-
-class InvalidSchema(InvalidBytes):
-    layer = "schema"
 
 
 class InvalidCertificate(InvalidBytes):

@@ -15,12 +15,12 @@ from typing import TYPE_CHECKING, NoReturn
 
 import typer
 
+from econode.text.json_text import escape_json
 from identity.errors import EconodeError
 from node.commands.common import make_app, make_printable
 from node.commands.copying import complete_commands, register_command_tree
 from node.commands.naming import note_home
 from node.problem import Problem
-from node.text.json_text import escape_json
 from node.text.shell import remember_command
 
 if TYPE_CHECKING:

@@ -1,65 +1,7 @@
-"""Expected failures, in one form for the CLI and the API (RFC 9457).
+"""`Problem`, the node's expected failure, and the problems that many modules raise."""
 
-A problem says what is wrong (`detail`), where (`where`: a file with key and line, a flag, a
-field), and what to do about it (`remedy`). The CLI prints it, the API sends it as problem+json.
-"""
-
-import json
-from typing import Any
-
-from econode.errors import read_refusal
-from identity.errors import EconodeError
-
-TYPE_PREFIX = "urn:econode:problem:"
-
-
-class Problem(EconodeError):
-    """An expected failure. `type` is a stable slug; `status` is its HTTP status."""
-
-    def __init__(
-        self, type_: str, detail: str, *, where: str = "", remedy: str = "", status: int = 400
-    ) -> None:
-        super().__init__(detail)
-        self.type = type_
-        self.detail = detail
-        self.where = where
-        self.remedy = remedy
-        self.status = status
-
-    @property
-    def title(self) -> str:
-        return self.type.replace("-", " ")
-
-    def render(self) -> str:
-        """Format the problem for people, in at most three lines even if its texts have newlines."""
-        lines = [f"error: {self.detail}"]
-        if self.where:
-            lines.append(f"  where:  {self.where}")
-        if self.remedy:
-            lines.append(f"  remedy: {self.remedy}")
-        return "\n".join(" ".join(line.splitlines()) for line in lines)
-
-    def to_document(self) -> dict[str, Any]:
-        """The problem+json document."""
-        return {
-            "type": TYPE_PREFIX + self.type,
-            "title": self.title,
-            "status": self.status,
-            "detail": self.detail,
-            "where": self.where,
-            "remedy": self.remedy,
-        }
-
-    @classmethod
-    def from_document(cls, document: Any, status: int) -> "Problem":
-        """Parse an error response of a node's API.
-
-        A response in another format, as from some other program, is turned into a Problem, too.
-        """
-        refused = read_refusal(status, json.dumps(document).encode())
-        where = refused.where
-        remedy = refused.remedy
-        return cls(refused.type, refused.detail, where=where, remedy=remedy, status=status)
+from econode.errors import TYPE_PREFIX as TYPE_PREFIX
+from econode.problem import Problem as Problem
 
 
 def ambiguous(kinds: str, prefix: str, status: int = 400) -> Problem:

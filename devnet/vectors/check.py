@@ -16,6 +16,7 @@ from crdt.log import Head
 from devnet.vectors import cases, check_cases, check_proofs, check_views
 from devnet.vectors.check_proofs import get_place
 from devnet.vectors.form import InvalidVectors, Layer, Setting
+from econode.formats.commands import messages as commands
 from identity import cbor, envelope, keys, schema
 from identity.errors import EconodeError, InvalidBytes, InvalidKey, InvalidSchema, InvalidSignature
 from node.links.framing import FrameSplitter, FrameViolation
@@ -37,7 +38,6 @@ from protocols.messages import (
     NewView,
     ViewChange,
 )
-from protocols.programs import messages as commands
 from protocols.requests import parse_request
 from protocols.router import decode_frame
 

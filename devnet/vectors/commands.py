@@ -14,12 +14,12 @@ from devnet.vectors.draft import Draft, make_file
 from devnet.vectors.form import Layer, Setting, VectorFile
 from devnet.vectors.kinds import describe
 from devnet.vectors.places import CLIENT, digest
-from protocols.programs.manifest import make_key
-from protocols.programs.messages import MESSAGE_BYTES_MAX, Order, Outcome, Request
-from protocols.runs import messages as runs
-from protocols.runs import streams
-from protocols.runs.states import RunState
-from protocols.runs.urgency import BID_MAX, NO_BID
+from econode.formats.commands import queue_messages as runs
+from econode.formats.commands import streams
+from econode.formats.commands.manifest import make_key
+from econode.formats.commands.messages import MESSAGE_BYTES_MAX, Order, Outcome, Request
+from econode.formats.commands.queue_messages import BID_MAX, NO_BID
+from econode.formats.commands.states import RunState
 
 _JOB = digest("job")
 _RUN = digest("run")[:16]

@@ -3,12 +3,14 @@ arguments."""
 
 import json
 import os
+import re
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from econode.errors import Error, NotRunning
 
+TOKEN_VARIABLE = "ECONODE_TOKEN"
 _LOOPBACK_FOR_WILDCARD = {"0.0.0.0": "127.0.0.1", "::": "::1"}
 
 
@@ -63,7 +65,18 @@ def make_place(home: str | os.PathLike[str] | None, url: str | None, token: str 
             remedy = f"give one, or pass None for {default}"
             raise Error("invalid-option", f"expected a {name}, got {value!r}", name, remedy)
     chosen = home or os.environ.get("ECONODE_HOME") or "~/.econode"
-    return Place(Path(chosen).expanduser(), url, token)
+    return Place(Path(chosen).expanduser(), url, token or read_token_variable())
+
+
+def read_token_variable() -> str | None:
+    """Return ECONODE_TOKEN. Raises Error if it is set but no token, such as an empty text."""
+    if (text := os.environ.get(TOKEN_VARIABLE)) is None:
+        return None
+    if not re.fullmatch(r"[!-~]+", token := text.strip()):
+        detail = f"expected a token, got {'other text' if token else 'an empty text'}"
+        remedy = "`econode token create` makes one; unset the variable to act as the owner"
+        raise Error("invalid-option", detail, TOKEN_VARIABLE, remedy)
+    return token
 
 
 def _read_info(home: Path) -> dict[str, Any]:

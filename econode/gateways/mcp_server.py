@@ -1,5 +1,4 @@
-"""An MCP server whose tools let an AI agent list the kinds of task on offer, get prices and run
-paid tasks.
+"""An MCP server whose tools let an AI agent run commands and tasks at partners, and keep notes.
 
 `econode mcp` runs it on standard input and output. Each call connects to the node again, so the
 server survives a restart of the node.
@@ -10,7 +9,6 @@ from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 from dataclasses import dataclass
 from functools import wraps
-from importlib import metadata
 from typing import Annotated, Any, ParamSpec, TypeVar
 
 import anyio
@@ -25,7 +23,9 @@ from econode.async_node import AsyncNode
 from econode.connection import Connection
 from econode.errors import Error
 from econode.gateways.mcp_calls import Calls
+from econode.gateways.mcp_commands import WAIT_S, CommandTools, Wait
 from econode.gateways.mcp_memory import MemoryTools
+from econode.version import get_version
 from econode.work import FINAL_STATES, Result
 
 INSTRUCTIONS = """\
@@ -41,13 +41,8 @@ P = ParamSpec("P")
 T = TypeVar("T")
 PROGRESS = ("opened", "bidding", "working", "verifying", "accepted", "settled")
 
-WAIT_S = 40.0
-"""Default seconds that a tool waits for a result, below the one-minute timeout of MCP clients."""
 SUBMIT_TIMEOUT_S = 30.0
 
-Wait = Annotated[
-    float, Field(ge=0, le=86_400, description="Seconds that this call waits for the result.")
-]
 Task = Annotated[str, Field(description="A task's id, or a unique prefix of the id.")]
 Budget = Annotated[
     int | None, Field(description="The highest price in credits. Default: what agents ask.")
@@ -258,12 +253,23 @@ class _StrictServer(MCPServer):
         return await super().call_tool(name, arguments, context)
 
 
-def make_server(connect: Callable[[], Connection], *, memory_only: bool = False) -> MCPServer:
+def make_server(
+    connect: Callable[[], Connection],
+    *,
+    memory_only: bool = False,
+    commands: CommandTools | None = None,
+) -> MCPServer:
     """Make the MCP server, whose tools reach the node through `connect`. With `memory_only` it has
-    no tool that spends credits."""
+    no tool that spends credits. `commands` adds the tools for one folder."""
     instructions = MEMORY_INSTRUCTIONS if memory_only else INSTRUCTIONS
+    if commands is not None:
+        instructions += f"\nrun_command runs tests and builds of {commands.folder} at a partner."
     server = _StrictServer(
-        "econode", instructions=instructions, version=_read_version(), log_level="ERROR"
+        "econode",
+        instructions=instructions,
+        version=get_version(),
+        log_level="ERROR",
+        lifespan=commands.serve if commands else None,
     )
     tools = Tools(connect)
     read_only = ToolAnnotations(read_only_hint=True)
@@ -276,6 +282,10 @@ def make_server(connect: Callable[[], Connection], *, memory_only: bool = False)
     additive_idempotent = ToolAnnotations(
         read_only_hint=False, destructive_hint=False, idempotent_hint=True
     )
+    if commands is not None:
+        server.add_tool(_with_tool_errors(commands.run_command), annotations=destructive)
+        for tool in (commands.follow_command, commands.fetch_files, commands.cancel_command):
+            server.add_tool(_with_tool_errors(tool), annotations=destructive_idempotent)
     if not memory_only:
         server.add_tool(_with_tool_errors(tools.find_agents), annotations=read_only)
         server.add_tool(_with_tool_errors(tools.plan_work), annotations=read_only)
@@ -294,13 +304,6 @@ def make_server(connect: Callable[[], Connection], *, memory_only: bool = False)
     server.add_tool(_with_tool_errors(notes.forget), annotations=destructive_idempotent)
     server.add_tool(_with_tool_errors(notes.useful), annotations=additive_idempotent)
     return server
-
-
-def _read_version() -> str:
-    try:
-        return metadata.version("econode")
-    except metadata.PackageNotFoundError:
-        return "(not installed)"
 
 
 def _with_tool_errors(tool: Callable[P, Awaitable[T]]) -> Callable[P, Awaitable[T]]:

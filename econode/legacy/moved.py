@@ -5,6 +5,8 @@ moved classes, functions and constants (`NAMES`), to their current names. A test
 MODULES = {
     "identity.legacy.gone": "econode.legacy.gone",
     "identity.legacy.moved": "econode.legacy.moved",
+    "node.text.json_text": "econode.text.json_text",
+    "node.text.quantities": "econode.text.quantities",
     "crdt.facts_accounts": "crdt.facts.accounts",
     "crdt.facts_auctions": "crdt.facts.auctions",
     "crdt.facts_cells": "crdt.facts.cells",

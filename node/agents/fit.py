@@ -11,12 +11,12 @@ from collections.abc import Sequence
 from crdt.facts import TaskTerms
 from crdt.facts.resources import Needs, Resources
 from econode.runtime.function_call import ACCEPTED_CAPABILITY, CAPABILITY, NO_GPUS
+from econode.text.memory_sizes import format_memory_size
+from econode.text.quantities import format_count
 from node.place import Place
 from node.problem import Problem
 from node.schemas.needs import format_resources
 from node.services.orders import require_rules
-from node.text.memory_sizes import format_memory_size
-from node.text.quantities import format_count
 from protocols.briefs.content import SELLERS_MAX
 from protocols.economy.books import Books
 from protocols.economy.checking import read_checking

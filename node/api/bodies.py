@@ -5,9 +5,9 @@ from typing import TypeVar
 import msgspec
 from fastapi import Response
 
+from econode.text.json_text import escape_json_bytes
 from node.api.contract import AddRoute as AddRoute
 from node.problem import Problem
-from node.text.json_text import escape_json_bytes
 
 T = TypeVar("T")
 

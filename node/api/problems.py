@@ -8,11 +8,11 @@ from fastapi.exceptions import RequestValidationError
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect
 
+from econode.text.json_text import escape_json_bytes
 from identity.errors import EconodeError
 from node.api.redirects import find_methods, find_nearby
 from node.problem import Problem
 from node.schemas.answer import CHANGES
-from node.text.json_text import escape_json_bytes
 
 _ID_PATTERN = re.compile(r"\^\[0-9a-f(?:A-F)?\]\{(\d+),64\}")
 """Matches the pattern of a parameter that is an id, and captures its least number of digits."""

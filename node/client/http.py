@@ -13,13 +13,14 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from copy import copy
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar, cast
-from urllib import parse
 
 import msgspec
 
-from econode.client.address import Address
+from econode.client.address import Address, read_token_variable
 from econode.client.blobs import put_all
 from econode.client.caller import Caller
+from econode.client.decoding import convert_error, fill_path
+from econode.client.decoding import decode_json as decode_json
 from econode.client.files import ProgressCallback, download, upload
 from econode.client.transport import Answer, Blocking, finish, iterate
 from econode.errors import Error, NoAnswer, NotRunning, Refused
@@ -76,7 +77,9 @@ class HttpClient:
         info = home.load_info()
         if info is None:
             raise not_running(home)
-        client = cls(info, home.load_token(), unanswered=Unanswered(home.path), tell=tell)
+        with explain():
+            token = read_token_variable() or home.load_token()
+        client = cls(info, token, unanswered=Unanswered(home.path), tell=tell)
         try:
             client.open()
         except Problem:
@@ -124,7 +127,7 @@ class HttpClient:
     def call(self, route: Route[T], body: Any = None, /, **params: Any) -> T:
         """Send one request. `params` fill the `{names}` of the route's path, and the others are its
         query. `body` is sent as JSON, unless it is bytes."""
-        path = fill_path(route, params)
+        path = fill_path(route.path, params)
         if route.method != "GET":
             return self.change(route.method, path, route.response, body, **params)
         if route.response is bytes:
@@ -135,7 +138,7 @@ class HttpClient:
         self, route: Route[S], items: str, /, most: int | None = None, **params: Any
     ) -> S:
         """Read a route whose field `items` comes in pages; see `ask_list`."""
-        return self.ask_list(fill_path(route, params), route.response, items, most, **params)
+        return self.ask_list(fill_path(route.path, params), route.response, items, most, **params)
 
     def ask(self, path: str, kind: type[T], /, **params: Any) -> T:
         """Send a GET request, and decode the response as `kind`."""
@@ -290,18 +293,10 @@ def explain(note: Note | None = None) -> Iterator[None]:
     try:
         yield
     except Error as error:
-        kind = error.type
-        remedy = error.remedy
-        status = 503
-        if isinstance(error, Refused):
-            status = error.status
-        elif isinstance(error, NoAnswer):
-            kind, status = ("timeout", 504) if error.is_late else ("not-running", 503)
-            remedy = "try again; `econode status` shows whether its committee makes progress"
-            if note is not None:
-                remedy = _no_response_remedy(note)
-        where = error.where
-        raise Problem(kind, error.detail, where=where, remedy=remedy, status=status) from error
+        problem = convert_error(error)
+        if note is not None and isinstance(error, NoAnswer):
+            problem.remedy = _no_response_remedy(note)
+        raise problem from error
 
 
 def _no_response_remedy(note: Note) -> str:
@@ -315,13 +310,6 @@ def _no_response_remedy(note: Note) -> str:
     return (
         "the node did not answer, but the request may still be done: look for it in `econode"
         " ledger log` before you repeat the command"
-    )
-
-
-def fill_path(route: Route[Any], params: dict[str, Any]) -> str:
-    """The route's path, with each `{name}` replaced by the value that is taken out of `params`."""
-    return re.sub(
-        r"{(\w+)}", lambda name: parse.quote(str(params.pop(name[1])), safe=""), route.path
     )
 
 
@@ -343,18 +331,6 @@ def decode(answer: Answer, kind: type[T]) -> T:
     if kind is bytes:
         return cast(T, answer.content)
     return decode_json(answer.content, kind)
-
-
-def decode_json(data: bytes, kind: type[T]) -> T:
-    try:
-        return msgspec.json.decode(data, type=kind)
-    except (ValueError, RecursionError) as error:  # ValueError also covers invalid UTF-8
-        raise Problem(
-            "unexpected-answer",
-            f"the node's answer is not a {kind.__name__}: {error}",
-            remedy="use the same version of Econode for the command and the node",
-            status=502,
-        ) from None
 
 
 if not TYPE_CHECKING:

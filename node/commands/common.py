@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from econode.legacy import find_former
+from econode.text.json_text import escape_json
 from node.commands.empty import CheckedGroup
 from node.commands.group import Group
 from node.commands.hints import hint as hint
@@ -21,7 +22,6 @@ from node.commands.hints import make_printable as make_printable
 from node.commands.naming import describe_peers, name_peers
 from node.commands.reading import App, read_id, read_peers
 from node.commands.reading import parse_duration as parse_duration
-from node.text.json_text import escape_json
 from node.text.shell import render_command, repeat_command
 
 if TYPE_CHECKING:  # these take long to import, and `econode --help` needs none of them

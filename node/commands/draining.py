@@ -2,14 +2,14 @@
 
 import time
 
+from econode.schemas.commands import MachineQueue, QueuedJob
+from econode.text.quantities import format_count
 from node.client.client import NodeClient
 from node.commands.asking import confirm
 from node.commands.common import hint
 from node.commands.queues import explain_old_node, fetch_queues, summarise_job
 from node.features.programs import routes
-from node.features.programs.schemas import MachineQueue, QueuedJob
 from node.problem import Problem
-from node.text.quantities import format_count
 
 _RENEW_SECONDS = 1.0
 _JOBS_SHOWN = 10

@@ -8,8 +8,8 @@ from typing import Any
 
 import typer
 
+from econode.text.quantities import tidy
 from node.commands.group import Group, Verb
-from node.text.quantities import tidy
 
 _MAY_BE_EMPTY = frozenset({"value", "words", "arguments", "text", "specification"})
 """Names of parameters that may be empty: they hold content, and do not select or limit anything."""

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from econode.text.quantities import Unclear, read_whole
 from node.commands.common import (
     HomeOption,
     JsonOption,
@@ -19,7 +20,6 @@ from node.commands.common import (
 from node.commands.reading import read_peer
 from node.home.credits import FOUNDER_BOND, FOUNDER_FREE
 from node.machine.clock import read_clock_ms
-from node.text.quantities import Unclear, read_whole
 
 if TYPE_CHECKING:
     from node.home.folder import Home

@@ -2,7 +2,7 @@
 
 import typer
 
-from node.text.json_text import can_be_seen
+from econode.text.json_text import make_printable as make_printable
 
 
 def hint(text: str, as_json: bool) -> None:
@@ -11,8 +11,3 @@ def hint(text: str, as_json: bool) -> None:
         from node.commands.copying import complete_commands
 
         typer.echo(make_printable(complete_commands(text)), err=True)
-
-
-def make_printable(text: str) -> str:
-    """Replace unprintable characters with `?`: names and errors may come from any peer."""
-    return "".join(char if can_be_seen(char) else "?" for char in text)

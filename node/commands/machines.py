@@ -5,15 +5,16 @@ from pathlib import Path
 
 import typer
 
+from econode.text.quantities import Unclear
 from node.client.client import NodeClient
-from node.commands.accounts import confirm_account, find_account, read_claims
+from node.commands.accounts import confirm_account, read_claims
 from node.commands.asking import confirm
 from node.commands.common import hint, open_client, render_table, show
 from node.features.machines import routes
 from node.features.machines.schemas import OwnMachine, OwnMachines
+from node.home.known_names import find_account
 from node.problem import Problem
 from node.routes.core import LEAVE
-from node.text.quantities import Unclear
 
 _PART_CHARS_MIN = 6
 

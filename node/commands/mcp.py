@@ -1,6 +1,7 @@
 """The command `econode mcp`, which offers the node's tools to AI assistants over MCP."""
 
 import json
+import os
 import shutil
 import sys
 from functools import partial
@@ -13,6 +14,8 @@ from node.commands.common import HomeOption, open_home
 from node.commands.reading import App
 from node.machine.installation import check_extra, make_command
 
+_PROJECT_VARIABLES = ("VIRTUAL_ENV", "CONDA_PREFIX", "ECONODE_CACHE", "XDG_CACHE_HOME")
+
 
 def serve_mcp(
     print_config: Annotated[
@@ -22,33 +25,59 @@ def serve_mcp(
     memory_only: Annotated[
         bool, typer.Option("--memory-only", help="Offer only the tools for notes, which are free.")
     ] = False,
+    folder: Annotated[
+        Path | None,
+        typer.Option(exists=True, file_okay=False, help="The project for commands. [current]"),
+    ] = None,
+    partners: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--partner", metavar="PEER", help="Who may get --folder. [all who have had it]"
+        ),
+    ] = None,
 ) -> None:
     """Offer this node's tools to an MCP client.
 
     The MCP client starts this command and talks to it over standard input and output. The client's
-    AI model can then list the work that other nodes offer, submit tasks, and pay with this node's
-    credits. Needs the optional packages of the extra `mcp`.
+    AI model can then run commands in one folder, submit tasks and keep notes. It pays with this
+    node's credits, within the limit of ECONODE_TOKEN. Needs the extra `mcp`.
 
     \b
     Example:
       econode mcp --print-config
+      econode mcp --print-config --folder . --partner bob
     """
-    folder = open_home(home).path
+    if memory_only and (folder or partners):
+        raise typer.BadParameter("--memory-only runs no command: leave out --folder and --partner")
+    if partners and folder is None:  # an MCP client may start this command in any folder
+        raise typer.BadParameter("--partner agrees to send one project: add --folder")
+    if not all(map(str.strip, partners or [])):
+        raise typer.BadParameter("expected a name or a PeerId, got none", param_hint="--partner")
+    home = open_home(home).path
     check_extra("mcp", "mcp")
     if print_config:
-        server = _make_server_config(folder)
+        server = _make_server_config(home)
         if memory_only:
             server["args"].append("--memory-only")
+        if folder:
+            server["args"] += ["--folder", str(folder.resolve())]
+        for partner in partners or []:
+            server["args"] += ["--partner", partner]
+        # MCP clients pass few variables on. Without its token, the server would act as the owner.
+        names = ["ECONODE_TOKEN", *(_PROJECT_VARIABLES if folder else ())]
+        if variables := {name: os.environ[name] for name in names if name in os.environ}:
+            server["env"] = variables
         typer.echo(json.dumps({"mcpServers": {"econode": server}}, indent=2))
         return
     import anyio
 
     import econode
+    from econode.gateways.mcp_commands import CommandTools
     from econode.gateways.mcp_server import make_server
 
-    anyio.run(
-        make_server(partial(econode.connect, folder), memory_only=memory_only).run_stdio_async
-    )
+    connect = partial(econode.connect, home)
+    commands = None if memory_only else CommandTools(connect, folder or Path(), partners or [])
+    anyio.run(make_server(connect, memory_only=memory_only, commands=commands).run_stdio_async)
 
 
 def _make_server_config(folder: Path) -> dict[str, Any]:

@@ -182,8 +182,8 @@ def _list_own(
     """
     import shutil
 
+    from econode.text.memory_sizes import format_memory_size
     from node.machine.folder_size import measure_folder
-    from node.text.memory_sizes import format_memory_size
 
     used, is_whole = measure_folder(home, _MEASURE_SECONDS)
     free = format_memory_size(shutil.disk_usage(home).free)

@@ -2,11 +2,11 @@
 
 from pathlib import Path
 
+from econode.text.peer_names import format_peer_name
+from econode.text.quantities import render_duration
 from node.commands.common import open_client, open_home, render_table, show
-from node.commands.sharing_words import format_peer_name
 from node.home.folder import Home
 from node.problem import Problem
-from node.text.quantities import render_duration
 
 _ROLES = {"seller": "ran here", "buyer": "ran for you"}
 

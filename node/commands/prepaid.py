@@ -5,10 +5,10 @@ Prepaid credits are in tabs: payment channels that pay for direct calls to one s
 
 from collections.abc import Mapping
 
-from node.commands.sharing_words import format_peer_name
+from econode.text.peer_names import format_peer_name
+from econode.text.quantities import format_count
 from node.machine.local_time import tell_clock
 from node.schemas.service import Prepaid, RunsAt, SellerOutlook
-from node.text.quantities import format_count
 
 
 def list_call_rows(

@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 
-from node.text.quantities import render_duration
+from econode.text.quantities import render_duration
 
 SHOWN_BYTES_MIN = 8 << 20
 """No progress is shown for fewer bytes: the work would end before anybody could read it."""

@@ -2,13 +2,13 @@
 
 from collections.abc import Sequence
 
+from econode.schemas.commands import MachineQueue, QueuedJob, Queues
+from econode.text.peer_names import format_peer_name
+from econode.text.quantities import format_count
 from node.client.client import NodeClient
 from node.commands.common import get_columns, shorten
-from node.commands.sharing_words import format_peer_name
 from node.features.programs import routes
-from node.features.programs.schemas import MachineQueue, QueuedJob, Queues
 from node.problem import Problem
-from node.text.quantities import format_count
 
 _COLUMNS = ("job", "who", "cores", "age", "state")
 _COMMAND_CHARS = 40

@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, Any, get_args
 import typer
 from typer.models import OptionInfo
 
+from econode.text.quantities import WHOLE_MAX, Unclear, read_duration, read_whole, tidy
 from node.commands.empty import CheckedVerb
 from node.commands.naming import find_peer
-from node.text.quantities import WHOLE_MAX, Unclear, read_duration, read_whole, tidy
 from node.text.shell import find_name
 
 if TYPE_CHECKING:
@@ -208,7 +208,8 @@ def resolve_peer(client: "NodeClient", text: str) -> str:
 
     Raises Problem if several accounts match.
     """
-    from node.commands.accounts import find_account, read_claims
+    from node.commands.accounts import read_claims
+    from node.home.known_names import find_account
     from node.home.names import is_peer_id
 
     if is_peer_id(text):

@@ -4,8 +4,9 @@ status` and `econode share`.
 
 from typing import TYPE_CHECKING
 
-from node.text.memory_sizes import format_memory_size
-from node.text.quantities import format_count
+from econode.text.memory_sizes import format_memory_size
+from econode.text.peer_names import format_peer_name
+from econode.text.quantities import format_count
 
 if TYPE_CHECKING:  # slow to import
     from node.schemas.service import PartnerList, SharingState
@@ -46,16 +47,6 @@ def describe_limits(state: "SharingState") -> list[tuple[str, str]]:
         ("hours", state.hours or "always"),
         ("on battery", "yes" if state.on_battery else "no"),
     ]
-
-
-def format_peer_name(peer_id: str, name: str | None) -> str:
-    """A peer's name for display. A name that the peer only claims for itself (`~name`) is followed
-    by the end of its PeerId.
-    """
-    is_chosen = name is not None and not name.startswith("~")
-    if is_chosen:
-        return str(name)
-    return f"{name or ''} …{peer_id[-8:]}".lstrip()
 
 
 def _describe_links(listing: "PartnerList") -> str:

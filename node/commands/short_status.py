@@ -2,19 +2,20 @@
 
 from collections.abc import Sequence
 
+from econode.schemas.jobs import JobShown
+from econode.text.peer_names import format_peer_name
+from econode.text.quantities import format_count
 from node.client.client import NodeClient
 from node.commands.common import shorten
 from node.commands.copying import complete_commands
 from node.commands.naming import name_peers_in
 from node.commands.queues import count_commands, fetch_queues, summarise_job
-from node.commands.sharing_words import describe_state, format_peer_name
+from node.commands.sharing_words import describe_state
 from node.features.jobs import routes as job_routes
-from node.features.jobs.schemas import JobShown
 from node.features.partners import routes
 from node.features.partners.schemas import Pool, PoolMachine
 from node.problem import Problem
 from node.schemas.service import Status
-from node.text.quantities import format_count
 
 _MACHINES_SHOWN = 6
 _JOBS_SHOWN = 3

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from econode.text.quantities import Unclear, read_whole
 from node.commands.common import (
     MAIN,
     CommitteeOption,
@@ -20,7 +21,6 @@ from node.commands.common import (
     show,
 )
 from node.commands.reading import parse_peer, read_peer, read_peer_part, resolve_peer
-from node.text.quantities import Unclear, read_whole
 
 if TYPE_CHECKING:
     from node.client.client import NodeClient

@@ -6,6 +6,7 @@ from urllib.parse import urlsplit
 
 import typer
 
+from econode.text.quantities import DAY_MS, Unclear, read_whole, tidy
 from node.commands.agent_settings import AGENTS, AgentName, ModelEndpoint
 from node.commands.common import (
     HomeOption,
@@ -19,7 +20,6 @@ from node.commands.common import (
     show,
 )
 from node.machine.local_time import tell_day
-from node.text.quantities import DAY_MS, Unclear, read_whole, tidy
 from node.text.shell import find_name
 
 if TYPE_CHECKING:

@@ -7,24 +7,21 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path, PurePosixPath
 
+from econode.formats.commands.container_paths import (
+    HIDDEN_FOLDERS,
+    HOME,
+    SYSTEM_FOLDERS,
+    find_mount_obstacle,
+    is_system_path,
+    is_within,
+)
 from econode.selling.calling import RunFailed
 from node.containers import gpus, granted_folders
 from node.containers.cores import render_cpu_files
 from node.containers.launcher import STAGE
 from node.containers.mount_points import chown_to_container, prepare_mount_point
 from node.containers.script import USER, render_start_script
-from node.containers.spec import (
-    HIDDEN_FOLDERS,
-    HOME,
-    START_SCRIPT,
-    SYSTEM_FOLDERS,
-    Mount,
-    Spec,
-    find_mount_obstacle,
-    get_container_uid_gid,
-    is_system_path,
-    is_within,
-)
+from node.containers.spec import START_SCRIPT, Mount, Spec, get_container_uid_gid
 
 MOUNTS_MAX = 512
 USER_ID = 1_000

@@ -7,8 +7,9 @@ import re
 import shlex
 from functools import cache
 
+from econode.formats.commands.container_paths import HOME
 from econode.selling.calling import RunFailed
-from node.containers.spec import HOME, SYSTEM_PATH, Spec, has_program
+from node.containers.spec import SYSTEM_PATH, Spec, has_program
 from node.machine.gpus import VISIBLE_DEVICES_VARIABLE
 
 USER = "econode"

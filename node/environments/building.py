@@ -11,22 +11,7 @@ from typing import NamedTuple
 import trio
 from msgspec.structs import replace
 
-from econode.errors import Error
-from econode.machine.environments import Lock
-from econode.machine.platforms import GLIBC_MIN, MACHINE, read_glibc
-from econode.project.target import Target
-from econode.selling.calling import RunFailed
-from node.containers.spec import (
-    SYSTEM_PATH,
-    Grants,
-    Mount,
-    find_mount_obstacle,
-    has_program,
-    is_within,
-)
-from node.environments import conda, prefixes, pythons
-from node.environments.bytecode import Compiler, map_bytecode_names, name_bytecode
-from node.environments.description import (
+from econode.environments.description import (
     CHANNEL_REMEDY,
     DEFAULT_CHANNEL,
     NEUTRAL_PREFIX,
@@ -34,8 +19,17 @@ from node.environments.description import (
     decode_description,
     describe_left_out,
 )
+from econode.environments.program_packages import suggest_option
+from econode.errors import Error
+from econode.formats.commands.container_paths import find_mount_obstacle, is_within
+from econode.machine.environments import Lock
+from econode.machine.platforms import GLIBC_MIN, MACHINE, read_glibc
+from econode.project.target import Target
+from econode.selling.calling import RunFailed
+from node.containers.spec import SYSTEM_PATH, Grants, Mount, has_program
+from node.environments import conda, prefixes, pythons
+from node.environments.bytecode import Compiler, map_bytecode_names, name_bytecode
 from node.environments.index_survey import IndexSurvey
-from node.environments.program_packages import suggest_option
 from node.home.config import Config
 from node.home.folder import NATIVE_NAME
 from node.native import python_downloads, wheels

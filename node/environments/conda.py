@@ -8,19 +8,19 @@ from pathlib import Path
 
 import trio
 
+from econode.environments.conda_solving import find_channel
+from econode.environments.description import (
+    DESCRIPTION_BYTES_MAX,
+    CondaPackage,
+    Description,
+    decode_variables,
+)
 from econode.errors import Error
 from econode.machine import package_index
 from econode.selling.calling import RunFailed
 from node.containers.container import open_container
 from node.containers.spec import Mount, Spec
 from node.environments import compile_tool, conda_tool, download_tool, pythons
-from node.environments.conda_solving import find_channel
-from node.environments.description import (
-    DESCRIPTION_BYTES_MAX,
-    CondaPackage,
-    Description,
-    decode_variables,
-)
 from node.native import anonymous_index, folders, wheels
 from node.native.environments import Environments, Fill
 from node.native.interpreters import Interpreter

@@ -6,7 +6,7 @@ import shlex
 import shutil
 from pathlib import Path
 
-from node.environments.description import Description
+from econode.environments.description import Description
 from node.environments.pythons import get_container_path
 from node.native import folders
 from node.native.interpreters import Interpreter

@@ -7,9 +7,10 @@ from pathlib import Path
 import trio
 
 from econode.errors import Error
+from econode.formats.commands.container_paths import is_system_path
 from econode.machine.package_index import PYTHONS
 from econode.selling.calling import RunFailed
-from node.containers.spec import Mount, is_system_path
+from node.containers.spec import Mount
 from node.native import interpreters, python_downloads
 from node.native.folders import Unmeasurable
 from node.native.interpreters import OWN, Interpreter

@@ -1,10 +1,4 @@
-"""Carries a project's folder to a seller, and a command's changes back. All functions block.
+"""Stores a buyer's folder, checks it out, and collects a command's changes. All functions block.
 
-`econode.project` has the rules. `protocols.programs.manifest` explains chunks, keys and recipes.
-
-At the buyer, `consent` finds the `scope` that a seller may get, and `scanning` lists it. A
-`baseline` records what a run started from. `delivery` downloads the run's changes, and after
-`judging` passes each to `placing` or to `held`. `accepting` applies held changes later.
-
-The seller uses `chunk_store`, `checkout` and `surroundings`.
+`econode.folders` has the buyer's side.
 """

@@ -7,24 +7,23 @@ hostile: nothing here follows a link.
 import os
 import stat
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from itertools import chain, islice
+from itertools import chain
 from pathlib import Path
 
+from econode.folders import chunking
+from econode.folders.chunking import READ_FLAGS, Stamp, make_stamp, write_file
+from econode.formats.commands import manifest
+from econode.formats.commands.manifest import Entry, Kind
+from econode.formats.commands.messages import BATCH_BYTES
 from econode.project.filtering import CACHE_FOLDERS
 from identity.errors import InvalidSchema
-from node.folders import chunking
 from node.folders.chunk_store import ChunkStore
-from node.folders.chunking import READ_FLAGS, Stamp, make_stamp
 from node.native import folders
 from node.problem import Problem
-from protocols.programs import manifest
-from protocols.programs.manifest import KEY_BYTES, Entry, Kind
-from protocols.programs.messages import BATCH_BYTES
 
 Entries = Mapping[bytes, Entry]
 ReadChunks = Callable[[Sequence[bytes]], list[bytes]]
 _BYTES_PER_ENTRY = 4_096
-_CREATE_FLAGS = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW
 
 
 def check_tree(entries: Entries) -> None:
@@ -39,24 +38,6 @@ def check_tree(entries: Entries) -> None:
 def read_chunks(read: ReadChunks, entries: Collection[Entry]) -> Iterator[bytes]:
     keys = chain.from_iterable(manifest.split_keys(entry.recipe) for entry in entries)
     return chain.from_iterable(map(read, chunking.batch_keys(keys)))
-
-
-def write_file(
-    path: bytes, entry: Entry, chunks: Iterator[bytes], owner: tuple[int, int] | None
-) -> Stamp:
-    """Create the entry's file, consuming as many of the `chunks` as it needs."""
-    descriptor = os.open(path, _CREATE_FLAGS, 0o600)
-    try:
-        for chunk in islice(chunks, len(entry.content) // KEY_BYTES):
-            if os.write(descriptor, chunk) != len(chunk):
-                raise OSError(0, "the disk is full")
-        if owner is not None:
-            os.fchown(descriptor, *owner)
-        os.fchmod(descriptor, entry.mode)
-        os.utime(descriptor, ns=(entry.modified_ns, entry.modified_ns))
-        return make_stamp(os.fstat(descriptor))
-    finally:
-        os.close(descriptor)
 
 
 class Checkout:

@@ -7,9 +7,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from econode.formats.commands import manifest
+from econode.formats.commands.manifest import Entry, make_key, split_keys
 from identity.errors import InvalidBytes
-from protocols.programs import manifest
-from protocols.programs.manifest import Entry, make_key, split_keys
 
 _SCHEMA = """
 PRAGMA page_size = 16384; PRAGMA auto_vacuum = FULL;

@@ -9,18 +9,19 @@ from collections.abc import Iterator
 from itertools import islice
 from pathlib import Path, PurePosixPath
 
-from econode.project.filtering import CACHE_FOLDERS
-from node.containers.spec import HOME, Mount, find_mount_obstacle
-from node.folders import chunking
-from node.folders.chunk_store import ChunkStore
-from protocols.programs import manifest
-from protocols.programs.manifest import Entry, Kind
-from protocols.programs.messages import (
+from econode.folders import chunking
+from econode.formats.commands import manifest
+from econode.formats.commands.container_paths import HOME, find_mount_obstacle
+from econode.formats.commands.manifest import Entry, Kind
+from econode.formats.commands.messages import (
     LEFTOVER_BYTES_MAX,
     LEFTOVER_FILES_MAX,
     LEFTOVER_NAMES_MAX,
     Leftovers,
 )
+from econode.project.filtering import CACHE_FOLDERS
+from node.containers.spec import Mount
+from node.folders.chunk_store import ChunkStore
 
 _TEMPORARY = {"tmp": "/tmp", "var": "/var/tmp"}
 _SYSTEM_PARENTS = ("/var", "/var/lib", "/var/cache", *_TEMPORARY.values())

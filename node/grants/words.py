@@ -2,9 +2,9 @@
 
 from datetime import UTC, datetime
 
+from econode.text.quantities import format_count
 from node.grants.records import Grant
 from node.problem import Problem
-from node.text.quantities import format_count
 
 
 def unauthorised() -> Problem:

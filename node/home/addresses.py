@@ -6,10 +6,10 @@ import socket
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
+from econode.text.quantities import Unclear, read_whole, tidy
 from identity import keys
 from identity.errors import InvalidKey
 from node.problem import Problem
-from node.text.quantities import Unclear, read_whole, tidy
 
 PORT_MAX = 65_535
 _TCP = re.compile(

@@ -10,6 +10,7 @@ import socket
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from econode.text.quantities import Unclear, read_duration
 from identity import keys
 from identity.errors import EconodeError
 from node.home.addresses import has_port_zero
@@ -20,7 +21,6 @@ from node.machine.installation import check_extra
 from node.machine.programs import find_flaw
 from node.native import promise as native
 from node.problem import Problem
-from node.text.quantities import Unclear, read_duration
 from node.text.redact import hide_secrets
 
 _TARGET_FORMS = {

@@ -17,6 +17,7 @@ from typing import Any
 
 import msgspec
 
+from econode.text.quantities import Unclear
 from node.home.config import NEW_HOME, Capability, Config, Section, Sell, Want
 from node.home.config_calls import ModelServer
 from node.home.config_checks import Place, check_config, check_machine, find_missing
@@ -26,12 +27,11 @@ from node.home.config_values import read_raw, read_value
 from node.home.given import PREFIX, VARIABLES
 from node.problem import Problem
 from node.text.files import find_typeset, read_text
-from node.text.quantities import Unclear
 from node.text.shell import render_command
 
 CONFIG_BYTES_MAX = 256 * 1024
 ENVIRONMENT_PREFIX = PREFIX
-OTHER_VARIABLES = frozenset({"HOME"}) | VARIABLES
+OTHER_VARIABLES = frozenset({"HOME", "TOKEN"}) | VARIABLES
 """Environment variables (without the prefix ECONODE_) that are not keys of config.toml."""
 _PORT_PARTS = r"_PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?"
 _KUBERNETES_VARIABLE = re.compile(

@@ -10,8 +10,8 @@ import tomllib
 import typing
 from typing import Any, Literal
 
+from econode.text.quantities import Unclear, read_duration, read_size, read_whole, tidy
 from node.home.addresses import parse_relay, read_address
-from node.text.quantities import Unclear, read_duration, read_size, read_whole, tidy
 
 _UNITS_MS = {"_hours": 3_600_000, "_s": 1_000}
 _BOOLEANS = {"true": True, "yes": True, "on": True, "1": True}

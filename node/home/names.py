@@ -13,9 +13,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from econode.text.json_text import can_be_seen
 from node.machine.files import write_atomic
 from node.problem import Problem
-from node.text.json_text import can_be_seen
 
 FILE = "names.json"
 CLAIMED_NAMES_FILE = "heard-names.json"

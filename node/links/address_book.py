@@ -8,10 +8,10 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from enum import IntEnum
 
+from econode.text.quantities import Unclear
 from node.home.addresses import has_port_zero, is_wildcard, read_address
 from node.links.circuit import is_circuit, read_circuit
 from node.machine.clock import read_clock_ms
-from node.text.quantities import Unclear
 from protocols.addresses import AddressRecord, verify_record
 
 RECORDS_MAX = 256

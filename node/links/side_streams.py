@@ -16,6 +16,7 @@ from weakref import WeakKeyDictionary
 import trio
 from libp2p.stream_muxer.exceptions import MuxedStreamError
 
+from econode.formats import compression
 from identity.errors import InvalidBytes
 from node.links.bans import FAULT
 from node.links.bulk_gate import BulkGate
@@ -27,7 +28,6 @@ from node.links.speed import BULK_BYTES
 from node.links.wire import READ_BYTES, measure_rate
 from node.links.yamux import BYTE_SECONDS, READ_SECONDS, SILENCE_SECONDS_MAX
 from node.logger.lines import about
-from protocols import compression
 
 logger = logging.getLogger("econode.links")
 

@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any, Literal
 
-from node.text.json_text import can_be_seen
+from econode.text.json_text import can_be_seen
 from node.text.redact import hide_secrets
 
 Format = Literal["text", "json"]

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import BinaryIO
 
+from econode.machine.syncing import sync_path as sync_path
 from node.problem import Problem
 
 PRIVATE_MODE = 0o600
@@ -48,12 +49,3 @@ def open_atomic(path: Path, *, mode: int = PUBLIC_MODE) -> Iterator[BinaryIO]:
     finally:
         temporary.unlink(missing_ok=True)  # it still exists only if something failed
     sync_path(path.parent)
-
-
-def sync_path(path: Path | str) -> None:
-    """Flush a file's content, or a folder's entries, to the disk (fsync)."""
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

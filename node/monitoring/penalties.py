@@ -18,6 +18,7 @@ from crdt import facts
 from crdt.facts import Fact, load_own_fact
 from crdt.tasks import find_failure_code
 from econode.formats import failure_codes
+from econode.text.quantities import format_count
 from identity.sealing import is_sealed
 from node.consensus.listeners import Woken
 from node.logger.lines import about, escape
@@ -26,7 +27,6 @@ from node.place import Place
 from node.replication.blob_store import BlobAbsent, BlobError, StoreFull
 from node.replication.blobs import BlobUnavailable
 from node.text.differences import format_differing_excerpts, format_digest
-from node.text.quantities import format_count
 from node.work.executor import Failed, Reason
 from protocols.economy.model import Strike
 from protocols.economy.tasks.strikes import STRIKE_MS

@@ -5,9 +5,10 @@ from typing import Annotated, Any
 
 import msgspec
 
+from econode.schemas.base import Answer as Answer
+from econode.schemas.base import RunId as RunId
 from node.problem import TYPE_PREFIX
 
-RunId = Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{32}$")]
 FactDocument = Annotated[
     dict[str, Any], msgspec.Meta(extra_json_schema={"$ref": "#/components/schemas/Fact"})
 ]
@@ -28,10 +29,6 @@ TEMPORARY = frozenset({403, 429, 503})
 
 Such responses are not stored under an idempotency key.
 """
-
-
-class Answer(msgspec.Struct, frozen=True, kw_only=True):
-    """Base class of all API schemas."""
 
 
 class ProblemDocument(Answer, frozen=True):

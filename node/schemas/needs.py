@@ -15,12 +15,12 @@ from crdt.facts.resources import (
     Needs,
     Resources,
 )
+from econode.text.memory_sizes import format_memory_size
+from econode.text.quantities import Unclear, format_count, read_size, read_whole
 from identity.errors import InvalidKey
 from identity.keys import parse_peer_id
 from node.problem import Problem
 from node.schemas.views import Machine
-from node.text.memory_sizes import format_memory_size
-from node.text.quantities import Unclear, format_count, read_size, read_whole
 
 Written = int | str | tuple[str, ...]
 _KEYS = ("memory", "cores", "gpus", "labels")

@@ -11,6 +11,7 @@ import msgspec
 
 from econode.client.blobs import BATCH_INPUTS_MAX
 from econode.formats.pack_format import PACK_ITEMS_MAX
+from econode.schemas.peers import Trusted as Trusted
 from identity.schema import U63_MAX, Positive
 from node.schemas.answer import Answer as Answer
 from node.schemas.answer import FactDocument
@@ -28,7 +29,6 @@ from node.schemas.log import LogEntry as LogEntry
 from node.schemas.log import LogPage as LogPage
 from node.schemas.log import choose_gaps as choose_gaps
 from node.schemas.sharing import SharingState as SharingState
-from node.schemas.sharing import Trusted as Trusted
 from node.schemas.task_options import PLAIN, Checks, TaskOptions, TaskScore
 from node.schemas.task_options import TaskAnswer as TaskAnswer
 from node.schemas.task_options import TaskState as TaskState

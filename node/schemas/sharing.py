@@ -3,12 +3,6 @@
 from node.schemas.answer import Answer
 
 
-class Trusted(Answer, frozen=True):
-    """The PeerIds of the sellers that the node's owner trusts."""
-
-    peers: tuple[str, ...]
-
-
 class SharingState(Answer, frozen=True):
     """Whether this machine works for others now.
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from itertools import pairwise
 from pathlib import Path
 
-from node.text.json_text import can_be_seen
+from econode.text.json_text import can_be_seen
 
 MAIN = "main"
 """A copy of `protocols.genesis.MAIN_COMMITTEE`, which is slow to import."""

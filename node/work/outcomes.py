@@ -6,8 +6,8 @@ from typing import TypeVar
 
 from econode.selling import worker
 from econode.selling.calling import RunFailed
+from econode.text.json_text import can_be_seen
 from identity.errors import EconodeError
-from node.text.json_text import can_be_seen
 from node.work.items import ItemsRun, RunResult
 
 DETAIL_CHARS_MAX = worker.DETAIL_BYTES_MAX

@@ -1,1 +1,1 @@
-"""The rules for runs at a seller: their states, their queue, and the messages about that queue."""
+"""The rules for runs at a seller: their queue, their prices, and the dealing of sweeps."""

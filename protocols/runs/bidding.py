@@ -52,3 +52,10 @@ def _estimate_rest_s(queue: FairQueue, claim: Claim, now: float) -> float:
     age_s = now - claim.started_at
     rests = [length_s - age_s for length_s in queue.lengths if length_s > age_s]
     return fmean([*rests, max(age_s, _UNKNOWN_LENGTH_SECONDS)])
+
+
+def find_wait_s(bid: RunBid, cores: int, is_urgent: bool) -> int:
+    """The wait that a bid states for so many cores."""
+    _, longest_s = bid.waits[-1]
+    wait_s = next((wait_s for free, wait_s in bid.waits if free >= cores), longest_s)
+    return wait_s + bid.turn_s if wait_s and not is_urgent else wait_s

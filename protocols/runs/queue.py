@@ -22,8 +22,9 @@ from math import inf
 from weakref import WeakSet
 
 from crdt.facts.resources import Amounts, is_within, subtract
+from econode.formats.commands.queue_messages import NO_BID
 from protocols.runs.shares import RecentUse
-from protocols.runs.urgency import NO_BID, compute_price
+from protocols.runs.urgency import compute_price
 
 GRACE_SECONDS = 600.0
 OVERDUE_SECONDS = 86_400.0

@@ -2,7 +2,12 @@
 
 from typing import NamedTuple
 
-from protocols.runs.messages import PRICE_POINTS_MAX, USAGE_STEPS_MAX, PricePoint, Usage
+from econode.formats.commands.queue_messages import (
+    PRICE_POINTS_MAX,
+    USAGE_STEPS_MAX,
+    PricePoint,
+    Usage,
+)
 
 PRICES_KEPT_MS = 86_400_000
 

@@ -12,7 +12,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 import msgspec
 
-from protocols.runs.messages import MEMBERS_AT_ONCE, WAITING_MAX, Tally
+from econode.formats.commands.queue_messages import MEMBERS_AT_ONCE, WAITING_MAX, Tally
 
 MOVES_MAX = 4
 """The most moves of one input. Sellers with free cores may all lack the memory for it."""

@@ -2,10 +2,8 @@
 
 from collections.abc import Mapping
 
-NO_BID = 100
-RESERVE = 125
-USUAL_BID = 200
-BID_MAX = 1_000
+from econode.formats.commands.queue_messages import NO_BID, RESERVE
+from protocols.auction.mechanisms import Bid, award_forward
 
 
 def compute_price(buyer: bytes, bid: int, rivals: Mapping[bytes, int]) -> int:
@@ -13,9 +11,6 @@ def compute_price(buyer: bytes, bid: int, rivals: Mapping[bytes, int]) -> int:
 
     Without any, the bid has bought nothing, and costs nothing.
     """
-    # Each `econode exec` loads this module for its constants, and must start quickly.
-    from protocols.auction.mechanisms import Bid, award_forward
-
     if bid < RESERVE or not rivals:
         return NO_BID
     # A higher rival did not fit, so it was no candidate for this turn.

@@ -2,7 +2,7 @@
 
 import hashlib
 
-from node.features.jobs.schemas import JobPage, JobShown, JobTask, JobTasks
+from econode.schemas.jobs import JobPage, JobShown, JobTask, JobTasks
 from node.problem import not_found
 
 

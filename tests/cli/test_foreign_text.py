@@ -14,13 +14,13 @@ import msgspec
 import pytest
 from msgspec import inspect
 
+from econode.text.json_text import can_be_seen
 from identity import keys
 from node.api.server import describe_api
 from node.cli import run
 from node.client import client
 from node.home.folder import NodeInfo
 from node.schemas.answer import Answer
-from node.text.json_text import can_be_seen
 
 PEER = keys.compute_peer_id(keys.PrivateKey(bytes(32)).public)
 ID = "ab" * 32

@@ -9,11 +9,11 @@ import typer
 from hypothesis import given
 from hypothesis import strategies as st
 
+from econode.text.quantities import WHOLE_MAX, Unclear, read_duration, read_size, read_whole
 from node import cli
 from node.commands.reading import read_id
 from node.home.addresses import parse_identity, read_address
 from node.problem import Problem
-from node.text.quantities import WHOLE_MAX, Unclear, read_duration, read_size, read_whole
 
 PAGE = Path(__file__).resolve().parents[2] / "docs" / "reference" / "input.md"
 PEER = "12D3KooWF9X4dfePUDrPemxKKBefy9Zfx8KTTQvcTDfTuNfdd1kk"

@@ -5,13 +5,13 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
+from econode.formats.commands.queue_messages import QueueEntry
+from econode.schemas.commands import MachineQueue, QueuedJob, Queues
 from node.commands import asking, draining
 from node.features.programs.routes import DRAIN
-from node.features.programs.schemas import MachineQueue, QueuedJob, Queues
 from node.features.runs import selling
 from node.problem import Problem
 from node.work.executor import Executor, Limits
-from protocols.runs.messages import QueueEntry
 from tests.cli.test_short_status import make
 
 RUNNING = make(QueuedJob, job="3f9a", name="ann", command="make", state="running", started=1)

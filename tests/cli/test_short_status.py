@@ -7,13 +7,13 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from econode.schemas.commands import MachineQueue, Queues
+from econode.schemas.jobs import JobPage, JobShown
 from node.commands import network
 from node.commands.prepaid import list_call_rows
-from node.features.jobs.schemas import JobPage, JobShown
 from node.features.partners.routes import POOL
 from node.features.partners.schemas import Pool, PoolMachine
 from node.features.programs.routes import QUEUES
-from node.features.programs.schemas import MachineQueue, Queues
 from node.problem import Problem
 from node.schemas.service import OwnTrade, PartnerList, Prepaid, SellerOutlook, Status, Trading
 

@@ -8,12 +8,12 @@ from itertools import count
 import pytest
 import trio
 
+from econode.formats.commands.streams import Write
 from econode.selling.calling import RunFailed
 from node.containers.container import open_container
 from node.containers.script import PROXY_PORT
 from node.containers.shells import configure_terminal
 from node.features.runs.stream_ends import StreamEnd
-from protocols.runs.streams import Write
 from tests.containers import test_walls as walls
 from tests.containers.running import make_spec, python, shell, start
 

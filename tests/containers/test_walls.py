@@ -10,8 +10,9 @@ from pathlib import Path
 import pytest
 import trio
 
+from econode.formats.commands.container_paths import find_mount_obstacle
 from econode.selling.calling import RunFailed
-from node.containers.spec import Mount, find_mount_obstacle
+from node.containers.spec import Mount
 from node.machine import priority
 from node.machine.descendants import list_descendants
 from node.native import folders

@@ -1,7 +1,7 @@
 """Valid descriptions of environments, as seeds for fuzzing."""
 
+from econode.environments.description import CondaPackage, Description
 from econode.machine.environments import Lock, Package
-from node.environments.description import CondaPackage, Description
 
 
 def make_descriptions() -> list[bytes]:

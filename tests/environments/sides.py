@@ -12,11 +12,11 @@ from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 
 import trio
 
+from econode.environments.capturing import capture
 from econode.machine.package_index import PYTHON, find_uv
 from node.containers.container import open_container
 from node.containers.spec import SYSTEM_PATH, Spec
 from node.environments.building import Builder
-from node.environments.capturing import capture
 from node.home.config import Config
 from node.home.config_sharing import Sharing
 from node.machine.priority import NORMAL

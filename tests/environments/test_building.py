@@ -9,13 +9,13 @@ import pytest
 import trio
 
 from devnet.conda_channel import publish
+from econode.environments.conda_solving import describe_tools
+from econode.environments.description import NEUTRAL_PREFIX, decode_description
 from econode.errors import Error
 from econode.machine.package_index import MACHINE, PYTHON
 from econode.project.target import Target
 from econode.selling.calling import RunFailed
 from node.containers.spec import Grants
-from node.environments.conda_solving import describe_tools
-from node.environments.description import NEUTRAL_PREFIX, decode_description
 from node.native import wheels
 from node.problem import Problem
 from tests.containers.conftest import _require_bubblewrap

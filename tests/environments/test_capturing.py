@@ -7,15 +7,15 @@ from types import SimpleNamespace
 
 import pytest
 
+from econode.environments.description import decode_description
 from econode.errors import Error
+from econode.exec.environment import EnvironmentPacker
+from econode.exec.launch import Launch
+from econode.folders.consent import Consent
 from econode.machine.package_index import MACHINE
 from econode.pool.capture import modules
 from econode.pool.capture.locking import Locker
 from econode.project.target import Target
-from node.environments.description import decode_description
-from node.features.programs.commands.environment import EnvironmentPacker
-from node.features.programs.commands.launch import Launch
-from node.folders.consent import Consent
 from node.problem import Problem
 from tests.environments.samples import make_descriptions
 from tests.features.native.wheels import write_wheel

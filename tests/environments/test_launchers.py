@@ -7,10 +7,10 @@ import subprocess
 
 import pytest
 
+from econode.environments.launchers import resolve
+from econode.environments.program_packages import suggest_option
+from econode.environments.uv_stand_in import SCRIPT
 from econode.project.file_kinds import FileKind, _classify_name
-from node.environments.launchers import resolve
-from node.environments.program_packages import suggest_option
-from node.environments.uv_stand_in import SCRIPT
 from node.features.programs.commands.inputs import fill_placeholders
 from node.problem import Problem
 

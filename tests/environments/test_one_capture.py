@@ -6,12 +6,12 @@ import zipfile
 
 import pytest
 
+from econode.environments.description import decode_description
 from econode.machine.platforms import MACHINE
 from econode.pool.capture.locking import Locker
 from econode.pool.capture.package_files import PackageData, pack_files
 from econode.project.environment_secrets import Secrets
 from econode.project.target import Target
-from node.environments.description import decode_description
 from tests.features.native.wheels import write_wheel
 
 OTHER = "aarch64" if MACHINE == "x86_64" else "x86_64"

@@ -8,14 +8,14 @@ import pytest
 
 from devnet.conda_channel import publish
 from devnet.like_a_mac import disguise_environment
+from econode.environments.conda_solving import describe_tools, name_subdir
+from econode.environments.description import decode_description
 from econode.errors import Error
 from econode.machine.platforms import MACHINE, read_glibc
 from econode.project.target import Target
 from econode.selling.calling import RunFailed
 from node.containers.spec import Grants, has_program
 from node.environments import bytecode, conda
-from node.environments.conda_solving import describe_tools, name_subdir
-from node.environments.description import decode_description
 from node.problem import Problem
 from tests.containers.conftest import _require_bubblewrap
 from tests.environments.sides import selling

@@ -12,6 +12,7 @@ from crdt.facts import OfferedCapability
 from crdt.facts.resources import Resources
 from econode.client.call_socket import CallSocket
 from econode.client.transport import finish
+from econode.formats import compression
 from identity import schema
 from identity.keys import PrivateKey
 from node.features.calls.exchanges import Paid, Unpaid
@@ -26,7 +27,6 @@ from node.features.models.response_events import ResponseEvents
 from node.features.models.response_requests import translate_request
 from node.features.models.server_errors import read_rejection
 from node.features.models.usage import build_report
-from protocols import compression
 from protocols.calls import messages
 from protocols.calls.accounts import Account
 from protocols.calls.listing import SellerListing

@@ -6,9 +6,9 @@ import msgspec
 import zstandard
 
 from devnet.vectors.commands import CASES
+from econode.formats.commands import messages
+from econode.formats.commands.manifest import Entry, Kind, encode_manifest, make_key
 from identity.errors import InvalidSchema
-from protocols.programs import messages
-from protocols.programs.manifest import Entry, Kind, encode_manifest, make_key
 from protocols.runs.series import list_busy_cores
 
 

@@ -29,8 +29,10 @@ from devnet.vectors.check import CHECKS
 from devnet.vectors.consensus_traces import PLACE as TRACED
 from devnet.vectors.places import CLIENT, FIRST, NETWORK
 from econode import values
+from econode.environments.description import decode_description, decode_variables
 from econode.errors import Error
 from econode.formats import direct_packs, pack_format
+from econode.formats.commands.manifest import decode_manifest
 from econode.formats.file_calls import find_files
 from econode.formats.file_list import (
     InvalidFileList,
@@ -45,7 +47,6 @@ from identity import keys, schema, sealing
 from identity.envelope import parse
 from identity.errors import InvalidBytes, InvalidKey, InvalidSchema, InvalidSeal
 from identity.file_sealing import join_keys, split_keys
-from node.environments.description import decode_description, decode_variables
 from node.features.calls.wares import CallFailed
 from node.features.invitations.founding import BOND, FREE, read_founder
 from node.features.tasks.logs import decode_report_text
@@ -83,7 +84,6 @@ from protocols.light_formed import FormedProof, decode_formed_proof, encode_form
 from protocols.light_state import decode_state, verify_state
 from protocols.messages import VIEW_CHANGE_BYTES_MAX
 from protocols.presence import read_presence
-from protocols.programs.manifest import decode_manifest
 from protocols.rendezvous import InvalidReply
 from protocols.requests import parse_request
 from protocols.successor.founding import InvalidSuccessor

@@ -6,10 +6,10 @@ import pytest
 import trio
 import zstandard
 
+from econode.formats.compression import compress_if_smaller, expand
 from identity.errors import InvalidSchema
 from node.links import side_streams
 from node.links.speed import VALID_SECONDS, Speed
-from protocols.compression import compress_if_smaller, expand
 from tests.node.linking import address_of, exchange, make, running
 
 TEXT = b"station,celsius\n" * 4_000

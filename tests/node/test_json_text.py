@@ -7,13 +7,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from econode.text.json_text import can_be_seen, escape_json, escape_json_bytes
 from node.api import bodies
 from node.client import http
 from node.features.invitations.file import read_file
 from node.features.invitations.founding import Founder
 from node.home.folder import Home
 from node.problem import Problem
-from node.text.json_text import can_be_seen, escape_json, escape_json_bytes
 
 FOREIGN = "\x00\x1b\x7f\x85\x9b\xad\u034f\u061c\u200b\u200f\u2028\u2029\u202e\u2066\ufeff\U000e0041"
 documents = st.recursive(

@@ -15,6 +15,7 @@ from linking import address_of, exchange, find_link, make, running
 from multiaddr import Multiaddr
 
 from devnet.manifest import choose_ports
+from econode.text.quantities import Unclear
 from node.features.invitations.founding import read_founders
 from node.home.addresses import check_dialable, parse_websocket
 from node.home.config_file import load_config
@@ -25,7 +26,6 @@ from node.links.web_dial import find_proxy
 from node.links.websocket import Framing
 from node.links.wire import LIBRARY_VARIABLE
 from node.problem import Problem
-from node.text.quantities import Unclear
 from tests.node.web import PROXIED_NAME, run_nginx
 from tests.waiting import until
 

@@ -6,9 +6,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from math import inf
 
+from econode.formats.commands.queue_messages import NO_BID
+from econode.formats.commands.states import NEXT_STATES, RunState, choose_after_stop
 from protocols.runs.queue import Claim, FairQueue
-from protocols.runs.states import NEXT_STATES, RunState, choose_after_stop
-from protocols.runs.urgency import NO_BID
 
 HOUR_S = 3_600.0
 DAY_S = 24 * HOUR_S

@@ -15,10 +15,12 @@ from typing import Literal, NamedTuple
 from crdt.direct_reputation import WorkTally, compute_loss_ppm, compute_masses, share_allowances
 from crdt.reputation import PPM, Masses
 from devnet.sim.queues.machine import DAY_S, HOUR_S, Job, Machine, draw_length
-from protocols.runs import award, bidding
-from protocols.runs.award import Demand, Offer
+from econode.exec import award
+from econode.exec.award import Demand, Offer
+from econode.formats.commands.queue_messages import NO_BID, USUAL_BID
+from protocols.runs import bidding
+from protocols.runs.bidding import find_wait_s
 from protocols.runs.queue import Claim
-from protocols.runs.urgency import NO_BID, USUAL_BID
 
 MACHINES = ((32, 1.0), (16, 1.5), (16, 0.7), (8, 1.2), (8, 1.0), (4, 0.6))
 """The cores and the speed of each."""
@@ -180,7 +182,7 @@ class World:
         is_lying = seller == SUSPECT and self._rules.suspect == "bids no wait"
         if queue.count_free()[1] < request.cores and not is_lying:
             bid = bidding.make_bid(queue, request.buyer, rate, self._now)
-            wait_s = award.find_wait_s(bid, request.cores, self._bids(request))
+            wait_s = find_wait_s(bid, request.cores, self._bids(request))
         masses = self._read_masses(request.buyer).get(bytes([seller]), Masses())
         return Offer(
             rate / 1_000,

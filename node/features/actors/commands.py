@@ -13,6 +13,7 @@ from node.commands.common import (
     hint,
     make_app,
     open_client,
+    open_home,
     parse_duration,
     render_pairs,
     render_table,
@@ -42,7 +43,8 @@ several nodes, so it survives the loss of one.
 
 def _read_account(value: str) -> str:
     """Like `read_peer`, but leave the owner's names to the node: cells can hold such names, too."""
-    from node.commands.accounts import list_candidates, match_accounts
+    from node.commands.accounts import list_candidates
+    from node.home.known_names import match_accounts
     from node.home.names import is_name
     from protocols.economy.cells.rules import NAMES
 
@@ -367,10 +369,12 @@ def move(
     Example:
       econode actor move shopping
     """
-    from node.commands.accounts import list_candidates, resolve_recipient
+    from node.commands.accounts import list_candidates
+    from node.home.known_names import resolve_recipient
 
     with open_client(home) as client:
-        host = to and (resolve_recipient(to, lambda: list_candidates(to)) or to)
+        folder = open_home(home).path
+        host = to and (resolve_recipient(folder, to, lambda: list_candidates(to)) or to)
         done = client.actors.move(actor, host)
     show(done, json, lambda: [f"runs on {done.holder}, fence {done.fence}"])
 

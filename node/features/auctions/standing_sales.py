@@ -6,6 +6,7 @@ import msgspec
 import trio
 
 from crdt.facts.auctions import AuctionTerms, Lot
+from econode.text.quantities import read_duration
 from identity.errors import EconodeError
 from identity.schema import U63_MAX
 from node.home.config import Sell
@@ -16,7 +17,6 @@ from node.place import NodeContext
 from node.problem import Problem
 from node.schemas.refusals import explain_reason
 from node.services.orders import explained, order
-from node.text.quantities import read_duration
 from protocols.economy.auctions.terms import check_terms
 from protocols.economy.operations.auctions import OpenAuction
 

@@ -11,6 +11,7 @@ from collections.abc import Callable
 
 import trio
 
+from econode.formats.commands.messages import WARE
 from econode.formats.direct_packs import Head, encode_input
 from identity.keys import compute_peer_id
 from node.features.calls.bought_ceilings import BoughtCeilings
@@ -33,7 +34,6 @@ from node.problem import Problem
 from protocols.calls.allowance import plan_ceiling_raise_ms
 from protocols.calls.rates import MICRO
 from protocols.calls.timed import TimeMeter
-from protocols.programs.messages import WARE
 
 UNPAID_RUN_MS_MAX = 3 * 86_400_000
 """Without a budget, a run may go on for this long after its last payment: a long weekend."""

@@ -18,6 +18,7 @@ from functools import partial
 
 import trio
 
+from econode.formats.commands.messages import WARE
 from identity.keys import compute_peer_id
 from node.features.calls.bought_runs import BoughtRuns
 from node.features.calls.deals import IDLE_SECONDS, PING_SECONDS, Deals
@@ -38,7 +39,6 @@ from node.service_set import Sample
 from protocols.calls import messages, routing
 from protocols.calls.rates import MICRO, compute_max_price
 from protocols.calls.routing import SellerRecord
-from protocols.programs.messages import WARE
 
 MARKETS_MAX = 64
 """The most capabilities and models whose sellers are tracked at a time."""

@@ -8,6 +8,7 @@ from math import inf
 import trio
 from msgspec.structs import replace
 
+from econode.text.quantities import format_count
 from identity.errors import EconodeError
 from identity.keys import compute_peer_id
 from node.feature import Cut
@@ -18,7 +19,6 @@ from node.machine.beat import await_beat
 from node.place import NodeContext
 from node.services.orders import order
 from node.services.trading import describe_trading
-from node.text.quantities import format_count
 from node.work.limits import count_workers
 from protocols.calls import accounts
 from protocols.calls.accounts import Account

@@ -14,6 +14,7 @@ import msgspec
 import trio
 
 from crdt.facts.tasks import FileRef
+from econode.formats.commands.states import RunState
 from identity.errors import InvalidBytes
 from identity.schema import U63, Digest, Key
 from node.features.calls.record_file import decode_record, encode_record
@@ -23,7 +24,6 @@ from node.place import NodeContext
 from node.services.files import Files
 from protocols.calls.messages import RunId
 from protocols.calls.rates import Rates
-from protocols.runs.states import RunState
 
 FOLDER = "call-results"
 RETENTION_MS = 7 * 86_400_000

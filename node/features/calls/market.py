@@ -13,6 +13,7 @@ import trio
 from msgspec import UNSET
 
 from crdt.direct_reputation import compute_loss_ppm
+from econode.text.json_text import can_be_seen
 from identity.errors import InvalidKey
 from identity.keys import compute_peer_id, parse_peer_id
 from node.features.calls.roles import Rater
@@ -21,7 +22,6 @@ from node.machine.beat import read_trio_ms
 from node.place import NodeContext
 from node.problem import Problem
 from node.services.direct_sellers import may_sell_directly
-from node.text.json_text import can_be_seen
 from protocols.calls.messages import Ask, Quote
 from protocols.calls.routing import SellerRecord
 

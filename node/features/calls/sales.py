@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 import trio
 
 from crdt.facts.tasks import FileRef
+from econode.formats.commands.states import NEXT_STATES, RunState
 from node.features.calls.sold_ceiling import SoldCeiling
 from node.features.calls.wares import CallFailed, Work
 from node.logger.lines import about
@@ -17,7 +18,6 @@ from protocols.calls.messages import Frozen
 from protocols.calls.metering import Limits
 from protocols.calls.rates import Rates
 from protocols.calls.selling import SellerTab
-from protocols.runs.states import NEXT_STATES, RunState
 
 logger = logging.getLogger("econode.calls")
 

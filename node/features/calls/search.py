@@ -11,6 +11,7 @@ from functools import partial
 
 import trio
 
+from econode.text.quantities import format_count
 from identity.keys import compute_peer_id
 from node.features.calls.deals import PING_SECONDS, Deals
 from node.features.calls.debts import Debts
@@ -24,7 +25,6 @@ from node.grants.purse import Asker
 from node.machine.beat import read_trio_ms
 from node.place import NodeContext
 from node.problem import Problem
-from node.text.quantities import format_count
 from protocols.bounded import put_newest
 from protocols.calls import routing
 from protocols.calls.limits import OUTPUT_TOKENS_MIN, fit_limits, plan_initial_ceiling

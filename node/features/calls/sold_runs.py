@@ -10,6 +10,7 @@ from functools import partial
 import trio
 from msgspec import UNSET
 
+from econode.formats.commands.states import RunState
 from identity.errors import InvalidBytes
 from node.features.calls.billing import Billing
 from node.features.calls.kept_results import ResultStore
@@ -22,7 +23,6 @@ from protocols.calls import messages
 from protocols.calls.messages import DETAIL_CHARS_MAX, PIECE_BYTES_MAX
 from protocols.calls.metering import ByteMeter
 from protocols.calls.rates import compute_max_price
-from protocols.runs.states import RunState
 
 COVER_TIMEOUT_SECONDS = 8.0
 """The longest time that a call waits for this node's log to show a prepayment that the buyer has

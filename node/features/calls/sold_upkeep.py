@@ -8,6 +8,7 @@ from collections.abc import Callable
 
 import trio
 
+from econode.formats.commands.states import RunState
 from node.features.calls.billing import CHARGE_MS, Billing
 from node.features.calls.kept_results import RETENTION_MS, STORED_RETENTION_MS
 from node.features.calls.sales import Customer, SoldRun
@@ -15,7 +16,6 @@ from node.features.calls.sold_runs import SoldRuns
 from node.features.calls.wares import CallFailed
 from node.machine.clock import read_clock_ms
 from protocols.calls.messages import Frozen
-from protocols.runs.states import RunState
 
 UNFOLLOWED_SECONDS_MAX = 600.0
 """How long an incomplete input, or a call that is not paid by time, waits for its buyer."""

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 
 import msgspec
 
+from econode.formats.commands.states import RunState
 from econode.formats.direct_packs import Head, encode_input
 from node.features.calls.billing import UNSIGNED_MS_MAX, Billing
 from node.features.calls.sales import Customer, SoldRun
@@ -15,7 +16,6 @@ from node.features.calls.wares import Stopwatch, Work
 from node.machine.clock import read_elapsed_ms
 from protocols.calls.rates import Rates
 from protocols.calls.timed import TimeMeter
-from protocols.runs.states import RunState
 
 
 class CallTerms(msgspec.Struct, frozen=True):

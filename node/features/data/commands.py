@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from econode.text.json_text import escape_json
 from node.commands.common import (
     HomeOption,
     JsonOption,
@@ -27,7 +28,6 @@ from node.commands.common import (
 )
 from node.commands.reading import read_peer
 from node.features.data.schemas import KEYS_PER_PAGE_MAX, DataChange, DataValue
-from node.text.json_text import escape_json
 
 if TYPE_CHECKING:
     from node.client.client import NodeClient

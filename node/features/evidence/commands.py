@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from econode.text.quantities import format_count
 from node.commands.common import (
     HomeOption,
     JsonOption,
@@ -23,7 +24,6 @@ from node.commands.common import (
 )
 from node.commands.reading import read_id
 from node.commands.trust import read_trusted
-from node.text.quantities import format_count
 
 if TYPE_CHECKING:
     from node.features.evidence.schemas import EvidenceItem

@@ -21,6 +21,7 @@ from crdt.facts.tasks import FileRef
 from econode.formats.direct_packs import ALLOWANCE_MS_MIN, decode_input, read_head, replace_head
 from econode.formats.file_calls import find_files
 from econode.formats.pack_format import LEFT_OUT, InvalidPack, read_statuses
+from econode.text.quantities import format_count
 from identity.keys import compute_peer_id
 from node.features.calls.bought_runs import UNPAID_RUN_MS_MAX
 from node.features.calls.buyer import Buyer
@@ -39,7 +40,6 @@ from node.place import NodeContext
 from node.problem import Problem
 from node.services.files import Files
 from node.services.trading import describe_trading
-from node.text.quantities import format_count
 from protocols.calls.allowance import Fund, fit_allowance
 from protocols.calls.rates import MICRO, Rates, round_up
 from protocols.calls.routing import SellerRecord

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from crdt.facts.resources import Needs
 from crdt.reputation import PPM
+from econode.exec import award
 from econode.runtime.function_call import CAPABILITY
 from identity.keys import compute_peer_id
 from node.features.calls.buyer import Buyer
@@ -36,7 +37,6 @@ from node.services.trading import describe_trading
 from protocols.calls.rates import MICRO, Rates
 from protocols.calls.routing import SellerRecord
 from protocols.calls.timed import compute_functions_id
-from protocols.runs import award
 
 QUOTED_SELLERS_MAX, LISTED_MAX = 16, 256
 """The most sellers that are asked for quotes, and the most that are listed."""

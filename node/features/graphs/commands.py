@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from econode.text.quantities import format_count
 from node.commands.common import (
     MAIN,
     CommitteeOption,
@@ -33,7 +34,6 @@ from node.features.tasks.commands.outcomes import Saved
 from node.features.tasks.commands.wait import Progress
 from node.machine.local_time import tell_day
 from node.problem import Problem
-from node.text.quantities import format_count
 
 if TYPE_CHECKING:
     from econode.graphs import Named

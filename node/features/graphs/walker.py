@@ -15,12 +15,12 @@ from secrets import token_hex
 import trio
 
 from crdt.facts import OutputHeld, TaskEnded
+from econode.schemas.jobs import NAME_CHARS_MAX, JobOrder, JobReport
 from identity.errors import InvalidBytes
 from node.consensus.driver import read_clock_ms
 from node.features.graphs.opener import TaskOpener
 from node.features.graphs.results import ResultTaker
 from node.features.graphs.run import Run
-from node.features.jobs.schemas import NAME_CHARS_MAX, JobOrder, JobReport
 from node.features.jobs.service import Jobs
 from node.grants.book import GrantBook
 from node.ledger.graph_notes import GraphStore, Order, State

@@ -13,10 +13,10 @@ from typing import Protocol
 
 import trio
 
+from econode.schemas.jobs import JobShown
 from identity.errors import EconodeError
 from node.features.hooks.post import JobEvent, NotTaken, Post
 from node.features.hooks.records import Target
-from node.features.jobs.schemas import JobShown
 from node.logger.lines import about
 from node.machine.clock import read_clock_ms
 from node.schemas.events import LogEvent, Start, list_events

@@ -15,8 +15,8 @@ import trio
 
 from econode.client.authorities import make_context
 from econode.errors import Error
+from econode.schemas.jobs import JobShown
 from identity.errors import EconodeError
-from node.features.jobs.schemas import JobShown
 from node.machine import open_files
 from node.machine.clock import read_clock_ms
 from node.schemas.events import LogEvent

@@ -4,11 +4,11 @@ from typing import Annotated
 
 from fastapi import Query, Request, Response
 
+from econode.schemas.jobs import JobOrder, JobReport, State
 from node.api.bodies import answer, parse
 from node.api.checks import Prefix
 from node.api.handlers.base import Handlers, handles
 from node.features.jobs import routes
-from node.features.jobs.schemas import JobOrder, JobReport, State
 from node.features.jobs.service import Jobs
 
 Limit = Annotated[int, Query(ge=1, le=1_000)]

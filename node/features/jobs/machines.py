@@ -8,7 +8,7 @@ machine.
 
 import msgspec
 
-from node.features.jobs.schemas import JobMachine
+from econode.schemas.jobs import JobMachine
 from protocols.calls.rates import MICRO
 
 OWN_MACHINE = ""

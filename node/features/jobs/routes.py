@@ -1,6 +1,6 @@
 """Routes of the local API for jobs."""
 
-from node.features.jobs.schemas import JobOrder, JobPage, JobReport, JobShown, JobTasks
+from econode.schemas.jobs import JobOrder, JobPage, JobReport, JobShown, JobTasks
 from node.routes.route import Route
 
 OPEN = Route(

@@ -19,6 +19,15 @@ from msgspec.structs import replace
 
 from crdt.tasks import find_failure_code
 from econode.formats import failure_codes
+from econode.schemas.jobs import (
+    JobOrder,
+    JobPage,
+    JobReport,
+    JobShown,
+    JobTask,
+    JobTasks,
+    State,
+)
 from identity.errors import EconodeError
 from identity.keys import compute_peer_id
 from node.feature import Cut
@@ -28,15 +37,6 @@ from node.features.jobs.meanings import (
     CapabilityName,
     ResolvedName,
     explain_capability_change,
-)
-from node.features.jobs.schemas import (
-    JobOrder,
-    JobPage,
-    JobReport,
-    JobShown,
-    JobTask,
-    JobTasks,
-    State,
 )
 from node.features.jobs.settling import Settling
 from node.features.jobs.store import FILE, Job, JobRecord, JobStore, TaskEntry

@@ -14,11 +14,11 @@ import trio
 from msgspec.structs import replace
 
 from crdt.tasks import TaskRow
+from econode.schemas.jobs import JobTask
 from identity.keys import compute_peer_id
 from node.consensus.account import Ordered
 from node.feature import Cut
 from node.features.jobs.meanings import CapabilityName, ResolvedName
-from node.features.jobs.schemas import JobTask
 from node.features.jobs.store import Job, JobStore, TaskEntry
 from node.grants.costs import compute_task_cost_max
 from node.ledger.history import read_ended

@@ -18,15 +18,15 @@ import msgspec
 import trio
 from msgspec.msgpack import decode, encode
 
+from econode.formats.commands.states import RunState
+from econode.schemas.jobs import JobCommand, JobOrder, JobReport, JobShown, JobTask, State
 from node.features.jobs.machines import MachineUsage
 from node.features.jobs.meanings import ResolvedName
-from node.features.jobs.schemas import JobCommand, JobOrder, JobReport, JobShown, JobTask, State
 from node.machine.database import open_private
 from node.machine.disk_words import explain
 from node.problem import Problem
 from node.services.once import Begun
 from protocols.calls.rates import MICRO, round_up
-from protocols.runs.states import RunState
 
 FILE = "jobs.sqlite3"
 INACTIVITY_TIMEOUT_MS = 60_000

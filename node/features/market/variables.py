@@ -5,6 +5,7 @@ import trio
 
 from crdt.facts import VariableClosed, VariableOpened, decode_fact
 from crdt.facts.market import VariableTerms
+from econode.text.quantities import Unclear, read_whole
 from identity.keys import compute_peer_id
 from node.features.market import schemas
 from node.features.market.reporter import Reporter
@@ -16,7 +17,6 @@ from node.schemas.facts import describe_fact
 from node.schemas.refusals import explain_reason
 from node.services.fact_pages import read_fact_page
 from node.services.orders import explained, order
-from node.text.quantities import Unclear, read_whole
 from protocols.economy import market_model as model
 from protocols.economy.auctions.variables import check_terms
 from protocols.economy.operations.variables import CommitReport, OpenVariable, SetVariable

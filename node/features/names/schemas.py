@@ -14,11 +14,3 @@ class NameOrder(Answer, frozen=True, forbid_unknown_fields=True):
 
     peer_id: _Text
     name: _Text | None
-
-
-class Names(Answer, frozen=True):
-    """Names by PeerId. The owner has `chosen` some, among them this node's own. The `heard` ones
-    are what other nodes call themselves: they prove nothing, and several may be alike."""
-
-    chosen: dict[str, str]
-    heard: dict[str, str]

@@ -9,8 +9,9 @@ import trio
 
 from crdt.directory import Place
 from crdt.items import Data
+from econode.schemas.peers import Names
 from identity.keys import compute_peer_id
-from node.features.names.schemas import NameOrder, Names
+from node.features.names.schemas import NameOrder
 from node.home import names
 from node.machine.beat import await_beat
 from node.place import NodeContext

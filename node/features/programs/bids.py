@@ -5,9 +5,13 @@ from statistics import median_low
 from typing import NamedTuple
 
 import trio
+from msgspec.structs import replace
 
 from crdt.reputation import PPM
+from econode.formats.commands.messages import WARE
 from econode.runtime.function_call import CAPABILITY
+from econode.schemas.commands import CommandBid, CommandBids
+from econode.text.peer_names import format_peer_name
 from identity.keys import compute_peer_id, parse_peer_id
 from node.features.calls.buyer import Buyer
 from node.features.calls.market import ABOVE_POSTED, UNREACHED, Market
@@ -17,14 +21,16 @@ from node.features.functions.sellers import QUOTED_SELLERS_MAX, RATE_FACTOR
 from node.features.listings.service import Listings
 from node.features.names.service import Naming
 from node.features.programs.experience import Experience
-from node.features.programs.schemas import CommandBid, CommandBids
+from node.home import known_names
+from node.home.names import find_peer_by_name, read_names
 from node.machine.beat import read_trio_ms
 from node.place import NodeContext
+from node.problem import Problem
+from node.schemas.peer_ids import read_peer_id
 from protocols.calls.messages import Ask
 from protocols.calls.rates import MICRO
 from protocols.calls.routing import SellerRecord
-from protocols.programs.messages import WARE
-from protocols.runs.award import find_wait_s
+from protocols.runs.bidding import find_wait_s
 
 _POLL_SECONDS = 0.005
 _REPLY_SECONDS = 2.0
@@ -100,6 +106,37 @@ class Bids:
             if has_bid or not has_lost_connection or trio.current_time() >= deadline:
                 return result
             await trio.sleep(_RETRY_SECONDS)
+
+    async def collect_named(self, on: str, wish: Wish) -> CommandBids:
+        """Get the bids of the sellers that `on` names, with commas between. Raises Problem."""
+        await self._buyer.refresh_market(is_known=WARE in self._buyer.markets)
+        named = {self._find_seller(name.strip()): name for name in on.split(",")}
+        first, name = next(iter(named.items()))
+        result = await self.collect(read_peer_id(first, "on") if len(named) == 1 else None, wish)
+        if bids := tuple(bid for bid in result.bids if bid.peer in named):
+            return replace(result, bids=bids, on=on)
+        detail = f"expected one sharing partner named {on!r}, found 0"
+        remedy = "see `econode status`"
+        if known_names.find_known(self._node.home.path, name) == first:
+            detail = f"{name!r} has meant {first} since its first use, which does not share now"
+            remedy += "; if its owner has a new key: econode name set NAME PEERID"
+        raise Problem("no-seller", detail, remedy=remedy, status=409)
+
+    def _find_seller(self, name: str) -> str:
+        home = self._node.home.path
+        nicknamed = find_peer_by_name(read_names(home), name)
+        # This node's own name means a partner with the same host name.
+        if nicknamed and nicknamed != compute_peer_id(self._node.key.public):
+            return nicknamed
+        shown = self._node.services[Naming].list_shown()
+        sellers = list(map(compute_peer_id, self.list_sellers()))
+        claims = {peer: shown.get(peer, "").removeprefix("~") for peer in sellers}
+        if peer := known_names.resolve_recipient(home, name, lambda: claims):
+            return peer
+        listed = ", ".join(format_peer_name(peer, shown.get(peer)) for peer in sellers)
+        detail = f"expected one sharing partner named {name!r}, found 0"
+        remedy = f"name one of these: {listed or 'none'}"
+        raise Problem("no-seller", detail, remedy=remedy, status=409)
 
     async def _ask_once(self, only_seller: bytes | None, wish: Wish) -> CommandBids:
         market = self.get_market()

@@ -12,8 +12,15 @@ import trio
 from msgspec.structs import replace
 from starlette.types import Receive, Scope, Send
 
+from econode.formats.commands import messages
+from econode.formats.commands.messages import WARE, Fetched, Order, Outcome, Poll, Progress
+from econode.formats.commands.queue_messages import Tally
+from econode.formats.commands.states import RunState
 from econode.formats.direct_packs import MS_MAX, decode_input
 from econode.formats.pack_format import InvalidPack
+from econode.schemas.commands import CommandLog, JobCover
+from econode.schemas.jobs import REASON_CHARS_MAX, JobCommand
+from econode.text.terminal import TerminalFilter
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id, parse_peer_id
 from node.features.calls.buyer import Buyer
@@ -21,13 +28,11 @@ from node.features.calls.exchanges import BoughtRun
 from node.features.calls.market import UNREACHED, replace_unprintable
 from node.features.functions.line import serve_packs
 from node.features.functions.purchases import Purchase, Purchases
-from node.features.jobs.schemas import REASON_CHARS_MAX, JobCommand
 from node.features.jobs.service import Jobs
 from node.features.jobs.store import Job
 from node.features.programs.bids import Bids
 from node.features.programs.channel import Channel
 from node.features.programs.experience import Experience
-from node.features.programs.schemas import CommandLog, JobCover
 from node.features.programs.sweeps import Sweeps
 from node.features.runs.cover import RunCover
 from node.features.runs.store import RunStore
@@ -35,12 +40,7 @@ from node.machine.beat import await_beat
 from node.place import NodeContext
 from node.problem import Problem
 from node.service_set import ServiceSet
-from node.text.terminal import TerminalFilter
 from protocols.calls.rates import Rates
-from protocols.programs import messages
-from protocols.programs.messages import WARE, Fetched, Order, Outcome, Poll, Progress
-from protocols.runs.messages import Tally
-from protocols.runs.states import RunState
 from protocols.runs.urgency import raise_rate
 
 _STAY_CONNECTED_SECONDS = 300.0

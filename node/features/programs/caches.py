@@ -14,8 +14,8 @@ from pathlib import Path
 
 import trio
 
+from econode.formats.commands.manifest import ENTRIES_MAX
 from node.native import folders
-from protocols.programs.manifest import ENTRIES_MAX
 
 
 def _name_project(project: bytes) -> str:

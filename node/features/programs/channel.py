@@ -13,17 +13,17 @@ from functools import partial
 
 import trio
 
-from identity.errors import InvalidSchema
-from node.place import NodeContext
-from node.problem import Problem
-from protocols.programs.messages import (
+from econode.formats.commands.messages import (
     FEATURE,
     INTERACTIVE_FEATURE,
     MESSAGE_BYTES_MAX,
     decode,
     read_size,
 )
-from protocols.runs.streams import Read, Write
+from econode.formats.commands.streams import Read, Write
+from identity.errors import InvalidSchema
+from node.place import NodeContext
+from node.problem import Problem
 
 REQUESTS_MAX, REQUEST_BYTES_MAX = 1_024, 32 << 20
 """The limits on the number and total size of one buyer's requests in progress at a seller."""

@@ -4,16 +4,17 @@ from dataclasses import dataclass
 from itertools import islice
 from pathlib import PurePosixPath
 
+from econode.exec import award
+from econode.formats.commands.messages import WARE, Outcome
+from econode.formats.commands.states import RunState
+from econode.schemas.jobs import JobCommand
 from node.features.calls.buyer import Buyer
-from node.features.jobs.schemas import JobCommand
 from node.features.jobs.service import Jobs
 from node.features.jobs.store import Job
 from node.machine.beat import await_beat, read_trio_ms
 from node.place import NodeContext
 from protocols.calls.routing import HISTORY_MS, SellerRecord
-from protocols.programs.messages import WARE, Outcome
-from protocols.runs import award
-from protocols.runs.states import RunState
+from protocols.runs.bidding import find_wait_s
 
 _TIMED_JOBS_MAX = 500
 
@@ -69,7 +70,7 @@ class Experience:
         self._promises.pop(job, None)
         is_fresh = read_trio_ms() < record.quoted_ms + HISTORY_MS
         if record.quote and record.quote.bid and is_fresh:
-            wait_s = award.find_wait_s(record.quote.bid, cores, is_urgent=False)
+            wait_s = find_wait_s(record.quote.bid, cores, is_urgent=False)
             self._promises[job] = _Promise(record.seller, wait_s)
 
     async def run(self) -> None:

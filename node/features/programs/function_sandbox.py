@@ -15,19 +15,12 @@ import trio
 
 import econode
 import node
+from econode.formats.commands.container_paths import HOME, find_mount_obstacle, is_within
 from econode.selling.calling import RunFailed
 from node.containers import granted_folders
 from node.containers.container import Container, open_container
 from node.containers.script import PROXY_PORT
-from node.containers.spec import (
-    HOME,
-    Grants,
-    ListHosts,
-    Mount,
-    Spec,
-    find_mount_obstacle,
-    is_within,
-)
+from node.containers.spec import Grants, ListHosts, Mount, Spec
 from node.environments import pythons
 from node.native.access_watch import ContainerWatch
 from node.native.interpreters import OWN, Interpreter

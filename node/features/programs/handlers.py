@@ -4,6 +4,7 @@ from typing import Annotated
 
 from fastapi import Query, Request, Response
 
+from econode.schemas.commands import ON_CHARS_MAX, SweepPlan, SweepReceipt
 from node.api.bodies import answer, parse
 from node.api.checks import Prefix
 from node.api.handlers.base import Handlers, handles
@@ -12,12 +13,15 @@ from node.features.programs.bids import Bids, Wish
 from node.features.programs.buying import CommandPurchases
 from node.features.programs.inspecting import Inspector
 from node.features.programs.queues import QueueViews
-from node.features.programs.schemas import SweepPlan, SweepReceipt
 from node.features.programs.sweeps import Sweeps
 from node.schemas.peer_ids import read_peer_id
 
 _Seller = Annotated[
     str | None, Query(min_length=1, max_length=64, description="The only PeerId to ask.")
+]
+_On = Annotated[
+    str | None,
+    Query(min_length=1, max_length=ON_CHARS_MAX, description="The only sellers to ask: `bob,cy`."),
 ]
 _Cores = Annotated[int, Query(ge=1, le=512, description="The cores that it reserves.")]
 _Urgent = Annotated[bool, Query(description="Whether it will bid for the next turn.")]
@@ -38,6 +42,7 @@ class CommandHandlers(Handlers):
     async def _list_bids(
         self,
         seller: _Seller = None,
+        on: _On = None,
         cores: _Cores = 1,
         urgent: _Urgent = False,
         name: _Name = None,
@@ -46,6 +51,8 @@ class CommandHandlers(Handlers):
         """Ask the sellers whether they take a command now, and at which price."""
         only_seller = read_peer_id(seller, "seller") if seller else None
         wish = Wish(cores, urgent, name or "", folder or "")
+        if on is not None:
+            return answer(await self._node.services[Bids].collect_named(on, wish))
         return answer(await self._node.services[Bids].collect(only_seller, wish))
 
     @handles(routes.LOG)

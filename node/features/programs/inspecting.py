@@ -2,20 +2,20 @@
 
 import trio
 
+from econode.formats.commands import messages
+from econode.formats.commands.messages import Refusal
+from econode.formats.commands.queue_messages import Inspect, Inspection, Usage
+from econode.formats.commands.states import RunState
+from econode.schemas.commands import CommandUsage
+from econode.schemas.jobs import JobCommand
 from identity.errors import InvalidBytes
 from identity.keys import parse_peer_id
-from node.features.jobs.schemas import JobCommand
 from node.features.jobs.service import Jobs
 from node.features.jobs.store import Job
 from node.features.programs.buying import CommandPurchases
-from node.features.programs.schemas import CommandUsage
 from node.place import NodeContext
 from node.problem import Problem
-from protocols.programs import messages
-from protocols.programs.messages import Refusal
-from protocols.runs.messages import Inspect, Inspection, Usage
 from protocols.runs.series import list_busy_cores
-from protocols.runs.states import RunState
 
 _REPLY_SECONDS = 3.0
 _RETRY_SECONDS_MAX = 900.0

@@ -6,6 +6,11 @@ from math import inf
 import trio
 from msgspec.structs import replace
 
+from econode.formats.commands import messages
+from econode.formats.commands.messages import TERM_SECONDS, WARE, Refusal
+from econode.formats.commands.queue_messages import ListQueue, PricePoint, QueueEntry, QueueListing
+from econode.formats.commands.states import RunState
+from econode.schemas.commands import MachinePrice, MachineQueue, QueuedJob, Queues
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
 from node.features.calls.buyer import Buyer
@@ -14,18 +19,13 @@ from node.features.jobs.service import Jobs, may_see_command
 from node.features.names.service import Naming
 from node.features.programs.bids import Bids
 from node.features.programs.channel import Channel
-from node.features.programs.schemas import MachinePrice, MachineQueue, QueuedJob, Queues
 from node.features.runs.pricing import Pricing
 from node.features.runs.selling import Sales
 from node.machine.beat import await_beat
 from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from node.problem import Problem, not_found
-from protocols.programs import messages
-from protocols.programs.messages import TERM_SECONDS, WARE, Refusal
-from protocols.runs.messages import ListQueue, PricePoint, QueueEntry, QueueListing
 from protocols.runs.series import PRICES_KEPT_MS
-from protocols.runs.states import RunState
 
 _REPLY_SECONDS = 3.0
 _STAY_CONNECTED_SECONDS = 60.0

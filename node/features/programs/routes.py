@@ -1,6 +1,6 @@
 """Routes of the local API for commands."""
 
-from node.features.programs.schemas import (
+from econode.schemas.commands import (
     CommandBids,
     CommandLog,
     CommandUsage,
@@ -13,7 +13,7 @@ from node.features.programs.schemas import (
 )
 from node.routes.route import Route
 
-BIDS = Route("GET", "/v1/commands/bids", CommandBids, right="trade")
+BIDS = Route("GET", "/v1/commands/bids", CommandBids, right="trade", problems=(409,))
 LOG = Route("GET", "/v1/jobs/{prefix}/log", CommandLog, right="trade", problems=(502,))
 USAGE = Route("GET", "/v1/jobs/{prefix}/usage", CommandUsage, right="trade")
 COVER = Route(

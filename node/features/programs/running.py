@@ -11,6 +11,9 @@ from math import inf
 import msgspec
 import trio
 
+from econode.formats.commands import messages
+from econode.formats.commands.messages import REVISION_OF_QUEUE, WARE, Order, Outcome
+from econode.formats.commands.queue_messages import Member
 from econode.selling.calling import RunFailed
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
@@ -34,9 +37,6 @@ from node.machine.beat import await_beat
 from node.place import NodeContext
 from node.work.context import RunContext
 from node.work.guests import NOT_FREE
-from protocols.programs import messages
-from protocols.programs.messages import REVISION_OF_QUEUE, WARE, Order, Outcome
-from protocols.runs.messages import Member
 
 TOO_LARGE = "the command needs more cores, memory or GPUs than it shares"
 _REVOKED = "its owner has withdrawn a right that the command had"

@@ -1,4 +1,4 @@
-"""Answers a buyer's requests about its folders and commands (`protocols.programs.messages`)."""
+"""Answers a buyer's requests about its folders and commands (`econode.formats.commands`)."""
 
 import math
 import os
@@ -10,24 +10,11 @@ from itertools import compress
 import trio
 from msgspec.structs import replace
 
-from identity.errors import InvalidBytes, InvalidSchema
-from node.agents.offers import Offers
-from node.containers.spec import find_mount_obstacle
-from node.features.calls.wares import Wares
-from node.features.programs.channel import Channel
-from node.features.programs.rights import LOST_MACHINE, ContainerRights
-from node.features.programs.running import CommandRunner
-from node.features.programs.storage import CommandStorage, Space
-from node.features.programs.ware import CommandSales
-from node.features.runs.hosted import HostedRun
-from node.features.runs.pricing import Pricing
-from node.features.runs.selling import Sales
-from node.features.runs.streams import RunStreams
-from node.folders.chunking import choose_enclosed
-from node.place import NodeContext
-from protocols.programs import manifest, messages
-from protocols.programs.manifest import CHUNK_BYTES_MAX, count_bytes, make_key, split_keys
-from protocols.programs.messages import (
+from econode.folders.chunking import choose_enclosed
+from econode.formats.commands import manifest, messages
+from econode.formats.commands.container_paths import find_mount_obstacle
+from econode.formats.commands.manifest import CHUNK_BYTES_MAX, count_bytes, make_key, split_keys
+from econode.formats.commands.messages import (
     BATCH_BYTES,
     ENCLOSED_BYTES_MAX,
     Chunks,
@@ -48,9 +35,29 @@ from protocols.programs.messages import (
     Request,
     Response,
 )
-from protocols.runs.messages import Add, Inspect, Inspection, ListQueue, Withdraw, Withdrawn
-from protocols.runs.states import RunState
-from protocols.runs.streams import Segment, StreamRequest
+from econode.formats.commands.queue_messages import (
+    Add,
+    Inspect,
+    Inspection,
+    ListQueue,
+    Withdraw,
+    Withdrawn,
+)
+from econode.formats.commands.states import RunState
+from econode.formats.commands.streams import Segment, StreamRequest
+from identity.errors import InvalidBytes, InvalidSchema
+from node.agents.offers import Offers
+from node.features.calls.wares import Wares
+from node.features.programs.channel import Channel
+from node.features.programs.rights import LOST_MACHINE, ContainerRights
+from node.features.programs.running import CommandRunner
+from node.features.programs.storage import CommandStorage, Space
+from node.features.programs.ware import CommandSales
+from node.features.runs.hosted import HostedRun
+from node.features.runs.pricing import Pricing
+from node.features.runs.selling import Sales
+from node.features.runs.streams import RunStreams
+from node.place import NodeContext
 
 _LONG_POLL_SECONDS = 10.0
 _ARRIVAL_SECONDS = 1.0

@@ -17,6 +17,11 @@ import msgspec
 import trio
 from msgspec.structs import replace
 
+from econode.folders.chunking import write_file
+from econode.formats.commands.manifest import Entry, count_bytes, make_key
+from econode.formats.commands.messages import LEFTOVER_NAMES_MAX, STDERR, Leftovers
+from econode.formats.commands.queue_messages import WAITING_MAX
+from econode.formats.commands.states import RunState
 from node.containers.spec import get_container_uid_gid
 from node.features.calls.kept_results import RETENTION_MS, STORED_RETENTION_MS
 from node.features.programs.caches import HomeCaches
@@ -24,16 +29,12 @@ from node.features.runs.hosted import HostedRun
 from node.features.runs.sale import WITHDRAWN
 from node.features.runs.selling import Sales
 from node.features.runs.store import RunStore
-from node.folders.checkout import Checkout, Entries, check_tree, read_chunks, write_file
+from node.folders.checkout import Checkout, Entries, check_tree, read_chunks
 from node.folders.chunk_store import ChunkStore
 from node.folders.surroundings import collect_leftovers
 from node.machine.clock import read_clock_ms
 from node.native import folders
 from node.place import NodeContext
-from protocols.programs.manifest import Entry, count_bytes, make_key
-from protocols.programs.messages import LEFTOVER_NAMES_MAX, STDERR, Leftovers
-from protocols.runs.messages import WAITING_MAX
-from protocols.runs.states import RunState
 
 COMMANDS_MAX = 2 * WAITING_MAX
 """The most commands that are kept for one buyer."""

@@ -8,9 +8,9 @@ from contextlib import ExitStack
 
 import trio
 
+from econode.formats.commands.messages import STDERR, STDOUT, Order
 from node.containers.shells import configure_terminal
 from node.features.runs.hosted import HostedRun
-from protocols.programs.messages import STDERR, STDOUT, Order
 
 _READ_BYTES = 64 << 10
 _GATHER_SECONDS = 0.005

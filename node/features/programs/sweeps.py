@@ -11,22 +11,9 @@ import msgspec
 import trio
 from msgspec.structs import replace
 
-from identity.errors import InvalidBytes
-from identity.keys import compute_peer_id
-from node.features.calls.buyer import Buyer
-from node.features.calls.market import replace_unprintable
-from node.features.jobs.schemas import REASON_CHARS_MAX
-from node.features.jobs.service import Jobs
-from node.features.programs.channel import Channel
-from node.features.programs.schemas import SweepInput, SweepPart, SweepPlan, SweepShown
-from node.features.runs.store import RunStore
-from node.machine.beat import await_beat
-from node.place import NodeContext
-from node.problem import Problem
-from node.schemas.peer_ids import read_peer_id
-from protocols.programs import messages
-from protocols.programs.messages import Done, Lacking, Offer, Outcome, Poll, Progress, Refusal
-from protocols.runs.messages import (
+from econode.formats.commands import messages
+from econode.formats.commands.messages import Done, Lacking, Offer, Outcome, Poll, Progress, Refusal
+from econode.formats.commands.queue_messages import (
     MEMBERS_AT_ONCE,
     Add,
     ListQueue,
@@ -35,7 +22,20 @@ from protocols.runs.messages import (
     Withdraw,
     Withdrawn,
 )
-from protocols.runs.states import RunState
+from econode.formats.commands.states import RunState
+from econode.schemas.commands import SweepInput, SweepPart, SweepPlan, SweepShown
+from econode.schemas.jobs import REASON_CHARS_MAX
+from identity.errors import InvalidBytes
+from identity.keys import compute_peer_id
+from node.features.calls.buyer import Buyer
+from node.features.calls.market import replace_unprintable
+from node.features.jobs.service import Jobs
+from node.features.programs.channel import Channel
+from node.features.runs.store import RunStore
+from node.machine.beat import await_beat
+from node.place import NodeContext
+from node.problem import Problem
+from node.schemas.peer_ids import read_peer_id
 from protocols.runs.sweeps import Array, SweepRecord
 
 _LISTING_SECONDS = 5.0

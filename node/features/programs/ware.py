@@ -9,11 +9,14 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
+from econode.formats.commands import manifest, messages
+from econode.formats.commands.container_paths import find_mount_obstacle
+from econode.formats.commands.messages import REVISION_OF_QUEUE, WARE, Order, Outcome
+from econode.formats.commands.queue_messages import NAME_CHARS_MAX, NO_BID, RESERVE, Add
 from econode.formats.direct_packs import Head, decode_input
 from econode.formats.pack_format import InvalidPack
 from identity.errors import InvalidBytes, InvalidSchema
 from node.agents.offers import Offers
-from node.containers.spec import find_mount_obstacle
 from node.features.calls.market import replace_unprintable
 from node.features.calls.seller import Seller
 from node.features.calls.stored_calls import StoredCall
@@ -31,10 +34,7 @@ from node.place import NodeContext
 from protocols.calls.messages import WINDOW_MAX, RunBid
 from protocols.calls.rates import Rates
 from protocols.calls.timed import TimeMeter
-from protocols.programs import manifest, messages
-from protocols.programs.messages import REVISION_OF_QUEUE, WARE, Order, Outcome
-from protocols.runs.messages import NAME_CHARS_MAX, Add
-from protocols.runs.urgency import NO_BID, RESERVE, raise_rate
+from protocols.runs.urgency import raise_rate
 
 _NOT_AGREED = "its owner has not agreed to run commands, and can by `econode share --commands`"
 _to_thread = trio.to_thread.run_sync

@@ -6,14 +6,15 @@ from contextlib import asynccontextmanager
 
 import trio
 
+from econode.formats.commands.container_paths import HOME
+from econode.formats.commands.manifest import Entry, Kind, count_bytes, is_valid_path
+from econode.formats.commands.messages import SHARED_BYTES_MIN, SHARED_FILES_MAX, Order
 from identity.errors import InvalidSchema
-from node.containers.spec import HOME, Mount
+from node.containers.spec import Mount
 from node.features.programs.storage import CommandStorage, Space
 from node.features.runs.hosted import HostedRun
 from node.folders.checkout import Entries, check_tree
 from node.folders.surroundings import create_surroundings
-from protocols.programs.manifest import Entry, Kind, count_bytes, is_valid_path
-from protocols.programs.messages import SHARED_BYTES_MIN, SHARED_FILES_MAX, Order
 
 _IDLE_COPIES_KEPT = 2
 _ZONES = b"/usr/share/zoneinfo/"

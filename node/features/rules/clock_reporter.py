@@ -5,12 +5,12 @@ import logging
 import trio
 
 from crdt.facts.times import TimeCorrected
+from econode.text.quantities import render_duration
 from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.machine.clock import read_clock_ms
 from node.place import Place
 from node.services.trading import find_refusal
-from node.text.quantities import render_duration
 from protocols.economy.members import clocks
 from protocols.economy.operations.members import ReportClock
 from protocols.step import Certified, Executed, Transferred

@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from econode.text.quantities import DAY_MS, Unclear, read_whole, render_duration
 from node.commands.common import (
     MAIN,
     CommitteeOption,
@@ -18,7 +19,6 @@ from node.commands.common import (
 )
 from node.commands.reading import parse_duration, parse_percent, read_id, read_peer
 from node.machine.local_time import tell_day
-from node.text.quantities import DAY_MS, Unclear, read_whole, render_duration
 
 if TYPE_CHECKING:
     from node.features.rules.schemas import AllowanceOrder, RulesProposal

@@ -9,19 +9,19 @@ import trio
 
 from crdt.facts.resources import Needs
 from crdt.facts.tasks import TaskTerms
+from econode.formats.commands.messages import TERM_SECONDS, WARE, Outcome
+from econode.formats.commands.states import RunState
 from econode.machine.machine_size import count_cores
+from econode.text.quantities import render_duration
 from node.containers.container import Container
 from node.features.calls.sold_upkeep import FROZEN_SECONDS_MIN
 from node.features.runs.hosted import HostedRun
 from node.machine.turn import Turn
-from node.text.quantities import render_duration
 from node.work.context import RunContext
 from node.work.executor import Executor
 from node.work.guests import Visit
-from protocols.programs.messages import TERM_SECONDS, WARE, Outcome
 from protocols.runs.queue import Claim, Obstacle
 from protocols.runs.series import extend_usage
-from protocols.runs.states import RunState
 
 _MEASURE_SECONDS = 3.0
 _SAMPLE_MS_MIN = 500

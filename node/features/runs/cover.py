@@ -9,6 +9,7 @@ from math import inf
 
 import trio
 
+from econode.formats.commands.messages import WARE
 from node.features.calls.buyer import Buyer
 from node.features.calls.exchanges import BoughtRun
 from node.features.calls.prepayments import ORDER_SECONDS_MAX, Prepayments
@@ -22,7 +23,6 @@ from protocols.calls.rates import MICRO, round_up
 from protocols.calls.reserves import RENEW_MS
 from protocols.calls.routing import SellerRecord
 from protocols.economy.tabs.rules import TERM_MS
-from protocols.programs.messages import WARE
 
 COVERED_MS = 7 * 86_400_000
 _PAUSE_SECONDS = 60.0

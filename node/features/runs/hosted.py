@@ -12,6 +12,15 @@ from contextlib import suppress
 
 import trio
 
+from econode.formats.commands.messages import (
+    BATCH_BYTES,
+    LOG_HEAD,
+    STDERR,
+    Input,
+    Outcome,
+    split_log,
+)
+from econode.formats.commands.states import NEXT_STATES, RunState
 from identity.keys import compute_peer_id
 from node.containers.container import Container
 from node.features.calls.stored_calls import StoredCall
@@ -20,8 +29,6 @@ from node.features.runs.store import RunStore
 from node.folders.checkout import Checkout
 from node.logger.lines import about
 from node.machine.clock import read_clock_ms
-from protocols.programs.messages import BATCH_BYTES, LOG_HEAD, STDERR, Input, Outcome, split_log
-from protocols.runs.states import NEXT_STATES, RunState
 
 logger = logging.getLogger("econode.runs")
 

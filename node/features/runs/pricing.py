@@ -4,6 +4,7 @@ from math import inf
 
 import trio
 
+from econode.formats.commands.queue_messages import PricePoint
 from node.agents.offers import Offers
 from node.features.calls.wares import Wares
 from node.home.config import NEW_HOME
@@ -12,7 +13,6 @@ from node.place import NodeContext
 from protocols.bounded import put_newest
 from protocols.calls.messages import RunBid
 from protocols.runs import bidding
-from protocols.runs.messages import PricePoint
 from protocols.runs.series import PriceHistory
 
 BID_SECONDS = 6 * 3_600.0

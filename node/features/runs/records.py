@@ -3,11 +3,10 @@
 import msgspec
 
 from crdt.facts.resources import Amounts
+from econode.formats.commands.messages import Leftovers, Outcome
+from econode.formats.commands.queue_messages import NO_BID, Usage
+from econode.formats.commands.states import RunState
 from node.features.calls.stored_calls import CallTerms
-from protocols.programs.messages import Leftovers, Outcome
-from protocols.runs.messages import Usage
-from protocols.runs.states import RunState
-from protocols.runs.urgency import NO_BID
 
 
 class RunRecord(msgspec.Struct):

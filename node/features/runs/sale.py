@@ -15,6 +15,9 @@ from typing import Protocol
 
 import trio
 
+from econode.formats.commands.messages import Outcome
+from econode.formats.commands.queue_messages import NO_BID, QueueEntry, Tally
+from econode.formats.commands.states import RunState, choose_after_stop
 from node.features.calls.kept_results import STORED_RETENTION_MS
 from node.features.calls.stored_calls import StoredCall
 from node.features.runs.attempt import Attempt
@@ -23,11 +26,7 @@ from node.features.runs.records import SaleRecord
 from node.features.runs.store import RunStore
 from node.machine.clock import read_clock_ms
 from node.work.executor import Executor
-from protocols.programs.messages import Outcome
-from protocols.runs.messages import QueueEntry, Tally
 from protocols.runs.queue import Claim, Obstacle
-from protocols.runs.states import RunState, choose_after_stop
-from protocols.runs.urgency import NO_BID
 
 NODE_STOPPED = "the seller's node has stopped during the command"
 WITHDRAWN = Outcome(failure="it was withdrawn before its start")

@@ -10,6 +10,15 @@ import msgspec
 import trio
 from msgspec.structs import replace
 
+from econode.formats.commands import messages
+from econode.formats.commands.messages import WARE, Outcome
+from econode.formats.commands.queue_messages import (
+    ENTRIES_MAX,
+    WAITING_MAX,
+    QueueEntry,
+    QueueListing,
+)
+from econode.formats.commands.states import RunState
 from node.features.calls.seller import Seller
 from node.features.calls.stored_calls import StoredCall
 from node.features.calls.wares import Work
@@ -20,10 +29,6 @@ from node.features.runs.store import RunStore
 from node.features.sharing.blocking import Blocking
 from node.machine.beat import await_beat
 from node.place import NodeContext
-from protocols.programs import messages
-from protocols.programs.messages import WARE, Outcome
-from protocols.runs.messages import ENTRIES_MAX, WAITING_MAX, QueueEntry, QueueListing
-from protocols.runs.states import RunState
 
 ALL_WAITING_MAX = 5 * WAITING_MAX
 DRAIN_SECONDS = 10.0

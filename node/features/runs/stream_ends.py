@@ -1,4 +1,4 @@
-"""The seller's end of a run's stream (`protocols.runs.streams`): a terminal or a socket.
+"""The seller's end of a run's stream (`econode.formats.commands.streams`): a terminal or a socket.
 
 It has no task of its own. It reads and writes only for a request, so a slow buyer slows the
 program down, and the node holds at most a window of output.
@@ -11,8 +11,8 @@ from contextlib import suppress
 
 import trio
 
+from econode.formats.commands.streams import SEGMENT_BYTES_MAX, WINDOW, Segment, Write
 from identity.errors import InvalidSchema
-from protocols.runs.streams import SEGMENT_BYTES_MAX, WINDOW, Segment, Write
 
 QUIET_SECONDS = 15.0
 """A read returns empty after this long, so that a whole window is answered within WAIT_SECONDS."""

@@ -5,15 +5,9 @@ from collections import defaultdict
 
 import trio
 
-from econode.selling.calling import RunFailed
-from node.containers.container import Container
-from node.features.runs.hosted import HostedRun
-from node.features.runs.stream_ends import WAIT_SECONDS, StreamEnd
-from node.machine import open_files
-from node.place import NodeContext
-from protocols.programs.messages import Done
-from protocols.runs.states import RunState
-from protocols.runs.streams import (
+from econode.formats.commands.messages import Done
+from econode.formats.commands.states import RunState
+from econode.formats.commands.streams import (
     MAIN_TERMINAL,
     STREAMS_MAX,
     Close,
@@ -22,6 +16,12 @@ from protocols.runs.streams import (
     Segment,
     StreamRequest,
 )
+from econode.selling.calling import RunFailed
+from node.containers.container import Container
+from node.features.runs.hosted import HostedRun
+from node.features.runs.stream_ends import WAIT_SECONDS, StreamEnd
+from node.machine import open_files
+from node.place import NodeContext
 
 _START_SECONDS = 10.0
 _KEPT_SECONDS = 86_400.0

@@ -149,9 +149,9 @@ def _check_cores(cores: int | None) -> None:
 
 def _read_memory(text: str) -> int:
     from econode.machine.machine_size import read_memory_bytes
+    from econode.text.memory_sizes import format_memory_size
+    from econode.text.quantities import Unclear, read_size
     from node.home.config import MEMORY_BYTES_MIN
-    from node.text.memory_sizes import format_memory_size
-    from node.text.quantities import Unclear, read_size
 
     try:
         size = read_size(text)

@@ -1,8 +1,9 @@
 """Routes of the local API for sharing this machine."""
 
+from econode.schemas.peers import Trusted
 from node.features.sharing.schemas import PauseOrder
 from node.routes.route import Route
-from node.schemas.sharing import SharingState, Trusted
+from node.schemas.sharing import SharingState
 
 TRUSTED = Route("GET", "/v1/trusted", Trusted, right="read")
 RELOAD = Route(

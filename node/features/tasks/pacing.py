@@ -13,13 +13,13 @@ from itertools import accumulate
 from typing import NamedTuple
 
 from econode.errors import MORE_CREDITS
+from econode.text.quantities import format_count
 from identity.schema import U63_MAX
 from node.grants.costs import compute_task_cost_max
 from node.grants.purse import ASKER, Asker
 from node.place import Place
 from node.problem import Problem
 from node.schemas.service import TaskBatch
-from node.text.quantities import format_count
 from protocols.agents import meters
 from protocols.agents.keys import sum_key_fees
 from protocols.economy.operations.operation import TaskSpec

@@ -7,6 +7,7 @@ its `linger` time has passed without a wish or a task.
 import logging
 from collections import defaultdict
 
+from econode.text.quantities import read_duration, render_duration
 from identity.keys import compute_peer_id
 from node.agents.offers import Offers
 from node.consensus.driver import read_clock_ms
@@ -15,7 +16,6 @@ from node.home.config_trade import LINGER
 from node.logger.lines import about
 from node.machine.beat import await_beat, read_trio_ms
 from node.place import NodeContext, Place
-from node.text.quantities import read_duration, render_duration
 from protocols.agents.strategies import compute_ask
 from protocols.agents.wishes import OnDemandOffer, Wish, find_objection
 from protocols.step import Certified, Executed, Transferred

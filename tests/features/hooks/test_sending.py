@@ -12,11 +12,11 @@ import trio
 from hypothesis import given
 from hypothesis import strategies as st
 
+from econode.schemas.jobs import JobOrder, JobReport
 from node.features.hooks import courier, post
 from node.features.hooks.book import open_hooks
 from node.features.hooks.records import Target
 from node.features.hooks.schemas import HookOrder
-from node.features.jobs.schemas import JobOrder, JobReport
 from node.features.jobs.service import Jobs
 from node.problem import Problem
 from node.schemas.events import Start, list_events

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from econode.folders.history import History
 from node.features.jobs.commands import last_job
-from node.folders.history import History
 from node.problem import Problem
 
 

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
+from econode.schemas.jobs import NOTES_MAX, REASON_CHARS_MAX, JobOrder, JobReport
 from node.features.jobs.commands import _print_job
-from node.features.jobs.schemas import NOTES_MAX, REASON_CHARS_MAX, JobOrder, JobReport
 from node.features.jobs.service import Jobs
 from node.features.jobs.store import JobRecord
 

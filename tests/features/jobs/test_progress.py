@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from node.features.jobs.schemas import JobOrder, JobReport
+from econode.schemas.jobs import JobOrder, JobReport
 from node.features.jobs.store import Job, JobRecord
 
 

@@ -12,8 +12,8 @@ import pytest
 from crdt.tasks import NOT_REPRODUCIBLE, REJECTED
 from econode import TaskFailed, work
 from econode.formats.pack_format import OUTPUT, encode_results
+from econode.schemas.jobs import JobOrder, JobTask
 from econode.work import _make_input_digester
-from node.features.jobs.schemas import JobOrder, JobTask
 from node.features.jobs.service import Jobs
 from node.features.jobs.store import TaskEntry
 from node.features.tasks import service

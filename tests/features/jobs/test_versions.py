@@ -5,8 +5,8 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
+from econode.schemas.jobs import JobOrder, JobTask
 from node.features.jobs.meanings import CapabilityLookup
-from node.features.jobs.schemas import JobOrder, JobTask
 from node.features.jobs.service import Jobs
 from node.features.jobs.store import JobRecord, TaskEntry
 from node.features.tasks import versions

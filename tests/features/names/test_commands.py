@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from econode.text.json_text import can_be_seen
 from identity.keys import PrivateKey, compute_peer_id
 from node.commands import accounts, naming
 from node.commands.common import render_pairs, render_table, shorten
@@ -13,7 +14,6 @@ from node.commands.reading import read_owned, read_peer, read_peers, read_subjec
 from node.features.names.service import _decode_claims
 from node.home.names import CLAIMED_NAMES_FILE, FILE, is_name, read_names, set_name, write_names
 from node.problem import Problem
-from node.text.json_text import can_be_seen
 
 KEYS = [PrivateKey(bytes([n]) * 32).public for n in (1, 2, 3)]
 ANN, BOB, EVE = map(compute_peer_id, KEYS)

@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from node.features.programs.commands.auction import Auction
-from node.features.programs.schemas import CommandBid, CommandBids
+from econode.exec.auction import Auction
+from econode.schemas.commands import CommandBid, CommandBids
 
 
 @pytest.mark.parametrize(

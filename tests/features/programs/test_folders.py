@@ -11,19 +11,19 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from identity.errors import InvalidBytes
-from node.folders.checkout import check_tree
-from node.folders.chunking import cut_bytes
-from node.folders.consent import Consent
-from node.folders.project import Project
-from node.problem import Problem
-from protocols.programs.manifest import (
+from econode.folders.chunking import cut_bytes
+from econode.folders.consent import Consent
+from econode.folders.project import Project
+from econode.formats.commands.manifest import (
     Entry,
     Kind,
     count_bytes,
     decode_manifest,
     make_key,
 )
+from identity.errors import InvalidBytes
+from node.folders.checkout import check_tree
+from node.problem import Problem
 from tests.features.programs.trips import COMMIT, Trip, list_holds, read_tree, shell
 
 KEY = "-----BEGIN PRIVATE KEY-----"
@@ -143,7 +143,7 @@ def test_only_changed_chunks_travel_in_both_directions(tmp_path):
     ],
 )
 def test_what_stays_behind(tmp_path, monkeypatch, lines, sent):
-    monkeypatch.setattr("node.folders.project._SETTLED_NS", -1)
+    monkeypatch.setattr("econode.folders.project._SETTLED_NS", -1)
     files = ".git/config env/pyvenv.cfg .Rprofile a.log data/b.csv data/.env data/id_rsa"
     trip = Trip(tmp_path, f"mkdir .git env data; touch {files}; ln -s .. up; mkfifo pipe")
     (trip.home / "note.txt").write_text(KEY)
@@ -155,7 +155,7 @@ def test_what_stays_behind(tmp_path, monkeypatch, lines, sent):
 
 
 def test_a_secret_is_found_although_its_file_was_read_before(tmp_path, monkeypatch):
-    monkeypatch.setattr("node.folders.project._SETTLED_NS", -1)
+    monkeypatch.setattr("econode.folders.project._SETTLED_NS", -1)
     trip = Trip(tmp_path, "echo swordfish-twelve > a.txt")
     assert trip.send()
     monkeypatch.setenv("MY_API_KEY", "swordfish-twelve")

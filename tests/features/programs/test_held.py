@@ -4,9 +4,9 @@ import shutil
 
 import pytest
 
+from econode.folders.baseline import note_delivered
+from econode.folders.undoing import undo
 from econode.project import open_files
-from node.folders.baseline import note_delivered
-from node.folders.undoing import undo
 from tests.features.programs.trips import Trip, list_holds, read_tree, shell
 
 TRAIN = "mkdir -p out; echo step >> out/last.pt; wc -l < out/last.pt"
@@ -189,7 +189,7 @@ def test_the_last_line_never_hides_source_code_in_a_folders_count(tmp_path):
 
 
 def test_the_umask_applies(tmp_path, monkeypatch):
-    monkeypatch.setattr("node.folders.placing.UMASK", 0o027)
+    monkeypatch.setattr("econode.folders.placing.UMASK", 0o027)
     trip = Trip(tmp_path)
     trip.run("umask 0; touch a.csv")
     assert (trip.home / "a.csv").stat().st_mode & 0o777 == 0o640

@@ -7,12 +7,12 @@ import subprocess
 
 import pytest
 
+from econode.folders.project import Project
+from econode.folders.scanning import scan_project
+from econode.folders.scope import Scope
 from econode.pool.capture.offer_listing import list_offered
 from econode.pool.capture.offer_rules import OfferRules
 from econode.project.ignoring import Verdict, load_ignore_rules
-from node.folders.project import Project
-from node.folders.scanning import scan_project
-from node.folders.scope import Scope
 from tests.features.programs.trips import OPENED, Trip
 
 NAMES = ["a", "a.py", "b1", "a b", "a ", "#a", "!a", "[a]", "a\\", "é", "-", "]"]
@@ -30,7 +30,7 @@ def draw_lines(chance):
 
 @pytest.mark.skipif(not shutil.which("git"), reason="no git")
 def test_both_filters_agree_with_git(tmp_path, monkeypatch):
-    monkeypatch.setattr("node.folders.project._SETTLED_NS", -1)
+    monkeypatch.setattr("econode.folders.project._SETTLED_NS", -1)
     top = Trip(tmp_path, "git init -q . 2>/dev/null; mkdir -p d/e e/d").home
     for name in FILES:
         (top / name).touch()

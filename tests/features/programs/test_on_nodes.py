@@ -132,8 +132,8 @@ def test_the_owner_sees_and_cancels_and_a_read_token_gets_no_command(lab, user):
 NAME_REQUESTS = """
 import sys
 from node import cli
-from node.features.programs.commands.link import Link, messages
-from node.features.programs.commands.auction import Auction
+from econode.exec.link import Link, messages
+from econode.exec.auction import Auction
 send, list_bids = Link.send, Auction.list_bids
 def name_request(link, seller, data, terms=b""):
     print("order" if terms else messages.decode(data, dict)["type"])

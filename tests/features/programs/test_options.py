@@ -4,10 +4,10 @@ import subprocess
 
 import pytest
 
+from econode.exec import starting
 from node import cli
 from node.commands import tree
 from node.commands.group import QuickVerb
-from node.features.programs.commands import starting
 from node.machine.installation import make_command
 
 

@@ -5,10 +5,10 @@ from dataclasses import replace
 
 import pytest
 
-from node.folders.accepting import Acceptance
-from node.folders.continuing import Continuation
-from node.folders.local_tree import LocalTree
-from node.folders.placing import Report
+from econode.folders.accepting import Acceptance
+from econode.folders.continuing import Continuation
+from econode.folders.local_tree import LocalTree
+from econode.folders.placing import Report
 from tests.features.programs.oracle import Oracle
 from tests.features.programs.trips import Trip
 
@@ -74,19 +74,19 @@ def test_a_series_ends_as_at_home(tmp_path, monkeypatch, seed):
 
 FAULTS = {
     "the old checkpoint": (
-        "node.folders.shipment.find_continuation",
+        "econode.folders.shipment.find_continuation",
         lambda *_: Continuation(),
         "other start",
     ),
-    "delivered state stays": ("node.folders.scanning._Scanner._delivered", set(), "other start"),
+    "delivered state stays": ("econode.folders.scanning._Scanner._delivered", set(), "other start"),
     "an open database": (
-        "node.folders.local_tree.find_open_for_writing",
+        "econode.folders.local_tree.find_open_for_writing",
         lambda _: set(),
         "damaged database",
     ),
     "a store's metadata stays": ("econode.project.filtering.HIDDEN_STORE_FILES", (), "other start"),
     "the advice replaces code": (
-        "node.folders.accepting.Acceptance.accept_paths",
+        "econode.folders.accepting.Acceptance.accept_paths",
         lambda self, _: Acceptance.accept_all(self),
         "replaced source",
     ),

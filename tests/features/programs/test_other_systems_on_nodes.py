@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from devnet.bench.jobs.lab import Lab
+from econode.environments.conda_solving import find_channel
 from econode.machine.package_index import find_uv
-from node.environments.conda_solving import find_channel
 from node.machine.installation import make_command
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401
 

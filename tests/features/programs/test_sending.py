@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from node.features.programs.commands.including import read_time_zone
+from econode.exec.including import read_time_zone
 from node.problem import Problem
 from tests.features.programs.trips import COMMIT, Trip, shell
 
@@ -159,7 +159,7 @@ def test_dvc_gets_a_repository_without_any_history(tmp_path):
 def test_the_systems_zone_is_found_without_a_variable(tmp_path, monkeypatch):
     shell(tmp_path, "ln -s /usr/share/zoneinfo/Asia/Tokyo link; cp link copy")
     for name, zone in (("link", "Asia/Tokyo"), ("copy", "JST-9")):
-        target = "node.features.programs.commands.including._LOCAL_ZONE"
+        target = "econode.exec.including._LOCAL_ZONE"
         monkeypatch.setattr(target, str(tmp_path / name))
         assert read_time_zone(None) == (zone, "JST-9")
     assert read_time_zone("XYZ-3") == ("XYZ-3", "")

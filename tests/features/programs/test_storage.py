@@ -7,18 +7,18 @@ from types import SimpleNamespace
 
 import pytest
 
+from econode.folders import chunking
+from econode.folders.chunking import cut_bytes
+from econode.formats.commands.manifest import CHUNK_BYTES_MAX, Entry, Kind, encode_manifest
+from econode.formats.commands.messages import Outcome
+from econode.formats.commands.states import RunState
 from node.features.programs import storage
 from node.features.programs.caches import HomeCaches
 from node.features.runs.hosted import HostedRun
 from node.features.runs.records import RunRecord
 from node.features.runs.selling import Sales
 from node.features.runs.store import RunStore
-from node.folders import chunking
-from node.folders.chunking import cut_bytes
 from node.home.config import Config, Storage
-from protocols.programs.manifest import CHUNK_BYTES_MAX, Entry, Kind, encode_manifest
-from protocols.programs.messages import Outcome
-from protocols.runs.states import RunState
 
 MB = 1_000_000
 

@@ -11,22 +11,30 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from node.features.programs.commands.launch import Launch
-from node.features.programs.commands.work_list import HOME, Item, WorkList
-from node.features.programs.schemas import SweepInput
+from econode.exec.launch import Launch
+from econode.exec.resuming import Item
+from econode.folders import history as history_module
+from econode.folders.baseline import note_unfetched
+from econode.folders.consent import Consent
+from econode.folders.history import History
+from econode.folders.project import Project
+from econode.folders.scope import Extra, ExtraKind
+from econode.folders.shipment import pack
+from econode.formats.commands import messages
+from econode.formats.commands.messages import Done, Lacking, Offer, Poll, Progress, Refusal
+from econode.formats.commands.queue_messages import (
+    Add,
+    QueueEntry,
+    QueueListing,
+    Tally,
+    Withdraw,
+    Withdrawn,
+)
+from econode.formats.commands.states import RunState
+from econode.schemas.commands import SweepInput
+from node.features.programs.commands.work_list import HOME, WorkList
 from node.features.programs.sweeps import Shepherd
-from node.folders import history as history_module
-from node.folders.baseline import note_unfetched
-from node.folders.consent import Consent
-from node.folders.history import History
-from node.folders.project import Project
-from node.folders.scope import Extra, ExtraKind
-from node.folders.shipment import pack
 from node.problem import Problem
-from protocols.programs import messages
-from protocols.programs.messages import Done, Lacking, Offer, Poll, Progress, Refusal
-from protocols.runs.messages import Add, QueueEntry, QueueListing, Tally, Withdraw, Withdrawn
-from protocols.runs.states import RunState
 from protocols.runs.sweeps import Array, SweepRecord, deal
 
 JOB = bytes(32)

@@ -7,9 +7,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from econode.text.terminal import TerminalFilter
 from node.features.programs.commands.inputs import fill_placeholders, read_inputs
 from node.problem import Problem
-from node.text.terminal import TerminalFilter
 
 NASTY = "a  b'\"$(touch x)`touch x`;*{}\n\\.gz"
 

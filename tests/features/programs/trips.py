@@ -8,20 +8,21 @@ from dataclasses import dataclass
 from itertools import compress, count
 from pathlib import Path
 
-from node.features.programs.commands import asking
-from node.features.programs.commands.failure_hints import FailureHints
-from node.features.programs.commands.reporting import Reporter
-from node.folders.accepting import Acceptance
-from node.folders.baseline import load_baseline
+from econode.exec import asking
+from econode.exec.failure_hints import FailureHints
+from econode.exec.reporting import Reporter
+from econode.exec.summary import Summary
+from econode.folders.accepting import Acceptance
+from econode.folders.baseline import load_baseline
+from econode.folders.consent import Consent
+from econode.folders.delivery import Delivery
+from econode.folders.judging import Run
+from econode.folders.project import Project
+from econode.folders.scope import ExtraKind
+from econode.folders.shipment import Shipment, pack
+from econode.formats.commands.manifest import count_bytes, list_keys
 from node.folders.checkout import Checkout, check_tree
 from node.folders.chunk_store import ChunkStore
-from node.folders.consent import Consent
-from node.folders.delivery import Delivery
-from node.folders.judging import Run
-from node.folders.project import Project
-from node.folders.scope import ExtraKind
-from node.folders.shipment import Shipment, pack
-from protocols.programs.manifest import count_bytes, list_keys
 
 COMMIT = "git init -q . 2>/dev/null; git add -A"
 OPENED = ExitStack()
@@ -57,6 +58,7 @@ class Screen:
 
     def __init__(self):
         self.lines, self.questions, self.answer = [], [], None
+        self.summary = Summary()
         self.print_status = self.lines.append
 
     def can_ask(self):

@@ -10,6 +10,7 @@ from starlette.responses import Response
 
 from crdt.facts import OfferedCapability, TaskTerms
 from econode.gateways.a2a_tasks import TaskBook
+from econode.schemas.jobs import JobOrder
 from identity.keys import PrivateKey
 from node.api.idempotency import Idempotent
 from node.consensus.account import Account
@@ -18,7 +19,6 @@ from node.features.calls.totals import Totals
 from node.features.hooks.book import HookBook
 from node.features.hooks.schemas import HookOrder
 from node.features.invitations.book import InvitationBook, derive_key
-from node.features.jobs.schemas import JobOrder
 from node.features.jobs.service import Jobs
 from node.features.memory.keeper import Keeper
 from node.features.memory.schemas import SpaceOrder

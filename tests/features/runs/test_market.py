@@ -5,9 +5,13 @@ from types import SimpleNamespace
 import pytest
 
 from devnet.sim.queues.market import Rules, World
+from econode.exec import award
+from econode.exec.award import Demand, Offer
+from econode.formats.commands.messages import WARE, Outcome
+from econode.formats.commands.states import RunState
+from econode.schemas.jobs import JobOrder
 from node.agents.offers import Offers
 from node.features.calls.buyer import Buyer
-from node.features.jobs.schemas import JobOrder
 from node.features.jobs.service import Jobs
 from node.features.programs.experience import Experience
 from node.features.runs.pricing import Pricing
@@ -15,11 +19,7 @@ from node.home.config_sharing import Sharing
 from node.machine.beat import read_trio_ms
 from protocols.calls.messages import Quote, RunBid
 from protocols.calls.routing import SellerRecord
-from protocols.programs.messages import WARE, Outcome
-from protocols.runs import award
-from protocols.runs.award import Demand, Offer
-from protocols.runs.bidding import make_bid
-from protocols.runs.states import RunState
+from protocols.runs.bidding import find_wait_s, make_bid
 from tests.features.calls.world import pass_time
 from tests.features.runs.test_queue import Machine
 
@@ -52,9 +52,9 @@ def test_a_bid_waits_longer_for_more_cores_and_behind_the_buyers_own_jobs():
     for cores in (2, 2, 2, 8, 8):
         machine.ask(b"ann", cores)
     own, other = (make_bid(machine, buyer, 100, 600) for buyer in (b"ann", b"cy"))
-    waits = [award.find_wait_s(other, cores, False) for cores in (2, 4, 8)]
-    assert 0 == waits[0] < waits[1] < waits[2] < award.find_wait_s(own, 8, False)
-    assert award.find_wait_s(own, 8, True) == waits[2]
+    waits = [find_wait_s(other, cores, False) for cores in (2, 4, 8)]
+    assert 0 == waits[0] < waits[1] < waits[2] < find_wait_s(own, 8, False)
+    assert find_wait_s(own, 8, True) == waits[2]
 
 
 @pytest.mark.parametrize(

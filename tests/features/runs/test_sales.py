@@ -6,6 +6,9 @@ import signal
 import msgspec
 import pytest
 
+from econode.formats.commands.messages import Outcome
+from econode.formats.commands.queue_messages import WAITING_MAX
+from econode.formats.commands.states import RunState
 from node.features.calls import stored_calls
 from node.features.runs import attempt, cover
 from node.features.runs.cover import COVERED_MS, RunCover
@@ -13,10 +16,7 @@ from node.features.runs.records import RunRecord
 from node.home.config import Config
 from node.home.config_calls import Calls
 from node.machine.beat import read_trio_ms
-from protocols.programs.messages import Outcome
-from protocols.runs.messages import WAITING_MAX
 from protocols.runs.series import list_busy_cores
-from protocols.runs.states import RunState
 from tests.features.calls.test_worlds import repeatable  # noqa: F401
 from tests.features.calls.world import pass_time
 from tests.features.functions.runs_world import virtual_clocks  # noqa: F401

@@ -5,7 +5,12 @@ from itertools import pairwise
 
 import pytest
 
-from protocols.runs.messages import PRICE_POINTS_MAX, USAGE_STEPS_MAX, PricePoint, Usage
+from econode.formats.commands.queue_messages import (
+    PRICE_POINTS_MAX,
+    USAGE_STEPS_MAX,
+    PricePoint,
+    Usage,
+)
 from protocols.runs.series import PRICES_KEPT_MS, PriceHistory, extend_usage, list_busy_cores
 
 

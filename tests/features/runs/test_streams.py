@@ -9,10 +9,10 @@ import trio
 from hypothesis import given
 from hypothesis import strategies as st
 
+from econode.formats.commands.streams import SEGMENT_BYTES_MAX, WINDOW, Write
+from econode.text.terminal import ScreenFilter
 from identity.errors import InvalidSchema
 from node.features.runs.stream_ends import StreamEnd
-from node.text.terminal import ScreenFilter
-from protocols.runs.streams import SEGMENT_BYTES_MAX, WINDOW, Write
 
 
 @pytest.mark.parametrize("seed", range(3))

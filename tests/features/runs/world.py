@@ -7,6 +7,9 @@ import trio
 from msgspec import UNSET
 
 from crdt.facts.resources import Resources
+from econode.formats.commands import messages
+from econode.formats.commands.messages import WARE, Outcome
+from econode.formats.commands.states import RunState
 from econode.formats.direct_packs import Head, decode_input, encode_input
 from node.features.calls.buyer import Buyer
 from node.features.calls.seller import Seller
@@ -21,9 +24,6 @@ from node.work.admission import Admission
 from node.work.executor import Executor
 from node.work.limits import Limits
 from protocols.calls.rates import Rates
-from protocols.programs import messages
-from protocols.programs.messages import WARE, Outcome
-from protocols.runs.states import RunState
 from tests.features.calls.world import Simulation, pass_time
 from tests.features.functions.runs_world import Story
 from tests.features.functions.test_waves import RUN

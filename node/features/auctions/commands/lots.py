@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 
 import typer
 
-from node.text.json_text import can_be_seen
-from node.text.quantities import Unclear, read_whole, tidy
+from econode.text.json_text import can_be_seen
+from econode.text.quantities import Unclear, read_whole, tidy
 from node.text.shell import quote
 
 if TYPE_CHECKING:

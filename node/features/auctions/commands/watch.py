@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from econode.text.json_text import escape_json
 from node.commands.common import (
     MAIN,
     CommitteeOption,
@@ -18,7 +19,6 @@ from node.commands.common import (
 )
 from node.commands.reading import read_id
 from node.features.auctions.commands.text import render_auction
-from node.text.json_text import escape_json
 
 if TYPE_CHECKING:
     from node.client.client import NodeClient

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from econode.text.quantities import render_duration
 from node.commands.common import (
     MAIN,
     CommitteeOption,
@@ -24,7 +25,6 @@ from node.commands.common import (
 )
 from node.commands.reading import read_cell_name, read_peer
 from node.problem import not_found
-from node.text.quantities import render_duration
 
 if TYPE_CHECKING:
     from node.features.cells.schemas import Cell

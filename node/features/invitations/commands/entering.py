@@ -4,6 +4,7 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from econode.text.quantities import format_count
 from node.commands.asking import is_attended
 from node.commands.common import hint
 from node.commands.home import choose_listening, make_files, put_genesis
@@ -11,7 +12,6 @@ from node.features.invitations.commands.opening import settle_stun
 from node.features.invitations.commands.replying import prepare_reply, tell_reply
 from node.features.invitations.commands.roles import name_after_machine
 from node.problem import Problem
-from node.text.quantities import format_count
 from node.text.shell import render_command
 
 if TYPE_CHECKING:

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from econode.text.quantities import format_count
 from node.commands.asking import YesOption
 from node.commands.common import (
     HomeOption,
@@ -31,7 +32,6 @@ from node.home.credits import (
     limit_invitation,
 )
 from node.machine.local_time import tell_day
-from node.text.quantities import format_count
 
 if TYPE_CHECKING:
     from node.client.client import NodeClient

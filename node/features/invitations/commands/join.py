@@ -302,9 +302,9 @@ def _print_notes(home: "Home", is_selling: bool, as_json: bool) -> None:
 
 def read_invitation(text: str) -> "Invitation":
     """Parse an invitation's line, and check its addresses. Raises Problem."""
+    from econode.text.quantities import Unclear
     from node.home.addresses import read_address
     from node.problem import Problem
-    from node.text.quantities import Unclear
     from protocols.invitation import InvalidInvitation, read_line
     from protocols.rendezvous import REPLY_PREFIX
 

@@ -12,10 +12,10 @@ import time
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, TypeVar
 
+from econode.text.quantities import format_count
 from node.commands.common import hint
 from node.commands.member import describe_seat
 from node.machine.interrupts import has_terminal
-from node.text.quantities import format_count
 
 if TYPE_CHECKING:
     from node.client.client import NodeClient

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from econode.text.quantities import format_count
 from node.commands.common import BuyersOption, HomeOption, JsonOption, hint, open_home, show
 from node.commands.first_start import prepare
 from node.commands.genesis import found_network
@@ -46,7 +47,6 @@ from node.features.invitations.commands.volunteering import VolunteerOption, rec
 from node.features.router import WAYS_OUT
 from node.home.credits import POOL_FREE, POOL_INVITED
 from node.machine.local_time import tell_day
-from node.text.quantities import format_count
 
 if TYPE_CHECKING:
     from node.client.client import NodeClient
@@ -165,10 +165,10 @@ def _complete_home(home: "Home", listen: list[str], address: str | None, as_json
 
 
 def _store_relay(home: "Home", relay: str | None) -> None:
+    from econode.text.quantities import Unclear
     from identity.keys import compute_peer_id
     from node.home.addresses import parse_relay
     from node.home.config_edits import set_key
-    from node.text.quantities import Unclear
 
     if relay is None:
         return

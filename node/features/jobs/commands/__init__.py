@@ -6,14 +6,14 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from econode.text.quantities import format_count
 from node.commands import common
 from node.commands.common import HomeOption, JsonOption, open_client, shorten, show
 from node.commands.reading import read_id
 from node.machine.local_time import tell_day
-from node.text.quantities import format_count
 
 if TYPE_CHECKING:
-    from node.features.jobs.schemas import JobShown
+    from econode.schemas.jobs import JobShown
 
 JobArgument = Annotated[
     str,
@@ -83,11 +83,11 @@ def _show(
     Example:
       econode job show 3f9a
     """
+    from econode.schemas.commands import CommandUsage
     from node.features.jobs.commands.last_job import find_last_job
     from node.features.jobs.commands.usage_text import describe_usage
     from node.features.jobs.routes import SHOW
     from node.features.programs.routes import USAGE
-    from node.features.programs.schemas import CommandUsage
     from node.problem import Problem
 
     prefix = job or find_last_job(home)

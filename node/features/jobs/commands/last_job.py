@@ -3,9 +3,9 @@
 from contextlib import closing
 from pathlib import Path
 
+from econode.folders.history import History, locate_history
 from node.commands.common import open_client, shorten
 from node.features.jobs.routes import LIST
-from node.folders.history import History, locate_history
 from node.problem import Problem
 
 

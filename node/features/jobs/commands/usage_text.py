@@ -3,9 +3,9 @@
 import sys
 from collections.abc import Sequence
 
-from node.features.programs.schemas import CommandUsage
+from econode.schemas.commands import CommandUsage
+from econode.text.quantities import render_duration
 from node.schemas.needs import format_memory_size
-from node.text.quantities import render_duration
 
 _BLOCKS = "▁▂▃▄▅▆▇█"
 _ASCII_BLOCKS = "_.:-=+*#"

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from econode.text.quantities import Unclear, read_whole
 from node.commands.common import (
     MAIN,
     CommitteeOption,
@@ -23,7 +24,6 @@ from node.commands.common import (
     shorten,
     show,
 )
-from node.text.quantities import Unclear, read_whole
 
 if TYPE_CHECKING:
     from node.features.market.schemas import Variable, VariableEvent

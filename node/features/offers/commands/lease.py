@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 
 from econode.selling.serving import Ended, Host
+from econode.text.quantities import format_count
 from node.client.client import NodeClient, connect
 from node.commands.common import hint, render_pairs, shorten, show
 from node.features.offers.commands.program import Program
@@ -18,7 +19,6 @@ from node.features.tasks.commands.verdicts import describe_verification
 from node.home.folder import Home
 from node.machine.signals import stop_on_signal
 from node.problem import Problem
-from node.text.quantities import format_count
 
 RENEW_SECONDS, FAST_RENEW_SECONDS = 1.0, 0.2
 """The time between two renewals of the offer. `FAST_RENEW_SECONDS` applies until a committee has

@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
+from econode.text.quantities import format_count
 from node.client.client import connect
 from node.commands.common import hint, render_pairs, show
 from node.features.models import keys, routes
@@ -28,7 +29,6 @@ from node.home.config_file import load_config
 from node.home.folder import Home
 from node.machine.signals import stop_on_signal
 from node.problem import Problem
-from node.text.quantities import format_count
 
 RENEW_SECONDS = 1.0
 

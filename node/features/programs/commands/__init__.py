@@ -2,11 +2,12 @@
 
 import re
 from contextlib import suppress
+from functools import partial
 from typing import Annotated, Any
 
 import typer
 
-from node.commands.common import HomeOption
+from node.commands.common import HomeOption, JsonOption
 from node.commands.empty import CheckedVerb
 from node.commands.group import QuickVerb
 from node.commands.reading import read_id
@@ -19,7 +20,7 @@ class _ExecVerb(QuickVerb, CheckedVerb):
     """Lets --urgent stand without a value, which typer cannot express."""
 
     def make_parser(self, ctx: Any) -> Any:
-        from protocols.runs.urgency import NO_BID, USUAL_BID
+        from econode.formats.commands.queue_messages import NO_BID, USUAL_BID
 
         parser = super().make_parser(ctx)
         process_option = parser._process_opts
@@ -35,7 +36,7 @@ class _ExecVerb(QuickVerb, CheckedVerb):
 
 def _read_bid(text: str) -> int:
     """The percentage that the value of --urgent stands for."""
-    from protocols.runs.urgency import BID_MAX, NO_BID, RESERVE
+    from econode.formats.commands.queue_messages import BID_MAX, NO_BID, RESERVE
 
     with suppress(ValueError):
         bid = NO_BID * float(text.removesuffix("x"))
@@ -48,7 +49,9 @@ def _read_bid(text: str) -> int:
 _Command = Annotated[
     list[str] | None, typer.Argument(metavar="-- COMMAND...", help="The command and its arguments.")
 ]
-_On = Annotated[str | None, typer.Option(metavar="PEER", help="Run only at this partner.")]
+_On = Annotated[
+    str | None, typer.Option(metavar="PEER", help="Run only at this partner, or these: bob,cy.")
+]
 _Cores = Annotated[
     int | None,
     typer.Option(min=1, max=512, help="The cores to reserve. [borrow idle ones; with --each, 1]"),
@@ -159,6 +162,9 @@ def _exec(
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Only list what would be sent.")
     ] = False,
+    as_json: Annotated[
+        bool, typer.Option("--json", help="Print a summary as JSON; all else goes to stderr.")
+    ] = False,
     home: HomeOption = None,
 ) -> int:
     """Run any program at a partner.
@@ -172,7 +178,8 @@ def _exec(
       econode exec --cores 16 --detach -- make results
       econode exec --each '*.csv' -- gzip -k {}
     """
-    from node.features.programs.commands import options, starting
+    from econode.exec import options
+    from node.features.programs.commands import parsing, running
 
     if forget and (command or each is not None or dry_run):
         raise typer.BadParameter("--forget runs nothing: give no command, --each or --dry-run")
@@ -185,6 +192,8 @@ def _exec(
     if (tty or ports) and (detach or each is not None):
         later = "for a detached one, use `econode job shell` or `econode job logs --port`"
         raise typer.BadParameter(f"--tty and --port need one command in the foreground; {later}")
+    if as_json and (tty or dry_run):
+        raise typer.BadParameter("--json describes a plain run: leave out --tty and --dry-run")
     if tty and retry:
         raise typer.BadParameter("a terminal does not outlast a reboot: leave out --retry or --tty")
     if on and command and command[0].startswith("…"):  # `~bob …3kD9fQ`, as printed but unquoted
@@ -193,13 +202,13 @@ def _exec(
         argv=command or [],
         on=on,
         cores=cores,
-        memory_bytes=options.parse_memory(memory),
-        variables=options.parse_variables(env or []),
+        memory_bytes=parsing.parse_memory(memory),
+        variables=parsing.parse_variables(env or []),
         gpus=gpus,
-        time_limit_s=options.parse_time(time),
+        time_limit_s=parsing.parse_time(time),
         may_retry=retry,
         has_terminal=tty,
-        ports=options.parse_ports(ports or []),
+        ports=parsing.parse_ports(ports or []),
         bid=urgent or options.Options.bid,
         budget=budget,
         paths=options.list_paths(root, include or [], outputs or []),
@@ -210,14 +219,13 @@ def _exec(
         each=each,
         resumes=resume,
         is_confirmed=yes,
-        home=home,
         tools=tools or [],
     )
     if dry_run:
         from node.features.programs.commands.dry_run import print_dry_run
 
-        return print_dry_run(parsed, starting.read_consent(parsed))
-    return starting.execute(parsed)
+        return print_dry_run(parsed, parsing.read_consent(parsed))
+    return running.perform(partial(running.execute, parsed, home), as_json)
 
 
 def _find_last_job(home: HomeOption) -> str:
@@ -242,11 +250,13 @@ def _logs(
     Example:
       econode job logs 3f9a --follow
     """
-    from node.features.programs.commands import options, returning
+    from econode.exec import returning
+    from node.features.programs.commands.parsing import parse_ports
+    from node.features.programs.commands.running import open_link
 
-    return returning.show_log(
-        job or _find_last_job(home), follow or bool(ports), options.parse_ports(ports or []), home
-    )
+    pairs = parse_ports(ports or [])
+    with open_link(home) as link:
+        return returning.show_log(link, job or _find_last_job(home), follow or bool(pairs), pairs)
 
 
 def _shell(job: JobArgument, command: _Command = None, home: HomeOption = None) -> int:
@@ -259,9 +269,11 @@ def _shell(job: JobArgument, command: _Command = None, home: HomeOption = None) 
       econode job shell 3f9a
       econode job shell 3f9a -- top
     """
-    from node.features.programs.commands import returning
+    from econode.exec import returning
+    from node.features.programs.commands.running import open_link
 
-    return returning.open_shell(job, command or [], home)
+    with open_link(home) as link:
+        return returning.open_shell(link, job, command or [])
 
 
 def _wait(
@@ -282,9 +294,11 @@ def _wait(
     Example:
       econode job wait 3f9a 62ee
     """
-    from node.features.programs.commands import waiting
+    from econode.exec import waiting
+    from node.features.programs.commands.running import open_link
 
-    return waiting.wait(jobs or [_find_last_job(home)], home)
+    with open_link(home) as link:
+        return waiting.wait(link, jobs or [_find_last_job(home)])
 
 
 def _fetch(
@@ -304,6 +318,7 @@ def _fetch(
     every: Annotated[
         bool, typer.Option("--all", help="Fetch every detached job, each into its own project.")
     ] = False,
+    as_json: JsonOption = False,
     home: HomeOption = None,
 ) -> int:
     """Bring a command's files home.
@@ -317,17 +332,25 @@ def _fetch(
       econode job fetch 3f9a --accept checkpoints
       econode job fetch --all
     """
-    from node.features.programs.commands import returning
+    from econode.exec import returning
+    from econode.exec.display import Display
+    from node.features.programs.commands.running import open_link, perform
 
-    if every and (job or accept):
-        raise typer.BadParameter("--all takes no ID and no --accept: accept each job by itself")
+    if every and (job or accept or as_json):
+        raise typer.BadParameter("--all takes no ID, --accept or --json: name each job by itself")
     if every:
-        return returning.fetch_all(home)
+        with open_link(home) as link:
+            return returning.fetch_all(link)
     if job is None:
         raise typer.BadParameter("expected a job's ID, or --all")
     if paths and not accept:
         raise typer.BadParameter("paths choose among held changes: add --accept")
-    return returning.fetch(job, accept, paths or [], home)
+
+    def fetch(display: Display | None = None) -> int:
+        with open_link(home, display) as link:
+            return returning.fetch(link, job, accept, paths or [])
+
+    return perform(fetch, as_json) if as_json else fetch()
 
 
 def _undo(job: JobArgument, home: HomeOption = None) -> int:
@@ -340,9 +363,11 @@ def _undo(job: JobArgument, home: HomeOption = None) -> int:
     Example:
       econode job undo 3f9a
     """
-    from node.features.programs.commands import returning
+    from econode.exec import returning
+    from node.features.programs.commands.running import open_link
 
-    return returning.undo(job, home)
+    with open_link(home) as link:
+        return returning.undo(link, job)
 
 
 def register_exec(root: typer.Typer) -> None:

@@ -9,31 +9,30 @@ from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
-from node.features.jobs.routes import CANCEL
-from node.features.programs import routes
-from node.features.programs.commands import inputs, transfer
-from node.features.programs.commands.launch import explain_no_seller
-from node.features.programs.commands.remote import (
+from econode.exec import routes, transfer
+from econode.exec.launch import explain_no_seller
+from econode.exec.remote import (
     CONNECT_TIMEOUT_SECONDS,
     RemoteCommand,
 )
-from node.features.programs.commands.resuming import name_topic
-from node.features.programs.commands.sweep import Sweep, interrupt_on_termination
-from node.features.programs.commands.sweep_notes import NotedInput, SweepNotes
-from node.features.programs.commands.work_list import Item
-from node.features.programs.schemas import (
+from econode.exec.resuming import Item, name_topic
+from econode.exec.routes import CANCEL
+from econode.exec.sweep_notes import NotedInput, SweepNotes
+from econode.folders.project import FileChanged
+from econode.formats.commands.manifest import Entry, count_bytes
+from econode.formats.commands.messages import STDOUT, Done
+from econode.formats.commands.queue_messages import WAITING_MAX, Add, ListQueue, QueueListing
+from econode.schemas.commands import (
     SWEEP_INPUTS_MAX,
     CommandBid,
     SweepArray,
     SweepInput,
     SweepPlan,
 )
-from node.folders.project import FileChanged
+from econode.text.quantities import format_count
+from node.features.programs.commands import inputs
+from node.features.programs.commands.sweep import Sweep, interrupt_on_termination
 from node.problem import Problem
-from node.text.quantities import format_count
-from protocols.programs.manifest import Entry, count_bytes
-from protocols.programs.messages import STDOUT, Done
-from protocols.runs.messages import WAITING_MAX, Add, ListQueue, QueueListing
 from protocols.runs.sweeps import deal
 
 SPARE_BYTES_MAX = 64_000_000

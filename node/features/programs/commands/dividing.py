@@ -5,8 +5,8 @@ import re
 from collections import ChainMap, defaultdict
 from collections.abc import Collection, Mapping, Sequence
 
-from node.folders.shipment import Shipment
-from protocols.programs.manifest import Entry, Kind, count_bytes, list_parents
+from econode.folders.shipment import Shipment
+from econode.formats.commands.manifest import Entry, Kind, count_bytes, list_parents
 
 COMMON_INPUT_BYTES_MAX = 16_000_000
 COMMON_INPUT_FILES_MAX = 1_000

@@ -5,14 +5,14 @@ from contextlib import closing
 
 import typer
 
+from econode.exec.asking import describe_size
+from econode.exec.options import Options
+from econode.exec.paths import PathNames
+from econode.folders.consent import Consent
+from econode.folders.project import Project
+from econode.folders.scanning import scan_project
+from econode.formats.commands.manifest import Kind
 from node.commands.common import make_printable
-from node.features.programs.commands.asking import describe_size
-from node.features.programs.commands.options import Options
-from node.features.programs.commands.paths import PathNames
-from node.folders.consent import Consent
-from node.folders.project import Project
-from node.folders.scanning import scan_project
-from protocols.programs.manifest import Kind
 
 
 def print_dry_run(options: Options, consent: Consent) -> int:

@@ -2,18 +2,19 @@
 
 from contextlib import ExitStack, suppress
 
-from node.features.programs.commands.launch import describe_cost, explain_no_seller
+from econode.exec.display import OWN_FAILURE_EXIT_CODE
+from econode.exec.launch import describe_cost, explain_no_seller
+from econode.exec.reporting import has_failed
+from econode.folders.accepting import Acceptance
+from econode.folders.baseline import Baseline
+from econode.folders.placing import Report
+from econode.text.quantities import format_count
 from node.features.programs.commands.local_runs import LocalRuns
 from node.features.programs.commands.partner_runs import PartnerRuns
-from node.features.programs.commands.reporting import OWN_FAILURE_EXIT_CODE, has_failed
 from node.features.programs.commands.sweep import Sweep, interrupt_on_termination
 from node.features.programs.commands.work_list import WorkList
 from node.features.programs.commands.workers import Workers
-from node.folders.accepting import Acceptance
-from node.folders.baseline import Baseline
-from node.folders.placing import Report
 from node.problem import Problem
-from node.text.quantities import format_count
 
 _REPORT_SECONDS = 1.0
 

@@ -9,22 +9,22 @@ from collections.abc import Collection, Sequence
 from contextlib import ExitStack, closing, suppress
 from functools import partial
 
+from econode.exec import transfer
+from econode.exec.including import list_cache_variables
+from econode.exec.resuming import Item
+from econode.exec.sweep_notes import explain_failure
+from econode.folders.delivery import Delivery
+from econode.folders.judging import Run
+from econode.folders.placing import Report
+from econode.folders.project import FileChanged
+from econode.formats.commands.manifest import Entry
+from econode.formats.commands.messages import STDERR, STDOUT, TERM_SECONDS
 from econode.machine.machine_size import count_cores, read_memory_bytes
-from node.features.programs.commands import inputs, transfer
-from node.features.programs.commands.including import list_cache_variables
+from node.features.programs.commands import inputs
 from node.features.programs.commands.private_copies import PrivateCopy, Snapshot, has_bubblewrap
-from node.features.programs.commands.sweep import (
-    Sweep,
-    explain_failure,
-)
-from node.features.programs.commands.work_list import HOME, Item
+from node.features.programs.commands.sweep import Sweep
+from node.features.programs.commands.work_list import HOME
 from node.features.programs.commands.workers import TIMED_OUT, Output, Workers
-from node.folders.delivery import Delivery
-from node.folders.judging import Run
-from node.folders.placing import Report
-from node.folders.project import FileChanged
-from protocols.programs.manifest import Entry
-from protocols.programs.messages import STDERR, STDOUT, TERM_SECONDS
 
 _STOP_SECONDS = 5.0
 _INHERITED_VARIABLES = (

@@ -14,22 +14,22 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from math import inf
 
-from node.features.programs.commands import inputs, transfer
-from node.features.programs.commands.link import Seller
-from node.features.programs.commands.local_runs import LocalRuns
-from node.features.programs.commands.remote import (
+from econode.exec import transfer
+from econode.exec.link import Seller
+from econode.exec.remote import (
     RemoteCommand,
 )
-from node.features.programs.commands.sweep import (
-    TRANSFERS_AT_ONCE,
-    Sweep,
-)
-from node.features.programs.commands.work_list import HOME, Item
+from econode.exec.resuming import Item
+from econode.exec.sweep_notes import TRANSFERS_AT_ONCE
+from econode.folders.project import FileChanged
+from econode.formats.commands.queue_messages import Withdraw, Withdrawn
+from econode.schemas.commands import CommandBid
+from node.features.programs.commands import inputs
+from node.features.programs.commands.local_runs import LocalRuns
+from node.features.programs.commands.sweep import Sweep
+from node.features.programs.commands.work_list import HOME
 from node.features.programs.commands.workers import TIMED_OUT, HandedOver, Output, Workers
-from node.features.programs.schemas import CommandBid
-from node.folders.project import FileChanged
 from node.problem import Problem
-from protocols.runs.messages import Withdraw, Withdrawn
 from protocols.runs.sweeps import MOVES_MAX
 
 _SCOUT_SECONDS = 2.0

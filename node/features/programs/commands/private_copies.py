@@ -14,16 +14,16 @@ from math import inf
 from pathlib import Path
 from typing import NamedTuple
 
+from econode.folders.chunking import batch_keys
+from econode.folders.project import LocalChunks
+from econode.folders.shipment import Shipment
+from econode.formats.commands.manifest import Entry, count_bytes, list_keys
+from econode.formats.commands.messages import SHARED_BYTES_MIN, SHARED_FILES_MAX
 from econode.machine.cache_folder import find_cache
 from econode.project.filtering import Omission
 from node.folders.checkout import Checkout
 from node.folders.chunk_store import ChunkStore
-from node.folders.chunking import batch_keys
-from node.folders.project import LocalChunks
-from node.folders.shipment import Shipment
 from node.native import folders
-from protocols.programs.manifest import Entry, count_bytes, list_keys
-from protocols.programs.messages import SHARED_BYTES_MIN, SHARED_FILES_MAX
 
 _BUBBLEWRAP = ("bwrap", "--dev-bind", "/", "/")
 _SLOT_STORE_BYTES = 256 << 20

@@ -7,20 +7,15 @@ import os
 import signal
 from collections.abc import Collection, Sequence
 
-from econode.project.policy import Hold
+from econode.exec import routes
+from econode.exec.launch import Launch
+from econode.exec.resuming import Item, ResumeLog, name_topic
+from econode.folders.baseline import Baseline
+from econode.schemas.commands import CommandBid
 from node.commands.common import shorten
-from node.features.programs import routes
 from node.features.programs.commands import inputs
 from node.features.programs.commands.dividing import Division, find_path
-from node.features.programs.commands.launch import Launch
-from node.features.programs.commands.resuming import ResumeLog, name_topic
-from node.features.programs.commands.work_list import Item
-from node.features.programs.schemas import CommandBid
-from node.folders.baseline import Baseline
-from node.folders.placing import Report
 from node.problem import Problem
-
-TRANSFERS_AT_ONCE = 4
 
 
 def interrupt_on_termination() -> None:
@@ -28,16 +23,6 @@ def interrupt_on_termination() -> None:
     for number in (signal.SIGTERM, signal.SIGHUP):
         if signal.getsignal(number) is not signal.SIG_IGN:
             signal.signal(number, signal.default_int_handler)
-
-
-def explain_failure(exit_code: int, report: Report) -> str:
-    """Why an input whose files were delivered has failed; empty if it has not."""
-    if exit_code:
-        return f"exit code {exit_code}"
-    if clashes := [held.entry.path for held in report.held if held.reason is Hold.CHANGED]:
-        name = os.fsdecode(os.path.basename(clashes[0]))
-        return f"another run has written {name} too (a shared log must exist beforehand)"
-    return ""
 
 
 class Sweep:

@@ -7,25 +7,11 @@ machine has failed it.
 import threading
 from collections import Counter, defaultdict, deque
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+
+from econode.exec.resuming import Item
 
 HOME = ""
 """Stands for this machine where others have a PeerId."""
-
-
-@dataclass(eq=False)
-class Item:
-    """One input. `path` is the file or folder that it names in the project, if any."""
-
-    number: int
-    text: str
-    path: bytes = b""
-    key: bytes = b""
-    """Identifies the input, for `--resume`."""
-    is_local_only: bool = False
-    failed_machines: set[str] = field(default_factory=set)
-    moves: int = 0
-    failure: str = "no machine could run it"
 
 
 class WorkList:

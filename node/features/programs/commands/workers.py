@@ -7,14 +7,13 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import IO
 
-from node.features.programs.commands.sweep import (
-    Sweep,
-    explain_failure,
-)
-from node.features.programs.commands.work_list import Item, WorkList
-from node.folders.placing import Report
+from econode.exec.resuming import Item
+from econode.exec.sweep_notes import explain_failure
+from econode.folders.placing import Report
+from econode.formats.commands.messages import BATCH_BYTES, STDERR, STDOUT
+from node.features.programs.commands.sweep import Sweep
+from node.features.programs.commands.work_list import WorkList
 from node.problem import Problem
-from protocols.programs.messages import BATCH_BYTES, STDERR, STDOUT
 
 TIMED_OUT = "it has reached its time limit"
 """A seller's reason begins with these words, too."""

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from econode.text.quantities import format_count
 from node.commands.common import (
     MAIN,
     CommitteeOption,
@@ -33,7 +34,6 @@ from node.features.tasks.commands.verdicts import (
     parse_placement,
 )
 from node.text.amounts import format_range
-from node.text.quantities import format_count
 
 if TYPE_CHECKING:
     from node.features.forecasts.schemas import JobForecast

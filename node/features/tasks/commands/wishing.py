@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from econode.text.quantities import render_duration
 from node.commands.common import hint
 from node.commands.reading import parse_duration
-from node.text.quantities import render_duration
 
 if TYPE_CHECKING:
     from node.client.client import NodeClient

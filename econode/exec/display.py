@@ -1,0 +1,192 @@
+"""Shows a command's output, and Econode's own lines on standard error."""
+
+import os
+import select
+import termios
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+
+from econode.exec.summary import Summary
+from econode.formats.commands.messages import STDERR, STDOUT
+from econode.problem import Problem
+from econode.text.json_text import make_printable
+from econode.text.quantities import format_count
+from econode.text.terminal import ScreenFilter, TerminalFilter
+
+OWN_FAILURE_EXIT_CODE = 125
+"""The exit code if Econode itself has failed, as with `docker run` and `timeout`."""
+YES = ("y", "yes")
+_NOTES_MAX = 100
+_TERMINAL_SECONDS = 0.25
+_LOG_SECONDS = 15.0
+_PROGRESS_STEP_BYTES = 256 << 10
+
+
+class Display:
+    """Thread-safe. Hold `lock` to keep several writes together.
+
+    `print_line` shows one of Econode's own lines. `summary` gathers the same facts for programs.
+    """
+
+    def __init__(self, print_line: Callable[[str], None]) -> None:
+        self._print_line = print_line
+        self.summary = Summary()
+        self.lock = threading.RLock()
+        self.terminals = [stream for stream in (STDOUT, STDERR) if os.isatty(stream)]
+        self._is_raw = False
+        self._filters: dict[int, TerminalFilter | ScreenFilter] = {
+            stream: TerminalFilter() for stream in self.terminals
+        }
+        self._has_bar = self._is_mid_line = self._is_styled = False
+        self._shown_s = time.monotonic()
+        self._printed: set[str] = set()
+
+    @contextmanager
+    def use_screen(self) -> Iterator[None]:
+        """Let the command draw on the whole terminal, which is in raw mode during the block."""
+        self.reset_terminal()
+        screen = self._filters[STDOUT] = ScreenFilter()
+        self._is_raw = True
+        try:
+            yield
+        finally:
+            with self.lock, suppress(OSError):  # the terminal may be gone
+                self._filters[STDOUT] = TerminalFilter()
+                self._is_raw = False
+                _write_all(STDOUT, screen.render_reset().encode())
+
+    def write(self, stream: int, data: bytes) -> None:
+        with self.lock:
+            self._erase_bar()
+            if stream in self._filters:
+                data = self._filters[stream].feed(data).encode()
+                self._is_styled |= b"\x1b" in data
+            if data and (stream in self._filters or stream == STDERR):
+                self._is_mid_line = not data.endswith(b"\n")
+            if self._is_raw and stream == STDERR and stream in self.terminals:
+                data = data.replace(b"\n", b"\r\n")
+            _write_all(stream, data)
+
+    def print_status(self, text: str) -> None:
+        with self.lock:
+            self.summary.notes.append(make_printable(text))
+            del self.summary.notes[:-_NOTES_MAX]
+            if self._is_raw:
+                self.write(STDERR, f"\neconode: {make_printable(text)}\n".encode())
+                return
+            self.reset_terminal()
+            self._print_line(f"econode: {text}")
+
+    def report_problem(self, problem: Problem) -> None:
+        self.note_problem(problem)
+        self.reset_terminal()
+        for line in problem.render().splitlines():
+            self._print_line(line)
+
+    def note_problem(self, problem: Problem) -> None:
+        fields = ("type", "detail", "where", "remedy")
+        self.summary.error = {name: make_printable(getattr(problem, name)) for name in fields}
+
+    def announce_attended(self, job: str) -> None:
+        """Called when a command's output is about to follow. A person has seen the job's id."""
+
+    def announce_detached(self, job: str) -> None:
+        self.write(STDOUT, f"{shorten(job)}\n".encode())
+
+    def print_status_once(self, text: str) -> None:
+        with self.lock:
+            if text not in self._printed:
+                self._printed.add(text)
+                self.print_status(text)
+
+    def show_progress(self, text: str) -> None:
+        is_terminal = STDERR in self.terminals
+        if time.monotonic() < self._shown_s + (_TERMINAL_SECONDS if is_terminal else _LOG_SECONDS):
+            return
+        with self.lock:
+            self._shown_s = time.monotonic()
+            if not is_terminal:
+                self.print_status(text)
+                return
+            self.reset_terminal()
+            width = (os.get_terminal_size(STDERR).columns or 80) - 1
+            _write_all(STDERR, make_printable(f"econode: {text}")[:width].encode())
+            self._has_bar = True
+
+    def restart_progress(self) -> None:
+        """Show no progress of a step that ends quickly."""
+        self._shown_s = time.monotonic()
+
+    def reset_terminal(self) -> None:
+        """Leave the terminal at the start of a line, in its own colours."""
+        with self.lock:
+            self._erase_bar()
+            if self._is_styled:
+                _write_all(self.terminals[-1], b"\x1b[0m")
+            if self._is_mid_line:
+                _write_all(STDERR, b"\n")
+            self._is_mid_line = self._is_styled = False
+
+    def _erase_bar(self) -> None:
+        if self._has_bar:
+            self._has_bar = False
+            _write_all(STDERR, b"\r\x1b[K")
+
+    def can_ask(self) -> bool:
+        """Whether this command runs in the foreground of a terminal."""
+        with suppress(OSError), open("/dev/tty", "r+b", 0) as terminal:
+            return STDERR in self.terminals and os.tcgetpgrp(terminal.fileno()) == os.getpgrp()
+        return False
+
+    def ask(self, question: str) -> str:
+        """Ask at the terminal, since standard input belongs to the command. Empty if it is gone."""
+        with suppress(OSError), open("/dev/tty", "r+b", 0) as terminal:
+            terminal.write(f"{question} ".encode())
+            return terminal.readline().decode(errors="replace").strip().lower()
+        return ""
+
+    def discard_typed(self) -> None:
+        """Drop what was typed for the command, so that it answers no question."""
+        with suppress(OSError, termios.error), open("/dev/tty", "r+b", 0) as terminal:
+            termios.tcflush(terminal, termios.TCIFLUSH)
+
+
+class Meter:
+    """Shows the bytes of one step so far. Without a display it shows nothing."""
+
+    def __init__(self, display: Display | None, verb: str, total: int = 0) -> None:
+        self._display = display
+        self._verb = verb
+        self._of_total = f" of {format_bytes(total)}" if total else ""
+        self._done = self._shown = 0
+        if display is not None:
+            display.restart_progress()
+
+    def add(self, size: int) -> None:
+        self._done += size
+        if self._display is not None and self._done > self._shown + _PROGRESS_STEP_BYTES:
+            self._shown = self._done
+            self._display.show_progress(f"{self._verb} {format_bytes(self._done)}{self._of_total}")
+
+
+def shorten(job: str) -> str:
+    """The beginning of a job's id, which messages and a project's history use."""
+    return job[:12]
+
+
+def format_bytes(size: int) -> str:
+    for unit, factor in (("GB", 10**9), ("MB", 10**6), ("kB", 10**3)):
+        if size >= factor:
+            return f"{size / factor:.1f} {unit}"
+    return format_count(size, "byte")
+
+
+def _write_all(stream: int, data: bytes) -> None:
+    rest = memoryview(data)
+    while rest:
+        try:
+            rest = rest[os.write(stream, rest) :]
+        except BlockingIOError:
+            select.select([], [stream], [])

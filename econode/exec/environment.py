@@ -1,0 +1,144 @@
+"""Prepares a command's environment for each seller's platform: the description, the programs of
+`--with`, and the files of the installed packages that no index has."""
+
+import json
+import os
+import threading
+from collections.abc import Callable, Collection, Iterator
+from contextlib import closing, contextmanager
+from dataclasses import dataclass, field
+
+from econode.environments.captured import Captured, CarriedPackage
+from econode.environments.capturing import capture
+from econode.errors import Error
+from econode.exec.display import Display
+from econode.exec.options import Options
+from econode.folders.project import Project
+from econode.folders.scope import Scope
+from econode.formats.commands.manifest import Entry, Kind, list_parents
+from econode.formats.commands.messages import Done
+from econode.machine.platforms import MACHINE
+from econode.problem import Problem
+from econode.project.filtering import Omission, judge_name
+from econode.project.target import Target
+
+_FOLDER = b".packages"
+"""The folder of the carried packages in the manifest of included files."""
+_TARGET = "/run/carried"
+_PATH_FILE = (
+    "import site, sys;"
+    " first = [path.endswith('site-packages') for path in sys.path].index(True);"
+    f" sys.path.insert(first, {_TARGET!r}); site.addsitedir({_TARGET!r})\n"
+)
+"""Puts the carried files first among the packages, since they are those on the buyer's disk."""
+_NOTICE_SECONDS = 2.0
+
+
+@dataclass
+class Environment:
+    """The environment for one seller. `entries` are the files of the carried packages, and
+    `locations` their paths on this machine."""
+
+    description: bytes
+    tools: bytes
+    entries: dict[bytes, Entry] = field(default_factory=dict)
+    locations: dict[bytes, bytes] = field(default_factory=dict)
+
+    @property
+    def mounts(self) -> tuple[tuple[bytes, bytes], ...]:
+        return ((_FOLDER, _TARGET.encode()),) if self.entries else ()
+
+
+def read_target(machine: str, response: Done) -> Target:
+    """A seller's platform, from the processor in its bid and its response to a probe."""
+    return Target(
+        machine or MACHINE, response.glibc, response.has_gpu, response.channels, response.lacking
+    )
+
+
+class EnvironmentPacker:
+    """Methods raise Problem or OSError."""
+
+    def __init__(self, options: Options, display: Display) -> None:
+        self._options = options
+        self._say = display.print_status_once
+
+    def capture(
+        self, scope: Scope, target: Target, warn: Callable[[str], None] = lambda _: None
+    ) -> Captured:
+        with self._announce_if_slow("listing your packages, once"):
+            return capture(
+                os.fsdecode(scope.working_folder),
+                os.environ | self._options.variables,
+                self._options.argv[0],
+                warn,
+                [os.fsdecode(path) for path in (scope.root, *scope.list_outside_includes())],
+                target,
+                self._options.argv[1:],
+            )
+
+    def describe_tools(self, target: Target) -> bytes:
+        if not self._options.tools:
+            return b""
+        from econode.environments.conda_solving import describe_tools
+
+        try:
+            with self._announce_if_slow("asking conda-forge"):
+                return describe_tools(self._options.tools, target)
+        except Error as error:
+            raise Problem(error.type, error.detail, where="--with", remedy=error.remedy) from None
+
+    def pack(
+        self, scope: Scope, target: Target, agreed: Collection[str], refusal: str
+    ) -> Environment:
+        """Carry the packages in `agreed`. `refusal` says why the others stay."""
+        captured = self.capture(scope, target, self._say)
+        environment = Environment(captured.description, self.describe_tools(target))
+        if withheld := captured.carried.keys() - agreed:
+            self._say(f"left out of the environment: {', '.join(sorted(withheld))} ({refusal})")
+        packages = [package for name, package in captured.carried.items() if name in agreed]
+        for site in dict.fromkeys(package.site for package in packages):
+            files = [file for x in packages if x.site == site for file in x.files]
+            self._add_files(environment, site, files)
+        if packages:
+            environment.description = _add_packages(captured.description, packages)
+        return environment
+
+    def _add_files(self, environment: Environment, site: str, files: list[str]) -> None:
+        with closing(Project(site, self._options.variables)) as project:
+            for file in map(os.fsencode, files):
+                location = os.path.realpath(project.prefix + file)
+                if not os.path.isfile(location):  # it is missing here, too
+                    continue
+                status = os.stat(location)
+                path = _FOLDER + b"/" + file
+                entry, has_secret = project.read_file(path, location, status, lambda _: None)
+                if has_secret or _has_secret_name(file):
+                    self._say(f"left out of the environment: {os.fsdecode(file)} (a secret)")
+                    continue
+                environment.entries |= {x: Entry(x, Kind.FOLDER) for x in list_parents(path)}
+                environment.entries[path] = entry
+                environment.locations[path] = location
+            project.save_index(environment.locations)
+
+    @contextmanager
+    def _announce_if_slow(self, activity: str) -> Iterator[None]:
+        notice = threading.Timer(_NOTICE_SECONDS, self._say, [activity])
+        notice.start()
+        try:
+            yield
+        finally:
+            notice.cancel()
+
+
+def _has_secret_name(file: bytes) -> bool:
+    return not file.endswith(b".py") and judge_name(os.path.basename(file)) is Omission.SECRET
+
+
+def _add_packages(description: bytes, packages: list[CarriedPackage]) -> bytes:
+    """Let the environment's Python find the carried packages, and give it their scripts."""
+    fields = json.loads(description)
+    fields.setdefault("files", {})["carried.pth"] = _PATH_FILE
+    for package in packages:
+        fields.setdefault("scripts", {}).update(package.scripts)
+    return json.dumps(fields, ensure_ascii=False, separators=(",", ":")).encode()

@@ -1,0 +1,80 @@
+"""Implements `econode exec --forget`: sellers delete what they keep of this project."""
+
+import os
+import time
+from contextlib import closing
+
+from econode.exec.display import OWN_FAILURE_EXIT_CODE
+from econode.exec.launch import Launch
+from econode.exec.link import Seller
+from econode.exec.probing import PROBES_TOPIC
+from econode.exec.transfer import SENT_TOPIC
+from econode.folders.baseline import UNFETCHED_TOPIC
+from econode.folders.history import History
+from econode.formats.commands.messages import Done, Forget, Probe
+from econode.problem import Problem
+
+_TIMEOUT_SECONDS = 15.0
+_RETRY_SECONDS = 1.0
+
+
+def forget_project(launch: Launch) -> int:
+    """Returns the exit code. Raises Problem."""
+    roots = launch.consent.list_roots()
+    peers = launch.consent.list_sellers()
+    if launch.options.on is not None:
+        peers = {bid.peer for bid in launch.list_bids()}
+    if not launch.options.is_confirmed:
+        _check_all_fetched(roots)
+    if not peers:
+        launch.display.print_status("no partner has had this project")
+    failure = ""
+    for peer in sorted(peers):
+        seller = launch.link.make_seller(peer).with_timeout(_TIMEOUT_SECONDS)
+        _forget_answers(roots, peer)
+        try:
+            for root in roots:
+                _forget_root(seller, root)
+            launch.display.print_status(f"{seller.name} has deleted its files of this project")
+        except Problem as problem:
+            failure = problem.detail
+            launch.display.print_status(f"not deleted at {failure}")
+    launch.report(failure, done=int(not failure), failed=int(bool(failure)), closed=True)
+    return OWN_FAILURE_EXIT_CODE if failure else 0
+
+
+def _check_all_fetched(roots: list[str]) -> None:
+    for root in roots:
+        with closing(History(root)) as history:
+            jobs = ", ".join(sorted(map(bytes.decode, history.read(UNFETCHED_TOPIC))))
+        if jobs:
+            remedy = "get them by `econode job fetch`, or add --yes to drop them"
+            raise Problem(
+                "not-confirmed", f"these jobs' results would be lost: {jobs}", remedy=remedy
+            )
+
+
+def _forget_answers(roots: list[str], peer: str) -> None:
+    for root in roots:
+        with closing(History(root)) as history:
+            history.forget(f"answers {peer}")
+            history.forget(f"approved {peer}")
+            history.forget(PROBES_TOPIC)
+            history.forget(SENT_TOPIC, [peer.encode()])
+
+
+def _forget_root(seller: Seller, root: str) -> None:
+    path = os.fsencode(root)
+    try:
+        deadline_s = time.monotonic() + _TIMEOUT_SECONDS
+        while not seller.ask(Forget(path), Done).is_taken:
+            if time.monotonic() > deadline_s:
+                raise seller.make_problem("it is storing other files; try again later")
+            time.sleep(_RETRY_SECONDS)
+    except Problem:
+        if not seller.with_timeout(0).ask(Probe(b"", path, "", b""), Done).revision:
+            detail = "its release is too old for this; it deletes unused files after a week"
+            raise seller.make_problem(detail) from None
+        raise
+    with closing(History(root)) as history:
+        history.forget("sellers", [seller.peer.encode()])

@@ -1,0 +1,176 @@
+"""Hands a Python program's request to a `helper` process, and reads its summary."""
+
+import json
+import os
+import re
+import sys
+import tempfile
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from subprocess import DEVNULL, PIPE
+from typing import Annotated, Any, TypedDict
+
+import msgspec
+
+from econode.connection import connect_anew
+from econode.errors import CommandFailed, Error
+from econode.exec.summary import Summary
+from econode.node import Node
+
+_JOB_ID_BYTES = 64
+_START = "import sys; sys.path[:] = {!a}; from econode.exec.helper import main; main()"
+"""The helper starts in the project, whose modules must not shadow those of the client."""
+
+
+class CommandOptions(TypedDict, total=False):
+    """The keyword arguments for starting a command. They mean the same as `econode exec`'s options.
+
+    Attributes:
+        yes: Agree that a partner who has not had the folder may read it. Nothing is ever asked.
+        on: The only partner to use, or several with commas between them.
+        budget: The most credits to spend.
+        cores: The cores to reserve. Default: borrow idle ones.
+        memory: The memory to reserve, such as `"8GiB"`.
+        gpus: The GPUs to reserve. Default: all that are granted.
+        time_limit: The seconds of run time after which the command gets TERM.
+        env: The variables to send. Your other variables stay here.
+        tools: Programs to bring from conda-forge, as by `--with`.
+        root: The folder to send, if it lies above `cwd`.
+        include: Hidden or outside paths to send, too.
+        outputs: Folders in which the command may write, replace and delete any data.
+        detach: End once the partner has everything. The command then outlasts this program.
+        retry: After the partner's reboot, begin again with the files so far.
+    """
+
+    yes: bool
+    on: Annotated[str, msgspec.Meta(min_length=1)] | None
+    budget: Annotated[int, msgspec.Meta(ge=0, le=1 << 50)] | None
+    cores: Annotated[int, msgspec.Meta(ge=1, le=512)] | None
+    memory: str | None
+    gpus: Annotated[int, msgspec.Meta(ge=0, le=64)] | None
+    time_limit: Annotated[int, msgspec.Meta(ge=1, le=31_536_000)] | None
+    env: Mapping[str, str]
+    tools: Sequence[str]
+    root: str | None
+    include: Sequence[str]
+    outputs: Sequence[str]
+    detach: bool
+    retry: bool
+
+
+def make_start_request(
+    args: str | Sequence[str | os.PathLike[str]],
+    shell: bool,
+    stdin: object,
+    options: CommandOptions,
+) -> dict[str, Any]:
+    """Raises TypeError or ValueError."""
+    words = [args] if isinstance(args, str | os.PathLike) else args
+    argv = list(map(os.fsdecode, words))
+    if not (argv and argv[0]) or "\0" in "".join(argv):
+        raise ValueError(f"expected a command without a null character, got {args!r:.200}")
+    if options.get("detach") and stdin == PIPE:
+        raise ValueError("a detached command needs its whole input at once: give a file as `stdin`")
+    if unknown := options.keys() - CommandOptions.__annotations__:
+        known = ", ".join(CommandOptions.__annotations__)
+        raise TypeError(f"unexpected keyword argument {min(unknown)!r}; the options are {known}")
+    given = {name: value for name, value in options.items() if value is not None}
+    if given.get("env") is os.environ:
+        raise ValueError(
+            "`env` goes to the partner: name only the variables that the command needs"
+        )
+    try:
+        checked = msgspec.convert(msgspec.to_builtins(given, enc_hook=os.fspath), CommandOptions)
+    except msgspec.ValidationError as error:
+        raise ValueError(f"invalid option: {error}") from None
+    return {"action": "start", "argv": ["sh", "-c", *argv] if shell else argv, "options": checked}
+
+
+def make_job_request(
+    action: str, job: str, accept: Iterable[str | os.PathLike[str]] = ()
+) -> dict[str, Any]:
+    """Raises TypeError or ValueError."""
+    if not re.fullmatch("[0-9a-fA-F]{4,64}", job):
+        raise ValueError(f"expected a job's id, or a prefix of 4 digits or more, got {job!r:.80}")
+    if isinstance(accept, str | bool):
+        raise TypeError(f'expected a list of paths to accept, such as ["."], got {accept!r}')
+    return {"action": action, "job": job, "accept": list(map(os.fsdecode, accept))}
+
+
+@contextmanager
+def open_input(data: bytes | str | None) -> Iterator[int]:
+    """Yield a standard input that holds `data`. Unlike a pipe, it also suits a detached command."""
+    if data is None:
+        yield DEVNULL
+        return
+    with tempfile.TemporaryFile() as file:
+        file.write(data.encode() if isinstance(data, str) else data)
+        file.seek(0)
+        yield file.fileno()
+
+
+class Handover:
+    """Start a process with `argv` and `descriptors`, and then call `note_spawned`."""
+
+    def __init__(self, request: dict[str, Any], node: Node | None, is_quiet: bool) -> None:
+        if sys.platform == "win32":
+            raise Error("not-supported", "commands need Linux or macOS", remedy="use WSL")
+        self.connection = connect_anew(node)
+        self.job = ""
+        self._summary: Summary | None = None
+        request = request | {
+            "node": self.connection.describe(),
+            "is_quiet": is_quiet,
+            "parent": os.getpid(),
+        }
+        # The request holds a token, which other users could read in a command line.
+        self._exchange = tempfile.TemporaryFile()  # noqa: SIM115
+        self._exchange.write(json.dumps(request).encode())
+        self._exchange.seek(0)
+        reading, writing = os.pipe()
+        self.started_pipe = os.fdopen(reading, "rb", 0)
+        self._helpers_end = os.fdopen(writing, "wb", 0)
+        self.descriptors = self._exchange.fileno(), writing
+        start = _START.format(list(map(os.path.abspath, sys.path)))
+        self.argv = [sys.executable, "-P", "-c", start, *map(str, self.descriptors)]
+
+    def note_spawned(self) -> None:
+        self._helpers_end.close()
+
+    def read_job(self) -> str:
+        """Wait until the command's output is about to follow. Empty if the helper ends first."""
+        with self.started_pipe:
+            self.job = self.started_pipe.read(_JOB_ID_BYTES).decode()
+        return self.job
+
+    def read_summary(self, exit_code: int) -> Summary:
+        """The summary of a helper that has ended."""
+        if self._summary is None:
+            self._exchange.seek(0)
+            _request, _, line = self._exchange.read().partition(b"\n")
+            self.close()
+            if line.endswith(b"\n"):
+                self._summary = Summary(**json.loads(line))
+            else:
+                self._summary = self._describe_abrupt_end(exit_code)
+            self.job = self.job or self._summary.job
+        return self._summary
+
+    def _describe_abrupt_end(self, exit_code: int) -> Summary:
+        cause = f"was ended by signal {-exit_code}" if exit_code < 0 else "has crashed"
+        error = {
+            "type": "interrupted",
+            "detail": f"the process that attended the command {cause}",
+            "where": "",
+            "remedy": "`fetch` gets its files and its cost so far" if self.job else "",
+        }
+        return Summary(self.job, error=error)
+
+    def close(self) -> None:
+        for file in (self._exchange, self.started_pipe, self._helpers_end):
+            file.close()
+
+
+def check_summary(summary: Summary, stdout: Any = None, stderr: Any = None) -> None:
+    if summary.error is not None:
+        raise CommandFailed(summary, stdout, stderr)

@@ -1,0 +1,82 @@
+"""Lets a command find included files where it does at home, and gives it this machine's zone."""
+
+import os
+from contextlib import suppress
+
+from econode.folders.scope import is_within
+from econode.folders.shipment import Shipment
+from econode.formats.commands.container_paths import find_mount_obstacle
+from econode.formats.commands.messages import INCLUDED_MOUNTS_MAX
+from econode.problem import Problem
+from econode.project.environment_secrets import Secrets, is_secret_variable
+
+_CACHE_VARIABLES = (
+    *("HF_DATASETS_CACHE", "SENTENCE_TRANSFORMERS_HOME", "TORCH_HOME", "NLTK_DATA"),
+    *("TIKTOKEN_CACHE_DIR", "SCIKIT_LEARN_DATA", "TFDS_DATA_DIR", "KERAS_HOME"),
+)
+_LOCAL_ZONE = "/etc/localtime"
+_ZONES = "/usr/share/zoneinfo"
+
+
+def _read_path(variable: str, default: bytes = b"") -> bytes:
+    path = os.environb.get(variable.encode()) or default
+    return path and os.path.abspath(os.path.expanduser(path))
+
+
+def _find_user_cache() -> bytes:
+    return _read_path("XDG_CACHE_HOME", b"~/.cache")
+
+
+def find_model_cache() -> bytes:
+    """The folder in which Hugging Face's libraries keep this user's models."""
+    home = _read_path("HF_HOME", _find_user_cache() + b"/huggingface")
+    return _read_path("HF_HUB_CACHE", home + b"/hub")
+
+
+def list_mounts(shipment: Shipment) -> tuple[tuple[bytes, bytes], ...]:
+    """Each included path of the manifest, with each place where it appears. Raises Problem."""
+    if not shipment.scan.included:
+        return ()
+    home = os.path.abspath(os.path.expanduser(b"~"))
+    sources = {}
+    for path in shipment.scope.list_outside_includes():
+        if path not in shipment.scan.included:
+            continue  # a notice says why
+        if obstacle := find_mount_obstacle(os.fsdecode(path)):
+            raise Problem("invalid-request", obstacle, where="--include")
+        sources[path] = path
+        # The container has a home directory of its own.
+        for folder, there in ((home, b"~"), (_find_user_cache(), b"~/.cache")):
+            if is_within(path, folder):
+                sources[there + path.removeprefix(folder.rstrip(b"/"))] = path
+    if len(sources) > INCLUDED_MOUNTS_MAX:
+        detail = f"expected at most {INCLUDED_MOUNTS_MAX} places, got {len(sources)}"
+        raise Problem("too-large", detail, where="--include", remedy="name a folder above them")
+    return tuple((path[1:], target) for target, path in sources.items())
+
+
+def list_cache_variables(shipment: Shipment) -> dict[str, str]:
+    """The variables that lead libraries to the included caches."""
+    caches = {name: _read_path(name) for name in _CACHE_VARIABLES}
+    caches["HF_HUB_CACHE"] = find_model_cache()
+    included = shipment.scan.included
+    variables = {name: os.fsdecode(path) for name, path in caches.items() if path in included}
+    if "HF_HUB_CACHE" in variables:  # it is read-only, so no newer version could be stored
+        variables["HF_HUB_OFFLINE"] = "1"
+    return variables
+
+
+def read_time_zone(variable: str | None) -> tuple[str, str]:
+    """A value for TZ that works elsewhere, and the zone's present rule in POSIX's form."""
+    name = _LOCAL_ZONE if variable is None else variable.removeprefix(":")
+    path = os.path.join(_ZONES, name)
+    rule = ""
+    with suppress(OSError), open(path, "rb") as file:
+        content = file.read(1 << 20)
+        if content.startswith(b"TZif") and content.endswith(b"\n"):
+            rule = content.split(b"\n")[-2][:200].decode("ascii", "ignore")
+    if name.startswith("/"):
+        name = os.path.realpath(path).partition("/zoneinfo/")[2] or rule or "UTC0"
+    elif not rule and is_secret_variable("TZ", name, Secrets(os.environ)):
+        name = "UTC0"  # as the C library reads a value that names no zone
+    return name, rule

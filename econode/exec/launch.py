@@ -1,0 +1,432 @@
+"""Sets up the folder and the sellers, for a single command and for `--each`."""
+
+import os
+from collections.abc import Collection, Mapping, Sequence
+from functools import partial
+from typing import Any
+
+from econode.environments.captured import Captured
+from econode.exec import asking, including, routes, transfer
+from econode.exec.display import Meter, shorten
+from econode.exec.environment import Environment, EnvironmentPacker, read_target
+from econode.exec.link import Seller
+from econode.exec.notices import Notices
+from econode.exec.open_job import OpenJob
+from econode.exec.reporting import Reporter
+from econode.folders.baseline import Baseline, note_unfetched
+from econode.folders.delivery import Delivery
+from econode.folders.held import HeldResults
+from econode.folders.history import locate_history
+from econode.folders.judging import Run
+from econode.folders.placing import UMASK
+from econode.folders.project import Project
+from econode.folders.scope import Extra, ExtraKind, Scope, is_within
+from econode.folders.shipment import Shipment, pack
+from econode.formats.commands.manifest import count_bytes, list_parents
+from econode.formats.commands.messages import (
+    REVISION,
+    REVISION_OF_QUEUE,
+    Done,
+    Forget,
+    Order,
+    Probe,
+)
+from econode.formats.commands.queue_messages import NO_BID
+from econode.problem import Problem
+from econode.project.filtering import is_environment
+from econode.project.target import Target
+from econode.schemas.commands import CommandBid
+from econode.schemas.jobs import (
+    JobShown,
+)
+from econode.text.memory_sizes import format_memory_size
+from econode.text.peer_names import format_peer_name
+from econode.text.quantities import DAY_MS, format_count, render_duration
+
+_REVISION_OF_TOOLS = 2
+_SIZE_TOPIC = "size"
+_SIZE_STEP_BYTES = 1 << 20
+_TOO_OLD = "its release is too old for {}; its owner can upgrade"
+_OUTSIDE_INCLUDES = "--include outside the project"
+_START_IN_SUBFOLDER = (b"/bin/sh", b"-c", b'cd "./$0" && exec "$@"')
+_ELF_MACHINES = {b">\0": "x86_64", b"\xb7\0": "aarch64", b"(\0": "arm", b"\x03\0": "i386"}
+_MACH_O_MAGIC = (b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe")
+
+
+def describe_cost(job: JobShown) -> str:
+    return f"{sum(machine.paid for machine in job.machines):.2f} credits"
+
+
+class Launch:
+    """One invocation of `econode exec`, with its job. Methods raise Problem or OSError.
+
+    How much of the project goes depends on the sellers. So `check` them first, and then `prepare`.
+    """
+
+    shipment: Shipment
+
+    def __init__(self, job: OpenJob) -> None:
+        self.options = job.options
+        self.link = job.link
+        self.display = job.link.display
+        self.consent = job.consent
+        self.auction = job.auction
+        self.probes = job.probes
+        self.report = job.report
+        self.note_award = job.note_award
+        self.fail_job_on_error = job.fail_on_error
+        self._projects: dict[bytes, Project] = {}
+        self._targets: dict[str, Target] = {}
+        self._only_seller: str | None = None
+        self._rates: dict[str, int] = {}
+        self._inform_auction()
+        self._packer = EnvironmentPacker(self.options, self.display)
+        self._environments: dict[str, Environment] = {}
+        self.terms: dict[str, Done] = {}
+        """The response of each checked seller to its probe."""
+        self.job = shorten(self.link.job)
+
+    def close(self) -> None:
+        for project in self._projects.values():
+            project.close()
+
+    # --- sellers ----------------------------------------------------------------------------------
+
+    def list_bids(self) -> list[CommandBid]:
+        """The bids of the sellers that `--on` allows, the best first."""
+        return self.auction.list_bids()
+
+    def _inform_auction(self) -> None:
+        """Use what earlier runs have left. A scan has to wait for the choice of a seller."""
+        roots = (root for root in self.consent.list_roots() if locate_history(root).exists())
+        projects = [self._open_project(os.fsencode(root)) for root in roots]
+        sizes = (project.history.get(_SIZE_TOPIC) for project in projects)
+        self.auction.project_bytes = max((int(size) for size in sizes if size), default=0)
+        held = [x for project in projects for x in HeldResults(project).list_all() if x.counts]
+        if held:
+            self.auction.holder = max(held, key=lambda record: record.held_ns).seller
+
+    def make_seller(self, bid: CommandBid) -> Seller:
+        return Seller(self.link, bid.peer, format_peer_name(bid.peer, bid.name))
+
+    def check(self, bid: CommandBid, program: str) -> None:
+        """Raise Problem if it can be known that the command would not run there."""
+        seller = self.make_seller(bid)
+        if bid.obstacle:
+            raise seller.make_problem(bid.obstacle)
+        if (self.options.cores or 1) > bid.cores:
+            raise seller.make_problem(f"it shares only {format_count(bid.cores, 'core')}")
+        if self.options.memory_bytes > bid.memory_bytes:
+            raise seller.make_problem(
+                f"it gives a command at most {format_memory_size(bid.memory_bytes)}"
+            )
+        needed, machine = self._find_requirements(program)
+        # The environment is chosen for the platform that a first probe reveals.
+        self._probe(bid, Probe(b"", self.consent.working_folder, machine, b""))
+        if self._packer.describe_tools(self._targets[bid.peer]):
+            needed = ""  # an index of conda does not list its packages' programs
+        description = self._capture_widest(bid).description
+        probe = Probe(os.fsencode(needed), self.consent.working_folder, machine, description)
+        self._probe(bid, probe)
+        self._check_queue_options(seller)
+        if self.has_queue(bid.peer):
+            self._rates[bid.peer] = round(1_000 * bid.rate)
+        if (
+            not self.terms[bid.peer].revision
+            and self.consent.make_scope(()).list_outside_includes()
+        ):
+            raise seller.make_problem(_TOO_OLD.format(_OUTSIDE_INCLUDES))
+        if self.terms[bid.peer].revision < _REVISION_OF_TOOLS and self.options.tools:
+            raise seller.make_problem(_TOO_OLD.format("--with"))
+
+    def _probe(self, bid: CommandBid, probe: Probe) -> None:
+        response = self.probes.ask(self.make_seller(bid), probe)
+        self.terms[bid.peer] = response
+        self._targets[bid.peer] = read_target(bid.machine, response)
+
+    def _capture_widest(self, bid: CommandBid) -> Captured:
+        """The environment for a seller, with the project's widest root.
+
+        A probe sends this before any question, so outside folders count only once agreed to.
+        """
+        roots = [extra for extra in self.consent.proposed if extra.kind is ExtraKind.ROOT]
+        agreed = self.consent.find_scope([bid.peer]).extras
+        return self._packer.capture(
+            self.consent.make_scope([*roots, *agreed]), self._targets[bid.peer]
+        )
+
+    def has_queue(self, peer: str) -> bool:
+        """Whether a checked seller stores its queue, and lends idle cores."""
+        return self.terms[peer].revision >= REVISION_OF_QUEUE
+
+    def _check_queue_options(self, seller: Seller) -> None:
+        options = self.options
+        typed = {
+            "--gpus": options.gpus,
+            "--time": options.time_limit_s,
+            "--retry": options.may_retry,
+            "--tty": options.has_terminal,
+            "--port": options.ports,
+            "--urgent": options.bid > NO_BID,
+        }
+        for name, value in typed.items():
+            if value and not self.has_queue(seller.peer):
+                raise seller.make_problem(_TOO_OLD.format(name))
+        terms = self.terms[seller.peer]
+        if (options.gpus or 0) > terms.gpus:
+            remedy = "its owner grants GPUs by `econode peers --grant NAME --gpu`"
+            raise seller.make_problem(f"it gives you {format_count(terms.gpus, 'GPU')}", remedy)
+        if options.time_limit_s > terms.time_limit_s > 0:
+            limit = render_duration(1_000 * terms.time_limit_s)
+            raise seller.make_problem(f"it stops a command after {limit}", "lower --time")
+
+    def announce_limits(self, seller: Seller) -> None:
+        terms = self.terms[seller.peer]
+        say = self.display.print_status_once
+        if limit_s := self.options.time_limit_s or terms.time_limit_s:
+            limit = render_duration(1_000 * limit_s)
+            say(f"{seller.name} sends TERM after {limit} of run time, and kills a minute later")
+        elif not self.has_queue(seller.peer):
+            say(f"{seller.name} has an older release, which by default kills a command after a day")
+        if self.options.bid > NO_BID and self._rates[seller.peer]:
+            multiple = f"{self.options.bid / NO_BID:g} times the rate"
+            say(f"it bids {multiple} for the next turn, and pays extra only if others wait")
+        elif self.options.bid > NO_BID:
+            say(f"work at {seller.name} is free, so --urgent counts only if that machine is yours")
+        if terms.gpus and self.options.gpus is None:
+            say(f"a command at {seller.name} gets a GPU, and may wait for it; --gpus 0 declines")
+
+    def arrange_absence(self) -> None:
+        """Cover a detached job, say for how long, and print its id."""
+        job = self.job
+        note_unfetched(self.shipment.project.history, job)
+        try:
+            lasts_ms = self.link.call(routes.COVER, prefix=self.link.job).lasts_ms
+            cover = _describe_cover(lasts_ms)
+            if self.options.budget is not None:
+                cover += ", within its budget"
+        except Problem as problem:  # the job goes on, so the user needs its id
+            cover = f"its cover could not be arranged ({problem.detail}), so it may be frozen"
+        self.display.print_status(f"this machine may be off now; {cover}")
+        self.display.print_status(f"later: `econode job logs {job}`, `econode job fetch {job}`")
+        self.display.summary.running = True
+        self.display.announce_detached(self.link.job)
+
+    def _may_travel(self, program: str) -> bool:
+        """Whether a program is a file of the project, or an included one."""
+        location = os.path.abspath(os.fsencode(program))
+        scope = self.consent.make_scope(self.consent.proposed)
+        tops = scope.root, *scope.list_outside_includes()
+        folders = [x for x in list_parents(location) if is_within(os.path.dirname(x), *tops)]
+        is_sent = is_within(location, *tops) and not any(map(is_environment, folders))
+        return is_sent and not os.path.isdir(location)
+
+    def _find_requirements(self, program: str) -> tuple[str, str]:
+        """The program that the seller must have, and the architecture; each may be empty."""
+        if "/" not in program or not self._may_travel(program):
+            return program, ""
+        if self._is_held(program):  # an earlier run has built it there
+            return "", ""
+        if not os.path.isfile(program):
+            return program, ""
+        with open(program, "rb") as file:
+            head = file.read(256)
+        if head.startswith(b"#!") and (words := os.fsdecode(head[2:].split(b"\n")[0]).split()):
+            uses_env = words[0].endswith("/env") and len(words) == 2
+            return words[1] if uses_env else words[0], ""
+        if head.startswith(b"\x7fELF"):
+            return "", _ELF_MACHINES.get(head[18:20], "another processor")
+        return "", "macOS" if head.startswith(_MACH_O_MAGIC) else ""
+
+    def _is_held(self, program: str) -> bool:
+        for root in self.consent.list_roots():
+            path = os.fsencode(os.path.relpath(program, root))
+            records = HeldResults(self._open_project(os.fsencode(root))).list_at(path)
+            if any(held.counts for held in records):
+                return True
+        return False
+
+    # --- the project ------------------------------------------------------------------------------
+
+    def prepare(self, bids: Sequence[CommandBid], runs_here: bool = False) -> None:
+        """Settle with the user what goes to these sellers, scan it, and say what is left out."""
+        recipients = {x.peer: f"{x.name} ({x.peer})" if x.name else x.peer for x in bids}
+        if len(bids) == 1 and not runs_here:
+            self._only_seller = bids[0].peer
+        packages = {
+            Extra(ExtraKind.PACKAGE, name.encode())
+            for bid in bids
+            if self.terms[bid.peer].revision
+            for name in self._capture_widest(bid).carried
+        }
+        self.consent.proposed |= packages
+        if self.options.is_confirmed and packages:
+            self._agree_to_packages(recipients, packages)
+        self._pack(self.consent.find_scope(recipients))
+        is_confirmed = self.options.is_confirmed
+        if asking.confirm(self.display, self.consent, self.shipment, recipients, is_confirmed):
+            self._pack(self.consent.find_scope(recipients))
+        history = self.shipment.project.history
+        size = count_bytes(b"".join(entry.recipe for entry in self.shipment.entries.values()))
+        if abs(size - self.auction.project_bytes) > _SIZE_STEP_BYTES:
+            history.put(_SIZE_TOPIC, {b"": b"%d" % size})
+            self.auction.project_bytes = size
+        new_sellers = {peer.encode() for peer in recipients} - history.read("sellers").keys()
+        history.put("sellers", dict.fromkeys(new_sellers, b""))
+        if bids:
+            answered = self.consent.read_answers(recipients)
+            for line in self._make_notices().list_before_run(answered, bool(new_sellers)):
+                self.display.print_status(line)
+        self.consent.note_root(self.shipment.scope.root)
+        for bid in bids:
+            self._environments[bid.peer] = self._pack_environment(bid)
+            if not self.terms[bid.peer].revision:
+                self.display.print_status(
+                    f"{self.make_seller(bid).name} has an older release: it keeps no ~/.cache,"
+                    " and drops what the command writes outside the project"
+                )
+
+    def may_join(self, peer: str, is_confirmed: bool = False) -> bool:
+        """Whether the user has agreed earlier that this seller gets all of the shipment."""
+        shipment = self.shipment
+        if peer in self._environments:
+            return True
+        if shipment.baseline.overlay:  # these are the held results of another seller
+            return False
+        is_known = shipment.project.history.get("sellers", peer.encode()) is not None
+        is_known = is_known or is_confirmed
+        return is_known and shipment.scope.extras <= self.consent.find_scope([peer]).extras
+
+    def admit(self, bid: CommandBid) -> None:
+        """Add a checked seller that `may_join`, after `prepare`."""
+        self._environments[bid.peer] = self._pack_environment(bid)
+
+    def _agree_to_packages(self, sellers: Collection[str], packages: set[Extra]) -> None:
+        if new := packages - self.consent.read_answers(sellers).keys():
+            names = ", ".join(sorted(package.path.decode() for package in new))
+            self.display.print_status(f"installed packages that the index lacks go along: {names}")
+            self.consent.record(sellers, new, is_agreed=True)
+
+    def _pack_environment(self, bid: CommandBid) -> Environment:
+        scope = self.shipment.scope
+        if not self.terms[bid.peer].revision:
+            return self._packer.pack(
+                scope, self._targets[bid.peer], (), "the seller's release is too old"
+            )
+        agreed = [name.decode() for name in scope.list_paths(ExtraKind.PACKAGE)]
+        refusal = "not agreed to; --yes agrees, and --forget clears a no"
+        return self._packer.pack(scope, self._targets[bid.peer], agreed, refusal)
+
+    def _open_project(self, root: bytes) -> Project:
+        if root not in self._projects:
+            self._projects[root] = Project(os.fsdecode(root), self.options.variables)
+        return self._projects[root]
+
+    def _pack(self, scope: Scope) -> None:
+        self.shipment = pack(
+            self._open_project(scope.root),
+            scope,
+            self._only_seller,
+            self.consent.settings.replace_data,
+            Meter(self.display, "reading").add,
+        )
+        self.display.summary.stayed_home = {
+            os.fsdecode(path): omission.name.lower().replace("_", "-")
+            for path, omission in sorted(self.shipment.scan.left.items())
+        }
+        for line in self._make_notices().list_lapsed():
+            self.display.print_status(line)
+
+    def rescan(self) -> None:
+        self._pack(self.shipment.scope)
+
+    def _make_notices(self) -> Notices:
+        return Notices(self.shipment, self.consent, self.options.argv)
+
+    def make_reporter(self) -> Reporter:
+        return Reporter(self.display, self.shipment.project, self.job, self.consent.working_folder)
+
+    def upload_surroundings(self, seller: Seller) -> bytes:
+        """Clear the seller's cache if asked, and send the included files. Returns their recipe."""
+        shipment = self.shipment
+        is_current = self.terms[seller.peer].revision > 0
+        if self.options.has_fresh_cache and is_current:
+            seller.ask(Forget(shipment.scope.root, is_cache_only=True), Done)
+        if including.list_mounts(shipment) and not is_current:
+            raise seller.make_problem(_TOO_OLD.format(_OUTSIDE_INCLUDES))
+        environment = self._environments[seller.peer]
+        included = [*shipment.scan.list_included(), *environment.entries.values()]
+        source = partial(shipment.open_included_chunks, further_locations=environment.locations)
+        return transfer.upload(seller, included, source, self.display)
+
+    # --- runs -------------------------------------------------------------------------------------
+
+    def make_order(
+        self, seller: Seller, argv: Sequence[str], variables: Mapping[str, str], **fields: Any
+    ) -> Order:
+        shipment = self.shipment
+        typed = self.options.variables
+        zone, zone_rule = including.read_time_zone(typed.get("TZ", os.environ.get("TZ")))
+        pairs = {**including.list_cache_variables(shipment), **variables, **typed, "TZ": zone}
+        words = tuple(map(os.fsencode, argv))
+        working_folder = shipment.baseline.terms.working_folder
+        if working_folder and not self.terms[seller.peer].revision:
+            words = (*_START_IN_SUBFOLDER, working_folder, *words)
+            working_folder = b""
+        environment = self._environments[seller.peer]
+        return Order(
+            job=bytes.fromhex(self.link.job),
+            argv=words,
+            path=shipment.scope.root,
+            environment=environment.description,
+            tools=environment.tools,
+            variables={os.fsencode(name): os.fsencode(value) for name, value in pairs.items()},
+            revision=REVISION,
+            working_folder=working_folder,
+            mounts=including.list_mounts(shipment) + environment.mounts,
+            zone_rule=zone_rule,
+            umask=UMASK & 0o077,
+            gpus=self.options.gpus if self.terms[seller.peer].gpus else 0,
+            rate=self._rates.get(seller.peer),
+            bid=self.options.bid,
+            time_limit_s=self.options.time_limit_s,
+            may_retry=self.options.may_retry,
+            **fields,
+        )
+
+    def make_delivery(self, seller: Seller, baseline: Baseline, part: str = "") -> Delivery:
+        run = Run(self.job, seller.peer, seller.is_trusted(), baseline, part)
+        return Delivery(self.shipment.project, run)
+
+
+def _describe_cover(lasts_ms: int | None) -> str:
+    if lasts_ms is None or lasts_ms > 6.5 * DAY_MS:
+        return "the job is covered for a week"
+    minutes = lasts_ms // 60_000
+    span = format_count(minutes // 60, "hour") if minutes > 120 else format_count(minutes, "minute")
+    return f"the cover lasts only {span} at the full rate, and then the job may wait for you"
+
+
+def explain_no_seller(problems: Sequence[Problem], program: str = "") -> Problem:
+    if problems:
+        reasons = "; ".join(problem.detail for problem in problems)
+        remedies = [_guess_mistake(program), *(problem.remedy for problem in problems)]
+        return Problem(
+            "no-seller",
+            f"no partner can run this command. {reasons}",
+            remedy=next(filter(None, remedies), ""),
+        )
+    remedy = "a partner begins by `econode share on`, or ends a pause by `econode share resume`"
+    return Problem("no-seller", "no partner shares its machine now", remedy=remedy)
+
+
+def _guess_mistake(program: str) -> str:
+    if os.path.exists(program):
+        return ""
+    if " " in program:
+        return "for a line of shell, write: -- sh -c 'LINE'"
+    if "=" in program:
+        return "give variables by --env NAME=VALUE"
+    if program.startswith("."):
+        return f"{program} is not in your folder either"
+    return ""

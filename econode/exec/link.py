@@ -1,0 +1,203 @@
+"""The command's link to sellers, through its own node. It outlasts outages and restarts."""
+
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import Future
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+import msgspec
+
+from econode.client.caller import Caller
+from econode.client.decoding import convert_error, decode_json, fill_path
+from econode.client.transport import finish
+from econode.errors import Error
+from econode.exec import routes
+from econode.exec.display import Display
+from econode.exec.routes import TRUSTED
+from econode.formats.commands import messages
+from econode.formats.direct_packs import SUBPROTOCOL
+from econode.pool.remote.line import Ending, Line
+from econode.pool.remote.runs import PackRequests, Request
+from econode.problem import InvalidBytes, Problem
+from econode.text.peer_names import format_peer_name
+
+_T = TypeVar("_T")
+Sent = tuple[Request, "Future[Ending]"]
+_IN_FLIGHT_MAX = 6
+_RETRY_SECONDS = 0.25
+_NOTICE_SECONDS = 3.0
+_PASSING_STATUSES = (429, 503, 504)
+_TRANSIENT_ERRORS = ("seller-away", "not-running", "not-ready", "cancelled")
+
+
+@contextmanager
+def explain() -> Iterator[None]:
+    """Convert the client's errors to Problems."""
+    try:
+        yield
+    except Error as error:
+        raise convert_error(error) from error
+
+
+class Link:
+    """A thread-safe connection to the local node, which forwards requests to sellers.
+
+    Set `job`, the id of the job, before anything goes to a seller. `open_caller` connects to the
+    node, or raises Problem.
+    """
+
+    job = ""
+
+    def __init__(self, open_caller: Callable[[], Caller], display: Display) -> None:
+        self.display = display
+        self._open_caller = open_caller
+        self._caller = self._open_caller()
+        self._lock = threading.Lock()
+        self.runs = PackRequests()
+
+    def call(self, route: routes.Endpoint[_T], body: Any = None, **params: Any) -> _T:
+        """Make an API request that is harmless to repeat."""
+        content = b"" if body is None else msgspec.json.encode(body)
+        path = fill_path(route.path, params)
+        with explain():
+            answer = finish(self._caller.send(route.method, path, params, content=content))
+        return decode_json(answer.content, route.response)
+
+    def call_patiently(self, route: routes.Endpoint[_T], **params: Any) -> _T:
+        """Like `call`, but wait while the node is off or restarts."""
+        while True:
+            try:
+                return self.call(route, **params)
+            except Problem as problem:
+                if problem.status not in _PASSING_STATUSES:
+                    raise
+            self.display.print_status_once("waiting for your own node")
+            time.sleep(_RETRY_SECONDS)
+            with suppress(Problem):  # after a restart it may have another port
+                self._caller = self._open_caller()
+
+    def make_seller(self, peer: str) -> "Seller":
+        name = None
+        with suppress(Problem):  # its id names it, too
+            names = self.call(routes.NAMES)
+            claimed = names.heard.get(peer)
+            name = names.chosen.get(peer) or (claimed and f"~{claimed}")
+        return Seller(self, peer, format_peer_name(peer, name))
+
+    def turn_to(self, job: str) -> None:
+        """Let all further requests belong to another job."""
+        self.runs.close()
+        self.runs = PackRequests()
+        self.job = job
+
+    def connect(self) -> None:
+        """Open the WebSocket unless it is open. It stays closed while the node is unavailable."""
+        with self._lock:
+            if self.runs.is_connected:
+                return
+            try:
+                with explain():
+                    opening = self._caller.open_socket(
+                        routes.BIDS.path, {"job": self.job}, SUBPROTOCOL
+                    )
+                    self.runs.connect(
+                        Line(finish(opening), self._report_fault, self._ignore_notice)
+                    )
+            except Problem as problem:
+                if problem.status not in _PASSING_STATUSES:
+                    raise
+                with suppress(Problem):  # after a restart it may have another port
+                    self._caller = self._open_caller()
+
+    def _report_fault(self, error: Exception) -> None:
+        self.display.print_status_once(f"the connection to the node has failed: {error}")
+
+    def _ignore_notice(self, _: str) -> None:
+        """Drop a notice of the node: the seller's responses, or `Seller`, report the same."""
+
+    def send(self, seller: str, data: bytes, terms: bytes = b"") -> Sent:
+        ending: Future[Ending] = Future()
+        request = Request(seller, 0, terms, data, ending.set_result)
+        self.connect()
+        self.runs.send(request)
+        return request, ending
+
+    def close(self) -> None:
+        self.runs.close()
+        finish(self._caller.close())
+
+
+@dataclass
+class Seller:
+    """Requests to one seller. They are repeated while it is unreachable, until `on_unreachable`
+    raises; it gets the seconds so far. Methods raise Problem."""
+
+    link: Link
+    peer: str
+    name: str
+    on_unreachable: Callable[[float], None] = lambda _: None
+
+    def ask(self, request: messages.Request, response_type: type[_T]) -> _T:
+        return next(self.ask_all([messages.encode(request)], response_type))
+
+    def ask_all(
+        self, requests: Iterable[bytes], response_type: type[_T], at_once: int = _IN_FLIGHT_MAX
+    ) -> Iterator[_T]:
+        """Yield the responses in order, with several requests under way."""
+        sent = deque[Sent]()
+        for request in requests:
+            sent.append(self.link.send(self.peer, request))
+            if len(sent) >= at_once:
+                yield self.receive(sent.popleft(), response_type)
+        while sent:
+            yield self.receive(sent.popleft(), response_type)
+
+    def receive(self, sent: Sent, response_type: type[_T]) -> _T:
+        return self._decode(self._receive(*sent), response_type)
+
+    def _receive(self, request: Request, ending: "Future[Ending]") -> bytes:
+        unreachable_s = 0.0
+        while isinstance(output := ending.result().output, Error):
+            if output.type not in _TRANSIENT_ERRORS:
+                raise Problem(output.type, output.detail, remedy=output.remedy)
+            self.on_unreachable(unreachable_s)
+            if unreachable_s == _NOTICE_SECONDS:
+                who = self.name if self.link.runs.is_connected else "your own node"
+                self.link.display.print_status_once(
+                    f"waiting for {who}; a command that has begun goes on"
+                )
+            time.sleep(_RETRY_SECONDS)
+            unreachable_s += _RETRY_SECONDS
+            request, ending = self.link.send(self.peer, request.data)
+        return bytes(output)
+
+    def _decode(self, data: bytes, response_type: type[_T]) -> _T:
+        try:
+            response: _T | messages.Refusal = messages.decode(
+                data, response_type | messages.Refusal
+            )
+        except InvalidBytes as error:
+            raise self.make_problem(str(error)) from None
+        if isinstance(response, messages.Refusal):
+            raise self.make_problem(response.detail)
+        return response
+
+    def is_trusted(self) -> bool:
+        """Whether the owner trusts this seller now. It waits while the own node restarts."""
+        return self.peer in self.link.call_patiently(TRUSTED).peers
+
+    def make_problem(self, detail: str, remedy: str = "") -> Problem:
+        return Problem("seller-failed", f"{self.name}: {detail}", remedy=remedy)
+
+    def with_timeout(self, seconds: float) -> "Seller":
+        def give_up(unreachable_s: float) -> None:
+            if unreachable_s >= seconds:
+                raise self.make_problem(
+                    "it cannot be reached", "try again later; see `econode status`"
+                )
+
+        return Seller(self.link, self.peer, self.name, give_up)

@@ -1,0 +1,131 @@
+"""Says before a run starts how its files differ from those at home."""
+
+import os
+from collections.abc import Collection, Iterator, Sequence
+
+from econode.exec.paths import PathNames
+from econode.exec.reporting import list_paths
+from econode.folders.baseline import UNFETCHED_TOPIC
+from econode.folders.consent import Consent
+from econode.folders.held import Held, get_job
+from econode.folders.history import locate_history
+from econode.folders.scope import Extra, ExtraKind, is_within
+from econode.folders.shipment import Shipment
+from econode.formats.commands.manifest import list_parents
+from econode.project.filtering import RESULTS_FOLDER, Omission
+from econode.project.ignoring import IGNORE_FILE
+
+_OPTIONS_SUGGESTED = 6
+
+
+class Notices:
+    """The lines about one shipment."""
+
+    def __init__(self, shipment: Shipment, consent: Consent, argv: Sequence[str]) -> None:
+        self._shipment = shipment
+        self._scan = shipment.scan
+        self._scope = shipment.scope
+        self._history = shipment.project.history
+        self._consent = consent
+        self._argv = argv
+        self._names = PathNames(shipment.scope.root, shipment.scope.working_folder)
+
+    def list_before_run(self, answered: Collection[Extra], is_first: bool) -> Iterator[str]:
+        """What stays and was not yet named, what lacks an answer, and what became of results."""
+        named = {} if is_first else self._history.read("left")
+        referenced = {self._to_path(os.fsencode(word)) for word in self._argv[1:]}
+        referenced.update(*map(list_parents, list(referenced)))
+        wanted = self._scan.wanted
+        shown = {
+            path: omission
+            for path, omission in self._scan.left.items()
+            if path in referenced
+            or (path in wanted and wanted[path] not in answered)
+            or (omission is not Omission.EDITOR and named.get(path) != omission.name.encode())
+        }
+        proposed = self._consent.proposed - self._scope.extras
+        yield from self._describe_left(shown, proposed if is_first else proposed - set(answered))
+        self._history.put("left", {path: why.name.encode() for path, why in shown.items()})
+        self._history.forget("left", named.keys() - self._scan.left.keys())
+        if is_first and self._shipment.has_empty_repository:
+            yield "the run gets an empty git repository, since DVC needs one"
+        yield from self._describe_results()
+
+    def list_lapsed(self) -> Iterator[str]:
+        if lapsed := list_paths(self._shipment.continuation.lapsed):
+            names = self._names.summarize(lapsed)
+            yield f"these held results no longer count, after a change here: {names}"
+
+    def _describe_left(self, left: dict[bytes, Omission], proposed: set[Extra]) -> Iterator[str]:
+        parts = []
+        options = []
+        for kind, path in sorted(proposed):
+            option = f"--{kind} {self._names.quote(path)}"
+            if kind is ExtraKind.OUTPUTS:
+                yield f"the setting `outputs` needs your yes on a terminal, or {option}"
+            elif kind is not ExtraKind.PACKAGE:  # the environment's own notice names those
+                lead = "the rest of " if kind is ExtraKind.ROOT else ""
+                parts.append(lead + os.fsdecode(path))
+                options.append(option)
+        if left:
+            parts.append(
+                self._names.summarize_reasons({path: self._explain(path) for path in left})
+            )
+        includes = sorted(set(map(self._suggest_include, left.keys() & self._scan.wanted.keys())))
+        options += includes if len(includes) <= _OPTIONS_SUGGESTED else ["--include PATH"]
+        line = f"staying here: {'; '.join(parts)}"
+        if Omission.SECRET in left.values():
+            line += f". A line !NAME in {IGNORE_FILE} sends a supposed secret"
+        if options:
+            line += f". To send more: {' '.join(options)}"
+        if parts:
+            yield line
+
+    def _explain(self, path: bytes) -> str:
+        extra = self._scan.wanted.get(path)
+        if extra is None or extra.kind is not ExtraKind.LINK:
+            return self._scan.left[path].value
+        folder = extra.path if os.path.isdir(extra.path) else os.path.dirname(extra.path)
+        return f"it is a link into {os.fsdecode(folder)}"
+
+    def _suggest_include(self, path: bytes) -> str:
+        extra = self._scan.wanted[path]
+        is_project_link = extra.kind is ExtraKind.LINK and not path.startswith(b"/")
+        return f"--include {self._names.quote(path if is_project_link else extra.path)}"
+
+    def _describe_results(self) -> Iterator[str]:
+        continuation = self._shipment.continuation
+        if paths := continuation.overlay.keys():
+            files = paths - {parent for path in paths for parent in list_parents(path)}
+            yield f"this run continues from held results: {self._names.summarize(files)}"
+        yield from self._describe_missing(continuation.missing)
+        unfetched = self._history.read(UNFETCHED_TOPIC)
+        for job in sorted(job.decode() for job, is_named in unfetched.items() if not is_named):
+            yield f"this run lacks any results of job {job}. To get them: econode job fetch {job}"
+        self._history.put(
+            UNFETCHED_TOPIC, {job: b"named" for job in unfetched if not unfetched[job]}
+        )
+        roots = [*list_parents(self._scope.root), *map(os.path.dirname, self._scan.results_folders)]
+        for root in sorted(set(roots) - {self._scope.root}):
+            folder = os.fsdecode(root)
+            if os.path.isdir(f"{folder}/{RESULTS_FOLDER}") and locate_history(folder).exists():
+                yield (
+                    f"this run lacks the held results in {folder}/{RESULTS_FOLDER}, since their"
+                    " runs had another root. `econode job fetch ID --accept` takes them"
+                )
+
+    def _describe_missing(self, missing: list[Held]) -> Iterator[str]:
+        for job in sorted({get_job(held.runs[-1]) for held in missing}):
+            paths = list_paths([held for held in missing if get_job(held.runs[-1]) == job])
+            yield (
+                f"missing in this run, since they are still held: {self._names.summarize(paths)}."
+                f" To take them: econode job fetch {job} --accept {self._names.quote(b'')}"
+            )
+
+    def _to_path(self, word: bytes) -> bytes:
+        """A word of the command or its output, as a scan would name that path."""
+        if word.startswith(b"~/"):
+            word = os.path.expanduser(word)
+        location = os.path.normpath(os.path.join(self._scope.working_folder, word))
+        is_inside = is_within(location, self._scope.root)
+        return self._scope.to_relative(location) if is_inside else location

@@ -1,0 +1,69 @@
+"""Names a project's paths in messages, as the user would type them."""
+
+import os
+import shlex
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass
+
+from econode.folders.scope import is_within
+from econode.text.quantities import format_count
+
+_NAMES_SHOWN = 8
+_ITEMS_SHOWN = 30
+
+
+@dataclass(frozen=True)
+class PathNames:
+    """Paths are absolute, or relative to `root`. They are shown relative to `working_folder`."""
+
+    root: bytes
+    working_folder: bytes
+
+    def show(self, path: bytes) -> str:
+        location = os.path.normpath(os.path.join(self.root, path))
+        is_above = is_within(self.working_folder, location)
+        if is_above or is_within(location, self.root):
+            location = os.path.relpath(location, self.working_folder)
+        return os.fsdecode(location)
+
+    def quote(self, path: bytes) -> str:
+        shown = self.show(path)
+        return shlex.quote(f"./{shown}" if shown.startswith("-") else shown)
+
+    def list_each(self, paths: Iterable[bytes]) -> str:
+        return ", ".join(map(self.show, sorted(set(paths))))
+
+    def summarize(self, paths: Collection[bytes]) -> str:
+        """Name a few paths each, and many by their folders or endings."""
+        if len(paths) <= _NAMES_SHOWN:
+            return self.list_each(paths)
+        groups = defaultdict[bytes, list[bytes]](list)
+        for path in sorted(set(paths)):
+            groups[self._find_group(path)].append(path)
+        items: list[str] = []
+        for pattern, members in groups.items():
+            if len(members) <= 3:
+                items += map(self.show, members)
+                continue
+            common = os.path.commonpath(members)
+            name = f"{self.show(common)}/" if is_within(common, pattern) else self.show(pattern)
+            items.append(f"{name} ({format_count(len(members), 'file')})")
+        more = len(items) - _ITEMS_SHOWN
+        return ", ".join(items[:_ITEMS_SHOWN]) + (f" and {more:,} more" if more > 0 else "")
+
+    def _find_group(self, path: bytes) -> bytes:
+        """The outermost folder below the working folder or the root, or else a pattern."""
+        if path.startswith(b"/"):
+            return os.path.dirname(path)
+        base = os.path.join(self.working_folder, b"").removeprefix(self.root + b"/")
+        if not path.startswith(base):
+            base = b""
+        name, is_nested, _ = path.removeprefix(base).partition(b"/")
+        return base + (name if is_nested else b"*" + os.path.splitext(name)[1])
+
+    def summarize_reasons(self, reasons: Mapping[bytes, str]) -> str:
+        paths = defaultdict(list)
+        for path, reason in reasons.items():
+            paths[reason].append(path)
+        return "; ".join(f"{self.summarize(paths[reason])} ({reason})" for reason in sorted(paths))

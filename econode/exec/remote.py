@@ -1,0 +1,165 @@
+"""One command at a seller, as `econode exec` sees it."""
+
+import secrets
+from collections.abc import Callable
+from concurrent.futures import Future, wait
+from dataclasses import replace
+from functools import partial
+
+from econode.errors import Error
+from econode.exec import transfer
+from econode.exec.display import Display
+from econode.exec.link import Seller
+from econode.exec.options import Options
+from econode.folders.delivery import Delivery
+from econode.folders.placing import Report
+from econode.formats.commands import messages
+from econode.formats.commands.manifest import count_bytes, make_key
+from econode.formats.commands.messages import (
+    Collect,
+    Collected,
+    Fetched,
+    Leftovers,
+    Order,
+    Outcome,
+    Poll,
+    Progress,
+)
+from econode.formats.direct_packs import MS_MAX, RUN_TERMS, Head, encode_input
+from econode.pool.remote.line import Ending
+from econode.problem import Problem
+
+_FIRST_HOLD_MS = 600_000
+"""The run time for which credits are reserved at first."""
+_SHARED_HOLD_MS = 1_000
+"""The run time that an array reserves of a budget at first. The job's other arrays need some."""
+OFFSET_PAST_LOG_END = 1 << 62
+CONNECT_TIMEOUT_SECONDS = 30.0
+_BILLING_TIMEOUT_SECONDS = 10.0
+_WITHHELD_POLLS_MAX = 60
+
+
+class RemoteCommand:
+    """Buys one run, follows its log and fetches its files. Methods raise Problem."""
+
+    def __init__(self, seller: Seller, run: bytes | None = None) -> None:
+        self._enclosed: dict[bytes, bytes] = {}
+        """The chunks that have come with the outcome."""
+        self.run = run or secrets.token_bytes(16)
+        self.seller = seller
+        self.polled_seller = replace(seller, on_unreachable=self._on_unreachable)
+        self._purchase: Future[Ending] | None = None
+        self.cancel: Callable[[], None] = lambda: None
+        self.phase = ""
+        """The reason why the command waits, from the last poll of `follow`."""
+
+    def buy(self, order: Order, cores: int, options: Options) -> None:
+        has_whole_budget = options.budget is not None and not order.is_one_of_many
+        limit_ms = MS_MAX
+        if order.time_limit_s and not order.is_array:
+            limit_ms = min(MS_MAX, 1_000 * (order.time_limit_s + 2 * messages.TERM_SECONDS))
+        hold_ms = min(limit_ms, MS_MAX if has_whole_budget else _FIRST_HOLD_MS)
+        if order.is_array and options.budget is not None:
+            hold_ms = _SHARED_HOLD_MS
+        data = encode_input(
+            Head(hold_ms, 0, 1, cores, options.memory_bytes), [messages.encode(order)]
+        )
+        terms = RUN_TERMS.pack(self.run, limit_ms, options.is_detached)
+        request, self._purchase = self.seller.link.send(self.seller.peer, data, terms)
+        self.cancel = partial(self.seller.link.runs.cancel, request)
+
+    def find_problem(self) -> Problem | None:
+        """Why this node has ended the run, or could not begin it."""
+        if self._purchase is None or not self._purchase.done():
+            return None
+        if not isinstance(error := self._purchase.result().output, Error):
+            return None
+        detail = "the command was cancelled" if error.type == "cancelled" else error.detail
+        return Problem(
+            error.type, detail.replace(self.seller.peer, self.seller.name), remedy=error.remedy
+        )
+
+    def _on_unreachable(self, unreachable_s: float) -> None:
+        if problem := self.find_problem():
+            raise problem
+        self.seller.on_unreachable(unreachable_s)
+
+    def poll(self, offset: int | None, phase: str | None = None) -> Progress:
+        """Ask for the log, once the seller has the command and its payment."""
+        will_fetch = self._purchase is not None and phase is not None
+        empty_polls = 0
+        while True:
+            is_purchase_pending = self._purchase is not None and not self._purchase.done()
+            progress = self.polled_seller.ask(Poll(self.run, offset, phase, will_fetch), Progress)
+            if progress.is_known and not progress.is_withheld:
+                return progress
+            if not is_purchase_pending:
+                empty_polls += 1
+            if problem := self.find_problem():
+                raise problem
+            empty_polls_max = _WITHHELD_POLLS_MAX if progress.is_known else 0
+            if empty_polls > empty_polls_max:
+                raise self.seller.make_problem(progress.phase or "it no longer has this command")
+
+    def follow(
+        self,
+        write: Callable[[int, bytes], object],
+        on_phase: Callable[[str], None],
+        *,
+        waits: bool = True,
+    ) -> Outcome | None:
+        """Pass the whole output to `write`, and return the outcome.
+
+        If `waits` is false, stop at the log's current end; None then means that it still runs.
+        """
+        offset = 0
+        phase = ""
+        while True:
+            progress = self.poll(offset, phase if waits else None)
+            offset += len(progress.log)
+            for stream, data in messages.split_log(progress.log):
+                write(stream, data)
+            if progress.phase not in ("", phase):
+                on_phase(progress.phase)
+            phase = self.phase = progress.phase
+            if progress.outcome is not None:
+                self._enclosed = {make_key(chunk): chunk for chunk in progress.chunks}
+                if self._purchase is not None:
+                    wait([self._purchase], _BILLING_TIMEOUT_SECONDS)
+                return progress.outcome
+            is_at_log_end = len(progress.log) < messages.BATCH_BYTES // 2
+            if not waits and is_at_log_end:
+                return None
+
+    def fetch(self, outcome: Outcome | None, delivery: Delivery, display: Display | None) -> Report:
+        """Deliver the command's changes; without an `outcome`, those so far. Raises OSError."""
+        seller = self.seller
+        recipe = outcome.changes if outcome else None
+        if recipe is None:
+            recipe = seller.ask(Collect(self.run), Collected).changes
+        changes = transfer.download_manifest(seller, recipe, self._enclosed)
+        if outcome is not None:  # first, since repeating a delivery would append its lines again
+            self._fetch_leftovers(outcome.leftovers, delivery, display)
+        delivery.deliver(
+            changes, partial(transfer.download, seller, display, enclosed=self._enclosed)
+        )
+        if outcome is not None:
+            delivery.close()
+            self.release()
+        self._enclosed = {}
+        return delivery.report
+
+    def _fetch_leftovers(
+        self, leftovers: Leftovers, delivery: Delivery, display: Display | None
+    ) -> None:
+        files = transfer.download_manifest(self.seller, leftovers.files)
+        size = count_bytes(b"".join(entry.recipe for entry in files))
+        if len(files) > messages.LEFTOVER_FILES_MAX or size > messages.LEFTOVER_BYTES_MAX:
+            raise self.seller.make_problem("it has sent too much from outside the project")
+        if files:
+            delivery.keep_outside(files, partial(transfer.download, self.seller, display))
+        delivery.report.discarded.update(leftovers.discarded)
+        delivery.report.lost.update(leftovers.lost)
+
+    def release(self) -> None:
+        self.seller.link.send(self.seller.peer, messages.encode(Fetched(self.run)))

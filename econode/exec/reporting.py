@@ -1,0 +1,199 @@
+"""Tells the user what a job has delivered and what is held, and asks whether to accept it."""
+
+import os
+from collections.abc import Collection, Iterator
+
+from econode.exec.display import YES, Display
+from econode.exec.paths import PathNames
+from econode.folders.accepting import Acceptance, list_approvable
+from econode.folders.approvals import find_place
+from econode.folders.baseline import load_terms
+from econode.folders.held import Held, get_job
+from econode.folders.placing import Report
+from econode.folders.project import Project
+from econode.formats.commands.manifest import Kind, list_parents
+from econode.formats.commands.messages import LEFTOVER_NAMES_MAX
+from econode.project.filtering import RESULTS_FOLDER
+from econode.project.policy import Hold
+from econode.text.quantities import format_count
+
+_HEADINGS = {
+    Hold.OWN_SOURCE: "your own source code",
+    Hold.CODE: "source code, or a name that tools obey or misread",
+    Hold.OPEN: "open for writing here",
+    Hold.CHANGED: "also changed here, or by another run",
+    Hold.WITHHELD: "you have this or its folder here, and it was not sent",
+    Hold.USER_FILE: "replaces or deletes a file of yours",
+    Hold.LINKED: "outside the project, behind a link",
+    Hold.OPAQUE: "checkpoints, binaries, links or tools' state, which can carry code",
+    Hold.UNKNOWN: "of an unknown kind, which can carry code",
+    Hold.SET: "belongs together with those",
+}
+"""In the order in which they are listed."""
+_PLACES_SUGGESTED = 12
+
+
+def has_failed(report: Report) -> bool:
+    """Whether a result is lost, or could not be put in place."""
+    return bool(report.refused or report.lost) or any(
+        held.reason is Hold.OPEN for held in report.held
+    )
+
+
+def list_paths(records: Collection[Held]) -> set[bytes]:
+    """The paths of held changes, without the folders that their files imply."""
+    paths = {held.entry.path for held in records}
+    files = {held.entry.path for held in records if held.entry.kind in (Kind.FILE, Kind.LINK)}
+    return files | (paths - {parent for path in paths for parent in list_parents(path)})
+
+
+class Reporter:
+    """Reports on one job. Methods raise OSError or Problem."""
+
+    def __init__(self, display: Display, project: Project, job: str, working_folder: bytes) -> None:
+        self._display = display
+        self._project = project
+        self._job = job
+        self._names = PathNames(os.fsencode(project.folder), working_folder)
+
+    def describe_changes(self, report: Report) -> str:
+        deleted = {entry.path for entry in report.applied if entry.kind is Kind.DELETED}
+        written = {entry.path for entry in report.applied} - deleted
+        verbs = {
+            "wrote": written - report.replaced,
+            "replaced your": written & report.replaced,
+            "deleted": deleted,
+        }
+        parts = [f"{verb} {self._names.summarize(paths)}" for verb, paths in verbs.items() if paths]
+        if report.held:
+            parts.append(f"{format_count(len(list_paths(report.held)), 'change')} held")
+        return "; ".join(parts) or "no file changed"
+
+    def finish(self, report: Report, may_ask: bool, repeats: bool = False) -> None:
+        """Print all that follows a job's summary. If the user then accepts, `report` is updated.
+
+        Unless it `repeats`, held changes are listed in full only if one of them is new.
+        """
+        self._print_details(report, may_ask, repeats)
+        self._fill_summary(report)
+
+    def _fill_summary(self, report: Report) -> None:
+        def list_applied(*kinds: Kind) -> list[str]:
+            return sorted({os.fsdecode(x.path) for x in report.applied if x.kind in kinds})
+
+        summary = self._display.summary
+        summary.folder = self._project.folder
+        summary.arrived = list_applied(Kind.FILE, Kind.LINK)
+        summary.deleted = list_applied(Kind.DELETED)
+        reasons = {held.entry.path: held.reason.value for held in report.held}
+        summary.held = {os.fsdecode(x): reasons[x] for x in sorted(list_paths(report.held))}
+        failures = dict.fromkeys(report.lost, "too large or too many") | report.refused
+        summary.not_delivered = {os.fsdecode(path): why for path, why in sorted(failures.items())}
+
+    def _print_details(self, report: Report, may_ask: bool, repeats: bool) -> None:
+        if report.replaced:
+            self._display.print_status(f"to take that back: econode job undo {self._job}")
+        self._print_notes(report)
+        if not report.held:
+            return
+        if not repeats and all(held.is_named for held in report.held):
+            self._display.print_status(self._describe_outdated(report.held))
+            return
+        for line in self._describe_held(report.held):
+            self._display.print_status(line)
+        acceptance = Acceptance(self._project, self._job)
+        acceptance.note_named()
+        approvable = list_approvable(report.held)
+        if approvable and may_ask and self._ask(approvable, len(approvable) < len(report.held)):
+            accepted = acceptance.approve(approvable)
+            self._display.print_status(f"accepted; {self.describe_changes(accepted)}")
+            self._print_notes(accepted)
+            report.applied += accepted.applied
+            report.held = accepted.held
+            report.refused |= accepted.refused
+        if report.held:
+            self._display.print_status(self._describe_outdated(report.held))
+
+    def _print_notes(self, report: Report) -> None:
+        if report.discarded:
+            self._display.print_status(
+                f"left at the partner, and discarded: {_join(report.discarded)}"
+            )
+        if report.lost:
+            self._display.print_status(
+                f"lost in whole or in part, as too large or too many: {_join(report.lost)}."
+                " Let the command write its results into the project"
+            )
+        for heading, reasons in (("note", report.remarks), ("not delivered", report.refused)):
+            if reasons:
+                self._display.print_status(f"{heading}: {self._names.summarize_reasons(reasons)}")
+
+    def _describe_held(self, records: list[Held]) -> Iterator[str]:
+        jobs = {get_job(held.run) for held in records}
+        folder = os.path.join(RESULTS_FOLDER, *(jobs if len(jobs) == 1 else ()))
+        yield f"held in {self._names.show(folder.encode())}:"
+        shown = list_paths(records)
+        for reason, heading in _HEADINGS.items():
+            chosen = [x for x in records if x.reason is reason and x.entry.path in shown]
+            deleted = [held for held in chosen if held.entry.kind is Kind.DELETED]
+            written = [held for held in chosen if held.entry.kind is not Kind.DELETED]
+            parts = [self._list(written)] if written else []
+            if deleted:
+                parts.append(f"the deletion of {self._list(deleted)}")
+            if parts:
+                yield f"  {heading}: {'; '.join(parts)}"
+
+    def _list(self, records: list[Held]) -> str:
+        """Name each file that holds code or the user's text, and summarize the others."""
+        each = {held.entry.path for held in records if _needs_own_mention(held)}
+        return self._name(each, {held.entry.path for held in records})
+
+    def _name(self, each: set[bytes], paths: set[bytes]) -> str:
+        others = paths - each
+        return ", ".join(filter(None, (self._names.list_each(each), self._names.summarize(others))))
+
+    def _list_places(self, records: Collection[Held]) -> list[bytes]:
+        working_folder = load_terms(self._project.history, self._job).working_folder
+        return sorted({find_place(held.entry.path, working_folder) for held in records})
+
+    def _ask(self, approvable: list[Held], leaves_some: bool) -> bool:
+        if not self._display.can_ask():
+            return False
+        self._display.discard_typed()
+        places = self._names.summarize(self._list_places(approvable))
+        exception = " What would overwrite your own work stays held." if leaves_some else ""
+        if any(held.entry.kind is not Kind.DELETED for held in approvable):
+            self._display.print_status(
+                f"a yes also covers {places} in later runs at this partner. Its files there can"
+                f" carry code, which would run as you.{exception}"
+            )
+        return self._display.ask("Accept them? [y/N]") in YES
+
+    def _describe_outdated(self, records: list[Held]) -> str:
+        sources = {held.entry.path for held in records if held.is_own_source}
+        line = f"out of date here: {self._name(sources, list_paths(records))}."
+        if any(held.reason is Hold.OPEN for held in records):
+            line += " Close what is open."
+        command = f"econode job fetch {self._job} --accept"
+        places = self._list_places(list_approvable(records))
+        if all(held.reason is Hold.WITHHELD for held in records):
+            return f"{line} Copy what you need from {self._names.show(RESULTS_FOLDER.encode())}"
+        if not places:
+            return f"{line} To overwrite your version of one: {command} PATH"
+        if len(places) > _PLACES_SUGGESTED:
+            places = [b""]
+        if sources:  # accepting a folder leaves these alone
+            line += f" To overwrite your version of one: {command} PATH."
+        return f"{line} To take the results: {command} {' '.join(map(self._names.quote, places))}"
+
+
+def _join(names: set[bytes]) -> str:
+    listed = ", ".join(map(os.fsdecode, sorted(names)[:LEFTOVER_NAMES_MAX]))
+    return f"{listed} and more" if len(names) > LEFTOVER_NAMES_MAX else listed
+
+
+def _needs_own_mention(held: Held) -> bool:
+    if held.is_own_source or held.reason is Hold.CODE:
+        return True
+    replaces_text = held.reason is Hold.USER_FILE and held.entry.kind is not Kind.DELETED
+    return (replaces_text or held.reason.needs_name) and not held.set_root

@@ -1,0 +1,334 @@
+"""Implements `logs`, `fetch` and `undo` of `econode job`, for a command started earlier."""
+
+import os
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager, suppress
+from pathlib import Path
+
+from econode.exec.display import OWN_FAILURE_EXIT_CODE, Display, shorten
+from econode.exec.forwarding import Forwarder
+from econode.exec.launch import describe_cost
+from econode.exec.link import Link
+from econode.exec.options import PortPair
+from econode.exec.paths import PathNames
+from econode.exec.remote import (
+    CONNECT_TIMEOUT_SECONDS,
+    OFFSET_PAST_LOG_END,
+    RemoteCommand,
+)
+from econode.exec.reporting import Reporter, has_failed
+from econode.exec.routes import LIST, SHOW, SWEEP
+from econode.exec.streaming import RemoteStream, make_stream_number
+from econode.folders import undoing
+from econode.folders.accepting import Acceptance
+from econode.folders.baseline import load_baseline, note_delivered
+from econode.folders.delivery import Delivery
+from econode.folders.history import locate_history
+from econode.folders.judging import Run
+from econode.folders.placing import Report
+from econode.folders.project import Project
+from econode.folders.scope import is_within
+from econode.formats.commands.manifest import list_parents
+from econode.formats.commands.messages import REVISION_OF_QUEUE
+from econode.formats.commands.streams import Open
+from econode.machine.cache_folder import find_cache
+from econode.problem import Problem
+from econode.schemas.jobs import JobShown
+
+
+@contextmanager
+def explain_delivery_errors(job: str) -> Iterator[None]:
+    remedy = f"none of your files is lost; correct that, and run: econode job fetch {job}"
+    try:
+        yield
+    except OSError as error:
+        detail = f"the command's files cannot all be delivered: {error.strerror or error}"
+        where = os.fsdecode(error.filename or "")
+        raise Problem("undelivered", detail, where=where, remedy=remedy) from None
+    except Problem as problem:
+        problem.remedy = problem.remedy or remedy
+        raise
+
+
+def _find_command(link: Link, job: JobShown) -> RemoteCommand:
+    """The job's command, once its seller has responded."""
+    if job.command is None:
+        detail = f"job {shorten(job.id)} has no log or files at a partner; "
+        detail += "only a single or a detached `exec` has"
+        raise Problem("not-found", detail, remedy="see `econode job list`")
+    link.job = job.id
+    seller = link.make_seller(job.command.seller)
+    run = bytes.fromhex(job.command.run)
+    RemoteCommand(seller.with_timeout(CONNECT_TIMEOUT_SECONDS), run).poll(OFFSET_PAST_LOG_END)
+    return RemoteCommand(seller, run)
+
+
+def _find_running(link: Link, job: JobShown) -> RemoteCommand:
+    """The job's command, if it can have a shell or a port. A waiting one will have."""
+    if job.command is None or job.state != "running":
+        cause = "is no single command" if job.command is None else "has ended"
+        raise Problem(
+            "not-found", f"job {shorten(job.id)} {cause}", remedy="see `econode job list`"
+        )
+    command = _find_command(link, job)
+    progress = command.poll(OFFSET_PAST_LOG_END)
+    if progress.revision < REVISION_OF_QUEUE:
+        raise command.seller.make_problem("its release is too old for shells and ports")
+    if progress.phase:
+        link.display.print_status(f"{command.seller.name}: {progress.phase}")
+    return command
+
+
+def open_shell(link: Link, prefix: str, argv: Sequence[str]) -> int:
+    from econode.exec.terminal import TerminalSession, read_size
+
+    command = _find_running(link, link.call(SHOW, prefix=prefix))
+    words = tuple(map(os.fsencode, argv))
+    request = Open(command.run, make_stream_number(), argv=words, size=read_size())
+    try:
+        exit_code = TerminalSession(RemoteStream(command.seller, request), link.display).run()
+    finally:
+        link.display.reset_terminal()
+    return OWN_FAILURE_EXIT_CODE if exit_code is None else exit_code
+
+
+def show_log(link: Link, prefix: str, waits: bool, ports: Sequence[PortPair]) -> int:
+    display = link.display
+    with ExitStack() as cleanup:
+        job = link.call(SHOW, prefix=prefix)
+        link.job = job.id
+        try:
+            if ports:
+                command = _find_running(link, job)
+                Forwarder(ports, cleanup).start(command.seller, command.run)
+            if _is_sweep(job):
+                from econode.exec.sweep_results import show_logs
+
+                return show_logs(link, job, waits)
+            command = _find_command(link, job)
+            outcome = command.follow(display.write, display.print_status, waits=waits)
+        finally:
+            display.reset_terminal()
+    if outcome is None:
+        return 0
+    if outcome.exit_code is None:
+        display.print_status(f"the command did not finish: {outcome.failure}")
+        return 1 if waits else 0
+    return outcome.exit_code if waits else 0
+
+
+def attach(link: Link, prefix: str) -> int:
+    """Show a command's whole output, and deliver its files at its end. Returns its exit code."""
+    job = link.call(SHOW, prefix=prefix)
+    command = _find_command(link, job)
+    link.display.announce_attended(job.id)
+    outcome = command.follow(link.display.write, link.display.print_status)
+    assert outcome is not None
+    has_lost_files = fetch(link, job.id, accepts=False, paths=())
+    if has_lost_files or outcome.exit_code is None:
+        return OWN_FAILURE_EXIT_CODE
+    return outcome.exit_code
+
+
+def fetch(link: Link, prefix: str, accepts: bool, paths: Sequence[str]) -> int:
+    job = link.call(SHOW, prefix=prefix)
+    with closing(_open_project(link, job)) as project:
+        return _fetch_into(project, link, job, accepts, paths)
+
+
+def fetch_all(link: Link) -> int:
+    """Fetch the results of all detached jobs, the oldest first."""
+    display = link.display
+    page = link.call(LIST)
+    jobs = list(page.jobs)
+    while page.next is not None:
+        page = link.call(LIST, cursor=page.next)
+        jobs += page.jobs
+    # A node that has just started does not know yet which of its jobs have ended.
+    jobs = [job for job in jobs if job.unfetched or (job.detached and job.state == "running")]
+    if not jobs:
+        display.print_status("no job has unfetched results")
+    exit_code = 0
+    for job in reversed(jobs):
+        display.print_status(f"job {shorten(job.id)}: {job.name}")
+        link.turn_to(job.id)
+        try:
+            exit_code = _fetch_finished(link, job) or exit_code
+        except (Problem, OSError) as error:
+            problem = error if isinstance(error, Problem) else Problem("system", str(error))
+            _print_problem(display, problem)
+            exit_code = OWN_FAILURE_EXIT_CODE
+    return exit_code
+
+
+def _print_problem(display: Display, problem: Problem) -> None:
+    reason = "; ".join(filter(None, (problem.detail, problem.remedy)))
+    display.print_status(f"not fetched: {reason}")
+
+
+def _fetch_finished(link: Link, job: JobShown) -> int:
+    if job.command and _find_command(link, job).poll(OFFSET_PAST_LOG_END).outcome is None:
+        link.display.print_status("still running")
+        return 0
+    with closing(_open_known_project(link, job)) as project:
+        return _fetch_into(project, link, job, accepts=False, paths=())
+
+
+def _is_sweep(job: JobShown) -> bool:
+    return job.detached and job.command is None
+
+
+def _fetch_into(
+    project: Project, link: Link, job: JobShown, accepts: bool, paths: Sequence[str]
+) -> int:
+    from econode.exec.sweep_results import SweepFetch  # `exec` never needs it
+
+    link.job = job.id
+    short_id = shorten(job.id)
+    link.display.summary.running = job.state == "running"
+    link.display.summary.exit_code = job.command.exit_code if job.command else None
+    acceptance = Acceptance(project, short_id)
+    report = Report()
+    problems: list[Problem] = []
+    state = "accepted" if accepts else "delivered before"
+    with explain_delivery_errors(short_id):
+        has_held = bool(acceptance.list_held())
+        if job.command or job.detached:
+            is_delivered = load_baseline(project.history, short_id).is_delivered
+            downloads = not (accepts and is_delivered and has_held)
+        else:
+            downloads = not (accepts or has_held)
+        if downloads and _is_sweep(job):
+            sweep = SweepFetch(link, job, project)
+            state = sweep.run()
+            report = sweep.report
+            problems = sweep.problems
+        elif downloads:
+            report, state = _download_changes(link, job, project)
+        if paths:
+            chosen = _find_held_paths(project, acceptance, paths, report)
+            report.add(acceptance.accept_paths(chosen))
+        elif accepts:
+            report.add(acceptance.accept_all())
+        report.held = acceptance.list_held()
+        reporter = _summarize(link.display, project, short_id, state, report)
+        reporter.finish(report, may_ask=not accepts, repeats=not accepts)
+    for problem in problems:
+        link.display.note_problem(problem)
+        _print_problem(link.display, problem)
+    return OWN_FAILURE_EXIT_CODE if problems or has_failed(report) else 0
+
+
+def undo(link: Link, prefix: str) -> int:
+    display = link.display
+    job = link.call(SHOW, prefix=prefix)
+    project = _open_project(link, job)
+    short_id = shorten(job.id)
+    with closing(project):
+        try:
+            report = undoing.undo(project, short_id)
+        except OSError as error:
+            raise Problem("system", str(error), remedy="correct that, and undo again") from None
+        names = PathNames(os.fsencode(project.folder), _find_viewpoint(project))
+        if report == Report():
+            detail = f"job {short_id} has no delivery left to undo in {project.folder}"
+            raise Problem("not-found", detail, remedy="see `econode job list`")
+        state = "not wholly undone" if report.refused else "undone"
+        _summarize(display, project, short_id, state, report)
+    for heading, reasons in (("note", report.remarks), ("not undone", report.refused)):
+        if reasons:
+            display.print_status(f"{heading}: {names.summarize_reasons(reasons)}")
+    display.print_status(f"all other versions stay in {find_cache() / 'replaced'} for a week")
+    return 1 if report.refused else 0
+
+
+def _summarize(
+    display: Display, project: Project, job: str, state: str, report: Report
+) -> Reporter:
+    viewpoint = _find_viewpoint(project)
+    reporter = Reporter(display, project, job, viewpoint)
+    where = "" if viewpoint == os.getcwdb() else f" in {project.folder}"
+    display.print_status(f"{state}; {reporter.describe_changes(report)}{where}")
+    return reporter
+
+
+def _find_viewpoint(project: Project) -> bytes:
+    """The folder to which typed and printed paths are relative."""
+    root = os.fsencode(project.folder)
+    return os.getcwdb() if is_within(os.getcwdb(), root) else root
+
+
+def _find_held_paths(
+    project: Project, acceptance: Acceptance, texts: Sequence[str], report: Report
+) -> set[bytes]:
+    """The project's paths for the typed ones, which may also name the files where they wait."""
+    records = acceptance.list_held()
+    by_location = {held.location: held.entry.path for held in records}
+    known = {b"", *(held.entry.path for held in records), *(x.path for x in report.applied)}
+    known.update(*map(list_parents, list(known)), (held.set_root for held in records))
+    paths = set()
+    for text in texts:
+        location = os.path.normpath(os.path.join(_find_viewpoint(project), os.fsencode(text)))
+        path = (location + b"/").removeprefix(project.prefix).removesuffix(b"/")
+        path = by_location.get(path, path)
+        if path in known and text and location != b"/":
+            paths.add(path)
+        else:
+            report.refused[location] = "this job holds nothing there"
+    return paths
+
+
+def find_root(link: Link, prefix: str) -> str:
+    """The folder in which this user began a job. Raises Problem."""
+    with closing(_open_known_project(link, link.call(SHOW, prefix=prefix))) as project:
+        return project.folder
+
+
+def _open_known_project(link: Link, job: JobShown) -> Project:
+    if (project := _find_project(link, job)) is None:
+        detail = "the job's folder is gone, or this user has no record of it"
+        remedy = f"in the right folder, run: econode job fetch {shorten(job.id)}"
+        raise Problem("not-found", detail, remedy=remedy)
+    return project
+
+
+def _open_project(link: Link, job: JobShown) -> Project:
+    return _find_project(link, job) or Project(os.getcwd())
+
+
+def _find_project(link: Link, job: JobShown) -> Project | None:
+    """The project in which this user began the job.
+
+    Any token that may trade can name a job's folder, so the user's own record must confirm it.
+    """
+    named = [job.command.folder] if job.command else []
+    if _is_sweep(job):
+        with suppress(Problem):  # a restored home lacks the record, which an undo does not need
+            named = [os.fsdecode(link.call(SWEEP, prefix=job.id).folder)]
+    for folder in (*named, *map(str, (Path.cwd(), *Path.cwd().parents))):
+        if os.path.isdir(folder) and locate_history(folder).exists():
+            project = Project(folder)
+            if project.history.get(f"job {shorten(job.id)}", b"base") is not None:
+                return project
+            project.close()
+    return None
+
+
+def _download_changes(link: Link, job: JobShown, project: Project) -> tuple[Report, str]:
+    short_id = shorten(job.id)
+    command = _find_command(link, job)
+    outcome = command.poll(OFFSET_PAST_LOG_END).outcome
+    seller = command.seller
+    run = Run(short_id, seller.peer, seller.is_trusted(), load_baseline(project.history, short_id))
+    report = command.fetch(outcome, Delivery(project, run), link.display)
+    cost = describe_cost(link.call(SHOW, prefix=job.id))
+    summary = link.display.summary  # the node may learn of the end only later
+    summary.running = outcome is None
+    summary.exit_code = outcome.exit_code if outcome else None
+    if outcome is None:
+        return report, f"still running, {cost} so far"
+    if outcome.exit_code is None:
+        link.display.note_problem(Problem("stopped", job.reason or outcome.failure))
+    note_delivered(project.history, short_id)
+    ending = outcome.failure or f"exit code {outcome.exit_code}"
+    return report, f"{ending}, {cost}"

@@ -1,0 +1,369 @@
+"""Runs one command at the best seller, as if it ran here."""
+
+import os
+import select
+import signal
+import stat
+import threading
+import time
+from collections.abc import Callable
+from concurrent.futures import Future
+from contextlib import ExitStack, suppress
+from functools import partial
+
+from msgspec.structs import replace
+
+from econode.exec import returning, transfer
+from econode.exec.display import OWN_FAILURE_EXIT_CODE, shorten
+from econode.exec.forwarding import Forwarder
+from econode.exec.launch import Launch, describe_cost, explain_no_seller
+from econode.exec.link import Seller
+from econode.exec.remote import RemoteCommand
+from econode.exec.reporting import has_failed
+from econode.exec.routes import SHOW
+from econode.exec.streaming import RemoteStream
+from econode.folders.baseline import note_delivered, note_unfetched
+from econode.folders.project import FileChanged
+from econode.formats.commands.messages import BATCH_BYTES, Done, Input, Interrupt, Order, Outcome
+from econode.formats.commands.queue_messages import Withdraw, Withdrawn
+from econode.formats.commands.streams import MAIN_TERMINAL, Open
+from econode.machine.machine_size import count_cores
+from econode.pool.termination import start_thread
+from econode.problem import Problem
+from econode.schemas.commands import CommandBid
+from econode.text.quantities import format_count
+
+_BID_SECONDS = 2.0
+_CLEARLY_BIGGER = 2
+_OUTPUT_TAIL_BYTES = 32 << 10
+_SCANS_MAX = 3
+_PIPE_SECONDS = 1.0
+_GATHER_SECONDS = 0.002
+_INTERRUPTED = 128 + signal.SIGINT
+
+
+def run_single(launch: Launch) -> int:
+    """Returns the exit code. Raises Problem."""
+    with ExitStack() as cleanup:
+        with launch.fail_job_on_error():
+            ports = Forwarder(launch.options.ports, cleanup)
+            command, order = _award(launch)
+        if launch.options.is_detached:
+            return _detach(launch, command, order)
+        ports.start(command.seller, command.run)
+        return _run_in_foreground(launch, command, order)
+
+
+def _award(launch: Launch) -> tuple[RemoteCommand, Order]:
+    bid = _choose_bid(launch, launch.list_bids())
+    while True:
+        command, order = _place(launch, bid)
+        better = None if launch.options.is_detached else _wait_or_withdraw(launch, bid, command)
+        if better is None:
+            return command, order
+        bid = better
+
+
+def _place(launch: Launch, bid: CommandBid) -> tuple[RemoteCommand, Order]:
+    """Send the project to the winning seller, and order the command."""
+    launch.prepare([bid])
+    launch.probes.remember(launch.shipment.project.history, bid.peer)
+    seller = launch.make_seller(bid)
+    borrows = launch.options.cores is None and launch.has_queue(bid.peer)
+    cores = bid.cores if borrows else launch.options.cores or bid.free_cores or bid.cores
+    where = f"will run at {seller.name}, which is busy," if bid.wait_s else f"runs at {seller.name}"
+    terms = _describe_terms(bid.rate, cores, borrows)
+    say = launch.display.print_status
+    say(f"job {launch.job} {where} {terms}; {launch.auction.explain_win(bid)}")
+    is_intended = launch.options.on is not None or launch.terms[bid.peer].gpus
+    if not is_intended and (own_cores := count_cores()) >= _CLEARLY_BIGGER * bid.cores:
+        say(f"this machine has {own_cores} cores, and may be quicker than {seller.name}")
+    launch.announce_limits(seller)
+    launch.note_award(bid)
+    order = replace(_make_order(launch, seller, *_upload(launch, seller)), borrows=borrows)
+    launch.shipment.baseline.save(launch.shipment.project.history, launch.job)
+    command = RemoteCommand(seller)
+    command.buy(order, cores, launch.options)
+    if not launch.options.is_detached:
+        launch.display.announce_attended(launch.link.job)
+    return command, order
+
+
+def _wait_or_withdraw(launch: Launch, bid: CommandBid, command: RemoteCommand) -> CommandBid | None:
+    """Wait until the command leaves the queue. Returns the bid for which it was withdrawn."""
+    may_get_rival = launch.options.on is None and (len(launch.auction.bids) > 1 or bid.wait_s)
+    began_s = time.monotonic()
+    while may_get_rival and (progress := command.poll(None)).is_queued:
+        launch.display.print_status_once(f"{command.seller.name}: {progress.phase}")
+        time.sleep(_BID_SECONDS)
+        try:
+            rivals = launch.auction.list_better(bid, time.monotonic() - began_s)
+            allowed = [x for x in rivals if launch.may_join(x.peer, launch.options.is_confirmed)]
+            better = _choose_bid(launch, allowed)
+        except Problem:  # nobody is better, or the own node restarts
+            continue
+        if command.seller.ask(Withdraw((command.run,)), Withdrawn).runs:
+            launch.display.print_status(f"it leaves the queue of {command.seller.name}")
+            return better
+    return None
+
+
+def _describe_terms(rate: float, cores: int, borrows: bool) -> str:
+    size = format_count(cores, "core")
+    price = f"{3_600 * rate * cores:,.0f} credits an hour"
+    if borrows and cores > 1:
+        size = f"up to {size}"
+        price = f"{3_600 * rate:,.0f} credits an hour for each busy one"
+    return f"on {size}, for {price if rate else 'free'}"
+
+
+def _choose_bid(launch: Launch, bids: list[CommandBid]) -> CommandBid:
+    """The first of these sellers that can run the command."""
+    problems = []
+    for bid in bids:
+        try:
+            launch.check(bid, launch.options.argv[0])
+        except Problem as problem:
+            problems.append(problem)
+        else:
+            return bid
+    raise explain_no_seller(problems, launch.options.argv[0])
+
+
+def _upload(launch: Launch, seller: Seller) -> tuple[bytes, bytes]:
+    """Returns the recipes of the project's manifest, and of the included files'."""
+
+    def attempt() -> tuple[bytes, bytes]:
+        included = launch.upload_surroundings(seller)
+        entries = launch.shipment.entries.values()
+        source = launch.shipment.open_chunks
+        history = launch.shipment.project.history if launch.has_queue(seller.peer) else None
+        return transfer.upload(seller, entries, source, launch.display, history), included
+
+    for _ in range(_SCANS_MAX - 1):
+        with suppress(FileChanged):
+            return attempt()
+        launch.rescan()
+    return attempt()
+
+
+def _make_order(launch: Launch, seller: Seller, manifest: bytes, included: bytes) -> Order:
+    options = launch.options
+    terminals = [] if options.is_detached else launch.display.terminals
+    variables = {"PYTHONUNBUFFERED": "1"} if options.is_detached else {}
+    columns = rows = 0
+    if terminals:
+        variables["TERM"] = "dumb" if os.environ.get("TERM") == "dumb" else "xterm-256color"
+        columns, rows = os.get_terminal_size(terminals[0])
+    if options.has_terminal:
+        from econode.exec.terminal import read_size
+
+        rows, columns = read_size() or (0, 0)
+        variables["PROMPT_TOOLKIT_NO_CPR"] = "1"  # nobody answers where the cursor is
+    return launch.make_order(
+        seller,
+        options.argv,
+        variables,
+        manifests=(manifest,),
+        included=included,
+        has_input=not options.has_terminal and _has_input(launch),
+        has_terminal=options.has_terminal,
+        has_forwarded_ports=bool(options.ports),
+        terminals=tuple(terminals),
+        is_merged=not options.is_detached and os.path.sameopenfile(1, 2),
+        size=(min(rows, 1_000), min(columns, 1_000)),
+    )
+
+
+def _has_input(launch: Launch) -> bool:
+    status = os.fstat(0)
+    if os.path.samestat(status, os.stat(os.devnull)):
+        return False
+    if not launch.options.is_detached or stat.S_ISREG(status.st_mode):
+        return True
+    if stat.S_ISCHR(status.st_mode):
+        return False
+    # A script's own input is often a pipe that stays open and silent.
+    is_ready = _wait_for_input(_PIPE_SECONDS)
+    if not is_ready:
+        launch.display.print_status("standard input is silent, so the detached command gets none")
+    return is_ready
+
+
+def _wait_for_input(timeout_s: float | None) -> bool:
+    readable, _, _ = select.select([0], [], [], timeout_s)
+    return bool(readable)
+
+
+def _is_in_background() -> bool:
+    with suppress(OSError):
+        return os.tcgetpgrp(0) != os.getpgrp()
+    return False
+
+
+def _read_input(is_over: threading.Event) -> bytes:
+    """Wait for input, and take all that is ready, up to one message."""
+    data = b""
+    with suppress(OSError):  # the terminal has gone
+        while len(data) < BATCH_BYTES and _wait_for_input(_GATHER_SECONDS if data else None):
+            if is_over.is_set():  # the input now answers Econode's own question
+                break
+            if _is_in_background():  # a read would stop this process
+                time.sleep(_PIPE_SECONDS)
+                continue
+            more = os.read(0, BATCH_BYTES - len(data))
+            data += more
+            if not more or os.isatty(0):
+                break
+    return data
+
+
+def _forward_input(command: RemoteCommand, is_spooled: bool, is_over: threading.Event) -> None:
+    offset = 0
+    while True:
+        data = _read_input(is_over)
+        if is_over.is_set():
+            return
+        request = Input(command.run, offset, data, not data, is_spooled)
+        while not command.seller.ask(request, Done).is_taken:
+            if problem := command.find_problem():
+                raise problem
+        if not data:
+            return
+        offset += len(data)
+
+
+def _detach(launch: Launch, command: RemoteCommand, order: Order) -> int:
+    try:
+        outcome = command.poll(None).outcome
+        if order.has_input:
+            _forward_input(command, is_spooled=True, is_over=threading.Event())
+    except (Problem, KeyboardInterrupt):
+        command.cancel()
+        raise
+    if outcome is not None and outcome.failure:
+        raise command.seller.make_problem(outcome.failure)
+    launch.arrange_absence()
+    return 0
+
+
+class _InputForwarder:
+    """Passes input and Ctrl-C on. A second Ctrl-C kills the command, and a third this process."""
+
+    def __init__(self, command: RemoteCommand) -> None:
+        self._command = command
+        self.is_over = threading.Event()
+        self.interrupts = 0
+        self.problem: Problem | None = None
+
+    def forward_input(self) -> None:
+        try:
+            _forward_input(self._command, is_spooled=False, is_over=self.is_over)
+        except Problem as problem:
+            self.problem = problem
+            self._command.cancel()
+
+    def on_interrupt(self, *_: object) -> None:
+        self.interrupts += 1
+        if self.interrupts > 2:
+            raise KeyboardInterrupt
+        start_thread(self._interrupt if self.interrupts == 1 else self._command.cancel)
+
+    def _interrupt(self) -> None:
+        command = self._command
+        with suppress(Problem):
+            if command.seller.with_timeout(0).ask(Interrupt(command.run), Done).is_taken:
+                return
+        command.cancel()
+
+
+def _attend_terminal(
+    command: RemoteCommand, follow: Callable[[], Outcome | None]
+) -> Outcome | None:
+    """Connect the command's terminal, while a thread follows the seller's remarks."""
+    from econode.exec.terminal import TerminalSession
+
+    outcome: Future[Outcome | None] = Future()
+
+    def follow_remarks() -> None:
+        try:
+            outcome.set_result(follow())
+        except (Problem, OSError) as error:
+            outcome.set_exception(error)
+
+    command.poll(None)
+    start_thread(follow_remarks)
+    with suppress(Problem):  # the run has ended, and its outcome says why
+        stream = RemoteStream(command.polled_seller, Open(command.run, MAIN_TERMINAL))
+        link = command.seller.link
+        try:
+            TerminalSession(stream, link.display).run()
+        except KeyboardInterrupt:  # the line may be down, so nothing waits for the files
+            with suppress(OSError):
+                fetch = f"econode job fetch {shorten(link.job)}"
+                link.display.print_status(f"that ends the command; to get its files: {fetch}")
+            raise
+    return outcome.result()
+
+
+def _run_in_foreground(launch: Launch, command: RemoteCommand, order: Order) -> int:
+    display = launch.display
+    seller = command.seller
+    forwarder = _InputForwarder(command)
+    history = launch.shipment.project.history
+    tail = bytearray()
+
+    def write(stream: int, data: bytes) -> None:
+        if not tail:  # it has begun, so it may have results even if this process is killed
+            note_unfetched(history, launch.job)
+        tail.extend(data)
+        del tail[:-_OUTPUT_TAIL_BYTES]
+        display.write(stream, data)
+
+    if order.has_input:
+        start_thread(forwarder.forward_input)
+    previous_handler = signal.signal(signal.SIGINT, forwarder.on_interrupt)
+    try:
+        follow = partial(
+            command.follow, write, lambda phase: display.print_status(f"{seller.name}: {phase}")
+        )
+        if order.has_terminal:
+            note_unfetched(history, launch.job)
+        outcome = _attend_terminal(command, follow) if order.has_terminal else follow()
+    except Problem as problem:
+        if forwarder.interrupts:
+            return _INTERRUPTED
+        if problem.type == "seller-failed":
+            problem.remedy = (
+                f"if it had begun, its files may still come: econode job fetch {launch.job}"
+            )
+        raise
+    finally:
+        forwarder.is_over.set()
+        signal.signal(signal.SIGINT, previous_handler)
+    assert outcome is not None
+    display.summary.exit_code = outcome.exit_code
+    note_unfetched(history, launch.job)
+    with returning.explain_delivery_errors(launch.job):
+        delivery = launch.make_delivery(seller, launch.shipment.baseline)
+        report = command.fetch(outcome, delivery, display)
+    note_delivered(history, launch.job)
+    ending = "stopped" if outcome.exit_code is None else f"exit code {outcome.exit_code}"
+    with suppress(Problem):  # the node has just stopped
+        ending += f", {describe_cost(launch.link.call(SHOW, prefix=launch.link.job))}"
+    reporter = launch.make_reporter()
+    display.print_status(f"{ending}; {reporter.describe_changes(report)}")
+    if outcome.exit_code and not forwarder.interrupts:
+        from econode.exec.failure_hints import FailureHints  # slow to import
+
+        hints = FailureHints(launch.shipment, launch.consent, launch.options.argv)
+        for line in hints.explain_failure(bytes(tail)):
+            display.print_status(line)
+    reporter.finish(report, may_ask=not launch.options.is_confirmed)
+    if has_failed(report):
+        return OWN_FAILURE_EXIT_CODE
+    if outcome.exit_code is not None:
+        return outcome.exit_code
+    if forwarder.interrupts:
+        return _INTERRUPTED
+    raise forwarder.problem or command.find_problem() or seller.make_problem(outcome.failure)

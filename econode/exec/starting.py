@@ -1,0 +1,55 @@
+"""Starts a command. It imports late what the first requests do not need."""
+
+import os
+from contextlib import closing
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from econode.exec.display import Display
+from econode.exec.link import Link
+from econode.exec.open_job import OpenJob
+from econode.exec.options import Options, read_memory
+from econode.folders.consent import Consent
+
+if TYPE_CHECKING:
+    from econode.exec.launch import Launch
+
+
+def complete_options(options: Options, consent: Consent, display: Display) -> Options:
+    """Apply a launcher such as `uv run`, and the project's settings. Raises Problem."""
+    return _apply_settings(_resolve_launcher(options, display), consent)
+
+
+def _resolve_launcher(options: Options, display: Display) -> Options:
+    if "run" not in options.argv[1:2]:  # spares most commands the import
+        return options
+    from econode.environments.launchers import resolve
+
+    if (resolved := resolve(options.argv, display.print_status)) is None:
+        return options
+    os.environ.update(resolved.variables)  # for the capture, and for the runs of --each here
+    return replace(options, argv=resolved.argv, typed_argv=options.argv)
+
+
+def _apply_settings(options: Options, consent: Consent) -> Options:
+    settings = consent.settings
+    memory_bytes = read_memory(settings.memory, f"memory in {consent.settings_file}")
+    cores = options.cores or settings.cores
+    return replace(options, cores=cores, memory_bytes=options.memory_bytes or memory_bytes)
+
+
+def run_command(options: Options, link: Link, consent: Consent) -> int:
+    """Returns the exit code. Raises Problem or OSError."""
+    job = OpenJob(options, link, consent, 1)
+    with job.fail_on_error():
+        job.probe_early()
+        from econode.exec.single import run_single
+    with open_launch(job) as launch:
+        return run_single(launch)
+
+
+def open_launch(job: OpenJob) -> "closing[Launch]":
+    with job.fail_on_error():
+        from econode.exec.launch import Launch
+
+        return closing(Launch(job))

@@ -1,0 +1,52 @@
+"""Performs one action on a job, and completes its summary whether it succeeds or fails."""
+
+import signal
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager, suppress
+
+from econode.client.caller import Caller
+from econode.exec import routes
+from econode.exec.display import OWN_FAILURE_EXIT_CODE, Display
+from econode.exec.link import Link
+from econode.problem import Problem
+
+
+@contextmanager
+def open_link(open_caller: Callable[[], Caller], display: Display) -> Iterator[Link]:
+    """Connect to the node. At the end, put the link's job and its cost into the summary."""
+    with closing(Link(open_caller, display)) as link:
+        try:
+            yield link
+        finally:
+            if link.job:
+                _note_job(link)
+
+
+def perform(action: Callable[[Display], int], display: Display) -> int:
+    """Return the action's exit code. A failure goes to the display, and is not raised."""
+    try:
+        return action(display)
+    except BrokenPipeError:
+        return 128 + signal.SIGPIPE
+    except (Problem, OSError) as error:
+        display.report_problem(
+            error if isinstance(error, Problem) else Problem("system", str(error))
+        )
+        return OWN_FAILURE_EXIT_CODE
+    finally:
+        with suppress(OSError):  # the terminal may be gone
+            display.reset_terminal()
+
+
+def _note_job(link: Link) -> None:
+    summary = link.display.summary
+    summary.job = link.job
+    try:
+        job = link.call(routes.SHOW, prefix=link.job)
+    except Problem as problem:
+        summary.notes.append(f"the cost is unknown: {problem.detail}")
+        return
+    summary.cost = round(sum(machine.paid for machine in job.machines), 6)
+    if job.command is not None:
+        summary.partner = job.command.seller
+        summary.folder = summary.folder or job.command.folder

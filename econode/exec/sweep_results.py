@@ -1,0 +1,204 @@
+"""Gets the logs and the files of a detached `--each` from its sellers.
+
+Only inputs that have ended are delivered, and each once, since their lines may be merged.
+"""
+
+import os
+import time
+from collections.abc import Collection, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from dataclasses import replace
+from functools import partial
+
+from econode.exec import routes
+from econode.exec.display import shorten
+from econode.exec.launch import describe_cost
+from econode.exec.link import Link, Seller
+from econode.exec.remote import (
+    CONNECT_TIMEOUT_SECONDS,
+    OFFSET_PAST_LOG_END,
+    RemoteCommand,
+)
+from econode.exec.resuming import ResumeLog
+from econode.exec.routes import SHOW
+from econode.exec.sweep_notes import TRANSFERS_AT_ONCE, explain_failure, load_notes
+from econode.exec.waiting import await_end
+from econode.folders.baseline import load_baseline, note_delivered
+from econode.folders.delivery import Delivery
+from econode.folders.judging import Run
+from econode.folders.placing import Report
+from econode.folders.project import Project
+from econode.formats.commands import messages
+from econode.formats.commands.messages import Done, Outcome, Poll, Progress
+from econode.problem import Problem
+from econode.schemas.commands import SweepPart, SweepReceipt
+from econode.schemas.jobs import JobShown
+
+_POLLS_AT_ONCE = 128
+_POLLS_PER_SECOND = 200
+_LOST = Outcome(failure="the partner no longer has it")
+
+
+def _poll(
+    seller: Seller, part: SweepPart, skipped: Collection[int], offset: int
+) -> Iterator[tuple[int, RemoteCommand, Progress]]:
+    """Yield each input's index, run and progress, without a round trip for each."""
+    runs = {x: run for x, run in zip(part.inputs, part.runs, strict=True) if x not in skipped}
+    requests = (messages.encode(Poll(run, offset)) for run in runs.values())
+    responses = seller.ask_all(requests, Progress, _POLLS_AT_ONCE)
+    for index, progress in zip(runs, responses, strict=True):
+        command = RemoteCommand(seller, runs[index])
+        yield index, command, command.poll(offset) if progress.is_withheld else progress
+
+
+def show_logs(link: Link, job: JobShown, waits: bool) -> int:
+    """Print each input's output whole; unless it `waits`, also that so far of running inputs."""
+    printed = set[bytes]()  # by run, since an input that moves gets a new one
+    while True:
+        is_last = not waits or job.state != "running"
+        is_whole = True
+        for part in link.call_patiently(routes.SWEEP, prefix=job.id).parts:
+            try:
+                _print_logs(link, part, printed, is_last)
+            except Problem as problem:  # the other sellers may answer
+                link.display.print_status_once(problem.detail)
+                is_whole = False
+        if is_last:
+            link.display.print_status(f"{job.done} of {job.total} done, {job.failed} failed")
+            return 1 if not is_whole or (waits and job.state != "done") else 0
+        time.sleep(((job.total or 0) - job.done - job.failed) / _POLLS_PER_SECOND)
+        job = await_end(link, job, or_progress=True)
+
+
+def _print_logs(link: Link, part: SweepPart, printed: set[bytes], is_last: bool) -> None:
+    seller = link.make_seller(part.seller).with_timeout(CONNECT_TIMEOUT_SECONDS)
+    skipped = {x for x, run in zip(part.inputs, part.runs, strict=True) if run in printed}
+    if not is_last:
+        polls = _poll(seller, part, set(skipped), OFFSET_PAST_LOG_END)
+        skipped.update(index for index, _, progress in polls if progress.outcome is None)
+    for _, command, progress in _poll(seller, part, skipped, 0):
+        if not progress.is_known:
+            link.display.print_status_once(f"{seller.name} no longer has the logs of some inputs")
+        elif progress.outcome is not None:
+            for stream, data in messages.split_log(progress.log):
+                link.display.write(stream, data)
+        elif progress.log:
+            command.follow(link.display.write, lambda _: None, waits=False)
+        printed.add(command.run)
+
+
+class SweepFetch:
+    """One `job fetch`. `problems` are those of single sellers. Methods raise Problem or OSError."""
+
+    def __init__(self, link: Link, job: JobShown, project: Project) -> None:
+        self._link = link
+        self._job = job
+        self._id = shorten(job.id)
+        self._project = project
+        self._history = project.history
+        self._notes = load_notes(self._history, self._id)
+        self._topic = f"job {self._id} results"
+        self._failures: dict[int, str] = {}
+        """Why each fetched input has failed; empty for a success."""
+        baseline = load_baseline(self._history, self._id)
+        self._baseline = replace(baseline, held_sets=self._notes.held_sets)
+        self._resume_log = ResumeLog(self._notes.working_folder, self._notes.resume_topic)
+        self.report = Report()
+        self.problems: list[Problem] = []
+
+    def run(self) -> str:
+        """Deliver the new results, and list the failed inputs. Returns the job's state in words."""
+        with closing(self._resume_log), self._history.lock("fetching"):
+            stored = self._history.read(self._topic)
+            self._failures = {int(index): text.decode() for index, text in stored.items()}
+            if not self._baseline.is_delivered:
+                self._fetch_all()
+            left = len(self._notes.inputs) - len(self._failures)
+            has_all = not (self._job.state == "running" or self.problems)
+            if not left or has_all or self._job.state == "cancelled":
+                self._resume_log.note_fetched(self._job.id)
+            if not (left or self._baseline.is_delivered):
+                receipt = SweepReceipt(sum(not text for text in self._failures.values()))
+                self._link.call(routes.SWEEP_RECEIPT, receipt, prefix=self._job.id)
+                note_delivered(self._history, self._id)
+        return self._summarize(0 if self._baseline.is_delivered else left)
+
+    def _summarize(self, left: int) -> str:
+        failed = sorted(index for index, failure in self._failures.items() if failure)
+        for index in failed:
+            text = os.fsdecode(self._notes.inputs[index].text)
+            self._link.display.print_status(f"failed: {text}: {self._failures[index]}")
+        job = self._link.call(SHOW, prefix=self._job.id)
+        line = f"{(job.total or 0) - left - len(failed)} of {job.total} done"
+        if left:
+            return f"{line}, {left} still to come, {describe_cost(job)} so far"
+        remedy = " (--resume runs only the failed inputs)" if failed else ""
+        return f"{line}{remedy}, {describe_cost(job)}"
+
+    def _fetch_all(self) -> None:
+        shown = self._link.call(routes.SWEEP, prefix=self._job.id)
+        placed = set(shown.moving).union(*(part.inputs for part in shown.parts))
+        for index in set(range(len(self._notes.inputs))) - placed:
+            self._note(index, f"no partner took it: {shown.reason}")
+        for part in shown.parts:
+            try:
+                self._fetch_part(part)
+            except Problem as problem:
+                self.problems.append(problem)
+
+    def _fetch_part(self, part: SweepPart) -> None:
+        seller = self._link.make_seller(part.seller).with_timeout(CONNECT_TIMEOUT_SECONDS)
+        polls = list(_poll(seller, part, self._failures, OFFSET_PAST_LOG_END))
+        # A run may have ended only because the node has just moved its input.
+        parts = self._link.call(routes.SWEEP, prefix=self._job.id).parts
+        current = {run for each in parts for run in each.runs}
+        deliver = partial(self._deliver, seller.is_trusted())
+        pool = ThreadPoolExecutor(TRANSFERS_AT_ONCE)
+        try:
+            deliveries = [
+                pool.submit(deliver, index, command, progress.outcome or _LOST)
+                for index, command, progress in polls
+                if command.run in current and (progress.outcome or not progress.is_known)
+            ]
+            for delivery in deliveries:
+                delivery.result()
+                count = f"{len(self._failures)} of {len(self._notes.inputs)}"
+                self._link.display.show_progress(f"fetched {count} inputs")
+        finally:
+            pool.shutdown(cancel_futures=True)
+
+    def _deliver(
+        self, is_trusted: bool, index: int, command: RemoteCommand, outcome: Outcome
+    ) -> None:
+        seller = command.seller
+        if outcome.exit_code is None:
+            self._note(index, f"{outcome.failure}, at {seller.name}")
+            if outcome is not _LOST:  # waiting keeps thousands of requests from piling up
+                seller.ask(messages.Fetched(command.run), Done)
+            return
+        noted = self._notes.inputs[index]
+        baseline = self._baseline
+        if self._notes.common is not None:
+            baseline = baseline.narrow([*self._notes.common, *noted.own])
+        is_unchanged = self._resume_log.fingerprint(noted.text) == noted.fingerprint
+        run = Run(self._id, seller.peer, is_trusted, baseline, str(noted.number))
+        delivery = Delivery(self._project, run)
+        # After a broken fetch, a merged file would count as this run's own, and be replaced.
+        delivery.close()
+        try:
+            report = command.fetch(outcome, delivery, None)
+        except Problem as problem:
+            command.poll(OFFSET_PAST_LOG_END)  # raises if the seller fails all inputs
+            self.problems.append(problem)
+            return
+        failure = explain_failure(outcome.exit_code, report)
+        self._note(index, failure and f"{failure}, at {seller.name}")
+        if is_unchanged and not failure:
+            self._resume_log.note_success(noted.key, noted.text)
+        with self._link.display.lock:
+            self.report.add(report)
+
+    def _note(self, index: int, failure: str) -> None:
+        self._history.put(self._topic, {b"%d" % index: failure.encode(errors="replace")})
+        self._failures[index] = failure

@@ -1,0 +1,166 @@
+"""Sends a folder's missing chunks to a seller, and downloads chunks from it.
+
+A key identifies one chunk. A recipe is the concatenated keys of a file's or a manifest's chunks.
+"""
+
+import time
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from functools import cache
+from itertools import compress
+from typing import Protocol
+
+from econode.exec.display import Display, Meter
+from econode.exec.link import Seller
+from econode.folders.chunking import batch_keys, choose_enclosed, cut_bytes
+from econode.folders.history import History
+from econode.formats.commands import manifest, messages
+from econode.formats.commands.manifest import Entry, Kind, count_bytes, make_key
+from econode.formats.commands.messages import Chunks, Done, Get, Lacking, Offer
+from econode.problem import InvalidBytes
+
+SENT_TOPIC = "sent keys"
+"""Has for each seller the keys of the last upload. They are a guess: it may have deleted any."""
+_COMPRESSION_LEVELS = (1, 3, 6, 9)
+_BATCHES_PER_ADJUSTMENT = 12
+
+
+class ChunkSource(Protocol):
+    def read(self, keys: Sequence[bytes]) -> list[bytes]: ...
+
+
+def upload(
+    seller: Seller,
+    entries: Collection[Entry],
+    open_source: Callable[[Collection[Entry]], ChunkSource],
+    display: Display | None,
+    history: History | None = None,
+) -> bytes:
+    """Have the seller store these entries, and return their manifest's recipe. Raises Problem.
+
+    With a `history`, a small change since the last upload takes one round trip instead of four.
+    """
+    recipe, manifest_chunks = cut_bytes(manifest.encode_manifest(entries))
+    if not recipe:
+        return recipe
+    list_keys = cache(lambda: manifest.list_keys(sorted(entries, key=lambda entry: entry.path)))
+    enclosed = []
+    if history is not None:
+        new_keys = _note_upload(history, seller.peer, list(manifest_chunks), list_keys)
+        enclosed = [manifest_chunks[key] for key in new_keys if key in manifest_chunks]
+        if file_keys := [key for key in new_keys if key not in manifest_chunks]:
+            enclosed += open_source(entries).read(file_keys)
+    lacking = seller.ask(Offer(recipe, enclosed), Lacking)
+    if not lacking.of_files:  # the seller first needs chunks of the manifest itself
+        _send(
+            seller,
+            list(compress(manifest_chunks, lacking.flags)),
+            lambda keys: [manifest_chunks[key] for key in keys],
+            None,
+        )
+        lacking = seller.ask(Offer(recipe), Lacking)
+    if not lacking.of_files:
+        raise seller.make_problem("it has not kept the list of files")
+    if any(lacking.flags):
+        read = open_source(entries).read
+        _send(seller, list(compress(list_keys(), lacking.flags)), read, display)
+    return recipe
+
+
+def _note_upload(
+    history: History, peer: str, manifest_keys: list[bytes], list_keys: Callable[[], list[bytes]]
+) -> list[bytes]:
+    """Remember an upload's keys, and return the new ones that should go with its offer."""
+    earlier = history.get(SENT_TOPIC, peer.encode()) or b""
+    if earlier.startswith(b"".join(manifest_keys)):
+        return []
+    file_keys = list_keys()
+    history.put(SENT_TOPIC, {peer.encode(): b"".join(manifest_keys + file_keys)})
+    known = set(manifest.split_keys(earlier))
+    return choose_enclosed(
+        [key for key in manifest_keys if key not in known],
+        [key for key in file_keys if key not in known],
+    )
+
+
+class _KnownChunks(dict[bytes, bytes]):
+    def read(self, keys: Sequence[bytes]) -> list[bytes]:
+        return [self[key] for key in keys]
+
+
+def upload_manifests(
+    seller: Seller, manifests: Iterable[Collection[Entry]]
+) -> tuple[bytes, list[bytes]]:
+    """Send many manifests without their files, in a few round trips. Raises Problem.
+
+    They travel as the files of one further manifest. Returns its recipe, and theirs.
+    """
+    chunks = _KnownChunks()
+    recipes = []
+    for entries in manifests:
+        recipe, own_chunks = cut_bytes(manifest.encode_manifest(entries))
+        recipes.append(recipe)
+        chunks.update(own_chunks)
+    files = [Entry(b"%d" % index, Kind.FILE, x) for index, x in enumerate(recipes) if x]
+    return upload(seller, files, lambda _: chunks, None), recipes
+
+
+def _send(
+    seller: Seller,
+    keys: list[bytes],
+    read: Callable[[Sequence[bytes]], list[bytes]],
+    display: Display | None,
+) -> None:
+    batches = list(batch_keys(keys))
+    meter = Meter(display, "sending", count_bytes(b"".join(keys)))
+    responses = seller.ask_all(_compress(map(read, batches)), Done)
+    for batch, _ in zip(batches, responses, strict=True):
+        meter.add(count_bytes(b"".join(batch)))
+
+
+def _compress(batches: Iterator[list[bytes]]) -> Iterator[bytes]:
+    """Encode each batch as a request, compressing harder while the network is the bottleneck."""
+    level_index = 2
+    working_s = waiting_s = 0.0
+    for number, chunks in enumerate(batches, 1):
+        began_s = time.monotonic()
+        request = messages.encode(Chunks(chunks), _COMPRESSION_LEVELS[level_index])
+        ready_s = time.monotonic()
+        yield request
+        working_s += ready_s - began_s
+        waiting_s += time.monotonic() - ready_s
+        if number % _BATCHES_PER_ADJUSTMENT == 0:
+            if waiting_s > 2 * working_s:
+                level_index = min(level_index + 1, len(_COMPRESSION_LEVELS) - 1)
+            elif waiting_s < working_s / 2:
+                level_index = max(level_index - 1, 0)
+            working_s = waiting_s = 0.0
+
+
+def download(
+    seller: Seller, display: Display | None, keys: list[bytes], enclosed: Mapping[bytes, bytes] = {}
+) -> Iterator[bytes]:
+    """Yield the verified chunks of these keys. Those `enclosed` are here. Raises Problem."""
+    if all(key in enclosed for key in keys):
+        yield from (enclosed[key] for key in keys)
+        return
+    batches = list(batch_keys(keys))
+    meter = Meter(display, "fetching", count_bytes(b"".join(keys)))
+    requests = (messages.encode(Get(b"".join(batch))) for batch in batches)
+    for batch, response in zip(batches, seller.ask_all(requests, Chunks), strict=True):
+        if list(map(make_key, response.chunks)) != batch:
+            raise seller.make_problem("it has sent other content than it had named")
+        meter.add(sum(map(len, response.chunks)))
+        yield from response.chunks
+
+
+def download_manifest(
+    seller: Seller, recipe: bytes, enclosed: Mapping[bytes, bytes] = {}
+) -> list[Entry]:
+    """Download the list of a command's changed files. Raises Problem."""
+    try:
+        manifest.check_size(recipe)
+        return manifest.decode_manifest(
+            b"".join(download(seller, None, manifest.split_keys(recipe), enclosed))
+        )
+    except InvalidBytes as error:
+        raise seller.make_problem(f"its list of changes is invalid: {error}") from None

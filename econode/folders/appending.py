@@ -1,0 +1,31 @@
+"""Recognises that a run has appended to a log or a table, and joins two runs' additions."""
+
+import os
+import shutil
+
+from econode.formats.commands.manifest import Entry, Kind, count_bytes, make_key, split_keys
+
+LINE_FORMATS = (b".log", b".out", b".err", b".txt", b".csv", b".tsv", b".jsonl", b".ndjson")
+
+
+def extends(location: bytes, start: Entry) -> bool:
+    """Whether a file of lines consists of the version `start` and more. Raises OSError."""
+    if start.kind is not Kind.FILE or not start.path.endswith(LINE_FORMATS):
+        return False
+    chunk = b"\n"
+    with open(location, "rb") as file:
+        for key in split_keys(start.recipe):
+            chunk = file.read(count_bytes(key))
+            if make_key(chunk) != key:
+                return False
+        return chunk.endswith(b"\n") and bool(file.read(1))
+
+
+def join_additions(local: bytes, staged: bytes, start: Entry) -> None:
+    """Rewrite the file `staged` as the file `local`, followed by its own addition to `start`."""
+    with open(staged, "rb") as addition:
+        os.unlink(staged)
+        shutil.copyfile(local, staged)
+        addition.seek(count_bytes(start.recipe))
+        with open(staged, "ab") as joined:
+            shutil.copyfileobj(addition, joined)

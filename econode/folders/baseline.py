@@ -1,0 +1,112 @@
+"""The buyer's own record of what a run started from. The seller cannot be trusted to supply it."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
+
+import msgspec
+
+from econode.folders.history import History
+from econode.folders.scanning import Scan
+from econode.folders.scope import ExtraKind, Scope, is_within
+from econode.formats.commands.manifest import (
+    Entry,
+    Kind,
+    decode_manifest,
+    encode_manifest,
+    list_parents,
+)
+
+UNFETCHED_TOPIC = "job unfetched"
+"""Lists the jobs whose results this folder still lacks."""
+
+
+class Terms(msgspec.Struct, frozen=True):
+    """The circumstances of one job. Paths are relative to the project's root.
+
+    The defaults describe a job that release 0.4.0 has started.
+    """
+
+    working_folder: bytes = b""
+    outputs: list[bytes] = []
+    """Folders, each with a final slash; the empty path is the root."""
+    may_replace_data: bool = False
+    sent_ns: int = 0
+    links: dict[bytes, bytes] = {}
+    withheld: set[bytes] = set()
+
+    def is_withheld(self, path: bytes) -> bool:
+        return not self.withheld.isdisjoint((path, *list_parents(path)))
+
+
+def make_terms(scope: Scope, scan: Scan, may_replace_data: bool) -> Terms:
+    folders = [path for path in scope.list_paths(ExtraKind.OUTPUTS) if is_within(path, scope.root)]
+    return Terms(
+        scope.to_relative(scope.working_folder),
+        [scope.to_relative(folder + b"/") for folder in folders],
+        may_replace_data,
+        scan.began_ns,
+        scan.links,
+        set(scan.left),
+    )
+
+
+@dataclass(frozen=True)
+class Baseline:
+    """A run started from the files `sent`, with the seller's held results laid over them."""
+
+    terms: Terms
+    sent: Mapping[bytes, Entry]
+    overlay: Mapping[bytes, Entry]
+    held_sets: Mapping[bytes, list[bytes]] = field(default_factory=dict)
+    """The overlay's paths by the root of their set. Only `--each` needs it, so it is not stored."""
+    is_delivered: bool = False
+    """Whether the job's final changes have come before. Its entries are then forgotten."""
+
+    def get_start(self, path: bytes) -> Entry:
+        """What the run found at a path."""
+        return self.overlay.get(path) or self.sent.get(path) or Entry(path, Kind.DELETED)
+
+    def narrow(self, paths: Iterable[bytes]) -> "Baseline":
+        """The baseline of a run that got only these paths."""
+        seen = set(paths)
+        seen |= {path for path, entry in self.overlay.items() if entry.kind is Kind.DELETED}
+        sent = {path: self.sent[path] for path in seen if path in self.sent}
+        overlay = {path: self.overlay[path] for path in seen if path in self.overlay}
+        return replace(self, sent=sent, overlay=overlay)
+
+    def save(self, history: History, job: str) -> None:
+        values = {
+            b"base": encode_manifest(self.sent.values()),
+            b"overlay": msgspec.msgpack.encode(self.overlay),
+            b"terms": msgspec.msgpack.encode(self.terms),
+        }
+        history.put(f"job {job}", values)
+        history.put(f"job {job} outputs", dict.fromkeys(self.terms.outputs, b""))
+
+
+def load_terms(history: History, job: str) -> Terms:
+    if stored := history.get(f"job {job}", b"terms"):
+        return msgspec.msgpack.decode(stored, type=Terms)
+    return Terms(outputs=list(history.read(f"job {job} outputs")))
+
+
+def load_baseline(history: History, job: str) -> Baseline:
+    stored = history.read(f"job {job}")
+    terms = load_terms(history, job)
+    sent = {entry.path: entry for entry in decode_manifest(stored.get(b"base", b""))}
+    if b"terms" not in stored:
+        return Baseline(terms, sent, {}, is_delivered=not sent)
+    if not stored[b"overlay"]:
+        return Baseline(terms, {}, {}, is_delivered=True)
+    overlay = msgspec.msgpack.decode(stored[b"overlay"], type=dict[bytes, Entry])
+    return Baseline(terms, sent, overlay)
+
+
+def note_unfetched(history: History, job: str) -> None:
+    history.put(UNFETCHED_TOPIC, {job.encode(): b""})
+
+
+def note_delivered(history: History, job: str) -> None:
+    stored = history.read(f"job {job}")  # written again, so that a long job's terms do not expire
+    history.put(f"job {job}", stored | {b"base": b"", b"overlay": b""})
+    history.forget(UNFETCHED_TOPIC, [job.encode()])

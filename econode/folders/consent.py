@@ -1,0 +1,154 @@
+"""Works out how much of this machine a seller may get, and remembers the user's answers.
+
+Typed options count at once. A project's settings may be a stranger's text, so they need an answer
+where they reach beyond their own folder or widen a seller's rights. Answers are kept outside the
+project, for each seller's key.
+"""
+
+import os
+from collections.abc import Collection, Iterable
+from contextlib import closing
+from pathlib import Path
+
+from econode.folders.history import History
+from econode.folders.repository import find_repository
+from econode.folders.scope import Extra, ExtraKind, Scope, check_root, holds_home, is_within
+from econode.folders.settings import find_settings
+from econode.problem import Problem
+
+_YES = b"yes"
+_NO = b"no"
+
+
+class Consent:
+    """The consents for commands in one working folder. `typed` are the command line's paths.
+
+    Methods raise Problem.
+    """
+
+    def __init__(self, working_folder: bytes, typed: Iterable[tuple[ExtraKind, str]] = ()) -> None:
+        check_root(working_folder)
+        self.working_folder = working_folder
+        self.settings_file, self.settings = find_settings(Path(os.fsdecode(working_folder)))
+        self._granted = {
+            self._resolve(kind, text, working_folder, f"--{kind}") for kind, text in typed
+        }
+        self.proposed: set[Extra] = set()
+        """The extras that the repository or its settings suggest."""
+        self._add_settings()
+        self.widest_root = self.make_scope(self.proposed).root
+        self._check_paths()
+
+    def _resolve(self, kind: ExtraKind, text: str, base: bytes, where: str) -> Extra:
+        path = os.path.normpath(os.path.join(base, os.fsencode(os.path.expanduser(text))))
+        real = os.path.realpath(path)
+        if kind is ExtraKind.ROOT:
+            expected = "the current folder or one above it"
+            is_valid = is_within(self.working_folder, real)
+            path = real
+        elif kind is ExtraKind.INCLUDE:
+            expected = "an existing path that is no home directory"
+            is_valid = os.path.exists(path) and not holds_home(real)
+        else:
+            expected = "a folder"
+            is_valid = not os.path.isfile(path)
+            if is_within(real, base):
+                path = real
+        if not (text and is_valid):
+            raise Problem("invalid-request", f"expected {expected}, got {text!r}", where=where)
+        return Extra(kind, path)
+
+    def _add_settings(self) -> None:
+        settings = self.settings
+        base = bytes(self.settings_file.parent)
+        entries = [(ExtraKind.INCLUDE, text) for text in settings.include]
+        entries += [(ExtraKind.OUTPUTS, text) for text in settings.outputs]
+        has_typed_root = any(extra.kind is ExtraKind.ROOT for extra in self._granted)
+        if settings.root is not None and not has_typed_root:
+            entries.append((ExtraKind.ROOT, settings.root))
+        elif not has_typed_root:
+            top = find_repository(self.working_folder)
+            if top not in (b"", self.working_folder) and not holds_home(top):
+                self.proposed.add(Extra(ExtraKind.ROOT, top))
+        for kind, text in entries:
+            extra = self._resolve(kind, text, base, f"{self.settings_file}: {kind}")
+            real = os.path.realpath(extra.path)
+            if kind is not ExtraKind.OUTPUTS and is_within(real, base):
+                self._granted.add(extra)
+            elif extra not in self._granted:
+                # An answer must be about the real target, and not about a link's name.
+                is_link = kind is ExtraKind.INCLUDE and is_within(extra.path, base)
+                self.proposed.add(Extra(kind, real) if is_link else extra)
+
+    def _check_paths(self) -> None:
+        check_root(self.widest_root)
+        root = self.make_scope(()).root
+        for kind, path in self._granted:
+            shown = os.fsdecode(path)
+            if kind is ExtraKind.OUTPUTS and not is_within(path, self.widest_root):
+                detail = f"expected a folder within the project, got {shown!r}"
+                raise Problem("invalid-request", detail, where="--outputs")
+            if kind is ExtraKind.INCLUDE and path != root and is_within(root, path):
+                detail = f"expected a path beside the project or within it, got {shown!r}"
+                remedy = "--root sends a folder above the current one"
+                raise Problem("invalid-request", detail, where="--include", remedy=remedy)
+
+    def make_scope(self, agreed: Iterable[Extra]) -> Scope:
+        """The scope with these extras. Those that the settings no longer propose do not count."""
+        extras = self._granted | {
+            extra
+            for extra in agreed
+            if extra in self.proposed or extra.kind in (ExtraKind.HIDDEN, ExtraKind.LINK)
+        }
+        roots = (extra.path for extra in extras if extra.kind is ExtraKind.ROOT)
+        return Scope(next(roots, self.working_folder), self.working_folder, frozenset(extras))
+
+    def read_answers(self, sellers: Collection[str]) -> dict[Extra, bool]:
+        """The extras that were declined for one of these sellers, or agreed to for all."""
+        with closing(self._open_history()) as history:
+            stored = [history.read(f"answers {seller}") for seller in sellers]
+        answers = {}
+        for key in set[bytes]().union(*stored):
+            kind, _, path = key.partition(b" ")
+            words = {of_seller.get(key) for of_seller in stored}
+            if _NO in words or words == {_YES}:
+                answers[Extra(ExtraKind(kind.decode()), path)] = _NO not in words
+        return answers
+
+    def find_scope(self, sellers: Collection[str]) -> Scope:
+        """The scope that all these sellers may get without a further question."""
+        answers = self.read_answers(sellers)
+        return self.make_scope(extra for extra, is_agreed in answers.items() if is_agreed)
+
+    def record(self, sellers: Iterable[str], extras: Iterable[Extra], is_agreed: bool) -> None:
+        keys = [extra.kind.encode() + b" " + extra.path for extra in extras]
+        with closing(self._open_history()) as history:
+            for seller in sellers:
+                topic = f"answers {seller}"
+                unanswered = set(keys) - history.read(topic).keys()
+                history.put(topic, dict.fromkeys(unanswered, _YES if is_agreed else _NO))
+
+    def note_root(self, root: bytes) -> None:
+        """Remember that commands here, and commands within the widest root, have used a root."""
+        for folder in {self.working_folder, self.widest_root} - {root}:
+            with closing(History(os.fsdecode(folder))) as history:
+                history.put("roots", {root: b""})
+
+    def list_roots(self) -> list[str]:
+        """The folders that may have been the root of an earlier command of this project."""
+        roots = {self.working_folder, self.widest_root}
+        for folder in list(roots):
+            with closing(History(os.fsdecode(folder))) as history:
+                roots.update(history.read("roots"))
+        return sorted(map(os.fsdecode, roots))
+
+    def list_sellers(self) -> set[str]:
+        """The sellers that have had this project."""
+        sellers = set[str]()
+        for root in self.list_roots():
+            with closing(History(root)) as history:
+                sellers.update(map(bytes.decode, history.read("sellers")))
+        return sellers
+
+    def _open_history(self) -> History:
+        return History(os.fsdecode(self.widest_root))

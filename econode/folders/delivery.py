@@ -1,0 +1,400 @@
+"""Brings a run's changes into the buyer's project, as far as its seller may make them.
+
+Everything from the seller is hostile. Files are first downloaded whole. Then, under the folder's
+lock, all changes are judged together, and each is placed or held. The held results that the run
+started from are judged again with its own changes, since together they are its outcome.
+"""
+
+import os
+import stat
+import time
+from collections.abc import Collection, Iterable, Mapping, Sequence
+
+import msgspec
+from msgspec.structs import replace
+
+from econode.folders import appending, times
+from econode.folders.held import INERT_SUFFIX, Held, HeldResults
+from econode.folders.judging import Incoming, Judge, Run
+from econode.folders.local_tree import LocalTree, fingerprint, fold_case, is_folder, to_path
+from econode.folders.placing import Placer, Report, Step, name_placed_topic
+from econode.folders.project import LocalChunks, Project
+from econode.folders.staging import Download, stage
+from econode.formats.commands.manifest import Entry, Kind, list_parents
+from econode.project.file_kinds import Classifier, FileKind
+from econode.project.file_sets import remove_journal_suffix
+from econode.project.filtering import RESULTS_FOLDER, is_version_control
+from econode.project.policy import Hold, Origin
+from econode.project.writing import PARTIAL_PREFIX
+
+_RUNS_KEPT = 20
+_EDITED = "it changed here during the run, so the results do not reflect that"
+_JOINED = "several runs added lines to it, and all were kept"
+_ONE_KEPT = "several runs made it alike, and one copy is kept; to collect lines, create it first"
+_OUTSIDE = "it was written outside the project, and later runs will not find it"
+
+
+class Delivery:
+    """Delivers the files of one run, once. Methods raise Problem or OSError."""
+
+    def __init__(self, project: Project, run: Run) -> None:
+        self._project = project
+        self._history = project.history
+        self._run = run
+        self._baseline = run.baseline
+        self._tree = LocalTree(project, run.baseline.terms.links)
+        self._results = HeldResults(project)
+        self.report = Report()
+        self._placer = Placer(self._tree, run.job, self.report)
+        self._placed_topic = name_placed_topic(run.job, run.part)
+
+    def deliver(self, reported: Sequence[Entry], download: Download) -> None:
+        placed = self._history.read(self._placed_topic)
+        changes = self._admit(self._add_undone(reported, placed))
+        if not (changes or self._baseline.overlay):
+            return
+        changes = self._correct_times(changes)
+        # Skipping a download reveals local content, so use only versions that the seller knows.
+        known = {path for path in changes if path in self._baseline.sent or path in placed}
+        files = [entry for entry in changes.values() if entry.kind is Kind.FILE]
+        local = self._list_local_chunks(files, known)
+        with (
+            stage(self._project, self._run.name, files, local, download) as staged,
+            self._history.lock_folder(),
+        ):
+            try:
+                self._settle(changes, staged, placed)
+            finally:
+                self._history.put(self._placed_topic, self._placer.placed)
+
+    def keep_outside(self, files: Sequence[Entry], download: Download) -> None:
+        """Save what the run wrote outside the project. It is never put in place."""
+        classifier = Classifier(self._project.folder)
+        folder = f"{RESULTS_FOLDER}/{self._run.name}/outside/".encode()
+        files = [
+            entry
+            for entry in times.correct_times(files, ())
+            if entry.kind is Kind.FILE and not self._is_saved(folder + entry.path, entry)
+        ]
+        no_chunks = LocalChunks(b"", (), {})
+        with (
+            stage(self._project, self._run.name, files, no_chunks, download) as staged,
+            self._history.lock_folder(),
+        ):
+            for path, source in staged.items():
+                kind = classifier.classify(os.fsdecode(b"outside/" + path), to_path(source))
+                is_inert = self._is_risky(kind) or is_version_control(path)
+                saved = self._results.put_file(self._run.name, b"outside/" + path, source, is_inert)
+                self.report.remarks[saved] = _OUTSIDE
+
+    def _is_saved(self, location: bytes, entry: Entry) -> bool:
+        spellings = (location, location + INERT_SUFFIX)
+        return fingerprint(entry) in map(self._tree.read_fingerprint, spellings)
+
+    def close(self) -> None:
+        """Note that the run's last changes have been delivered."""
+        self._history.forget(self._placed_topic)
+
+    # --- before the download ----------------------------------------------------------------------
+
+    def _add_undone(self, reported: Sequence[Entry], placed: Iterable[bytes]) -> dict[bytes, Entry]:
+        """The changes, and the reversal of those that an earlier fetch brought and are gone."""
+        changes = {entry.path: entry for entry in reported}
+        if self._run.part:
+            return changes
+        with self._history.lock_folder():
+            own = [held for held in self._results.list_all() if held.run == self._run.name]
+        if self._baseline.is_delivered:
+            waiting = {held.entry.path for held in own if self._results.exists(held)}
+            return {path: entry for path, entry in changes.items() if path not in waiting}
+        for path in {*placed, *(held.entry.path for held in own)} - changes.keys():
+            changes[path] = self._baseline.get_start(path)
+        return changes
+
+    def _admit(self, changes: dict[bytes, Entry]) -> dict[bytes, Entry]:
+        """Drop and report the changes that no seller may make."""
+        refused = self.report.refused
+        if changes.pop(b".git/index", None):  # even `git status` rewrites it, so it is no loss
+            self.report.remarks[b".git/index"] = "changes to version control do not come back"
+        # The seller had a link's content in its place. Removing that must not empty the target.
+        removed_links = {
+            path
+            for path in self._tree.links.keys() & changes.keys()
+            if changes[path].kind is not self._get_link_kind(path)
+        }
+        for path, entry in changes.items():
+            if is_version_control(path):
+                refused[path] = "it belongs to version control"
+            elif _is_econodes(path):
+                refused[path] = "Econode keeps its own files there"
+            elif entry.kind is Kind.LINK and not self._stays_inside(entry):
+                refused[path] = "it is a link that leads out of the folder"
+            elif path in removed_links:
+                refused[path] = "the run removed your link; remove it yourself if that is right"
+        return {
+            path: entry
+            for path, entry in changes.items()
+            if path not in refused and removed_links.isdisjoint(list_parents(path))
+        }
+
+    def _get_link_kind(self, path: bytes) -> Kind:
+        return Kind.FOLDER if is_folder(self._tree.locate(path)) else Kind.FILE
+
+    def _stays_inside(self, link: Entry) -> bool:
+        target = link.content.removeprefix(self._project.prefix)
+        # Behind a link, ".." climbs from that link's target.
+        parents = list_parents(link.path) if target == link.content else []
+        depth = next((n for n, x in enumerate(parents) if x in self._tree.links), len(parents))
+        parts = target.split(b"/")
+        # A ".." after a name would climb from wherever that name, as a link, leads.
+        levels_up = next((index for index, part in enumerate(parts) if part != b".."), len(parts))
+        is_plain = not target.startswith(b"/") and b".." not in parts[levels_up:]
+        return is_plain and levels_up <= depth and not is_version_control(target)
+
+    def _correct_times(self, changes: dict[bytes, Entry]) -> dict[bytes, Entry]:
+        edits = {}
+        if not self._baseline.is_delivered and any(x.kind is Kind.FILE for x in changes.values()):
+            # A job of release 0.4.0 has no list of what stayed, and a part lacks other inputs.
+            seeks_new = bool(self._baseline.terms.sent_ns) and not self._run.part
+            edits = times.find_edits(self._tree, self._baseline, self._is_own_work, seeks_new)
+        self.report.remarks |= dict.fromkeys(edits.keys() - changes.keys(), _EDITED)
+        corrected = times.correct_times(changes.values(), edits.values())
+        return {entry.path: entry for entry in corrected}
+
+    def _is_own_work(self, path: bytes) -> bool:
+        """Whether this machine's version of a path came from this job, or was its start."""
+        if former := self._placer.read_former(path):
+            return former.written == self._tree.read_fingerprint(path)
+        start = self._baseline.overlay.get(path)
+        if self._run.part:  # another part may have rewritten it with the same content
+            start = self._baseline.get_start(path)
+        return start is not None and fingerprint(start) == self._tree.read_fingerprint(path)
+
+    def _list_local_chunks(self, files: list[Entry], known: set[bytes]) -> LocalChunks:
+        versions = []
+        locations = {}
+        for path in (entry.path for entry in files):
+            if path in self._baseline.overlay and (held := self._find_started_from(path)):
+                versions.append(held.entry)
+                locations[path] = self._results.locate(held)
+            elif path in known and (version := self._tree.read(path)):
+                versions.append(version)
+                locations[path] = self._tree.locate(path)
+        return LocalChunks(self._project.prefix, versions, locations)
+
+    def _find_started_from(self, path: bytes) -> Held | None:
+        for held in self._results.list_at(path):
+            if self._is_start(held) and self._results.is_intact(held):
+                return held
+        return None
+
+    def _is_start(self, held: Held) -> bool:
+        is_own = held.counts and held.seller == self._run.seller
+        return is_own and held.entry == self._baseline.overlay.get(held.entry.path)
+
+    # --- under the lock ---------------------------------------------------------------------------
+
+    def _settle(
+        self, changes: dict[bytes, Entry], staged: dict[bytes, bytes], placed: dict[bytes, bytes]
+    ) -> None:
+        carried = self._list_carried(changes)
+        outcome = {path: held.entry for path, held in carried.items()} | changes
+        sources = {path: self._results.locate(held) for path, held in carried.items()} | staged
+        judge = Judge(self._tree, self._run, outcome, placed)
+        incoming = {}
+        for path, entry in sorted(outcome.items()):
+            change = Incoming(entry, sources.get(path, b""), self._tree.read(path))
+            if path in judge.respelled and not self._tree.has_spelling(path):
+                change.local = Entry(path, Kind.DELETED)
+            if path in staged:
+                self._handle_appends(change, judge, placed)
+                self._note_permissions(entry)
+            if change.hold or self._differs(change) or self._is_right_guess(change, judge):
+                incoming[path] = change
+            elif path in staged:
+                self._copy_time(change, judge)
+        older = [held for path in changes for held in self._results.list_at(path)]
+        for held in filter(self._is_rival, older):
+            rival = incoming.get(held.entry.path)
+            if rival and fingerprint(rival.entry) != fingerprint(held.entry):
+                rival.hold = Hold.CHANGED
+        judge.decide(incoming)
+        self._retire(older, incoming)
+        self._hold([change for change in incoming.values() if change.hold], carried, placed)
+        self._place([change for change in incoming.values() if not change.hold])
+        still_held = {held.entry.path for held in self.report.held}
+        self._discard([held for path, held in carried.items() if path not in still_held])
+
+    def _list_carried(self, changes: Mapping[bytes, Entry]) -> dict[bytes, Held]:
+        """The held results that the run started from and has left as they were."""
+        unchanged = self._baseline.overlay.keys() - changes.keys()
+        if not self._run.part:
+            carried = filter(None, map(self._find_started_from, unchanged))
+            return {held.entry.path: held for held in carried}
+        # Each of many parts takes over only the sets that it has changed.
+        touched = {
+            x for path in changes for x in (remove_journal_suffix(path), *list_parents(path))
+        }
+        roots = self._baseline.held_sets
+        paths = unchanged.intersection(path for root in touched for path in roots.get(root, ()))
+        return {held.entry.path: held for held in filter(None, map(self._find_started_from, paths))}
+
+    def _differs(self, change: Incoming) -> bool:
+        entry = change.entry
+        if change.local is None or change.local_fingerprint != fingerprint(entry):
+            return True
+        sent = self._baseline.sent.get(entry.path, change.local)
+        has_other_mode = (entry.mode ^ change.local.mode) & stat.S_IXUSR
+        was_changed_by_run = (entry.mode ^ sent.mode) & stat.S_IXUSR
+        return bool(has_other_mode and (was_changed_by_run or self._is_own_work(entry.path)))
+
+    def _note_permissions(self, entry: Entry) -> None:
+        sent = self._baseline.sent.get(entry.path)
+        if sent and sent.kind is Kind.FILE and (sent.mode ^ entry.mode) & stat.S_IWUSR:
+            self.report.remarks[entry.path] = "the run's chmod was not applied"
+
+    def _is_right_guess(self, change: Incoming, judge: Judge) -> bool:
+        """Whether a file equals a withheld one, and its absence from the next run would say so."""
+        if change.entry.kind is not Kind.FILE:
+            return False
+        if not self._baseline.terms.is_withheld(change.entry.path):
+            return False
+        judge.apply_policy(change)
+        return change.is_held_if_new
+
+    def _handle_appends(self, change: Incoming, judge: Judge, placed: dict[bytes, bytes]) -> None:
+        """Deal with a file that has grown both here and in the run, even by equal lines."""
+        path = change.entry.path
+        if change.local is None or change.local.kind is not Kind.FILE:
+            return
+        if change.local_fingerprint in judge.list_expected(path):
+            return
+        start = self._baseline.get_start(path)
+        location = self._tree.locate(path)
+        is_equal = change.local_fingerprint == fingerprint(change.entry)
+        is_new_log = start.kind is Kind.DELETED and path.endswith(appending.LINE_FORMATS)
+        if self._run.part and is_equal and is_new_log and self._is_own_work(path):
+            self.report.remarks[path] = _ONE_KEPT
+        if not (appending.extends(change.source, start) and appending.extends(location, start)):
+            return
+        if self._run.part:
+            appending.join_additions(location, change.source, start)
+            joined = self._project.read_entry(path, change.source)
+            change.entry = replace(joined, mode=change.entry.mode)
+            placed[path] = change.local_fingerprint
+            change.is_append = True
+            self.report.remarks[path] = _JOINED
+        elif not self._is_own_work(path):
+            change.hold = Hold.CHANGED
+
+    def _copy_time(self, change: Incoming, judge: Judge) -> None:
+        """Date a file that the run has rewritten with the same content. `make` goes by that."""
+        assert change.local is not None
+        modified_ns = change.entry.modified_ns
+        if modified_ns <= change.local.modified_ns or self._baseline.is_delivered:
+            return
+        is_sent = change.entry.path in self._baseline.sent
+        hold = judge.apply_policy(change)
+        if hold is None or (is_sent and not self._tree.is_linked(change.entry.path)):
+            os.utime(self._tree.locate(change.entry.path), ns=(modified_ns, modified_ns))
+
+    def _is_rival(self, held: Held) -> bool:
+        """Whether another run has made this held result while this one ran."""
+        is_recent = held.held_ns > self._baseline.terms.sent_ns
+        return held.counts and is_recent and held.run != self._run.name
+
+    def _retire(self, older: list[Held], incoming: dict[bytes, Incoming]) -> None:
+        """Withdraw the held results that the run's changes supersede."""
+        superseded = []
+        outdated = []
+        for held in older:
+            if held.run == self._run.name or self._is_start(held):
+                superseded.append(held)
+            elif held.counts and held.seller == self._run.seller:
+                change = incoming.get(held.entry.path)
+                if change and change.hold is not Hold.CHANGED and not self._baseline.is_delivered:
+                    outdated.append(held)
+        if units := {held.unit for held in outdated if held.set_root}:
+            outdated += [held for held in self._results.list_all() if held.unit in units]
+        self._results.save(replace(held, counts=False) for held in outdated)
+        self._discard(superseded)
+
+    def _discard(self, records: Collection[Held]) -> None:
+        """Move held results to the backups, from where an undo restores those of earlier jobs."""
+        restorable = {}
+        files = []
+        for held in filter(self._results.is_intact, records):
+            backup = b""
+            if held.entry.kind is Kind.FILE:
+                files.append(to_path(self._results.locate(held)))
+                backup = bytes(self._project.backups.back_up(files[-1]))
+            if held.run != self._run.name:
+                restorable[held.key] = msgspec.msgpack.encode((held, backup))
+        self._history.put(f"job {self._run.job} superseded", restorable)
+        for file in files:
+            file.unlink()
+        self._results.drop(records)
+
+    def _hold(
+        self, changes: list[Incoming], carried: dict[bytes, Held], placed: dict[bytes, bytes]
+    ) -> None:
+        conflicts = {x.set_root or x.entry.path for x in changes if self._is_conflict(x, placed)}
+        try:
+            for change in changes:
+                path = change.entry.path
+                held = carried.get(path) or self._take(change)
+                assert change.hold is not None
+                held.is_named &= held.reason is change.hold
+                held.reason = change.hold
+                held.is_own_source = change.is_own_source
+                earlier = [run for run in held.runs if run != self._run.name]
+                held.runs = [*earlier[-_RUNS_KEPT:], self._run.name]
+                held.local = self._tree.read_fingerprint(path)
+                held.sent = (
+                    b"" if self._baseline.terms.is_withheld(path) else change.local_fingerprint
+                )
+                held.set_root = change.set_root
+                held.store = change.store
+                held.store_rest = change.store_rest
+                is_conflict = (change.set_root or path) in conflicts
+                held.counts = not (is_conflict or self._baseline.is_delivered)
+                self.report.held.append(held)
+        finally:
+            self._results.save(self.report.held)
+
+    def _is_conflict(self, change: Incoming, placed: dict[bytes, bytes]) -> bool:
+        """Whether a held change must not count in the next run, because of a version here."""
+        if change.hold is Hold.WITHHELD and change.set_root not in self._baseline.terms.withheld:
+            return not change.is_held_if_new  # its return would tell the seller what exists here
+        if change.hold is not Hold.OPEN:
+            return change.hold is Hold.CHANGED
+        path = change.entry.path
+        sent = placed.get(path, fingerprint(self._baseline.sent.get(path)))
+        return change.local_fingerprint != sent
+
+    def _take(self, change: Incoming) -> Held:
+        assert change.hold is not None
+        run = self._run
+        held = Held(entry=change.entry, reason=change.hold, run=run.name, seller=run.seller)
+        held.held_ns = time.time_ns()
+        self._results.take(held, change.source, self._is_risky(change.kind))
+        return held
+
+    def _is_risky(self, kind: FileKind) -> bool:
+        return kind >= FileKind.OPAQUE and not self._run.is_trusted
+
+    def _place(self, changes: list[Incoming]) -> None:
+        self._placer.place(
+            [Step(x.entry, x.source, x.may_execute, x.is_own_source, x.is_append) for x in changes]
+        )
+        users = (Origin.USER, Origin.RUN_THEN_USER)
+        self.report.replaced |= {change.entry.path for change in changes if change.origin in users}
+        for held in self.report.held:  # only now do the run's new folders exist
+            parents = list_parents(held.entry.path)
+            held.anchor = next((x for x in parents if is_folder(self._tree.locate(x))), b"")
+        self._results.save(self.report.held)
+
+
+def _is_econodes(path: bytes) -> bool:
+    top = os.fsdecode(fold_case(path.partition(b"/")[0]))
+    return top == RESULTS_FOLDER or top.startswith(PARTIAL_PREFIX)

@@ -1,0 +1,199 @@
+"""Reads a project's files as manifest entries and chunks. An index spares unchanged files."""
+
+import os
+import stat
+import time
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
+from functools import cached_property
+
+import msgspec
+
+from econode.folders import chunking
+from econode.folders.chunking import READ_FLAGS, Stamp, make_stamp
+from econode.folders.history import History
+from econode.formats.commands import manifest
+from econode.formats.commands.manifest import Entry, Kind
+from econode.problem import Problem
+from econode.project.environment_secrets import Secrets, contains_credentials
+from econode.project.filtering import judge_name
+from econode.project.ignoring import IGNORE_FILE
+from econode.project.writing import ReplacedFiles
+from econode.version import get_version
+
+_SECRET_SEARCH_BYTES = 1 << 20
+_SETTLED_NS = 50_000_000
+"""A file that has changed within this time could change again and keep its stamp."""
+_SECOND_NS = 1_000_000_000
+
+_INDEX_FORMAT = 2
+
+
+class _Indexed(msgspec.Struct, array_like=True, gc=False):
+    """What is known of a file while its stamp stays the same."""
+
+    stamp: Stamp
+    recipe: bytes
+    has_plain_name: bool
+    has_secret: bool
+    secrets_digest: bytes
+    """Identifies the variables' secrets that were sought."""
+
+
+class FileChanged(Problem):
+    def __init__(self, path: bytes) -> None:
+        self.path = path
+        detail = f"{os.fsdecode(path)} keeps changing while it is sent"
+        super().__init__(
+            "file-changed", detail, remedy=f"let it settle, or name it in {IGNORE_FILE}"
+        )
+
+
+class Project:
+    """A project's root folder. The values of the variables in `sent_names` are no secrets.
+
+    A `path` is a name in a manifest, and a `location` is an absolute path on this machine.
+    """
+
+    def __init__(self, folder: str, sent_names: Collection[str] = ()) -> None:
+        self.folder = folder
+        self.prefix = os.path.join(os.fsencode(folder), b"")
+        self.history = History(folder)
+        self._secrets = Secrets(os.environ, sent_names)
+        self._index: dict[bytes, _Indexed] = {}
+        self._is_index_changed = False
+        self._secrets_digest = self._secrets.compute_digest()
+        self._version = f"{get_version()} {_INDEX_FORMAT}".encode()
+        with suppress(msgspec.DecodeError):  # all files are then read again
+            stored = self.history.get("index", self._version) or b""
+            self._index = msgspec.msgpack.decode(stored, type=dict[bytes, _Indexed])
+        self.has_index = bool(self._index)
+
+    @cached_property
+    def backups(self) -> ReplacedFiles:
+        return ReplacedFiles()
+
+    def close(self) -> None:
+        self.history.close()
+
+    def save_index(self, *present: Iterable[bytes]) -> None:
+        if self._is_index_changed:
+            self._is_index_changed = False
+            self.has_index = True
+            index = self._index
+            kept = {path: index[path] for paths in present for path in paths if path in index}
+            self.history.forget("index")
+            self.history.put("index", {self._version: msgspec.msgpack.encode(kept)})
+
+    def find_plain(self, path: bytes, status: os.stat_result) -> Entry | None:
+        """A file's entry, if the index knows that neither its name nor its content is private."""
+        indexed = self._index.get(path)
+        if indexed is None or indexed.has_secret or not indexed.has_plain_name:
+            return None
+        if indexed.stamp != make_stamp(status) or indexed.secrets_digest != self._secrets_digest:
+            return None
+        return _make_entry(path, indexed.recipe, status)
+
+    def read_entry(self, path: bytes, location: bytes) -> Entry:
+        """What is at a location now. Raises OSError."""
+        try:
+            status = os.lstat(location)
+        except (FileNotFoundError, NotADirectoryError):
+            return Entry(path, Kind.DELETED)
+        if stat.S_ISDIR(status.st_mode):
+            return Entry(path, Kind.FOLDER)
+        if stat.S_ISLNK(status.st_mode):
+            return Entry(path, Kind.LINK, os.readlink(location))
+        if not stat.S_ISREG(status.st_mode):
+            raise OSError(0, "it is no regular file")
+        entry, _ = self.read_file(path, location, status, lambda _: None)
+        return entry
+
+    def read_file(
+        self, path: bytes, location: bytes, status: os.stat_result, on_read: Callable[[int], None]
+    ) -> tuple[Entry, bool]:
+        """A regular file's entry, and whether its content may hold a secret. Raises OSError."""
+        indexed = self._index.get(path)
+        if indexed is None or indexed.stamp != make_stamp(status):
+            indexed = self._index_file(path, location, status, on_read)
+        if indexed.secrets_digest != self._secrets_digest:
+            with open(location, "rb") as file:
+                head = file.read(_SECRET_SEARCH_BYTES)
+            indexed.has_secret = contains_credentials(head, self._secrets)
+            indexed.secrets_digest = self._secrets_digest
+            self._is_index_changed = True
+        return _make_entry(path, indexed.recipe, status), indexed.has_secret
+
+    def _index_file(
+        self, path: bytes, location: bytes, status: os.stat_result, on_read: Callable[[int], None]
+    ) -> _Indexed:
+        has_subsecond_times = status.st_ctime_ns % _SECOND_NS != 0
+        settled_ns = status.st_ctime_ns + (_SETTLED_NS if has_subsecond_times else 2 * _SECOND_NS)
+        is_settled = time.time_ns() > settled_ns
+        recipe = bytearray()
+        head = b""
+        descriptor = os.open(location, READ_FLAGS)
+        try:
+            for chunk in chunking.cut_file(descriptor, status.st_size):
+                recipe += manifest.make_key(chunk)
+                on_read(len(chunk))
+                if len(head) < _SECRET_SEARCH_BYTES:
+                    head += chunk
+        finally:
+            os.close(descriptor)
+        has_plain_name = judge_name(path.rpartition(b"/")[2]) is None
+        has_secret = contains_credentials(head, self._secrets)
+        indexed = _Indexed(
+            make_stamp(status), bytes(recipe), has_plain_name, has_secret, self._secrets_digest
+        )
+        # SQLite writes its shared memory through a mapping, which may leave the stamp as it was.
+        if is_settled and not path.endswith(b"-shm"):
+            self._index[path] = indexed
+            self._is_index_changed = True
+        return indexed
+
+
+def _make_entry(path: bytes, recipe: bytes, status: os.stat_result) -> Entry:
+    return Entry(path, Kind.FILE, recipe, status.st_mode & 0o777, max(0, status.st_mtime_ns))
+
+
+class LocalChunks:
+    """Reads chunks from files below `prefix`, or at the `locations` of those that lie elsewhere.
+
+    The `generated` chunks are in no file.
+    """
+
+    def __init__(
+        self,
+        prefix: bytes,
+        entries: Iterable[Entry],
+        locations: Mapping[bytes, bytes],
+        generated: Iterable[bytes] = (),
+    ) -> None:
+        self._prefix = prefix
+        self._locations = locations
+        self._generated = {manifest.make_key(chunk): chunk for chunk in generated}
+        self.offsets: dict[bytes, tuple[bytes, int]] = {}
+        for entry in entries:
+            if len(entry.recipe) == manifest.KEY_BYTES:  # most files are one chunk
+                self.offsets[entry.content] = entry.path, 0
+                continue
+            offset = 0
+            for key in manifest.split_keys(entry.recipe):
+                self.offsets[key] = entry.path, offset
+                offset += manifest.count_bytes(key)
+
+    def read(self, keys: Sequence[bytes]) -> list[bytes]:
+        """Read and verify the chunks with these keys. Raises FileChanged."""
+        return [self._generated.get(key) or self._read(key, *self.offsets[key]) for key in keys]
+
+    def _read(self, key: bytes, path: bytes, offset: int) -> bytes:
+        with suppress(OSError):
+            descriptor = os.open(self._locations.get(path) or self._prefix + path, READ_FLAGS)
+            try:
+                chunk = os.pread(descriptor, manifest.count_bytes(key), offset)
+            finally:
+                os.close(descriptor)
+            if manifest.make_key(chunk) == key:
+                return chunk
+        raise FileChanged(path)

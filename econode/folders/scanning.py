@@ -1,0 +1,407 @@
+"""Lists the files that go to a seller, and says why each of the others stays."""
+
+import os
+import stat
+import time
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from econode.errors import Error
+from econode.folders.project import Project
+from econode.folders.repository import TrackedPaths
+from econode.folders.scope import Extra, ExtraKind, Scope, check_root, holds_home, is_within
+from econode.formats.commands import manifest
+from econode.formats.commands.manifest import Entry, Kind, list_parents
+from econode.problem import Problem
+from econode.project.file_kinds import has_source_suffix
+from econode.project.filtering import RESULTS_FOLDER, Omission, is_environment, judge_name
+from econode.project.ignoring import IGNORE_FILE, IgnoreRules, Verdict, load_ignore_rules
+
+_NEVER_LINKED = (Omission.SECRET, Omission.VERSION_CONTROL)
+
+
+@dataclass
+class Scan:
+    """Paths are relative to the project's root; those of included files outside it are absolute."""
+
+    began_ns: int = field(default_factory=time.time_ns)
+    entries: dict[bytes, Entry] = field(default_factory=dict)
+    included: dict[bytes, Entry] = field(default_factory=dict)
+    left: dict[bytes, Omission] = field(default_factory=dict)
+    wanted: dict[bytes, Extra] = field(default_factory=dict)
+    """The consent that would send a path which is left."""
+    links: dict[bytes, bytes] = field(default_factory=dict)
+    """The real targets of the links that were followed. The seller gets their content instead."""
+    results_folders: list[bytes] = field(default_factory=list)
+
+    def list_included(self) -> list[Entry]:
+        """The included entries for a manifest, whose paths are relative to `/`."""
+        return [replace(entry, path=path[1:]) for path, entry in self.included.items()]
+
+
+@dataclass
+class Survey:
+    """The files and bytes that each further consent would add. None stands for the rest."""
+
+    files: Counter[Extra | None] = field(default_factory=Counter)
+    sizes: Counter[Extra | None] = field(default_factory=Counter)
+    wanted: dict[bytes, Extra] = field(default_factory=dict)
+
+
+class _Folder(NamedTuple):
+    """A folder that is being listed, and what its entries inherit."""
+
+    prefix: bytes
+    ignore_rules: IgnoreRules
+    trees: tuple[bytes, ...]
+    """The real paths of the root and of each link's target on the way here."""
+    shows_hidden: bool = False
+    restriction: Omission | None = None
+    """Why the folder would stay if it had no tracked or delivered entries. Only those go."""
+    extra: Extra | None = None
+    """The consent that the folder's entries lack."""
+
+
+def scan_project(
+    project: Project, scope: Scope, on_read: Callable[[int], None] = lambda _: None
+) -> Scan:
+    """List and hash the files to send. `on_read` gets each chunk's size. Raises Problem."""
+    scan = _Scanner(project, scope, on_read).run()
+    project.save_index(scan.entries, scan.included, scan.left)
+    return scan
+
+
+def survey_project(project: Project, scope: Scope, open_extras: set[Extra]) -> Survey:
+    """Measure what would go if the user agreed to everything. Reads no file. Raises Problem.
+
+    `open_extras` are the parts of `scope` to which the user has yet to agree.
+    """
+    surveyor = _Surveyor(project, scope, open_extras)
+    surveyor.run()
+    return surveyor.survey
+
+
+class _Scanner:
+    """One pass over a scope."""
+
+    def __init__(self, project: Project, scope: Scope, on_read: Callable[[int], None]) -> None:
+        self._project = project
+        self._scope = scope
+        self._on_read = on_read
+        self._scan = Scan()
+        self._tracked = TrackedPaths()
+        self._includes = scope.list_paths(ExtraKind.INCLUDE)
+        self._own_outputs = {(status.st_dev, status.st_ino) for status in map(os.fstat, (1, 2))}
+        self._waiting: list[_Folder] = []
+        self._entries = self._scan.entries
+        self._prefix = project.prefix
+
+    def run(self) -> Scan:
+        scope = self._scope
+        check_root(scope.root)
+        try:
+            self._waiting.append(_Folder(b"", load_ignore_rules(scope.root), (scope.root,)))
+            self._visit_waiting()
+            working_folder = scope.to_relative(scope.working_folder)
+            self._add_folders([working_folder, *list_parents(working_folder)])
+            self._entries = self._scan.included
+            self._prefix = b""
+            for path in scope.list_outside_includes():
+                self._visit_include(path)
+        except Error as error:
+            raise Problem(error.type, error.detail, remedy=error.remedy) from None
+        except OSError as error:
+            detail = f"{os.fsdecode(error.filename or 'a file')} cannot be read: {error.strerror}"
+            raise Problem("unreadable", detail, remedy=f"name it in {IGNORE_FILE}") from None
+        return self._scan
+
+    def _add_folders(self, paths: list[bytes]) -> None:
+        self._entries.update((path, Entry(path, Kind.FOLDER)) for path in paths if path)
+
+    def _visit_include(self, path: bytes) -> None:
+        parent, name = os.path.split(path)
+        trees = () if os.path.islink(path) else (os.path.realpath(path),)
+        self._add_folders(list_parents(path))
+        self._visit(_Folder(os.path.join(parent, b""), load_ignore_rules(parent), trees), name)
+        self._visit_waiting()
+
+    def _visit_waiting(self) -> None:
+        while self._waiting:
+            folder = self._waiting.pop()
+            for name in self._add_plain_files(folder, self._list_names(folder)):
+                try:
+                    self._visit(folder, name)
+                except FileNotFoundError:  # it was deleted meanwhile
+                    continue
+
+    def _list_names(self, folder: _Folder) -> list[bytes]:
+        try:
+            names = os.listdir(self._prefix + folder.prefix)
+        except FileNotFoundError:
+            return []
+        if len(self._entries) + len(names) > manifest.ENTRIES_MAX:
+            detail = f"the folder has more than {manifest.ENTRIES_MAX:,} files"
+            raise Problem("too-large", detail, remedy=f"name some in {IGNORE_FILE}")
+        return names
+
+    def _add_plain_files(self, folder: _Folder, names: list[bytes]) -> list[bytes]:
+        """Add the unchanged ordinary files by a short way, and return the other names."""
+        rules = folder.ignore_rules
+        if not (names and self._project.has_index) or folder.restriction or rules.is_folder_ignored:
+            return names
+        others = []
+        descriptor = os.open(self._prefix + folder.prefix, os.O_RDONLY)
+        try:
+            for name in names:
+                path = folder.prefix + name
+                status = os.lstat(name, dir_fd=descriptor)
+                entry = self._project.find_plain(path, status)
+                if rules.patterns and rules.judge(self._prefix + path, False) is Verdict.IGNORED:
+                    entry = None
+                if entry is None or (status.st_dev, status.st_ino) in self._own_outputs:
+                    others.append(name)
+                else:
+                    self._entries[path] = entry
+        except OSError:  # the long way names the file, or skips it if it is gone
+            return names
+        finally:
+            os.close(descriptor)
+        return others
+
+    def _visit(self, folder: _Folder, name: bytes) -> None:
+        path = folder.prefix + name
+        location = self._prefix + path
+        status = os.lstat(location)
+        verdict = folder.ignore_rules.judge(location, stat.S_ISDIR(status.st_mode))
+        is_forced = verdict is Verdict.FORCED
+        omission = _judge_path(path, name)
+        if omission is Omission.GENERATED:
+            if name == RESULTS_FOLDER.encode():
+                self._scan.results_folders.append(location)
+            return
+        if verdict is Verdict.IGNORED:
+            self._scan.left[path] = Omission.IGNORED
+            return
+        if omission or folder.restriction:
+            excepted = self._find_exception(folder, path, omission, is_forced)
+            if excepted is None:
+                return
+            folder = excepted
+        if omission := self._add(folder, path, location, status, is_forced):
+            self._scan.left[path] = omission
+
+    def _add(
+        self, folder: _Folder, path: bytes, location: bytes, status: os.stat_result, is_forced: bool
+    ) -> Omission | None:
+        """Add a path whose name may go, or return why its kind or its content must stay."""
+        if stat.S_ISREG(status.st_mode):
+            if (status.st_dev, status.st_ino) in self._own_outputs:
+                return Omission.OWN_OUTPUT
+            return self._add_file(folder, path, location, status, is_forced)
+        if stat.S_ISLNK(status.st_mode):
+            return self._add_link(folder, path)
+        if not stat.S_ISDIR(status.st_mode):
+            return Omission.SPECIAL
+        if is_environment(location):
+            return Omission.ENVIRONMENT
+        self._entries[path] = Entry(path, Kind.FOLDER)
+        ignore_rules = folder.ignore_rules.enter(self._prefix + path)
+        self._waiting.append(folder._replace(prefix=path + b"/", ignore_rules=ignore_rules))
+        return None
+
+    def _add_file(
+        self, folder: _Folder, path: bytes, location: bytes, status: os.stat_result, is_forced: bool
+    ) -> Omission | None:
+        entry, has_secret = self._project.read_file(path, location, status, self._on_read)
+        if has_secret and not is_forced:
+            return Omission.SECRET
+        self._entries[path] = entry
+        return None
+
+    def _has_consent(self, path: bytes, extra: Extra) -> bool:
+        return extra in self._scope.extras
+
+    # --- names that stay by default ---------------------------------------------------------------
+
+    def _find_exception(
+        self, folder: _Folder, path: bytes, omission: Omission | None, is_forced: bool
+    ) -> _Folder | None:
+        """What a path inherits if it goes despite its name. If it stays, that is recorded."""
+        location = self._prefix + path
+        if omission in (None, Omission.HIDDEN) and folder.restriction:
+            omission = folder.restriction
+        assert omission is not None
+        is_named = is_forced or location == self._scope.working_folder
+        if is_named and omission is not Omission.TOO_LONG:
+            return folder._replace(restriction=None)
+        if omission is Omission.HIDDEN:
+            return self._judge_hidden(folder, path)
+        if omission is Omission.SECRET and location in self._tracked:
+            if os.path.isdir(location) or has_source_suffix(os.fsdecode(path)):
+                return folder._replace(restriction=omission)
+        elif omission is Omission.EDITOR and self._is_known(path):
+            return folder._replace(restriction=folder.restriction or omission)
+        if omission is not Omission.TOO_LONG and is_within(self._scope.working_folder, location):
+            return folder._replace(restriction=omission)
+        self._scan.left[path] = omission
+        return None
+
+    def _judge_hidden(self, folder: _Folder, path: bytes) -> _Folder | None:
+        location = self._prefix + path
+        opened = folder._replace(shows_hidden=True, restriction=None)
+        if folder.shows_hidden or path in self._delivered or is_within(location, *self._includes):
+            return opened
+        is_known = self._is_known(path)
+        if is_known and not os.path.isdir(location):
+            return opened
+        extra = Extra(ExtraKind.HIDDEN, location)
+        if folder.restriction and folder.extra and folder.extra.kind is ExtraKind.HIDDEN:
+            extra = folder.extra  # one answer covers all of a hidden folder
+        if is_known and extra not in self._scope.extras:
+            return folder._replace(restriction=Omission.HIDDEN, extra=extra)
+        if is_environment(location):
+            self._scan.left[path] = Omission.ENVIRONMENT
+            return None
+        if self._has_consent(path, extra):
+            return opened._replace(extra=extra)
+        self._scan.left[path] = Omission.HIDDEN
+        self._scan.wanted[path] = extra
+        return None
+
+    def _is_known(self, path: bytes) -> bool:
+        """Whether a path is or contains something that is tracked, delivered or named."""
+        location = self._prefix + path
+        if path in self._delivered or path in self._delivered_parents:
+            return True
+        named_paths = (self._scope.working_folder, *self._includes)
+        return any(is_within(named, location) for named in named_paths) or location in self._tracked
+
+    @cached_property
+    def _delivered(self) -> set[bytes]:
+        """The hidden paths that runs have delivered."""
+        delivered = self._project.history.read("delivered").items()
+        return {path for path, fingerprint in delivered if fingerprint and b"/." in b"/" + path}
+
+    @cached_property
+    def _delivered_parents(self) -> set[bytes]:
+        return {parent for path in self._delivered for parent in list_parents(path)}
+
+    # --- links ------------------------------------------------------------------------------------
+
+    def _add_link(self, folder: _Folder, path: bytes) -> Omission | None:
+        location = self._prefix + path
+        target = os.path.realpath(location)
+        if content := self._find_link_content(folder, location, target):
+            self._entries[path] = Entry(path, Kind.LINK, content)
+            return None
+        if not os.path.exists(target):
+            return Omission.LINK
+        if omission := _judge_target(folder, location, target):
+            return omission
+        extra = Extra(ExtraKind.LINK, target)
+        if location not in self._includes:
+            if not self._has_consent(path, extra):
+                self._scan.wanted[path] = extra
+                return Omission.LINK
+            folder = folder._replace(extra=extra)
+        self._scan.links[path] = target
+        ignore_rules = folder.ignore_rules.follow_link(location, target)
+        behind = folder._replace(trees=(*folder.trees, target), ignore_rules=ignore_rules)
+        return self._add(behind, path, target, os.lstat(target), is_forced=False)
+
+    def _find_link_content(self, folder: _Folder, location: bytes, target: bytes) -> bytes:
+        """The text with which a link reaches its target at the seller; empty if that stays."""
+        if not folder.trees:
+            return b""
+        content = os.readlink(location)
+        real_parent = os.path.realpath(os.path.dirname(location))
+        next_step = os.path.normpath(os.path.join(real_parent, content))
+        tree = folder.trees[-1]
+        keeps_path = real_parent == os.path.dirname(location)
+        # A link to another link of the same tree shares the fate of that one.
+        if is_within(next_step, tree) and (keeps_path or not content.startswith(b"/")):
+            return content
+        if is_within(target, tree):
+            return os.path.relpath(target, real_parent)
+        for sent, real in self._sent_trees.items():
+            if is_within(target, real):
+                return sent + target[len(real) :]
+        return b""
+
+    @cached_property
+    def _sent_trees(self) -> dict[bytes, bytes]:
+        paths = (self._scope.root, *self._scope.list_outside_includes())
+        return {path: os.path.realpath(path) for path in paths}
+
+
+class _Surveyor(_Scanner):
+    """A pass that assumes every consent, and only counts."""
+
+    def __init__(self, project: Project, scope: Scope, open_extras: set[Extra]) -> None:
+        super().__init__(project, scope, lambda _: None)
+        self._open_extras = sorted(open_extras, key=lambda extra: -len(extra.path))
+        self.survey = Survey()
+
+    def _add_plain_files(self, folder: _Folder, names: list[bytes]) -> list[bytes]:
+        return names
+
+    def _has_consent(self, path: bytes, extra: Extra) -> bool:
+        if extra not in self._scope.extras:
+            self.survey.wanted[path] = extra
+        return True
+
+    def _list_names(self, folder: _Folder) -> list[bytes]:
+        if self.survey.files[self._find_needed_extra(folder, folder.prefix)] > manifest.ENTRIES_MAX:
+            return []
+        try:
+            return os.listdir(self._prefix + folder.prefix)
+        except OSError:  # the scan reports that, if the folder goes
+            return []
+
+    def _add_file(
+        self, folder: _Folder, path: bytes, location: bytes, status: os.stat_result, is_forced: bool
+    ) -> None:
+        extra = self._find_needed_extra(folder, path)
+        self.survey.files[extra] += 1
+        self.survey.sizes[extra] += status.st_size
+
+    def _find_needed_extra(self, folder: _Folder, path: bytes) -> Extra | None:
+        """The consent towards whose size a path counts."""
+        if folder.extra and folder.extra not in self._scope.extras:
+            return folder.extra
+        location = self._prefix + path
+        for extra in self._open_extras:
+            if extra.kind is ExtraKind.ROOT and is_within(location, self._scope.working_folder):
+                return None
+            if extra.kind is not ExtraKind.OUTPUTS and is_within(location, extra.path):
+                return extra
+        return None
+
+
+def _judge_path(path: bytes, name: bytes) -> Omission | None:
+    if not manifest.is_valid_path(path.removeprefix(b"/")):
+        return Omission.TOO_LONG
+    return judge_name(name)
+
+
+def _judge_target(folder: _Folder, location: bytes, target: bytes) -> Omission | None:
+    """Why no consent can send the target of the link at `location`."""
+    if holds_home(target) or any(is_within(tree, target) for tree in folder.trees):
+        return Omission.ENDLESS_LINK
+    is_folder = os.path.isdir(target)
+    verdicts = (
+        folder.ignore_rules.judge(location, is_folder),
+        load_ignore_rules(os.path.dirname(target)).judge(target, is_folder),
+    )
+    if Verdict.IGNORED in verdicts:
+        return Omission.IGNORED
+    own_names = os.path.relpath(target, os.path.commonpath([location, target])).split(b"/")
+    for omission in map(judge_name, own_names):
+        if omission in _NEVER_LINKED:
+            return omission
+    return Omission.ENVIRONMENT if is_environment(target) else None

@@ -1,0 +1,329 @@
+"""The requests that a buyer's `econode exec` sends to a seller, and their responses.
+
+Each is MessagePack in one Zstandard frame, and safe to repeat. The command itself is bought as a
+run (`protocols.calls`), whose input is an `Order` and whose output is an `Outcome`.
+"""
+
+import hashlib
+import struct
+from collections.abc import Iterator
+from typing import Annotated, Any, Literal
+
+import msgspec
+import zstandard
+
+from econode.formats.commands.queue_messages import (
+    BID_MAX,
+    NO_BID,
+    Add,
+    Inspect,
+    Inspection,
+    ListQueue,
+    QueueListing,
+    RunId,
+    Tally,
+    Usage,
+    Withdraw,
+    Withdrawn,
+)
+from econode.formats.commands.streams import Segment, StreamRequest
+from econode.formats.compression import expand, read_plain_size
+from econode.problem import InvalidSchema
+
+FEATURE = "commands"
+INTERACTIVE_FEATURE = "terminals"
+WARE = hashlib.sha256(b"econode/commands/1").digest()
+"""The id under which sellers offer to run commands."""
+REVISION = 3
+"""What this release understands. Release 0.4.0 has revision 0, and ignores later fields."""
+REVISION_OF_QUEUE = 3
+TERM_SECONDS = 60
+"""The time between TERM and a planned kill."""
+SHARED_BYTES_MIN, SHARED_FILES_MAX = 64 << 20, 100
+"""The least size and the most number of files that the commands of one `--each` share read-only,
+instead of getting a copy each."""
+INCLUDED_MOUNTS_MAX = 200
+LEFTOVER_BYTES_MAX = 2 << 30
+LEFTOVER_FILES_MAX = 10_000
+LEFTOVER_NAMES_MAX = 20
+BATCH_BYTES = 1 << 20
+"""The content that one message carries, give or take a chunk."""
+ENCLOSED_BYTES_MAX = 128 << 10
+"""The content that goes unasked with an offer or an outcome. A home line carries it in about the
+time of the round trip that this saves."""
+MESSAGE_BYTES_MAX = 4 << 20
+STDOUT = 1
+STDERR = 2
+LOG_HEAD = struct.Struct(">BI")
+"""A command's log is a series of records: the stream's number, a length, and so many bytes."""
+
+_Count = Annotated[int, msgspec.Meta(ge=0, le=1 << 62)]
+_Text = Annotated[str, msgspec.Meta(max_length=2_000)]
+_TerminalDimension = Annotated[int, msgspec.Meta(ge=0, le=10_000)]
+_Name = Annotated[bytes, msgspec.Meta(max_length=1_000)]
+_Names = Annotated[tuple[_Name, ...], msgspec.Meta(max_length=LEFTOVER_NAMES_MAX)]
+_PackagingName = Annotated[str, msgspec.Meta(pattern=r"\A[a-z0-9_-]+\Z", max_length=2_200)]
+_PackagingNames = Annotated[tuple[_PackagingName, ...], msgspec.Meta(max_length=1_024)]
+_Chunks = Annotated[list[bytes], msgspec.Meta(max_length=65_536)]
+_Mounts = Annotated[tuple[tuple[bytes, bytes], ...], msgspec.Meta(max_length=INCLUDED_MOUNTS_MAX)]
+
+
+class Order(msgspec.Struct, frozen=True, kw_only=True):
+    """A command, to be run in the union of the `manifests` at the buyer's `path`.
+
+    `terminals` are the streams that go to a terminal of `size` rows and columns. A command that
+    `is_one_of_many` shares its large files with the others, read-only. With `is_merged`, standard
+    error goes into standard output, which keeps their order.
+
+    From `revision` 1 on, the command starts in the relative `working_folder`. `included` is the
+    recipe of a further manifest. Each of `mounts` shows one of its paths read-only at a target,
+    which may begin with `~/`. `zone_rule` replaces the variable TZ if the seller lacks that zone.
+    From revision 2 on, `tools` describes a second environment, which comes later on the PATH.
+
+    The call's rate is for the cores in its head. From revision 3 on, the command may use less, and
+    the billed time shrinks in proportion: it reserves `cores`, or else one if it `borrows` idle
+    ones. An order that `is_array` runs nothing itself, but is common to the members that follow.
+    Without `gpus`, the seller chooses their number. A buyer of revision 3 renews a lapsed tab.
+
+    `rate` is that of the seller's bid, if the buyer has read one. `bid` is the buyer's for the next
+    turn, as a percentage of that. The call's rate is their product; a lower price shrinks the time.
+    If it `has_terminal`, its input and output are a stream (see `streams`), and no log.
+    """
+
+    job: bytes
+    argv: Annotated[tuple[bytes, ...], msgspec.Meta(min_length=1)]
+    path: bytes
+    manifests: Annotated[tuple[bytes, ...], msgspec.Meta(min_length=1, max_length=2)]
+    environment: bytes
+    variables: dict[bytes, bytes]
+    has_input: bool = False
+    terminals: tuple[Literal[1, 2], ...] = ()
+    size: tuple[_TerminalDimension, _TerminalDimension] = (0, 0)
+    is_merged: bool = False
+    is_one_of_many: bool = False
+    revision: _Count = 0
+    working_folder: bytes = b""
+    included: bytes = b""
+    mounts: _Mounts = ()
+    tools: bytes = b""
+    zone_rule: _Text = ""
+    umask: Annotated[int, msgspec.Meta(ge=0, le=0o077)] | None = None
+    cores: _Count = 0
+    borrows: bool = False
+    gpus: _Count | None = None
+    time_limit_s: _Count = 0
+    may_retry: bool = False
+    is_array: bool = False
+    has_terminal: bool = False
+    has_forwarded_ports: bool = False
+    rate: _Count | None = None
+    bid: Annotated[int, msgspec.Meta(ge=NO_BID, le=BID_MAX)] = NO_BID
+
+
+class Leftovers(msgspec.Struct, frozen=True):
+    """What a command has written outside its project. `files` is the recipe of a manifest.
+
+    `discarded` names temporary files, and `lost` the results that exceed a limit.
+    """
+
+    files: bytes = b""
+    discarded: _Names = ()
+    lost: _Names = ()
+
+
+class Outcome(msgspec.Struct, frozen=True):
+    """How a command ended: by itself with `exit_code`, or by a `failure`. `changes` is the recipe
+    of the manifest of its changes; None if they have yet to be collected. A call's output has the
+    `tally` of its commands, and the `core_ms` that they have used. A run `is_lost` if the seller's
+    machine has failed it."""
+
+    exit_code: Annotated[int, msgspec.Meta(ge=0, le=255)] | None = None
+    failure: _Text = ""
+    changes: bytes | None = None
+    leftovers: Leftovers = Leftovers()
+    tally: Tally | None = None
+    core_ms: _Count = 0
+    is_lost: bool = False
+    usage: Usage | None = None
+    """Only the output of a single command's call has it."""
+
+
+class Probe(msgspec.Struct, frozen=True, tag="probe"):
+    """Asks whether a program could run. `machine` is set if it needs that architecture."""
+
+    program: bytes
+    path: bytes
+    machine: _Text
+    environment: bytes
+
+
+class Offer(msgspec.Struct, frozen=True, tag="offer"):
+    """Asks which chunks of a folder the seller lacks, once it has stored these `chunks`."""
+
+    manifest: bytes
+    chunks: _Chunks = []
+
+
+class Lacking(msgspec.Struct, frozen=True, tag="lacking"):
+    """One byte for each distinct chunk, 1 if it is lacking: of the manifest itself, or once that is
+    whole, `of_files`."""
+
+    of_files: bool
+    flags: bytes
+
+
+class Chunks(msgspec.Struct, frozen=True, tag="chunks"):
+    """Chunks for the seller to store, or the response to `Get`."""
+
+    chunks: _Chunks
+
+
+class Get(msgspec.Struct, frozen=True, tag="get"):
+    recipe: bytes
+
+
+class Poll(msgspec.Struct, frozen=True, tag="poll"):
+    """Asks for a run's log from `offset` on, or for its end if that is None. If the buyer gives the
+    `phase` that it knows, the response waits some seconds for news."""
+
+    run: RunId
+    offset: _Count | None
+    phase: _Text | None = None
+    wants_chunks: bool = False
+
+
+class Progress(msgspec.Struct, frozen=True, tag="progress"):
+    """Whole records of the log. `phase` says what the command waits for, and is empty while it
+    runs. `outcome` comes with the log's last records. All `is_withheld` while time is unpaid."""
+
+    is_known: bool
+    phase: _Text = ""
+    log: bytes = b""
+    outcome: Outcome | None = None
+    is_withheld: bool = False
+    is_queued: bool = False
+    revision: _Count = 0
+    chunks: _Chunks = []
+    """For a poll that `wants_chunks`: those of the outcome's changes, if they are small."""
+
+
+class Input(msgspec.Struct, frozen=True, tag="input"):
+    """Standard input from `offset` on. Unless it `is_spooled`, the command's reading paces it."""
+
+    run: RunId
+    offset: _Count
+    data: bytes
+    is_last: bool
+    is_spooled: bool
+
+
+class Interrupt(msgspec.Struct, frozen=True, tag="interrupt"):
+    """Ctrl-C. Only a run's first counts."""
+
+    run: RunId
+
+
+class Collect(msgspec.Struct, frozen=True, tag="collect"):
+    """Asks for a run's changes so far."""
+
+    run: RunId
+
+
+class Collected(msgspec.Struct, frozen=True, tag="collected"):
+    changes: bytes
+
+
+class Fetched(msgspec.Struct, frozen=True, tag="fetched"):
+    """The buyer has a run's final files, so the seller may delete them when it needs the space."""
+
+    run: RunId
+
+
+class Forget(msgspec.Struct, frozen=True, tag="forget"):
+    """Asks the seller to delete all that it keeps of the project at `path`, or only its cache."""
+
+    path: bytes
+    is_cache_only: bool = False
+
+
+class Done(msgspec.Struct, frozen=True, tag="done"):
+    """Without `is_taken`, the request must be sent again. A probe learns the `revision`.
+
+    It also learns the seller's `glibc`, whether this buyer `has_gpu`, the allowed conda `channels`
+    besides conda-forge, and the probed environment's packages that are `lacking` in its indexes.
+    """
+
+    is_taken: bool = True
+    gpus: _Count = 0
+    """The number of GPUs that the buyer may use."""
+    time_limit_s: _Count = 0
+    """The owner's limit on a command's run time, if any."""
+    revision: _Count = 0
+    glibc: tuple[_Count, _Count] | None = None
+    has_gpu: bool = False
+    channels: _PackagingNames = ()
+    lacking: _PackagingNames = ()
+
+
+class Refusal(msgspec.Struct, frozen=True, tag="refusal"):
+    detail: _Text
+
+
+Request = (
+    Probe
+    | Offer
+    | Chunks
+    | Get
+    | Poll
+    | Input
+    | Interrupt
+    | Collect
+    | Fetched
+    | Forget
+    | Add
+    | Withdraw
+    | ListQueue
+    | Inspect
+    | StreamRequest
+)
+Response = (
+    Lacking
+    | Chunks
+    | Progress
+    | Collected
+    | Done
+    | Refusal
+    | Withdrawn
+    | QueueListing
+    | Inspection
+    | Segment
+)
+
+
+def encode(message: msgspec.Struct, level: int = 3) -> bytes:
+    return zstandard.compress(msgspec.msgpack.encode(message), level)
+
+
+def read_size(data: bytes) -> int:
+    """The size of a message once it is unpacked. Raises InvalidSchema."""
+    return read_plain_size(data, MESSAGE_BYTES_MAX)
+
+
+def decode(data: bytes, kind: Any) -> Any:
+    """Decode a message of the type `kind`. Raises InvalidSchema."""
+    plain = expand(data, MESSAGE_BYTES_MAX)
+    try:
+        return msgspec.msgpack.decode(plain, type=kind)
+    except (msgspec.DecodeError, ValueError, RecursionError) as error:
+        raise InvalidSchema(f"a message about a command cannot be read: {error}") from None
+
+
+def split_log(log: bytes) -> Iterator[tuple[int, bytes]]:
+    """Yield the stream and the bytes of each whole record at the start of `log`."""
+    start = 0
+    while start + LOG_HEAD.size <= len(log):
+        stream, size = LOG_HEAD.unpack_from(log, start)
+        start += LOG_HEAD.size + size
+        if stream not in (STDOUT, STDERR) or start > len(log):
+            return
+        yield stream, log[start - size : start]

@@ -1,0 +1,187 @@
+"""Requests and responses about commands."""
+
+from typing import Annotated
+
+import msgspec
+
+from econode.schemas.base import Answer
+from econode.schemas.jobs import RunStateName
+
+ON_CHARS_MAX = 320
+SWEEP_INPUTS_MAX = 10_000
+
+
+class CommandBid(Answer, frozen=True):
+    """A seller's quote for commands. `rate` is in credits for a second on one core, and `rank` is
+    lower for a better seller. If it takes no command now, `obstacle` says why. `machine` is its
+    processor architecture.
+
+    `wait_s` is its estimate of the time until the start. `speed` is learnt from this account's
+    runs. `reputation` is its score, and `loss` the share of lost or late runs; both from 0 to 1.
+    """
+
+    peer: str
+    name: str | None
+    obstacle: str
+    cores: int = 0
+    free_cores: int = 0
+    memory_bytes: int = 0
+    rate: float = 0.0
+    rank: float = 0.0
+    machine: str = ""
+    idle_cores: int = 0
+    wait_s: int = 0
+    speed: float = 1.0
+    reputation: float = 0.0
+    loss: float = 0.0
+    bytes_per_s: int = 0
+
+
+class CommandBids(Answer, frozen=True):
+    """The quotes of the sellers that share their machines.
+
+    `core_s` and `busy_cores` estimate the named command's size, by its last run. `on` repeats the
+    request's choice of sellers.
+    """
+
+    bids: tuple[CommandBid, ...]
+    core_s: float = 0.0
+    busy_cores: float = 1.0
+    on: str | None = None
+
+
+class CommandLog(Answer, frozen=True):
+    """The end of a command's output, as plain text. `phase` says what the command waits for."""
+
+    text: str
+    phase: str
+
+
+class CommandUsage(Answer, frozen=True):
+    """A command's mean busy `cores` and its peak memory, for each `step_ms` of its run time.
+
+    The seller measures them. If they are unknown, `obstacle` says why.
+    """
+
+    obstacle: str
+    step_ms: int = 0
+    ran_ms: int = 0
+    cores: tuple[float, ...] = ()
+    memory_bytes: tuple[int, ...] = ()
+
+
+class MachinePrice(Answer, frozen=True):
+    """A machine's `rate` in credits for a second on one core, from `time_ms` until the next entry.
+
+    `load` is the cores that are used or waited for, as a multiple of the machine's.
+    """
+
+    time_ms: int
+    rate: float
+    load: float
+
+
+class QueuedJob(Answer, frozen=True):
+    """An unfinished job at one machine. `name` is its buyer's.
+
+    `waiting` and `started` count its commands, and each of them reserves the given amounts. One
+    that `borrows` also uses idle cores. Only the buyer and the machine's owner get the `command`
+    line and the whole id. `waits` says why it does not move.
+    """
+
+    job: str
+    buyer: str
+    name: str | None
+    command: str | None
+    state: RunStateName
+    waits: str
+    age_ms: int
+    cores: int
+    borrows: bool
+    memory_bytes: int
+    gpus: int
+    waiting: int
+    started: int
+    urgent: bool = False
+
+
+class MachineQueue(Answer, frozen=True):
+    """One machine's jobs, the oldest first. If they are unknown, `obstacle` says why."""
+
+    peer: str
+    name: str | None
+    obstacle: str
+    cores: int = 0
+    free_cores: int = 0
+    jobs: tuple[QueuedJob, ...] = ()
+    omitted: int = 0
+    prices: tuple[MachinePrice, ...] = ()
+
+
+class Queues(Answer, frozen=True):
+    """The queue of this machine, and those of the partners that share theirs."""
+
+    own: MachineQueue
+    sellers: tuple[MachineQueue, ...]
+
+
+class JobCover(Answer, frozen=True):
+    """For how long this account's detached commands at the job's sellers can work without this
+    node, at their highest rate. `lasts_ms` is null if they are covered to their end."""
+
+    lasts_ms: int | None
+
+
+class SweepInput(Answer, frozen=True, forbid_unknown_fields=True):
+    """The command for one input, and its first seller. It `may_move` if all have its files."""
+
+    argv: Annotated[tuple[bytes, ...], msgspec.Meta(min_length=1)]
+    variables: tuple[tuple[bytes, bytes], ...]
+    manifest: bytes
+    seller: str
+    may_move: bool
+
+
+class SweepArray(Answer, frozen=True, forbid_unknown_fields=True):
+    """An array that the job has bought, with the `manifests` that were sent to its seller."""
+
+    seller: str
+    sale: Annotated[bytes, msgspec.Meta(min_length=16, max_length=16)]
+    manifests: Annotated[tuple[bytes, ...], msgspec.Meta(max_length=8)]
+
+
+class SweepPlan(Answer, frozen=True, forbid_unknown_fields=True):
+    """A detached `exec --each` in the project `folder`. Each input reserves `cores`."""
+
+    folder: Annotated[bytes, msgspec.Meta(max_length=4_096)]
+    cores: Annotated[int, msgspec.Meta(ge=1, le=1 << 20)]
+    arrays: Annotated[tuple[SweepArray, ...], msgspec.Meta(min_length=1, max_length=256)]
+    inputs: Annotated[
+        tuple[SweepInput, ...], msgspec.Meta(min_length=1, max_length=SWEEP_INPUTS_MAX)
+    ]
+
+
+class SweepPart(Answer, frozen=True):
+    """The indexes of the inputs that one seller has, and the ids of their runs."""
+
+    seller: str
+    inputs: tuple[int, ...]
+    runs: tuple[bytes, ...]
+
+
+class SweepShown(Answer, frozen=True):
+    """Where a sweep's inputs are. One that is neither in a part nor `moving` was refused.
+
+    `reason` says why a seller last refused inputs, or stopped.
+    """
+
+    folder: bytes
+    parts: tuple[SweepPart, ...]
+    moving: tuple[int, ...]
+    reason: str
+
+
+class SweepReceipt(Answer, frozen=True, forbid_unknown_fields=True):
+    """All of a sweep's results are at home, and `done` inputs have succeeded."""
+
+    done: Annotated[int, msgspec.Meta(ge=0, le=SWEEP_INPUTS_MAX)]
