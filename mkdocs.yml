@@ -44,6 +44,7 @@ nav:
       - exec.md
       - projects.md
       - queue.md
+      - automation.md
       - pool.md
       - models.md
       - agents-memory.md

@@ -252,7 +252,9 @@ def _render_signature(entry: Entry) -> str:
     given = copy.deepcopy(function.args)
     for defaults in (given.defaults, given.kw_defaults):
         defaults[:] = [
-            ast.Constant(values[each.id]) if isinstance(each, ast.Name) else each
+            ast.Constant(values[each.id])
+            if isinstance(each, ast.Name) and each.id != "DEVNULL"
+            else each
             for each in defaults
         ]
     text = re.sub(r"^self(, /)?(, |$)", "", ast.unparse(given))

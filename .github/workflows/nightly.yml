@@ -102,6 +102,7 @@ jobs:
         with:
           persist-credentials: false
       - run: make setup-all
+      - run: .ci/programs
       - run: conda create -y -p out/programs --override-channels -c conda-forge 'llama.cpp=*=cpu*'
       - run: npm install --global --prefix out/programs @openai/codex
       - run: .venv/bin/uvx --from huggingface-hub hf download Qwen/Qwen2.5-0.5B-Instruct-GGUF "$MODEL" --local-dir out
@@ -111,5 +112,5 @@ jobs:
           ip link set lo up
           llama-server --model out/$MODEL --jinja --ctx-size 32768 --port 8080 &
           curl --fail --retry 60 --retry-delay 1 --retry-all-errors http://127.0.0.1:8080/health
-          MODEL_SERVERS=http://127.0.0.1:8080/v1 make test-full ARGS="tests/features/models -k codex"
+          MODEL_SERVERS=http://127.0.0.1:8080/v1 make test-full ARGS="tests/features/models tests/features/programs -k codex"
           END

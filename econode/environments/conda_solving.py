@@ -117,7 +117,7 @@ def solve(
             list(map(find_channel, channels)),
             list(map(_locate_spec, specs)),
             gateway=rattler.Gateway(find_cache() / "conda"),
-            platforms=[rattler.Subdir(subdir), "noarch"],  # type: ignore[arg-type]
+            platforms=[rattler.Subdir(subdir), "noarch"],
             virtual_packages=system,
             constraints=pins,
             locked_packages=preferred,

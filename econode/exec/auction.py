@@ -12,6 +12,7 @@ from econode.formats.commands.queue_messages import NO_BID
 from econode.pool.termination import start_thread
 from econode.problem import Problem
 from econode.schemas.commands import CommandBid
+from econode.text.memory_sizes import format_memory_size
 from econode.text.peer_names import format_peer_name
 from econode.text.quantities import format_count, render_duration
 
@@ -128,6 +129,17 @@ class Auction:
         """One line for each bid, the winner's first."""
         lines = [f"winning {_describe(winner)}; {self.explain_win(winner)}"]
         return lines + [_describe(bid) for bid in self.bids if bid.peer != winner.peer]
+
+
+def find_obstacle(bid: CommandBid, cores: int | None, memory_bytes: int) -> str:
+    """Why a bid rules out a command of this size; empty if it does not."""
+    if bid.obstacle:
+        return bid.obstacle
+    if (cores or 1) > bid.cores:
+        return f"it shares only {format_count(bid.cores, 'core')}"
+    if memory_bytes > bid.memory_bytes:
+        return f"it gives a command at most {format_memory_size(bid.memory_bytes)}"
+    return ""
 
 
 def make_offer(bid: CommandBid, cores: int | None, upload_s: float = 0.0) -> Offer:

@@ -75,7 +75,8 @@ def make_start_request(
         known = ", ".join(CommandOptions.__annotations__)
         raise TypeError(f"unexpected keyword argument {min(unknown)!r}; the options are {known}")
     given = {name: value for name, value in options.items() if value is not None}
-    if given.get("env") is os.environ:
+    # With `subprocess`, it is usual to pass all variables and a few more.
+    if os.environ and os.environ.keys() <= set(options.get("env") or ()):
         raise ValueError(
             "`env` goes to the partner: name only the variables that the command needs"
         )

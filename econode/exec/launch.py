@@ -7,6 +7,7 @@ from typing import Any
 
 from econode.environments.captured import Captured
 from econode.exec import asking, including, routes, transfer
+from econode.exec.auction import find_obstacle
 from econode.exec.display import Meter, shorten
 from econode.exec.environment import Environment, EnvironmentPacker, read_target
 from econode.exec.link import Seller
@@ -39,7 +40,6 @@ from econode.schemas.commands import CommandBid
 from econode.schemas.jobs import (
     JobShown,
 )
-from econode.text.memory_sizes import format_memory_size
 from econode.text.peer_names import format_peer_name
 from econode.text.quantities import DAY_MS, format_count, render_duration
 
@@ -112,14 +112,8 @@ class Launch:
     def check(self, bid: CommandBid, program: str) -> None:
         """Raise Problem if it can be known that the command would not run there."""
         seller = self.make_seller(bid)
-        if bid.obstacle:
-            raise seller.make_problem(bid.obstacle)
-        if (self.options.cores or 1) > bid.cores:
-            raise seller.make_problem(f"it shares only {format_count(bid.cores, 'core')}")
-        if self.options.memory_bytes > bid.memory_bytes:
-            raise seller.make_problem(
-                f"it gives a command at most {format_memory_size(bid.memory_bytes)}"
-            )
+        if obstacle := find_obstacle(bid, self.options.cores, self.options.memory_bytes):
+            raise seller.make_problem(obstacle)
         needed, machine = self._find_requirements(program)
         # The environment is chosen for the platform that a first probe reveals.
         self._probe(bid, Probe(b"", self.consent.working_folder, machine, b""))

@@ -157,7 +157,7 @@ class Seller:
             yield self.receive(sent.popleft(), response_type)
 
     def receive(self, sent: Sent, response_type: type[_T]) -> _T:
-        return self._decode(self._receive(*sent), response_type)
+        return decode_response(self._receive(*sent), response_type, self.make_problem)
 
     def _receive(self, request: Request, ending: "Future[Ending]") -> bytes:
         unreachable_s = 0.0
@@ -175,17 +175,6 @@ class Seller:
             request, ending = self.link.send(self.peer, request.data)
         return bytes(output)
 
-    def _decode(self, data: bytes, response_type: type[_T]) -> _T:
-        try:
-            response: _T | messages.Refusal = messages.decode(
-                data, response_type | messages.Refusal
-            )
-        except InvalidBytes as error:
-            raise self.make_problem(str(error)) from None
-        if isinstance(response, messages.Refusal):
-            raise self.make_problem(response.detail)
-        return response
-
     def is_trusted(self) -> bool:
         """Whether the owner trusts this seller now. It waits while the own node restarts."""
         return self.peer in self.link.call_patiently(TRUSTED).peers
@@ -201,3 +190,16 @@ class Seller:
                 )
 
         return Seller(self.link, self.peer, self.name, give_up)
+
+
+def decode_response(
+    data: bytes, response_type: type[_T], make_problem: Callable[[str], Problem]
+) -> _T:
+    """Decode a seller's response. Raises Problem for a refusal, and for anything unexpected."""
+    try:
+        response: _T | messages.Refusal = messages.decode(data, response_type | messages.Refusal)
+    except InvalidBytes as error:
+        raise make_problem(str(error)) from None
+    if isinstance(response, messages.Refusal):
+        raise make_problem(response.detail)
+    return response

@@ -39,6 +39,21 @@ _BILLING_TIMEOUT_SECONDS = 10.0
 _WITHHELD_POLLS_MAX = 60
 
 
+def encode_purchase(
+    order: Order, cores: int, memory_bytes: int, budget: int | None
+) -> tuple[bytes, int]:
+    """The input of the call that buys a command, and the most milliseconds to pay for."""
+    has_whole_budget = budget is not None and not order.is_one_of_many
+    limit_ms = MS_MAX
+    if order.time_limit_s and not order.is_array:
+        limit_ms = min(MS_MAX, 1_000 * (order.time_limit_s + 2 * messages.TERM_SECONDS))
+    hold_ms = min(limit_ms, MS_MAX if has_whole_budget else _FIRST_HOLD_MS)
+    if order.is_array and budget is not None:
+        hold_ms = _SHARED_HOLD_MS
+    data = encode_input(Head(hold_ms, 0, 1, cores, memory_bytes), [messages.encode(order)])
+    return data, limit_ms
+
+
 class RemoteCommand:
     """Buys one run, follows its log and fetches its files. Methods raise Problem."""
 
@@ -54,16 +69,7 @@ class RemoteCommand:
         """The reason why the command waits, from the last poll of `follow`."""
 
     def buy(self, order: Order, cores: int, options: Options) -> None:
-        has_whole_budget = options.budget is not None and not order.is_one_of_many
-        limit_ms = MS_MAX
-        if order.time_limit_s and not order.is_array:
-            limit_ms = min(MS_MAX, 1_000 * (order.time_limit_s + 2 * messages.TERM_SECONDS))
-        hold_ms = min(limit_ms, MS_MAX if has_whole_budget else _FIRST_HOLD_MS)
-        if order.is_array and options.budget is not None:
-            hold_ms = _SHARED_HOLD_MS
-        data = encode_input(
-            Head(hold_ms, 0, 1, cores, options.memory_bytes), [messages.encode(order)]
-        )
+        data, limit_ms = encode_purchase(order, cores, options.memory_bytes, options.budget)
         terms = RUN_TERMS.pack(self.run, limit_ms, options.is_detached)
         request, self._purchase = self.seller.link.send(self.seller.peer, data, terms)
         self.cancel = partial(self.seller.link.runs.cancel, request)

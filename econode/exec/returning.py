@@ -184,6 +184,7 @@ def _fetch_into(
     from econode.exec.sweep_results import SweepFetch  # `exec` never needs it
 
     link.job = job.id
+    link.connect()  # the node refuses a token's link to another's job
     short_id = shorten(job.id)
     link.display.summary.running = job.state == "running"
     link.display.summary.exit_code = job.command.exit_code if job.command else None
@@ -222,6 +223,8 @@ def _fetch_into(
 def undo(link: Link, prefix: str) -> int:
     display = link.display
     job = link.call(SHOW, prefix=prefix)
+    link.job = job.id
+    link.connect()  # the node refuses a token's link to another's job
     project = _open_project(link, job)
     short_id = shorten(job.id)
     with closing(project):
@@ -321,7 +324,8 @@ def _download_changes(link: Link, job: JobShown, project: Project) -> tuple[Repo
     seller = command.seller
     run = Run(short_id, seller.peer, seller.is_trusted(), load_baseline(project.history, short_id))
     report = command.fetch(outcome, Delivery(project, run), link.display)
-    cost = describe_cost(link.call(SHOW, prefix=job.id))
+    job = link.call(SHOW, prefix=job.id)
+    cost = describe_cost(job)
     summary = link.display.summary  # the node may learn of the end only later
     summary.running = outcome is None
     summary.exit_code = outcome.exit_code if outcome else None

@@ -7,21 +7,33 @@ import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cache
 from itertools import compress
-from typing import Protocol
+from typing import Protocol, TypeVar
 
 from econode.exec.display import Display, Meter
-from econode.exec.link import Seller
 from econode.folders.chunking import batch_keys, choose_enclosed, cut_bytes
 from econode.folders.history import History
 from econode.formats.commands import manifest, messages
 from econode.formats.commands.manifest import Entry, Kind, count_bytes, make_key
 from econode.formats.commands.messages import Chunks, Done, Get, Lacking, Offer
-from econode.problem import InvalidBytes
+from econode.problem import InvalidBytes, Problem
 
+_T = TypeVar("_T")
 SENT_TOPIC = "sent keys"
 """Has for each seller the keys of the last upload. They are a guess: it may have deleted any."""
 _COMPRESSION_LEVELS = (1, 3, 6, 9)
 _BATCHES_PER_ADJUSTMENT = 12
+
+
+class ChunkHost(Protocol):
+    """A seller, as a program reaches it (`link.Seller`) or as the buyer's node does."""
+
+    peer: str
+
+    def ask(self, request: messages.Request, response_type: type[_T]) -> _T: ...
+
+    def ask_all(self, requests: Iterable[bytes], response_type: type[_T]) -> Iterator[_T]: ...
+
+    def make_problem(self, detail: str) -> Problem: ...
 
 
 class ChunkSource(Protocol):
@@ -29,7 +41,7 @@ class ChunkSource(Protocol):
 
 
 def upload(
-    seller: Seller,
+    seller: ChunkHost,
     entries: Collection[Entry],
     open_source: Callable[[Collection[Entry]], ChunkSource],
     display: Display | None,
@@ -88,7 +100,7 @@ class _KnownChunks(dict[bytes, bytes]):
 
 
 def upload_manifests(
-    seller: Seller, manifests: Iterable[Collection[Entry]]
+    seller: ChunkHost, manifests: Iterable[Collection[Entry]]
 ) -> tuple[bytes, list[bytes]]:
     """Send many manifests without their files, in a few round trips. Raises Problem.
 
@@ -105,7 +117,7 @@ def upload_manifests(
 
 
 def _send(
-    seller: Seller,
+    seller: ChunkHost,
     keys: list[bytes],
     read: Callable[[Sequence[bytes]], list[bytes]],
     display: Display | None,
@@ -137,7 +149,10 @@ def _compress(batches: Iterator[list[bytes]]) -> Iterator[bytes]:
 
 
 def download(
-    seller: Seller, display: Display | None, keys: list[bytes], enclosed: Mapping[bytes, bytes] = {}
+    seller: ChunkHost,
+    display: Display | None,
+    keys: list[bytes],
+    enclosed: Mapping[bytes, bytes] = {},
 ) -> Iterator[bytes]:
     """Yield the verified chunks of these keys. Those `enclosed` are here. Raises Problem."""
     if all(key in enclosed for key in keys):
@@ -154,7 +169,7 @@ def download(
 
 
 def download_manifest(
-    seller: Seller, recipe: bytes, enclosed: Mapping[bytes, bytes] = {}
+    seller: ChunkHost, recipe: bytes, enclosed: Mapping[bytes, bytes] = {}
 ) -> list[Entry]:
     """Download the list of a command's changed files. Raises Problem."""
     try:

@@ -37,16 +37,16 @@ def make_stamp(status: os.stat_result) -> Stamp:
 
 def cut_file(descriptor: int, size: int) -> Iterator[bytes]:
     """The chunks of an open file's first `size` bytes. Raises OSError."""
-    return _cut(partial(os.read, descriptor), size)
+    return cut_stream(partial(os.read, descriptor), size)
 
 
 def cut_bytes(data: bytes) -> tuple[bytes, dict[bytes, bytes]]:
     """The recipe of `data` (its chunks' keys, concatenated), and its chunks by their keys."""
-    pairs = [(make_key(chunk), chunk) for chunk in _cut(BytesIO(data).read, len(data))]
+    pairs = [(make_key(chunk), chunk) for chunk in cut_stream(BytesIO(data).read, len(data))]
     return b"".join(key for key, _ in pairs), dict(pairs)
 
 
-def _cut(read: Callable[[int], bytes], size: int) -> Iterator[bytes]:
+def cut_stream(read: Callable[[int], bytes], size: int) -> Iterator[bytes]:
     cutter = _COARSE_CUTTER if size > _COARSE_BYTES else _CUTTER
     rest = b""
     while size > 0 and (more := read(min(size, _READ_BYTES))):

@@ -183,7 +183,7 @@ def _multiply(number: str, unit: str, factor: int, text: str) -> int:
         raise Unclear(
             f"{_quote(text)} is too precise: it has more decimal places than this setting can hold"
         )
-    return value
+    return int(value)
 
 
 def render_duration(value_ms: int) -> str:

@@ -1,5 +1,6 @@
 """Assembles all commands of `econode` into one tree, including those of features and plugins."""
 
+import os
 from collections.abc import Sequence
 from copy import copy
 from importlib import metadata
@@ -57,6 +58,11 @@ _TITLES = {
 }
 """The headings of `--help --all`. Commands that are not named here stand under `_OTHERS`."""
 _OTHERS = "More"
+_TOKEN_COMMANDS = (
+    *("exec", "job", "queue", "mcp", "a2a", "status", "completion"),
+    *("memory", "space", "stake", "run", "task", "file", "graph"),
+)
+"""These reach the node only by its API. Others may act as the owner, by the home's files."""
 _HELP_WORDS = frozenset({"--help", "-h", "--all"})
 _FOOTER = (
     "To see who runs and who waits: econode queue."
@@ -71,6 +77,8 @@ class _Root(Group):
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         """Handle `--help --all` here: Typer shows the help before it reads any later option."""
         ctx.meta["shows_all"] = "--all" in args and _HELP_WORDS.issuperset(args)
+        if "ECONODE_TOKEN" in os.environ and args and args[0] in self.list_commands(ctx):
+            _check_token_command(args)
         return super().parse_args(ctx, ["--help"] if ctx.meta["shows_all"] else args)
 
     def list_commands(self, ctx: Any) -> list[str]:
@@ -103,6 +111,14 @@ class _Root(Group):
         if not shows_all:
             formatter.write_paragraph()
             formatter.write_text(_FOOTER)
+
+
+def _check_token_command(args: list[str]) -> None:
+    asks_for_help = args[-1] in ("--help", "-h") and not any("-" in word for word in args[:-1])
+    if args[0] not in _TOKEN_COMMANDS and not asks_for_help:
+        detail = f"`econode {args[0]}` acts as the node's owner, and not under a token"
+        remedy = "ask the owner to run it, without that variable"
+        raise Problem("forbidden", detail, where="ECONODE_TOKEN", remedy=remedy, status=403)
 
 
 def _find_plugins() -> dict[str, metadata.EntryPoint]:

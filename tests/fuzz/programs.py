@@ -1,5 +1,6 @@
 """Seeds and readers for the decoders of `econode exec`."""
 
+import io
 from contextlib import suppress
 
 import msgspec
@@ -9,6 +10,7 @@ from devnet.vectors.commands import CASES
 from econode.formats.commands import messages
 from econode.formats.commands.manifest import Entry, Kind, encode_manifest, make_key
 from identity.errors import InvalidSchema
+from node.features.programs.archives import UploadedFolder, write_archive
 from protocols.runs.series import list_busy_cores
 
 
@@ -44,3 +46,12 @@ def make_messages():
         ),
     )
     return [*map(messages.encode, made), *map(msgspec.msgpack.encode, made)]
+
+
+def make_archives():
+    file = Entry("a/é".encode(), Kind.FILE, make_key(b"x"))  # that name needs an extended header
+    return [b"".join(write_archive([file], iter([b"x"])))]
+
+
+def read_archive(data):
+    return UploadedFolder(io.BytesIO(data), {}).entries

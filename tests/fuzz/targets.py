@@ -412,6 +412,7 @@ TARGETS: dict[str, Target] = {
     "stored_value": Target(results.read_stored, (values.InvalidValue,), results.make_stored),
     "call_message": Target(decode_call_message, (InvalidBytes,), calls.make_messages),
     "manifest": Target(decode_manifest, (InvalidBytes,), programs.make_manifests),
+    "uploaded_archive": Target(programs.read_archive, (Problem,), programs.make_archives),
     "command_message": Target(programs.read_message, (InvalidBytes,), programs.make_messages),
     "copy_token": Target(answer_copy_token, (), make_copy_tokens),
     "call_record": Target(calls.read_record, (InvalidBytes,), calls.make_records),

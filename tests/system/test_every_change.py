@@ -263,6 +263,9 @@ def queue(w: Walk) -> None:
         lambda: read(w.me, f"/v1/jobs/{job}")["done"],
         at=job,
     )
+    with pytest.raises((econode.Error, Problem), match=r"no partner|commands can be paid"):
+        w.ask("POST /v1/commands", {"argv": ["true"]})
+    w.ask.asked.add("POST /v1/commands")
     w.ask("POST /v1/queue/drain")
     with pytest.raises((econode.Error, Problem), match=job[:8]):
         w.ask("POST /v1/queue/{prefix}/cancel", at=job)

@@ -99,7 +99,6 @@ class CommandPurchases:
     async def buy(self, purchase: Purchase) -> list[bytes]:
         job = self._jobs.get_run(purchase.run)
         if not purchase.id:
-            self._note_if_fetched(job, purchase.data)
             return [await self.forward_request(purchase.seller, job, purchase.data)]
         if purchase.limit_ms == MS_MAX:
             purchase.limit_ms = _NO_LIMIT_MS
@@ -197,6 +196,7 @@ class CommandPurchases:
         return JobCover(min((ms for ms in times if ms is not None), default=None))
 
     async def forward_request(self, seller: bytes, job: Job, request: bytes) -> bytes:
+        self._note_if_fetched(job, request)
         self._asked_at[seller] = trio.current_time()
         self._node.dial("commands", self._asked_at)
         return await self._node.services[Channel].ask(seller, job.record.id, request)

@@ -9,7 +9,9 @@ from node.features.programs.channel import Channel
 from node.features.programs.experience import Experience
 from node.features.programs.handlers import CommandHandlers
 from node.features.programs.inspecting import Inspector
+from node.features.programs.ordering import CommandOrders
 from node.features.programs.queues import QueueViews
+from node.features.programs.results import CommandResults
 from node.features.programs.rights import ContainerRights
 from node.features.programs.running import CommandRunner
 from node.features.programs.serving import CommandServer
@@ -30,6 +32,8 @@ FEATURE = Feature(
         Bids,
         Sweeps,
         CommandPurchases,
+        CommandOrders,
+        CommandResults,
         Inspector,
         QueueViews,
     ),

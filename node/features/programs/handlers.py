@@ -3,6 +3,7 @@
 from typing import Annotated
 
 from fastapi import Query, Request, Response
+from fastapi.responses import StreamingResponse
 
 from econode.schemas.commands import ON_CHARS_MAX, SweepPlan, SweepReceipt
 from node.api.bodies import answer, parse
@@ -12,8 +13,12 @@ from node.features.programs import routes
 from node.features.programs.bids import Bids, Wish
 from node.features.programs.buying import CommandPurchases
 from node.features.programs.inspecting import Inspector
+from node.features.programs.ordering import CommandOrders
 from node.features.programs.queues import QueueViews
+from node.features.programs.results import CommandResults
+from node.features.programs.schemas import CommandOrder
 from node.features.programs.sweeps import Sweeps
+from node.routes.route import BYTES
 from node.schemas.peer_ids import read_peer_id
 
 _Seller = Annotated[
@@ -30,6 +35,11 @@ _Name = Annotated[
 ]
 _Folder = Annotated[
     str | None, Query(min_length=1, max_length=4_096, description="The folder in which it starts.")
+]
+_Offset = Annotated[int, Query(ge=0, le=1 << 50, description="An earlier `next_offset`.")]
+_Wait = Annotated[bool, Query(description="Wait up to ten seconds for news.")]
+_Path = Annotated[
+    str | None, Query(min_length=1, max_length=3_000, description="The only file or folder to get.")
 ]
 _Prices = Annotated[bool, Query(description="Add each machine's price and load over time.")]
 _Local = Annotated[bool, Query(description="Ask no partner.")]
@@ -54,6 +64,34 @@ class CommandHandlers(Handlers):
         if on is not None:
             return answer(await self._node.services[Bids].collect_named(on, wish))
         return answer(await self._node.services[Bids].collect(only_seller, wish))
+
+    @handles(routes.START)
+    async def _start(self, request: Request) -> Response:
+        """Run a command at a partner, with uploaded files. It responds once the partner has all."""
+        order = parse(await request.body(), CommandOrder)
+        return answer(await self._node.services[CommandOrders].start(order))
+
+    @handles(routes.OUTPUT)
+    async def _read_output(
+        self, prefix: Prefix, offset: _Offset = 0, wait: _Wait = False
+    ) -> Response:
+        """Get the next part of a command's output, and at its end the exit code."""
+        results = self._node.services[CommandResults]
+        return answer(await results.read_output(prefix.lower(), offset, wait))
+
+    @handles(routes.CHANGES)
+    async def _list_changes(self, prefix: Prefix) -> Response:
+        """List the paths that a command has written or deleted."""
+        return answer(await self._node.services[CommandResults].list_changes(prefix.lower()))
+
+    @handles(routes.FILES)
+    async def _read_files(self, prefix: Prefix, path: _Path = None) -> Response:
+        """Download a command's changed files as a tar archive, without links.
+
+        The seller chooses their names and their content, so unpack them into an empty folder.
+        """
+        pieces = await self._node.services[CommandResults].read_archive(prefix.lower(), path)
+        return StreamingResponse(pieces, media_type=BYTES)
 
     @handles(routes.LOG)
     async def _show_log(self, prefix: Prefix) -> Response:

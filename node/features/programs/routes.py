@@ -11,9 +11,24 @@ from econode.schemas.commands import (
     SweepReceipt,
     SweepShown,
 )
+from econode.schemas.jobs import JobShown
+from node.features.programs.schemas import CommandChanges, CommandOrder, CommandOutput
 from node.routes.route import Route
 
 BIDS = Route("GET", "/v1/commands/bids", CommandBids, right="trade", problems=(409,))
+START = Route(
+    "POST",
+    "/v1/commands",
+    JobShown,
+    right="trade",
+    repeat="adds",
+    body=CommandOrder,
+    body_bytes_max=1 << 20,
+    problems=(404, 409, 502),
+)
+OUTPUT = Route("GET", "/v1/jobs/{prefix}/output", CommandOutput, right="trade", problems=(502,))
+CHANGES = Route("GET", "/v1/jobs/{prefix}/changes", CommandChanges, right="trade", problems=(502,))
+FILES = Route("GET", "/v1/jobs/{prefix}/files", bytes, right="trade", problems=(502,))
 LOG = Route("GET", "/v1/jobs/{prefix}/log", CommandLog, right="trade", problems=(502,))
 USAGE = Route("GET", "/v1/jobs/{prefix}/usage", CommandUsage, right="trade")
 COVER = Route(

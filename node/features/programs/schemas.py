@@ -1,0 +1,85 @@
+"""Requests and responses about commands whose files a caller uploads.
+
+`econode.schemas.commands` has those that the Python client uses, too.
+"""
+
+from typing import Annotated, Literal
+
+from msgspec import Meta, field
+
+from econode.schemas.commands import ON_CHARS_MAX
+from node.schemas.answer import Answer
+
+_Word = Annotated[str, Meta(pattern=r"^[^\x00]*$", max_length=100_000)]
+_Variable = Annotated[str, Meta(pattern=r"^[^\x00=]+$", max_length=1_000)]
+
+
+class UploadedArchive(Answer, frozen=True):
+    """An uncompressed tar archive, as `PUT /v1/files/content` has described it."""
+
+    root: Annotated[str, Meta(pattern="^[0-9a-f]{64}$", max_length=64)]
+    size_bytes: Annotated[int, Meta(ge=0, le=1 << 50)]
+
+
+class CommandOrder(Answer, frozen=True, forbid_unknown_fields=True):
+    """A command, to be run in a folder with the content of `archive`, and the texts of `files`.
+
+    Nothing is filtered: the seller can read all of it. `tools` are packages of conda-forge, such as
+    `python=3.12` and `numpy`. Commands of one token and `project` share a `~/.cache` at a seller.
+    The other fields mean the same as the options of `econode exec`.
+    """
+
+    argv: Annotated[tuple[_Word, ...], Meta(min_length=1, max_length=10_000)]
+    archive: UploadedArchive | None = None
+    files: dict[str, str] = field(default_factory=dict)
+    env: dict[_Variable, _Word] = field(default_factory=dict)
+    tools: Annotated[tuple[Annotated[str, Meta(max_length=200)], ...], Meta(max_length=100)] = ()
+    project: Annotated[str, Meta(pattern="^[A-Za-z0-9_-]+$", max_length=64)] = "project"
+    on: Annotated[str, Meta(min_length=1, max_length=ON_CHARS_MAX)] | None = None
+    cores: Annotated[int, Meta(ge=1, le=512)] | None = None
+    memory_bytes: Annotated[int, Meta(ge=16 << 20, le=1 << 50)] | None = None
+    gpus: Annotated[int, Meta(ge=0, le=64)] = 0
+    time_limit_s: Annotated[int, Meta(ge=1, le=31_536_000)] | None = None
+    budget: Annotated[int, Meta(ge=0, le=1 << 50)] | None = None
+
+
+class OutputPiece(Answer, frozen=True):
+    """Text as the command wrote it. Bytes that are no UTF-8 are replaced."""
+
+    stream: Literal["stdout", "stderr"]
+    text: str
+
+
+class CommandOutput(Answer, frozen=True):
+    """A part of a command's output. Ask again from `next_offset` until it has `ended`.
+
+    It then has its `exit_code`, or the `failure` that has stopped it. `phase` says what it waits
+    for.
+    """
+
+    pieces: tuple[OutputPiece, ...]
+    next_offset: int
+    phase: str
+    ended: bool
+    exit_code: int | None
+    failure: str
+
+
+class ChangedPath(Answer, frozen=True):
+    """A path that a command has written or deleted. A link has a `target`."""
+
+    path: str
+    kind: Literal["file", "folder", "link", "deleted"]
+    size_bytes: int
+    target: str
+
+
+class CommandChanges(Answer, frozen=True):
+    """A command's changes to its folder; unless it has `ended`, those so far.
+
+    `outside` names what it has written elsewhere, which these routes do not deliver.
+    """
+
+    changes: tuple[ChangedPath, ...]
+    ended: bool
+    outside: tuple[str, ...]
