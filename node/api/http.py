@@ -45,6 +45,36 @@ class Body:
         return self._is_read
 
 
+class _Ending:
+    """Holds back the message `http.disconnect` while a response's last piece is being sent.
+
+    Hypercorn queues that message during the last `send`, before it closes the connection. A stream
+    that stops on a disconnect would cancel the closing, which is the only end of a stream in
+    HTTP/1.0, the default of nginx.
+    """
+
+    def __init__(self, receive: Receive, send: Send) -> None:
+        self._receive = receive
+        self._send = send
+        self._sent: trio.Event | None = None
+
+    async def receive(self) -> Message:
+        message = await self._receive()
+        if message["type"] == "http.disconnect" and self._sent is not None:
+            await self._sent.wait()
+        return message
+
+    async def send(self, message: Message) -> None:
+        if message["type"] != "http.response.body" or message.get("more_body", False):
+            await self._send(message)
+            return
+        self._sent = trio.Event()
+        try:
+            await self._send(message)
+        finally:
+            self._sent.set()
+
+
 class HttpRules:
     """ASGI middleware that applies this module's rules to every HTTP response of `app`."""
 
@@ -56,7 +86,8 @@ class HttpRules:
             await self._app(scope, receive, send)
             return
         is_head = scope["method"] == "HEAD"
-        body = Body(scope, receive)
+        ending = _Ending(receive, send)
+        body = Body(scope, ending.receive)
 
         async def send_head(message: Message) -> None:
             """Send the GET response without its body.
@@ -64,8 +95,8 @@ class HttpRules:
             Ending the response also ends an event stream.
             """
             if message["type"] == "http.response.start":
-                await send(message)
-                await send({"type": "http.response.body", "body": b""})
+                await ending.send(message)
+                await ending.send({"type": "http.response.body", "body": b""})
 
         async def send_with_headers(message: Message) -> None:
             if message["type"] == "http.response.start":
@@ -73,7 +104,7 @@ class HttpRules:
                 if not await body.finish():
                     headers.append((b"connection", b"close"))
                 message = {**message, "headers": headers}
-            await (send_head if is_head else send)(message)
+            await (send_head if is_head else ending.send)(message)
 
         if is_head:
             scope = {**scope, "method": "GET"}

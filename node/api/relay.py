@@ -20,7 +20,7 @@ class ResponseWriter:
     async def write(self, data: bytes) -> None:
         """Send a piece now. After that a failure cannot change the status."""
         if not self.has_begun:
-            await self._begin({})
+            await self._begin({"x-accel-buffering": "no"})  # or nginx holds the pieces back
         await self._send({"type": "http.response.body", "body": data, "more_body": True})
 
     async def end(

@@ -5,7 +5,11 @@ import re
 import httpx
 import pytest
 import trio
+from starlette.responses import StreamingResponse
 
+from node.api.http import HttpRules
+from node.api.relay import CancellableResponse
+from node.api.server import bind
 from tests.waiting import until
 
 EVIL = {
@@ -132,3 +136,29 @@ async def test_an_answer_before_the_body_leaves_the_connection_or_says_that_it_c
             answer = b"".join([part async for part in stream])
         assert answer.startswith(b"HTTP/1.1 401")
         assert b"connection: close" in answer
+
+
+async def write_pieces(writer):
+    await writer.write(b"one ")
+    await writer.end(b"two")
+
+
+@pytest.mark.parametrize(
+    "make_response",
+    [
+        lambda: CancellableResponse(write_pieces, "text/plain"),
+        lambda: StreamingResponse([b"one ", b"two"]),
+    ],
+)
+async def test_a_stream_over_http_1_0_ends_by_closing(served, nursery, make_response):
+    async def app(scope, receive, send):
+        await (make_response() if scope["type"] == "http" else served.api.app)(scope, receive, send)
+
+    listener = bind("127.0.0.1", 0)
+    address = listener.getsockname()
+    await nursery.start(served.api._run_server, HttpRules(app), listener)
+    for _ in range(20):  # the outcome depends on trio's random order of tasks
+        async with await trio.open_tcp_stream(*address) as stream:
+            await stream.send_all(b"GET / HTTP/1.0\r\n\r\n")
+            with trio.fail_after(10):
+                assert b"".join([part async for part in stream]).endswith(b"one two")
