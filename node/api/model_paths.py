@@ -24,9 +24,7 @@ def find_model_path(scope: Scope) -> str | None:
     prefix, rest = matched.groups()
     apis = (OPENAI, ANTHROPIC) if prefix == "/" else (prefix,)
     paths = [f"{api}v1/{rest}" for api in apis]
-    known = [
-        path for path in paths if path in _MODEL_PATHS or path.startswith(f"{OPENAI}v1/models/")
-    ]
+    known = [path for path in paths if path in _MODEL_PATHS or rest.startswith("models/")]
     # POST /v1/models is the node's own route, by which its owner offers models.
     if not known or (prefix == "/" and find_route(scope["method"], scope["path"])):
         return None

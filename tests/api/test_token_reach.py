@@ -19,6 +19,7 @@ from tests.api.test_tokens import make
 TOO_LONG = "?" + "x" * TARGET_BYTES_MAX
 MODELS = {
     ("GET", "/anthropic/v1/models"),
+    ("GET", "/anthropic/v1/models/{name:path}"),
     ("POST", "/anthropic/v1/messages"),
     ("POST", "/anthropic/v1/messages/count_tokens"),
     ("GET", "/openai/v1/models"),

@@ -195,14 +195,16 @@ class ModelHandlers(Handlers):
     @handles(routes.ANTHROPIC_LIST)
     async def _list_for_anthropic(self) -> Response:
         """List the models that this node can call, as in Anthropic's API."""
-        models = []
-        for model in self._node.services[ModelService].list_models():
-            created = datetime.fromtimestamp(model.created, UTC).isoformat()
-            models.append(
-                schemas.AnthropicModel(model.id, "model", model.id, created, model.context_length)
-            )
+        models = list(map(_describe_for_anthropic, self._node.services[ModelService].list_models()))
         first, last = (models[0].id, models[-1].id) if models else (None, None)
         return answer(schemas.AnthropicModels(tuple(models), False, first, last))
+
+    @handles(routes.ANTHROPIC_SHOW)
+    async def _show_for_anthropic(
+        self, name: Annotated[str, InPath(description="The model's name.")]
+    ) -> Response:
+        """Describe one model, as in Anthropic's API."""
+        return answer(_describe_for_anthropic(self._node.services[ModelService].show_model(name)))
 
     @handles(routes.LIST)
     async def _list(self) -> Response:
@@ -221,6 +223,11 @@ class ModelHandlers(Handlers):
         """Sell the models of an OpenAI-compatible server. Repeat the request each second."""
         offer = parse(await request.body(), schemas.ModelOfferRequest)
         return answer(self._node.services[Shelf].offer(offer))
+
+
+def _describe_for_anthropic(model: schemas.Model) -> schemas.AnthropicModel:
+    created = datetime.fromtimestamp(model.created, UTC).isoformat()
+    return schemas.AnthropicModel(model.id, "model", model.id, created, model.context_length)
 
 
 async def _read_object(request: Request) -> Json:

@@ -33,6 +33,13 @@ COUNT = _declare("messages/count_tokens", ANTHROPIC_BASE)
 ANTHROPIC_LIST = Route(
     "GET", f"{ANTHROPIC_BASE}/models", schemas.AnthropicModels, right="read", light="market"
 )
+ANTHROPIC_SHOW = Route(
+    "GET",
+    f"{ANTHROPIC_BASE}/models/{{name:path}}",
+    schemas.AnthropicModel,
+    right="read",
+    light="market",
+)
 LIST = Route("GET", f"{BASE}/models", schemas.Models, right="read", light="market")
 SHOW = Route("GET", f"{BASE}/models/{{name:path}}", schemas.Model, right="read", light="market")
 # For the owner only, because the node sends requests to the address in the offer. The offer is

@@ -59,6 +59,10 @@ def test_every_usual_base_url_works(client, port):
         for base in ("v1", "v1/v1", "anthropic", "anthropic/v1", "anthropic/v1/v1"):
             assert other.post(f"{url}/{base}/messages", json=ASKED).json()["type"] == "message"
             assert other.get(f"{url}/{base}/models").json()["last_id"] == "claude-*"
+            model = other.get(f"{url}/{base}/models").json()["data"][0]
+            assert other.get(f"{url}/{base}/models/{model['id']}").json() == model
+            missing = other.get(f"{url}/{base}/models/no/such").json()
+            assert missing["error"]["type"] == "not_found_error"
 
 
 def test_the_port_serves_only_models_and_only_to_further_tokens(lab, client):
