@@ -73,14 +73,25 @@ class ResponseEvents:
     def end(self, receipt: Receipt) -> bytes:
         """Return the stream's last events.
 
-        Codex (OpenAI's coding agent) treats the event `response.incomplete` as a failure. So that
-        event is sent only if the client set a token limit. An answer that hit the server's own
-        limit ends with `response.completed`, and only its status says that it is incomplete.
+        Codex (OpenAI's coding agent) repeats its request after `response.incomplete`, and pays each
+        time. So that event is sent only if the client set a token limit. Otherwise an answer that
+        the budget cut ends with `response.failed`, under a code that Codex does not retry. One that
+        hit the server's own limit ends with `response.completed`, and the status `incomplete`.
         """
+        earlier_events = self._flush()
         response = self._finish(receipt)
-        has_client_limit = self._common_fields["max_output_tokens"] is not None
-        self._emit(response["status"] if has_client_limit else "completed", response=response)
-        return self._flush()
+        if self._common_fields["max_output_tokens"] is not None:
+            self._emit(response["status"], response=response)
+        elif reason := response["usage"].get("cut_short"):
+            if self._items and "call_id" in self._items[-1]:
+                # Codex runs a tool call as soon as it is closed, even one that was cut off.
+                self._sequence_number -= len(self._events)
+                self._events.clear()
+            error = {"code": "insufficient_quota", "message": reason}
+            self._emit("failed", response=response | {"status": "failed", "error": error})
+        else:
+            self._emit("completed", response=response)
+        return earlier_events + self._flush()
 
     def fail(self, status: int, error: Json) -> bytes:
         """Send both `error` and `response.failed`.

@@ -168,3 +168,15 @@ def test_names_of_tools_cannot_multiply_the_work():
         translate_request(
             {"input": "", "tools": [{"type": "namespace", "name": "n" * 999}]}, {}.get
         )
+
+
+@pytest.mark.parametrize(("delta", "closed"), [({"content": "Half"}, 1), (call(0, "{", "f"), 0)])
+def test_a_response_that_the_budget_cut_fails_and_closes_no_tool_call(delta, closed):
+    asked = {"model": "m", "input": "Go"}
+    response = ResponseEvents(asked, translate_request(asked, None)[1], lambda _: None)
+    data = response.convert_lines([*make_lines(delta), b'{"choices":[{"finish_reason":"length"}]}'])
+    events = read(data + response.end(Receipt(SELLER, Paid(0, 1, 1, b'{"cut":true}'), [])))
+    assert events[-1]["type"] == "response.failed"
+    assert events[-1]["response"]["error"]["code"] == "insufficient_quota"
+    assert sum(event["type"] == "response.output_item.done" for event in events) == closed
+    assert [event["sequence_number"] for event in events] == list(range(len(events)))
