@@ -1,6 +1,9 @@
 """The fair queue for equal slots, such as those of a model's server or of functions' workers."""
 
-from protocols.runs.queue import Claim, FairQueue
+from collections.abc import Callable
+
+from crdt.facts.resources import Amounts
+from protocols.runs.queue import Claim, FairQueue, Obstacle
 
 ONE_SLOT = (0, 1, 0)
 
@@ -27,3 +30,22 @@ class SlotQueue(FairQueue):
         """Give out the free ones of so many slots. Returns the claims that have got one."""
         self.capacity = (0, slots, 0)
         return self.decide(self._ticks)
+
+
+class FittingSlotQueue(SlotQueue):
+    """A slot queue in which a claim also waits until it `fits` beside the running ones.
+
+    No claim passes a waiting one, since small claims would then keep a large one out for ever.
+    """
+
+    def __init__(self, fits: Callable[[Claim], bool]) -> None:
+        super().__init__()
+        self._fits = fits
+
+    def find_obstacle(self, claim: Claim, free: Amounts) -> Obstacle | None:
+        if obstacle := super().find_obstacle(claim, free):
+            return obstacle
+        return None if self._fits(claim) else Obstacle.MEMORY
+
+    def _may_pass(self, claim: Claim, blocked: list[Claim]) -> bool:
+        return not blocked

@@ -16,7 +16,12 @@ from msgspec.structs import replace
 from econode.client.authorities import make_context
 from econode.errors import Error
 from node.features.models.schemas import ModelOfferRequest, ServedModel
-from node.features.models.traits import describe_at_llamacpp, describe_at_ollama, is_in_cloud
+from node.features.models.traits import (
+    describe_at_llamacpp,
+    describe_at_ollama,
+    is_in_cloud,
+    may_share_cache,
+)
 from node.home.config_calls import JOBS_MAX, ModelServer
 from node.problem import Problem
 from node.text.causes import name_cause
@@ -43,11 +48,12 @@ class _List(msgspec.Struct, frozen=True):
 
 class Inventory(NamedTuple):
     """A server's models to offer, the reasons why others are left out, and the number of calls that
-    it can run at once."""
+    it can run at once. `loaded_max` is as in `ModelOfferRequest`."""
 
     models: tuple[ServedModel, ...]
     left_out: tuple[str, ...]
     jobs: int
+    loaded_max: int = 0
 
 
 def make_offer(table: ModelServer, key: str, inventory: Inventory) -> ModelOfferRequest:
@@ -55,7 +61,14 @@ def make_offer(table: ModelServer, key: str, inventory: Inventory) -> ModelOffer
     prices = (table.price_in, table.price_out)
     concurrency = table.jobs or inventory.jobs
     return ModelOfferRequest(
-        table.url, inventory.models, key, *prices, concurrency, table.buyers, table.price_cached
+        table.url,
+        inventory.models,
+        key,
+        *prices,
+        concurrency,
+        table.buyers,
+        table.price_cached,
+        inventory.loaded_max,
     )
 
 
@@ -75,6 +88,7 @@ class Discovery:
         """Context lengths by model id. Ollama reports one only while the model is loaded."""
         self._may_be_ollama = True
         self._has_tags = False
+        self._properties: Any = None
         self._capabilities: dict[str, Any] = {}
         """Ollama's list of capabilities for each model, by the model's digest."""
         try:
@@ -113,7 +127,7 @@ class Discovery:
             raise Problem("cannot-serve", detail, remedy="load a model first")
         self._offered = set(names.values())
         owners = {str(entry.get("owned_by")) for entry in listed.values()}
-        properties = self._fetch("GET", "props") if "llamacpp" in owners else None
+        properties = self._fetch_properties() if "llamacpp" in owners else None
         self._refresh_context_lengths({id_: listed[id_] for id_ in self._offered}, properties)
         plain = (ServedModel(name, id_, self._contexts[id_]) for name, id_ in sorted(names.items()))
         models = [
@@ -122,7 +136,14 @@ class Discovery:
         ]
         default_concurrency = _CONCURRENCY_BY_ENGINE.get(models[0].engine, DEFAULT_CONCURRENCY)
         concurrency = min(_read_number(properties, "total_slots") or default_concurrency, JOBS_MAX)
-        return Inventory(tuple(models), tuple(left_out), concurrency)
+        instances_max = _read_number(properties, "max_instances")
+        loaded_max = instances_max if instances_max < len(listed) else 0
+        return Inventory(tuple(models), tuple(left_out), concurrency, loaded_max)
+
+    def _fetch_properties(self) -> Any:
+        """llama.cpp's settings. The last ones hold while it is too busy to respond."""
+        self._properties = self._fetch("GET", "props") or self._properties or {}
+        return self._properties
 
     def _fetch_tags(self, listed: dict[str, Any]) -> dict[str, Any]:
         """Ollama's own descriptions of its models, by id; empty for other servers."""
@@ -148,6 +169,7 @@ class Discovery:
                     self._capabilities[digest] = details.get("capabilities", False)
             return describe_at_ollama(model, tag, self._capabilities.get(digest))
         if (owner := entry.get("owned_by")) == "llamacpp":
+            model = replace(model, shares_cache=may_share_cache(entry, properties))
             return describe_at_llamacpp(model, properties)
         if owner in ("vllm", "sglang"):
             return replace(model, engine=owner)

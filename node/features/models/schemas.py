@@ -13,7 +13,8 @@ Engine = Literal["llamacpp", "ollama", "vllm", "sglang", "unknown"]
 
 class ServedModel(Answer, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
     """A model's `name` in the network, its `id` at the server, and its `context` length in tokens,
-    or 0 if the server does not name it. The other fields are as far as the server tells."""
+    or 0 if the server does not name it. The other fields are as far as the server tells.
+    With `shares_cache`, all running calls together must fit into the context."""
 
     name: Annotated[str, msgspec.Meta(pattern=NAME_PATTERN, max_length=128)]
     id: Annotated[str, msgspec.Meta(min_length=1, max_length=1_024)]
@@ -22,6 +23,7 @@ class ServedModel(Answer, frozen=True, forbid_unknown_fields=True, omit_defaults
     digest: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]*$", max_length=64)] = ""
     abilities: Annotated[tuple[Ability, ...], msgspec.Meta(max_length=8)] | None = None
     engine: Engine = "unknown"
+    shares_cache: bool = False
 
 
 class ModelOfferRequest(Answer, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -30,7 +32,8 @@ class ModelOfferRequest(Answer, frozen=True, forbid_unknown_fields=True, omit_de
 
     `key` is the server's API key. The prices are credits for a million tokens; cached input costs a
     twentieth of `price_in` unless `price_cached` is given. `jobs` calls run at once. `buyers`: the
-    PeerIds of the only accounts that are served; None: all.
+    PeerIds of the only accounts that are served; None: all. `loaded_max`: the number of models
+    beyond which the server unloads one, even a busy one; 0: it never does.
     """
 
     url: Annotated[str, msgspec.Meta(pattern=r"^https?://[!-~]+$", max_length=1_024)]
@@ -41,6 +44,7 @@ class ModelOfferRequest(Answer, frozen=True, forbid_unknown_fields=True, omit_de
     jobs: Annotated[int, msgspec.Meta(ge=1, le=JOBS_MAX)] = 1
     buyers: Annotated[tuple[str, ...], msgspec.Meta(min_length=1, max_length=64)] | None = None
     price_cached: Price | None = None
+    loaded_max: Annotated[int, msgspec.Meta(ge=0, le=1 << 30)] = 0
 
     def get_price_cached(self) -> int:
         if self.price_cached is None:

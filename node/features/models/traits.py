@@ -11,6 +11,7 @@ from node.features.models.schemas import Ability, ServedModel
 _QUANTIZATION_IN_FILE_NAME = re.compile(
     r"[-_.]([IT]?Q\d(?:_[A-Z0-9]{1,3})*|B?F16|F32|MXFP4)(?=[-.])", re.IGNORECASE
 )
+_LLAMACPP_DEFAULT_SLOTS = 4
 
 
 def is_in_cloud(id_: str, tag: Any) -> bool:
@@ -46,6 +47,19 @@ def describe_at_llamacpp(model: ServedModel, properties: Any) -> ServedModel:
         )
     quantization = matches[-1].upper()[:32] if matches else ""
     return replace(model, engine="llamacpp", quantization=quantization, abilities=abilities)
+
+
+def may_share_cache(entry: Any, properties: Any) -> bool:
+    """Whether llama.cpp's slots may share one cache, as they do unless their number was given.
+
+    Only a router shows the arguments, in a model's `entry` of its list. A single server with
+    `--parallel 4` cannot be told from one with the defaults.
+    """
+    arguments = _get_nested(entry, "status", "args")
+    if not isinstance(arguments, list):
+        return bool(_get_nested(properties, "total_slots") == _LLAMACPP_DEFAULT_SLOTS)
+    has_slot_count = re.search(r" (--parallel|-np) \d", " ".join(map(str, arguments)))
+    return not has_slot_count or "--kv-unified" in arguments or "-kvu" in arguments
 
 
 def _list_known_abilities(names: list[Any]) -> tuple[Ability, ...]:

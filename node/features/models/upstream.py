@@ -6,7 +6,12 @@ and its calls get strict limits.
 """
 
 from collections.abc import AsyncIterator
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import (
+    AbstractAsyncContextManager,
+    AbstractContextManager,
+    asynccontextmanager,
+    nullcontext,
+)
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -16,6 +21,7 @@ import trio
 
 from node.features.calls.wares import CallFailed, Work
 from node.features.models import dialects
+from node.features.models.capacity import measure_footprint
 from node.features.models.forwarding import ask_for_stream, make_request
 from node.features.models.message_forwarding import (
     MessageRoute,
@@ -26,6 +32,7 @@ from node.features.models.message_reading import MessageReader
 from node.features.models.nesting import Json
 from node.features.models.overflow import check_length
 from node.features.models.pacing import Pace
+from node.features.models.prefixes import CACHING_ENGINES, RecentPrompts
 from node.features.models.reading import Reader, read_body
 from node.features.models.schemas import ModelOfferRequest, ServedModel
 from node.features.models.server_errors import explain_error
@@ -65,6 +72,7 @@ class Server:
     slots: dict[str, Slots] = field(default_factory=dict)
     """By model id for Ollama, which runs each model apart; otherwise one for all."""
     speeds: dict[str, Speed] = field(default_factory=dict)
+    prompts: dict[str, RecentPrompts] = field(default_factory=dict)
     shortfalls: Shortfalls = field(default_factory=Shortfalls)
     message_route: MessageRoute = field(default_factory=MessageRoute)
     needs_max_tokens: bool = False
@@ -95,10 +103,13 @@ class SoldModel:
         self.model = model
         group = model.id if model.engine == "ollama" else ""
         self.slots = server.slots.setdefault(group, Slots(offer.jobs, server.rules))
+        self.slots.loaded_max = offer.loaded_max
+        self._prompts = server.prompts.setdefault(model.id, RecentPrompts())
         self._speed = server.speeds.setdefault(model.id, Speed())
 
     def describe_load(self, buyer: bytes) -> ModelLoad:
-        return self._speed.describe(self.jobs, self.slots.count_calls_ahead(buyer))
+        usable = self.slots.count_usable(self._id)
+        return self._speed.describe(usable, self.slots.count_calls_ahead(buyer))
 
     def serves(self, buyer: bytes) -> bool:
         return self.server.buyers is None or buyer in self.server.buyers
@@ -119,11 +130,12 @@ class SoldModel:
         pace = await self._start_pacing(work, meter, usage)
         server.under_way += 1
         try:
-            async with self._hold_slot(work, meter, usage):
+            async with self._hold_slot(work, meter, request, usage):
                 self._guard_limits(work.buyer, meter, request, pace)
                 began = trio.current_time()
                 try:
-                    await self._forward_request(work, meter, request, usage, pace)
+                    with self._track_prompt(work, request, usage):
+                        await self._forward_request(work, meter, request, usage, pace)
                 finally:
                     self._record_usage(work, meter, usage, trio.current_time() - began)
         except CallFailed as failed:
@@ -136,13 +148,27 @@ class SoldModel:
             server.under_way -= 1
 
     @asynccontextmanager
-    async def _hold_slot(self, work: Work, meter: TokenMeter, usage: Usage) -> AsyncIterator[None]:
-        if meter.path == "tokenize":  # it needs no slot
-            yield
-            return
-        async with self.slots.hold(work.buyer):
-            with self._speed.measure(work, usage, is_streamed=meter.is_streamed):
+    async def _hold_slot(
+        self, work: Work, meter: TokenMeter, request: Json, usage: Usage
+    ) -> AsyncIterator[None]:
+        offer = self.server.offer
+        footprint = await measure_footprint(offer, self.model, meter, request, self._post)
+        if meter.path != "tokenize":
+            async with self.slots.hold(work.buyer, footprint):
+                with self._speed.measure(work, usage, is_streamed=meter.is_streamed):
+                    yield
+        elif offer.loaded_max:  # a router loads the model even to count tokens
+            async with self.slots.hold(work.buyer, footprint):
                 yield
+        else:
+            yield
+
+    def _track_prompt(
+        self, work: Work, request: Json, usage: Usage
+    ) -> AbstractContextManager[None]:
+        if self.model.engine in CACHING_ENGINES and work.meter.outputs_max:
+            return self._prompts.track(work, request, usage, self.jobs)
+        return nullcontext()
 
     async def _start_pacing(self, work: Work, meter: TokenMeter, usage: Usage) -> Pace | None:
         if work.ceiling is None:

@@ -26,12 +26,20 @@ class Usage:
 
     def __init__(self, inputs_estimate: int) -> None:
         self.inputs = inputs_estimate
-        self.cached = 0
+        self.reported_cached: int | None = None
+        self.repeated = 0
+        """The input tokens that repeat the start of one of the buyer's recent prompts."""
         self._counted = self._estimated = self._estimated_at_last_count = 0
         self._is_final = False
         self.is_cut = False
         """Whether the answer was ended at its ceiling."""
         self._reported: dict[str, Json] = {}
+
+    @property
+    def cached(self) -> int:
+        if self.reported_cached is None:
+            return min(self.repeated, self.inputs)
+        return self.reported_cached
 
     @property
     def outputs(self) -> int:
@@ -67,7 +75,8 @@ class Usage:
         self._reported |= reported
         cached_in_timings = read_count(self._reported.get("timings"), "cache_n")
         details = self._reported.get("usage", {}).get("prompt_tokens_details")
-        self.cached = read_count(details, "cached_tokens") or cached_in_timings
+        if cached_in_timings or _has_count(details, "cached_tokens"):
+            self.reported_cached = read_count(details, "cached_tokens") or cached_in_timings
 
     def record_message_counts(self, usage: object, *, is_last: bool) -> None:
         """Record the counts of a `usage` in Anthropic's form, whose input excludes the cache.
@@ -75,8 +84,9 @@ class Usage:
         cached = read_count(usage, "cache_read_input_tokens")
         fresh = read_count(usage, "input_tokens") + read_count(usage, "cache_creation_input_tokens")
         if fresh or cached:
-            self.cached = cached or self.cached
-            self.inputs = fresh + self.cached
+            if _has_count(usage, "cache_read_input_tokens"):
+                self.reported_cached = cached or self.reported_cached or 0
+            self.inputs = fresh + (self.reported_cached or 0)
         if is_last and (outputs := read_count(usage, "output_tokens")):
             self._counted = outputs
             self._is_final = True
@@ -104,6 +114,10 @@ def read_count(untrusted: object, key: str) -> int:
     """Read a count from an untrusted object; 0 if it is missing or invalid."""
     value = _dict_or_empty(untrusted).get(key)
     return value if type(value) is int and 0 <= value <= _COUNT_MAX else 0
+
+
+def _has_count(untrusted: object, key: str) -> bool:
+    return type(_dict_or_empty(untrusted).get(key)) is int
 
 
 def _dict_or_empty(untrusted: object) -> Json:
