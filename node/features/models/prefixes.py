@@ -28,6 +28,8 @@ PROMPTS_MAX = 256
 BLOCKS_MAX = 4_096
 _BLOCK_BYTES = 512
 _DIGEST_BYTES = 8
+_PREFIX_BYTES_MIN = 1_024
+"""A shorter prefix saves little, and another user of the same account could guess it."""
 _LEADING_FIELDS = ("cache_salt", "tools", "functions", "chat_template_kwargs", "suffix")
 """A change in one of these can change the start of the text that the model reads."""
 
@@ -45,6 +47,8 @@ class _Prompt:
         return len(shared) // _DIGEST_BYTES
 
     def estimate_tokens(self, prefix_bytes: int) -> int:
+        if prefix_bytes < _PREFIX_BYTES_MIN:
+            return 0
         in_proportion = self.tokens * prefix_bytes // self.size_bytes
         # A picture in the prefix has most of the bytes, but few of the tokens.
         without_rest = self.tokens - (self.size_bytes - prefix_bytes) // BYTES_PER_TOKEN
