@@ -20,7 +20,9 @@ TEXT = "\n".join(page.read_text() for page in PAGES if page.name not in LEFT_OUT
 TYPED = sorted(
     COMMENT.sub("", line)
     for block in BLOCK.findall(TEXT)
-    for line in re.findall(r"^(?:.* )?(econode [a-z-].*)$", block.replace("\\\n", " "), re.M)
+    for line in re.findall(
+        r"^(?:.* )?(econode (?!import )[a-z-].*)$", block.replace("\\\n", " "), re.M
+    )
     if "--help" not in line
 )
 MENTIONED = sorted(

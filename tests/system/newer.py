@@ -16,8 +16,8 @@ NEXT = SUPPORTED + 1
 VERSION = f'    Version({NEXT}, "twice the fee, and transfers with a note"),\n'
 TWICE = f"books.parameters.operation_fee * (1 + (books.semantics >= {NEXT}))"
 PATCHES = {
-    "node/version.py": [
-        ('        return metadata.version("econode")', f'        return "{RELEASE}"'),
+    "econode/version.py": [
+        ("        return metadata.version(distribution)", f'        return "{RELEASE}"'),
     ],
     "protocols/economy/semantics.py": [
         ("    RevealWork,\n)", "    RevealWork,\n    Transfer,\n)"),

@@ -45,7 +45,7 @@ OUTSIDE_THE_SCHEMA = {
         "protocols.memory.documents",
     ),
     "JSON of models' servers": ("protocols.calls.metering.", "protocols.calls.message_lines."),
-    "MessagePack, which is never signed": ("protocols.programs.", "protocols.runs."),
+    "MessagePack, which is never signed": ("protocols.runs.",),
     "kept by one node, never sent": (
         "protocols.calls.accounts.Account",
         "crdt.auctions.AuctionRow",

@@ -25,12 +25,12 @@ from devnet.vectors.generate import MANIFEST, README, SCHEMA, find_folder, write
 from devnet.vectors.kinds import list_kinds, name_rule
 from devnet.vectors.operation_steps import name_kind
 from devnet.vectors.verify import find_vector, read_folder, read_traces, replay, verify
+from econode.formats.commands.messages import Request, Response
 from identity import envelope, schema
 from node.cli import run
 from protocols.calls.messages import decode_call_message
 from protocols.economy.operations.operation import AnyBody, decode_operation
 from protocols.economy.semantics import SUPPORTED
-from protocols.programs.messages import Request, Response
 from protocols.state_tree import digest_state
 
 FOLDER = Path(__file__).resolve().parent.parent / "vectors"
