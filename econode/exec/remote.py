@@ -35,7 +35,7 @@ _SHARED_HOLD_MS = 1_000
 """The run time that an array reserves of a budget at first. The job's other arrays need some."""
 OFFSET_PAST_LOG_END = 1 << 62
 CONNECT_TIMEOUT_SECONDS = 30.0
-_BILLING_TIMEOUT_SECONDS = 10.0
+BILLING_TIMEOUT_SECONDS = 10.0
 _WITHHELD_POLLS_MAX = 60
 
 
@@ -131,7 +131,7 @@ class RemoteCommand:
             if progress.outcome is not None:
                 self._enclosed = {make_key(chunk): chunk for chunk in progress.chunks}
                 if self._purchase is not None:
-                    wait([self._purchase], _BILLING_TIMEOUT_SECONDS)
+                    wait([self._purchase], BILLING_TIMEOUT_SECONDS)
                 return progress.outcome
             is_at_log_end = len(progress.log) < messages.BATCH_BYTES // 2
             if not waits and is_at_log_end:

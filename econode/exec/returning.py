@@ -12,6 +12,7 @@ from econode.exec.link import Link
 from econode.exec.options import PortPair
 from econode.exec.paths import PathNames
 from econode.exec.remote import (
+    BILLING_TIMEOUT_SECONDS,
     CONNECT_TIMEOUT_SECONDS,
     OFFSET_PAST_LOG_END,
     RemoteCommand,
@@ -19,6 +20,7 @@ from econode.exec.remote import (
 from econode.exec.reporting import Reporter, has_failed
 from econode.exec.routes import LIST, SHOW, SWEEP
 from econode.exec.streaming import RemoteStream, make_stream_number
+from econode.exec.waiting import await_end
 from econode.folders import undoing
 from econode.folders.accepting import Acceptance
 from econode.folders.baseline import load_baseline, note_delivered
@@ -325,14 +327,17 @@ def _download_changes(link: Link, job: JobShown, project: Project) -> tuple[Repo
     run = Run(short_id, seller.peer, seller.is_trusted(), load_baseline(project.history, short_id))
     report = command.fetch(outcome, Delivery(project, run), link.display)
     job = link.call(SHOW, prefix=job.id)
+    if outcome is not None and outcome.exit_code is None:  # the node adds why it was stopped
+        job = await_end(link, job, timeout_s=BILLING_TIMEOUT_SECONDS)
     cost = describe_cost(job)
     summary = link.display.summary  # the node may learn of the end only later
     summary.running = outcome is None
     summary.exit_code = outcome.exit_code if outcome else None
     if outcome is None:
         return report, f"still running, {cost} so far"
-    if outcome.exit_code is None:
-        link.display.note_problem(Problem("stopped", job.reason or outcome.failure))
     note_delivered(project.history, short_id)
-    ending = outcome.failure or f"exit code {outcome.exit_code}"
-    return report, f"{ending}, {cost}"
+    if outcome.exit_code is not None:
+        return report, f"exit code {outcome.exit_code}, {cost}"
+    reason = job.reason or outcome.failure
+    link.display.note_problem(Problem("stopped", reason))
+    return report, f"{reason}, {cost}"

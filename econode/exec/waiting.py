@@ -1,5 +1,6 @@
 """Implements `econode job wait`, for every kind of job."""
 
+import math
 import time
 from collections.abc import Sequence
 
@@ -13,12 +14,17 @@ _STOPPED_POLLS = 10
 """A job also looks stopped for a moment after its node's start, until its runs are counted."""
 
 
-def await_end(link: Link, job: JobShown, or_progress: bool = False) -> JobShown:
+def await_end(
+    link: Link, job: JobShown, or_progress: bool = False, timeout_s: float = math.inf
+) -> JobShown:
     """Wait until a job has ended, or with `or_progress` one of its inputs. Raises Problem."""
     finished = job.done + job.failed
+    deadline_s = time.monotonic() + timeout_s
     stopped_polls = 0
     while job.state in ("running", "stopped") and stopped_polls < _STOPPED_POLLS:
         if or_progress and job.state == "running" and job.done + job.failed != finished:
+            break
+        if time.monotonic() > deadline_s:
             break
         time.sleep(_POLL_SECONDS)
         job = link.call_patiently(SHOW, prefix=job.id)

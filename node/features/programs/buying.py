@@ -65,9 +65,11 @@ class CommandPurchases:
         self._purchases = node.services[Purchases]
         self._experience = node.services[Experience]
         self._asked_at: dict[bytes, float] = {}
+        self._nursery: trio.Nursery | None = None
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
+            self._nursery = nursery
             while True:
                 for exchange in self._buyer.runs.list_exchanges():
                     run = exchange.run
@@ -124,6 +126,12 @@ class CommandPurchases:
 
     def finish(self, purchase: Purchase, output_bytes: int | None) -> None:
         self._purchases.finish(purchase, output_bytes)
+        run = purchase.bought
+        has_left = output_bytes is None and not self._buyer.runs.is_stopping
+        if has_left and run and run.is_kept and not run.is_cancelled and self._nursery:
+            # If a limit stopped the run before the next tick, nobody would record its end.
+            with suppress(RuntimeError):  # this service is being restarted
+                self._nursery.start_soon(self._await_detached, run)
 
     async def _check_and_record_order(self, purchase: Purchase, job: Job) -> None:
         try:

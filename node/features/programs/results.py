@@ -8,7 +8,7 @@ from typing import Literal
 import trio
 
 from econode.exec import transfer
-from econode.exec.remote import OFFSET_PAST_LOG_END
+from econode.exec.remote import BILLING_TIMEOUT_SECONDS, OFFSET_PAST_LOG_END
 from econode.formats.commands import manifest, messages
 from econode.formats.commands.manifest import Entry, Kind, count_bytes
 from econode.formats.commands.messages import (
@@ -68,8 +68,7 @@ class CommandResults:
         pieces, size = decode_log(progress.log, is_last=outcome is not None)
         failure = ""
         if outcome is not None and outcome.exit_code is None:
-            # If a limit has stopped the command, its seller knows only of a cancellation.
-            failure = (await self._jobs.show(prefix)).reason or outcome.failure
+            failure = await self._await_reason(prefix) or outcome.failure
         return CommandOutput(
             pieces,
             offset + size,
@@ -78,6 +77,13 @@ class CommandResults:
             exit_code=outcome.exit_code if outcome else None,
             failure=replace_unprintable(failure),
         )
+
+    async def _await_reason(self, prefix: str) -> str:
+        """Why this node has stopped a command. Its seller knows only of a cancellation."""
+        with trio.move_on_after(BILLING_TIMEOUT_SECONDS):
+            while (await self._jobs.show(prefix)).state == "running":
+                await trio.sleep(_POLL_SECONDS)
+        return (await self._jobs.show(prefix)).reason
 
     async def _download_manifest(self, seller: AskedSeller, recipe: bytes) -> list[Entry]:
         return await trio.to_thread.run_sync(

@@ -218,7 +218,7 @@ def test_an_order_runs_once_for_its_own_token_and_stops_at_its_limit(lab):
         (job,) = {api.post("/v1/commands", **sent).json()["id"] for _ in range(2)}
         while not (part := api.get(f"/v1/jobs/{job}/output?wait=true").json())["ended"]:
             pass
-        assert (part["exit_code"], "limit" in part["failure"]) == (None, True), part
+        assert (part["exit_code"], "limit" in part["failure"]) == (None, True), part["failure"]
         changes = api.get(f"/v1/jobs/{job}/changes").json()["changes"]
         assert [change["kind"] for change in changes] == ["deleted", "file", "link"]
         with tarfile.open(fileobj=io.BytesIO(api.get(f"/v1/jobs/{job}/files").content)) as files:
