@@ -52,8 +52,7 @@ def test_a_pair_upgrades_one_side_at_a_time(tmp_path):
         start("cp", "/etc/hostname", "by-old-buyer.csv")
         assert "still held: gone.csv, sub/held.pt" in run(ROOT, "ann", "exec", "true")
         run(ROOT, "ann", "job", "fetch", held, "--accept")
-        run(ROOT, "ann", "job", "fetch", detached)
-        assert sorted(read_tree(project)) == ["by-old-buyer.csv", "late.csv", "sub", "sub/held.pt"]
+        assert sorted(read_tree(project)) == ["by-old-buyer.csv", "sub", "sub/held.pt"]
 
         words = "exec", "-y", "--root", "..", "sed", "-i", "p;w /dev/stdout", "held.pt"
         shell(project, "echo line > sub/held.pt")
@@ -63,5 +62,16 @@ def test_a_pair_upgrades_one_side_at_a_time(tmp_path):
         for options in (["--include", str(old / "crdt"), "true"], ["--forget"]):
             assert "too old" in attempt(ROOT, "bob", "exec", *options).stderr
         each = "exec", "--on", lab.type("ann", "id")["peer_id"], "--each", "*.csv"
-        assert "2 of 2 done" in run(ROOT, "bob", *each, "true")
+        assert "1 of 1 done" in run(ROOT, "bob", *each, "true")
         assert "too old" in attempt(ROOT, "bob", *each, "--detach", "true").stderr
+
+        before = lab.type("ann", "job", "show", detached)
+        lab.nodes["ann"].stop()
+        lab.start("ann")
+        lab.wait_trading("ann")
+        assert "late.csv" in run(ROOT, "ann", "job", "fetch", detached)
+        assert (project / "late.csv").read_text() == (project / "by-old-buyer.csv").read_text()
+        after = lab.type("ann", "job", "show", detached)
+        assert (after["state"], after["machines"]) == ("done", before["machines"])
+        run(ROOT, "ann", "exec", "--time", "1h", "true")
+        assert lab.count_burned() == 0
