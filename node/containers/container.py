@@ -34,8 +34,8 @@ _DISK_POLL_S = 1.0
 _FIRST_PAUSE_S = 0.001
 _POLL_SHARE = 0.003
 """The share of a core that polls may take."""
-_POLLS_PER_SECOND = 80
-"""For all containers together. Each poll also costs the event loop a switch of threads."""
+_UNCROWDED_CONTAINERS = 8
+"""More containers than this share the polls and the surveys that this many would get."""
 _SLOWEST_POLL_S = 0.5
 """The longest interval between two polls."""
 _INIT_PID = 1
@@ -175,10 +175,10 @@ class Container:
             self._failure = self._failure or RunFailed("crashed", detail)
         self._processes.kill()
 
-    def _poll(self) -> float:
+    def _poll(self, crowding: float) -> float:
         """Check the limits, and return the CPU time that this took. Blocks."""
         began_s = time.thread_time()
-        self._usage.poll()
+        self._usage.poll(crowding)
         self._disk.check_reserve()
         return time.thread_time() - began_s
 
@@ -186,9 +186,9 @@ class Container:
         pause_s = _POLL_S
         while True:
             await trio.sleep(pause_s)
-            cost_s = await trio.to_thread.run_sync(self._poll, limiter=self._threads)
-            crowded_s = len(self._watched) / _POLLS_PER_SECOND
-            pause_s = min(max(_POLL_S, crowded_s, cost_s / _POLL_SHARE), _SLOWEST_POLL_S)
+            crowding = max(1.0, len(self._watched) / _UNCROWDED_CONTAINERS)
+            cost_s = await trio.to_thread.run_sync(self._poll, crowding, limiter=self._threads)
+            pause_s = min(max(_POLL_S * crowding, cost_s / _POLL_SHARE), _SLOWEST_POLL_S)
             if self.memory_bytes > self._spec.memory_bytes:  # the excess awaits confirmation
                 pause_s = _POLL_S
             if read_clock_s() - began_s > self._spec.limits.wall_s:

@@ -43,8 +43,11 @@ class Usage:
         ) = 0
         self._survey_at_s = 0.0
 
-    def poll(self) -> None:
-        """Update the totals. Blocks. Raises RunFailed at a limit, and OSError."""
+    def poll(self, crowding: float = 1.0) -> None:
+        """Update the totals. Blocks. Raises RunFailed at a limit, and OSError.
+
+        Routine surveys become `crowding` times rarer, up to their longest interval.
+        """
         limits = self._spec.limits
         processes = list(self._processes.list_all())
         self._update_cpu_time(processes)
@@ -56,7 +59,7 @@ class Usage:
             raise make_limit_failure(
                 "timeout", f"{self._spec.subject} used too much CPU time", "cpu_s", limits
             )
-        self._check_memory(processes)
+        self._check_memory(processes, crowding)
         if self._spec.priority.is_idle:
             pid_by_session = {
                 process.session: process.pid for process in processes if process.state != b"Z"
@@ -81,7 +84,7 @@ class Usage:
         ticks = sum(process.own_ticks for process in processes) + max(reaped, self._ended_ticks)
         self.cpu_s = max(self.cpu_s, ticks / os.sysconf("SC_CLK_TCK"))
 
-    def _check_memory(self, processes: list[Process]) -> None:
+    def _check_memory(self, processes: list[Process], crowding: float) -> None:
         private_bytes = {}
         other_bytes = self._processes.measure_dev_shm()
         for process in processes:
@@ -100,7 +103,7 @@ class Usage:
             return counted_once + other_bytes + self._unlinked_bytes
 
         if total_bytes() > self._spec.memory_bytes or time.monotonic() >= self._survey_at_s:
-            self._survey(private_bytes)
+            self._survey(private_bytes, crowding)
         self.memory_bytes = total_bytes()
         self._polls_over_limit = (
             self._polls_over_limit + 1 if self.memory_bytes > self._spec.memory_bytes else 0
@@ -111,7 +114,7 @@ class Usage:
             message = f"{self._spec.subject} used too much memory: {self.memory_bytes} bytes"
             raise make_limit_failure("memory", message, "memory_bytes", self._spec)
 
-    def _survey(self, private_bytes: dict[Process, int]) -> None:
+    def _survey(self, private_bytes: dict[Process, int], crowding: float) -> None:
         began_s = time.thread_time()
         unlinked = UnlinkedFiles({}, {}, {})
         denials = Counter[int]()
@@ -140,5 +143,5 @@ class Usage:
         self._unlinked_bytes = min(sum(unlinked.in_memory.values()), possible)
         cost_s = time.thread_time() - began_s
         may_exceed = sum(private_bytes.values()) > self._spec.memory_bytes
-        share = _FORKED_SHARE if may_exceed else _SURVEY_SHARE
+        share = _FORKED_SHARE if may_exceed else _SURVEY_SHARE / crowding
         self._survey_at_s = time.monotonic() + min(cost_s / share, _SURVEY_PAUSE_S)

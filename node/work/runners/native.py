@@ -42,6 +42,7 @@ from node.native.interpreters import Interpreter
 from node.native.process import LandlockSandbox
 from node.native.promise import TARGET
 from node.native.sandbox import Bounds, Reply, Sandbox
+from node.native.start_queue import StartQueue
 from node.work.context import RunContext
 from node.work.items import RunResult
 from node.work.runners.base import Run, Runner, RunnerContext
@@ -53,6 +54,8 @@ WITHDRAWN = "its owner has withdrawn a right that the function had"
 IDLE_SECONDS_MAX = 120.0
 SPARE_IDLE_MAX = 4
 """The most idle sandboxes that are kept, in addition to one for each worker."""
+_SPARE_STARTS = 2
+"""The starts at a time beyond one for each CPU. They fill the pauses of the others."""
 SUSPENSIONS_FREE, SUSPENSION_SECONDS = 16, 0.5
 """A call is suspended while a file that it opens is fetched from the buyer. It may be suspended
 SUSPENSIONS_FREE times, and once more for every SUSPENSION_SECONDS of its run time.
@@ -120,6 +123,7 @@ class Native(Runner):
         folder = shared.folder / NATIVE_NAME
         self._runs_folder = folder / "runs"
         self._idle_max = shared.workers + SPARE_IDLE_MAX
+        self._starts = StartQueue((os.cpu_count() or 1) + _SPARE_STARTS)
         self.environments = Environments(folder, shared.environment_bytes_max, self.end_idle)
         self._idle: list[_WarmSandbox] = []
         """The idle sandboxes, the oldest first."""
@@ -271,7 +275,8 @@ class Native(Runner):
         async def start(make: Callable[[Path, Bounds], Sandbox]) -> _WarmSandbox:
             sandbox = make(self._runs_folder / token_hex(8), key.bounds)
             try:
-                await sandbox.start(environment.packages, environment.bytecode, executable)
+                async with self._starts.admit(context.turn):
+                    await sandbox.start(environment.packages, environment.bytecode, executable)
                 await trio.to_thread.run_sync(folders.link, function, sandbox.function_path)
             except BaseException:  # a cancelled start must leave no process either
                 await sandbox.close()
@@ -279,8 +284,6 @@ class Native(Runner):
             return _WarmSandbox(key, sandbox, environment, may_suspend=bool(buyer_folder))
 
         try:
-            if context.turn is not None:  # stopped at its very start, it could outlive the node
-                await context.turn.wait_until_thawed()
             if buyer_folder and key.containers is not None:
                 try:
                     return await start(
