@@ -38,7 +38,7 @@ class NamedFile(NamedTuple):
     name: str
 
 
-def encode_with_files(files: Sequence[NamedFile], body: bytes) -> bytes:
+def encode_with_files(files: Sequence[NamedFile], body: bytes | memoryview) -> bytes:
     """Join a list of files and a body. Raises InvalidFileList."""
     if len(files) > FILES_MAX:
         raise InvalidFileList(f"expected at most {FILES_MAX} files, got {len(files)}")
@@ -51,6 +51,12 @@ def encode_with_files(files: Sequence[NamedFile], body: bytes) -> bytes:
 
 def decode_with_files(data: bytes | memoryview) -> tuple[list[NamedFile], bytes]:
     """Split bytes into their list of files and their body. Raises InvalidFileList."""
+    files, body = view_with_files(data)
+    return files, bytes(body)
+
+
+def view_with_files(data: bytes | memoryview) -> tuple[list[NamedFile], memoryview]:
+    """Like `decode_with_files`, but does not copy the body."""
     if (first := bytes(data[: len(LABEL)])) != LABEL or len(data) == len(LABEL):
         raise InvalidFileList(f"expected the label {LABEL!r} first, got {first!r}")
     count = data[len(LABEL)]
@@ -68,7 +74,7 @@ def decode_with_files(data: bytes | memoryview) -> tuple[list[NamedFile], bytes]
         if offset > len(data):
             raise InvalidFileList(f"the name of file {number} is cut off")
         files.append(NamedFile(root, size, check_name(name)))
-    return files, bytes(data[offset:])
+    return files, memoryview(data)[offset:]
 
 
 def check_name(name: str) -> str:

@@ -253,7 +253,7 @@ class Delivery(NamedTuple):
     """
 
     files: list[NamedFile]
-    body: bytes
+    body: bytes | memoryview
     checks: str = ""
     task: str = ""
     executor: str = ""
@@ -266,7 +266,7 @@ class Outcome:
     `executor` is empty if this machine ran the call. `task` is empty then, and for a direct call.
     """
 
-    body: bytes
+    body: bytes | memoryview
     files: Sequence[Path] = ()
     checks: str = OWN
     task: str = ""

@@ -24,6 +24,15 @@ _FLOATS = {
 }
 """For each numpy type of floats: its `struct` format, and the smallest tolerance that suits its
 precision. A smaller tolerance is raised to that, unless it is 0."""
+_SLICE_BYTES = 1 << 16
+
+
+def have_same_bytes(first: bytes | memoryview, second: bytes | memoryview) -> bool:
+    """Like `==`, which is slow for views because it compares them item by item."""
+    if len(first) != len(second):
+        return False
+    spans = (slice(start, start + _SLICE_BYTES) for start in range(0, len(first), _SLICE_BYTES))
+    return all(bytes(first[span]) == bytes(second[span]) for span in spans)
 
 
 def find_difference(reference: bytes, other: bytes, tolerance: float) -> str | None:
@@ -63,7 +72,9 @@ def compare_trees(reference: Tree, other: Tree, tolerance: float) -> str | None:
     if type(reference) is float:
         return compare_numbers((reference,), (other,), tolerance)
     if type(reference) is not list:
-        if reference == other:
+        is_buffer = type(reference) is memoryview
+        is_same = have_same_bytes(reference, other) if is_buffer else reference == other
+        if is_same:
             return None
         return f"{_summarize_node(reference)} against {_summarize_node(other)}"
     if len(reference) != len(other) or reference[:1] != other[:1]:
@@ -75,7 +86,7 @@ def compare_trees(reference: Tree, other: Tree, tolerance: float) -> str | None:
             ["array" | "scalar", str(dtype), shape, memoryview() as first],
             [_, other_dtype, other_shape, memoryview() as second],
         ) if dtype in _FLOATS and (dtype, shape) == (other_dtype, other_shape):
-            if bytes(first) == bytes(second):
+            if have_same_bytes(first, second):
                 return None
             return _compare_floats(dtype, first, second, tolerance)
         case (

@@ -43,7 +43,7 @@ colliding keys, which take quadratic time to insert."""
 
 
 def decode(
-    data: bytes, files: Sequence[Any] = (), classes: Mapping[str, type] | None = None
+    data: bytes | memoryview, files: Sequence[Any] = (), classes: Mapping[str, type] | None = None
 ) -> Any:
     """Decode bytes into a value. Where the value refers to a file by its number, it gets that entry
     of `files`. `classes` are the caller's own classes that may be built, by `module:qualname`.

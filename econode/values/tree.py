@@ -118,10 +118,10 @@ def encode_tree_parts(tree: Tree) -> list[bytes]:
     return [LABEL, len(text).to_bytes(4), text, *buffers]
 
 
-def decode_tree(data: bytes) -> Tree:
+def decode_tree(data: bytes | memoryview) -> Tree:
     """Turn the bytes of a value into a tree, whose buffers are views. Raises InvalidValue."""
-    if not data.startswith(LABEL):
-        raise InvalidValue(f"expected the label {LABEL!r} first, got {data[: len(LABEL)]!r}")
+    if (first := bytes(data[: len(LABEL)])) != LABEL:
+        raise InvalidValue(f"expected the label {LABEL!r} first, got {first!r}")
     text_start = len(LABEL) + 4
     view = memoryview(data)
     end = text_end = text_start + int.from_bytes(data[len(LABEL) : text_start])
@@ -135,7 +135,7 @@ def decode_tree(data: bytes) -> Tree:
         return view[end - size : end]
 
     try:
-        tree = json.loads(data[text_start:text_end].decode("ascii"), object_hook=next_buffer)
+        tree = json.loads(str(view[text_start:text_end], "ascii"), object_hook=next_buffer)
     except (ValueError, RecursionError) as error:
         raise InvalidValue(f"the value's text is damaged: {error}") from None
     if end != len(data):

@@ -5,6 +5,7 @@ sends several calls in one request over a pipe, and reads one reply for each (`c
 format). `process.py` confines the process by Landlock; the feature `programs` uses a container.
 """
 
+import io
 import json
 import os
 import signal
@@ -13,12 +14,12 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack, nullcontext, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, NamedTuple, cast
+from typing import Any, NamedTuple
 
 import trio
 
 from econode import values
-from econode.formats.file_list import FILES_MAX, InvalidFileList, check_name
+from econode.formats.file_list import FILES_MAX, InvalidFileList, check_name, encode_with_files
 from econode.machine.numeric_profile import NUMERIC_PROFILE, POOL_SIZES
 from econode.runtime.function_call import (
     DISK_SPACE,
@@ -56,6 +57,7 @@ _QUANTUM_S = 0.02
 """A series of calls may run for at least this long, even if another buyer is waiting."""
 _READ_BYTES = 1 << 16
 _LARGE_BYTES = 1 << 20
+_NO_FILES = encode_with_files([], b"")
 _READ_END = 0
 _WRITE_END = 1
 _NAMES_BYTES_MAX = FILES_MAX * 4_096
@@ -92,9 +94,9 @@ class Bounds:
 
 
 class Reply(NamedTuple):
-    """The body of a call's result, and the paths of the files that it returned."""
+    """A call's result, whose list of files is still empty, and the paths of the returned files."""
 
-    body: bytes
+    result: bytes
     names: list[str]
 
 
@@ -180,7 +182,7 @@ def _make_protocol_error() -> RunFailed:
 
 
 def _report_files(kind: str, names: list[str]) -> list[Reply | RunFailed]:
-    return [Reply(values.encode((kind, values.Unchecked(names))), [])]
+    return [Reply(_NO_FILES + values.encode((kind, values.Unchecked(names))), [])]
 
 
 class Sandbox(ABC):
@@ -377,7 +379,7 @@ class Sandbox(ABC):
             if must_be_last and not is_last:
                 raise _make_protocol_error()
             names = parse_names(await self._read(names_bytes))
-            replies.append(Reply(await self._read(body_bytes), names))
+            replies.append(Reply(await self._read_result(body_bytes), names))
             self._began_s = self._read_clock_s()
             self._began_cpu_s = None
 
@@ -408,27 +410,27 @@ class Sandbox(ABC):
         with suppress(OSError):  # it has exited, or reads no requests; the limits handle that
             os.write(self._requests.fileno(), child.COUNT.pack(0))
 
-    async def _read_large(self, size: int) -> bytes:
-        """Like `_read`, but straight into the result, since copying a large one is slow."""
-        data = memoryview(bytearray(size))
-        done = len(self._unread)
-        data[:done] = self._unread
-        self._unread = bytearray()
-        while done < size:
-            await trio.lowlevel.wait_readable(self._replies)
-            if not (count := os.readv(self._replies.fileno(), [data[done:]])):
-                raise await self._explain_exit()
-            done += count
-        return cast(bytes, data.obj)
+    async def _read_result(self, body_bytes: int) -> bytes:
+        """Read a reply's body, and return it behind an empty list of files."""
+        if body_bytes <= len(self._unread) + _LARGE_BYTES:
+            return _NO_FILES + await self._read(body_bytes)
+        result = io.BytesIO()  # unlike a bytearray, it becomes bytes without a copy
+        result.write(_NO_FILES)
+        bytes_left = body_bytes - result.write(self._unread)
+        self._unread.clear()
+        while bytes_left:
+            bytes_left -= result.write(await self._receive(min(bytes_left, _READ_BYTES)))
+        return result.getvalue()
+
+    async def _receive(self, bytes_max: int) -> bytes:
+        await trio.lowlevel.wait_readable(self._replies)
+        if not (data := os.read(self._replies.fileno(), bytes_max)):
+            raise await self._explain_exit()
+        return data
 
     async def _read(self, size: int) -> bytes:
-        if size > len(self._unread) + _LARGE_BYTES:
-            return await self._read_large(size)
         while len(self._unread) < size:
-            await trio.lowlevel.wait_readable(self._replies)
-            if not (data := os.read(self._replies.fileno(), _READ_BYTES)):
-                raise await self._explain_exit()
-            self._unread += data
+            self._unread += await self._receive(_READ_BYTES)
         data = bytes(memoryview(self._unread)[:size])
         del self._unread[:size]
         return data

@@ -17,9 +17,12 @@ from contextlib import suppress
 from pathlib import Path, PosixPath
 
 from econode.formats.file_list import NamedFile
+from econode.pool.termination import start_thread
 
 _REFERENCE = re.compile(rb"\.shared/([0-9a-f]{32})/value\.pickle")
 _RECENT_FILES = 4
+_LARGE_BYTES = 8 << 20
+"""From this size, hashing takes long enough to be avoided, or to be done during the write."""
 
 
 class _SelfDeletingPath(PosixPath):
@@ -34,7 +37,7 @@ class Store:
         self.scratch = scratch.resolve()
         self._paths: weakref.WeakValueDictionary[bytes, Path] = weakref.WeakValueDictionary()
         self._pinned: set[Path] = set()
-        self._recent: deque[Path] = deque(maxlen=_RECENT_FILES)
+        self._recent: deque[tuple[NamedFile, Path]] = deque(maxlen=_RECENT_FILES)
         """Keeps the latest files alive, so that a value submitted repeatedly is written once."""
         self._uploaded: dict[bytes, tuple[NamedFile, Path | None]] = {}
         """The node's name for each file, and the copy with replaced names if one was needed."""
@@ -43,16 +46,44 @@ class Store:
 
     def write_temporary(self, data: bytes, name: str) -> tuple[NamedFile, Path]:
         """Write bytes to a local file, which lasts as long as the returned path object does."""
-        file = NamedFile(hashlib.sha256(data).digest(), len(data), name)
+        written = None
+        if len(data) < _LARGE_BYTES:
+            digest = hashlib.sha256(data).digest()
+        elif not (digest := self._find_recent_digest(data)):
+            digest, written = self._hash_and_write(data, name)
+        file = NamedFile(digest, len(data), name)
         with self._write_lock:
             if (path := self._paths.get(_make_key(file))) is None:
-                path = _SelfDeletingPath(self.scratch, os.urandom(8).hex(), name)
-                path.parent.mkdir()
-                weakref.finalize(path, _remove, str(path), os.getpid()).atexit = False
-                path.write_bytes(data)
+                path = written or self._write(data, name)
                 self._paths[_make_key(file)] = path
-            self._recent.append(path)
+            self._recent.append((file, path))
         return file, path
+
+    def _find_recent_digest(self, data: bytes) -> bytes:
+        """The digest of a recent file with this content; empty if there is none."""
+        with self._write_lock:
+            recent = dict(self._recent)
+        for file, path in recent.items():
+            if file.size == len(data) and _holds(path, data):
+                return file.root
+        return b""
+
+    def _hash_and_write(self, data: bytes, name: str) -> tuple[bytes, Path]:
+        digest = hashlib.sha256()
+        try:
+            hashing = start_thread(digest.update, data)
+        except RuntimeError:  # Python starts no threads while it shuts down
+            return hashlib.sha256(data).digest(), self._write(data, name)
+        path = self._write(data, name)
+        hashing.join()
+        return digest.digest(), path
+
+    def _write(self, data: bytes, name: str) -> Path:
+        path = _SelfDeletingPath(self.scratch, os.urandom(8).hex(), name)
+        path.parent.mkdir()
+        weakref.finalize(path, _remove, str(path), os.getpid()).atexit = False
+        path.write_bytes(data)
+        return path
 
     def pin(self, paths: Iterable[Path]) -> None:
         """Keep files until the Executor ends."""
@@ -101,6 +132,11 @@ class Store:
             copy.parent.mkdir()
             copy.write_bytes(self.rewrite_references(content))
             return copy
+
+
+def _holds(path: Path, data: bytes) -> bool:
+    with path.open("rb") as file, mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as content:
+        return len(content) == len(data) and data.startswith(content)
 
 
 def _make_key(file: NamedFile) -> bytes:

@@ -5,7 +5,7 @@ from typing import cast
 
 from econode import values
 from econode.formats.direct_packs import Failure
-from econode.formats.file_list import decode_with_files
+from econode.formats.file_list import view_with_files
 from econode.formats.pack_format import LEFT_OUT, OUTPUT, InvalidPack, decode_results
 from econode.pool.calls import Delivery
 from econode.pool.results.notes import replace_unprintable
@@ -14,6 +14,8 @@ from econode.runtime.function_call import SUSPENDED
 
 _FAULTS = {Failure.CALL: Fault.ITEM, Failure.SELLER: Fault.UNFIT, Failure.ALLOWANCE: Fault.OVERRUN}
 _SUSPENSION_BYTES_MAX = 16 << 10
+_LARGE_BYTES = 8 << 20
+"""A smaller result is copied out of its pack, since a view keeps the whole pack in memory."""
 
 CallResponse = Delivery | Failed | None
 """A seller's response for one call: its output, its failure, or None if the call was not run."""
@@ -21,7 +23,7 @@ CallResponse = Delivery | Failed | None
 
 def decode_responses(output: memoryview, count: int, seller: str = "") -> list[CallResponse]:
     """Decode a seller's response to a pack of `count` calls. Raises InvalidPack."""
-    # Slices of a memoryview copy nothing, so a large result is copied only once.
+    # Slices of a memoryview copy nothing, so a large result is copied only when it is decoded.
     results = decode_results(cast(bytes, output), count)
     return [_decode_response(status, payload, seller) for status, payload in results]
 
@@ -30,7 +32,7 @@ def find_awaited_file(response: CallResponse) -> str:
     """The file for which a seller has suspended a call; empty if it has not."""
     if not isinstance(response, Delivery) or len(response.body) > _SUSPENSION_BYTES_MAX:
         return ""
-    if SUSPENDED.encode() in response.body:
+    if SUSPENDED.encode() in bytes(response.body):
         with suppress(values.InvalidValue, ImportError):
             match values.decode(response.body):
                 case (str(kind), [str(name)]) if kind == SUSPENDED:
@@ -41,7 +43,9 @@ def find_awaited_file(response: CallResponse) -> str:
 def _decode_response(status: int, payload: bytes, seller: str) -> CallResponse:
     try:
         if status == OUTPUT:
-            return Delivery(*decode_with_files(payload), executor=seller)
+            files, body = view_with_files(payload)
+            is_large = len(body) >= _LARGE_BYTES
+            return Delivery(files, body if is_large else bytes(body), executor=seller)
         if status == LEFT_OUT:
             return None
         reason = replace_unprintable(str(payload[1:1_000], "utf-8", "replace"))

@@ -21,6 +21,7 @@ from econode.pool.results.variation import compare_files, compare_values, list_f
 from econode.pool.scheduling.events import Verdict
 from econode.pool.scheduling.model import Run, Workload
 from econode.runtime.job import HOLDS_OWN_PATHS
+from econode.values.closeness import have_same_bytes
 
 _SANDBOX_TOLERANCE = 1e-5
 """The tolerance for comparing floats from the local process pool with floats from a sandbox. The
@@ -212,7 +213,7 @@ def compare_deliveries(
     """Describe how two sellers' results differ. Returns an empty string if they agree."""
     if first.files != second.files:
         return _RETURNED_FILES_DIFFER
-    if first.body == second.body:
+    if have_same_bytes(first.body, second.body):
         return ""
     return compare_values(function, first.body, second.body, tolerance)
 

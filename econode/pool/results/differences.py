@@ -69,7 +69,9 @@ class Differ:
         self.has_opaque_file = False
         """Whether a file differs that cannot be divided into parts."""
 
-    def compare_bodies(self, first: bytes, second: bytes) -> Iterator[Difference]:
+    def compare_bodies(
+        self, first: bytes | memoryview, second: bytes | memoryview
+    ) -> Iterator[Difference]:
         """Compare two encoded replies. The address is empty if they are of different kinds, such as
         a value and an exception. Raises InvalidValue."""
         try:

@@ -17,8 +17,8 @@ _MEMORY_PER_BYTE, _MEMORY_PER_TEXT_BYTE = 4, 32
 """The memory that decoding may take for each byte of a value, and for each byte of its text."""
 
 
-def has_value_in_file(body: bytes) -> bool:
-    return body.startswith(_STORED_PREFIX, _TEXT_START)
+def has_value_in_file(body: bytes | memoryview) -> bool:
+    return body[_TEXT_START : _TEXT_START + len(_STORED_PREFIX)] == _STORED_PREFIX
 
 
 def restore_value(outcome: Outcome) -> Outcome:
@@ -39,7 +39,7 @@ def restore_value(outcome: Outcome) -> Outcome:
         path.unlink()
 
 
-def join_reply(body: bytes, stored: bytes) -> bytes:
+def join_reply(body: bytes | memoryview, stored: bytes) -> bytes:
     """Undo `replies.store_if_large`. Raises InvalidValue."""
     match decode_tree(body), decode_tree(stored):
         case [_, _, notes], ["unchecked", list(head)]:

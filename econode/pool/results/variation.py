@@ -112,7 +112,9 @@ def list_files(call: Call, outcome: Outcome) -> dict[str, Blob]:
     return {name: content or b"" for name, content in written.items() if not name.endswith("/")}
 
 
-def compare_values(function: Workload, first: bytes, second: bytes, tolerance: float) -> str:
+def compare_values(
+    function: Workload, first: bytes | memoryview, second: bytes | memoryview, tolerance: float
+) -> str:
     """Describe how two encoded replies differ in their stable parts; empty if they agree."""
     return _describe_first_difference(
         Differ(tolerance, function.variation.parts).compare_bodies(first, second)

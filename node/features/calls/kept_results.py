@@ -18,6 +18,7 @@ from econode.formats.commands.states import RunState
 from identity.errors import InvalidBytes
 from identity.schema import U63, Digest, Key
 from node.features.calls.record_file import decode_record, encode_record
+from node.features.calls.run_output import RunOutput
 from node.features.calls.sales import Customer, SoldRun
 from node.machine.files import open_atomic
 from node.place import NodeContext
@@ -123,7 +124,7 @@ class ResultStore:
             if not _is_still_wanted(run):
                 self.remove(run)
 
-    async def read(self, run: SoldRun) -> bytearray:
+    async def read(self, run: SoldRun) -> RunOutput:
         """Read a run's stored output. Raises OSError or InvalidBytes."""
         return await trio.to_thread.run_sync(_read_output, self._locate(run))
 
@@ -155,27 +156,35 @@ class ResultStore:
             ended_ms=run.ended_ms or 0,
             files=tuple(run.files),
             output_bytes=run.output_bytes,
-            checksum=zlib.crc32(run.output),
+            checksum=_compute_checksum(run.output),
         )
         encoded = encode_record(header)
         self._folder.mkdir(mode=0o700, exist_ok=True)
         with open_atomic(self._locate(run), mode=0o600) as file:
             file.write(len(encoded).to_bytes(_LENGTH_BYTES) + encoded)
-            file.write(run.output)
+            file.writelines(run.output.parts)
 
 
 def _is_still_wanted(run: SoldRun) -> bool:
     return run.state is not RunState.RELEASED
 
 
+def _compute_checksum(output: RunOutput) -> int:
+    checksum = 0
+    for part in output.parts:
+        checksum = zlib.crc32(part, checksum)
+    return checksum
+
+
 def _read_header(file: BinaryIO) -> Header:
     return decode_record(file.read(int.from_bytes(file.read(_LENGTH_BYTES))), Header)
 
 
-def _read_output(path: Path) -> bytearray:
+def _read_output(path: Path) -> RunOutput:
     with path.open("rb") as file:
         header = _read_header(file)
-        output = bytearray(file.read(header.output_bytes))
-    if (len(output), zlib.crc32(output)) != (header.output_bytes, header.checksum):
+        output = RunOutput()
+        output.append(file.read(header.output_bytes))
+    if (len(output), _compute_checksum(output)) != (header.output_bytes, header.checksum):
         raise InvalidBytes("the checksum differs")
     return output

@@ -11,6 +11,7 @@ import trio
 
 from crdt.facts.tasks import FileRef
 from econode.formats.commands.states import NEXT_STATES, RunState
+from node.features.calls.run_output import RunOutput
 from node.features.calls.sold_ceiling import SoldCeiling
 from node.features.calls.wares import CallFailed, Work
 from node.logger.lines import about
@@ -94,7 +95,7 @@ class SoldRun:
     frozen: Frozen | None = None
     frozen_at: float = 0.0
 
-    output: bytearray = field(default_factory=bytearray)
+    output: RunOutput = field(default_factory=RunOutput)
     """Empty while the output is only on disk."""
     output_bytes: int = 0
     files: list[FileRef] = field(default_factory=list)

@@ -182,7 +182,9 @@ class SoldRuns:
     async def _emit(self, run: SoldRun, meter: ByteMeter, data: bytes) -> None:
         if not data:
             return
-        for piece, _ in split(data):
+        # Only output that is billed by its size must be metered and sent piece by piece.
+        pieces = [data] if run.is_timed else (piece for piece, _ in split(data))
+        for piece in pieces:
             if run.scope.cancel_called:
                 return
             try:
@@ -191,7 +193,7 @@ class SoldRuns:
                 run.failed = CallFailed("failed", f"its output cannot be passed on: {error}")
                 run.scope.cancel()
                 return
-            run.output += piece
+            run.output.append(piece)
             run.output_bytes += len(piece)
             if not run.is_timed:
                 with trio.CancelScope(shield=True):
@@ -227,7 +229,7 @@ class SoldRuns:
         follower = run.follower
         if follower is None or follower.offset is None or not self._count_unsent(run):
             return
-        piece = bytes(run.output[follower.offset : follower.offset + PIECE_BYTES_MAX])
+        piece = run.output.read_piece(follower.offset)
         follower.offset += len(piece)
         output = messages.Output(follower.session.number, follower.call, piece)
         self._wire.send(run.customer.buyer, output)

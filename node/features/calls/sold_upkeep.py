@@ -11,6 +11,7 @@ import trio
 from econode.formats.commands.states import RunState
 from node.features.calls.billing import CHARGE_MS, Billing
 from node.features.calls.kept_results import RETENTION_MS, STORED_RETENTION_MS
+from node.features.calls.run_output import RunOutput
 from node.features.calls.sales import Customer, SoldRun
 from node.features.calls.sold_runs import SoldRuns
 from node.features.calls.wares import CallFailed
@@ -90,7 +91,7 @@ class Upkeep:
             if run.is_paid_as_it_runs and is_due and not run.needs_no_output:
                 await self._runs.stored_results.store(run)
             if (run in self._runs.stored_results or run.needs_no_output) and not run.is_sending:
-                run.output = bytearray()
+                run.output = RunOutput()
             elif is_old:
                 waiting_bytes += len(run.output)
         customer.waiting_bytes = waiting_bytes

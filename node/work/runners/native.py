@@ -23,6 +23,7 @@ from crdt.facts.resources import Needs
 from econode.formats.file_list import (
     NamedFile,
     encode_with_files,
+    view_with_files,
 )
 from econode.formats.folder_listing import (
     NAME_PREFIX,
@@ -365,14 +366,15 @@ async def _encode_result(
     """Store the files that a call returned, and encode its result with references to them."""
     if isinstance(reply, RunFailed):
         return reply
-    files = []
+    result = reply.result
     if reply.names:
         try:
             copies = await trio.to_thread.run_sync(warm.sandbox.files.copy_out, reply.names)
             files = [await context.keep(path) for path in copies]
         except RunFailed as failed:
             return failed
-    result = encode_with_files(files, reply.body)
+        _, body = view_with_files(result)
+        result = encode_with_files(files, body)
     bytes_max = warm.key.bounds.output_bytes_max
     if len(result) <= bytes_max:
         return result

@@ -1,5 +1,6 @@
 """Large arguments are uploaded only if their call leaves, and then once."""
 
+import hashlib
 import os
 import subprocess
 import sys
@@ -50,6 +51,17 @@ def test_a_call_that_stays_uploads_nothing_and_leaves_no_file(buyer, tmp_path):
         buyer.make_call("x", x=array)
     assert buyer.uploaded == []
     assert len(list(tmp_path.glob("*/value.pickle"))) < 6
+
+
+def test_large_contents_are_named_by_their_hash_and_kept_once(tmp_path, monkeypatch):
+    monkeypatch.setattr("econode.pool.capture.store._LARGE_BYTES", 100)
+    store = Store(None, tmp_path)
+    contents = [bytes(100) + bytes([last]) for last in (0, 1, 0, 2, 3, 4, 5, 1)]
+    stored = [store.write_temporary(data, "value.pickle") for data in contents]
+    for data, (file, path) in zip(contents, stored, strict=True):
+        assert file.root == hashlib.sha256(data).digest()
+        assert path.read_bytes() == data
+    assert len(list(tmp_path.iterdir())) == 6
 
 
 @pytest.mark.parametrize(
