@@ -27,7 +27,7 @@ from devnet.soak.changes import CHANGES, form_second, prune, type_command
 from devnet.soak.chores import CHORES, Chore
 from devnet.soak.fines import list_unexplained, read_entries
 from devnet.soak.growth import Growth
-from devnet.soak.long_runs import run_a_long_command, run_a_long_function
+from devnet.soak.long_runs import queue_commands, run_a_long_command, run_a_long_function
 from devnet.soak.programs import PROGRAMS, deploy_counters
 from devnet.soak.sharing import SHARING, open_space, run_a_function
 from devnet.soak.tally import Tally, Wrong
@@ -109,7 +109,7 @@ class Conductor:
         if obstacle := trio.run(find_obstacle, folder):
             say(f"SKIPPED: commands: {obstacle}")
         elif run_a_function in self._chores:
-            self._chores.append(run_a_long_command)
+            self._chores += [run_a_long_command, queue_commands]
         say("growing a network by `econode up` and `econode join`")
         self._town = found_town(folder, self._draw, shares=run_a_function in self._chores)
         self._tally = Tally()

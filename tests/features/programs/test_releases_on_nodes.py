@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from devnet.bench.jobs.lab import Lab
+from devnet.processes import stop_all
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401
 from tests.features.programs.trips import read_tree, shell
 from tests.system.releases import unpack_release
@@ -66,7 +67,7 @@ def test_a_pair_upgrades_one_side_at_a_time(tmp_path):
         assert "too old" in attempt(ROOT, "bob", *each, "--detach", "true").stderr
 
         before = lab.type("ann", "job", "show", detached)
-        lab.nodes["ann"].stop()
+        stop_all([lab.nodes["ann"]])
         lab.start("ann")
         lab.wait_trading("ann")
         assert "late.csv" in run(ROOT, "ann", "job", "fetch", detached)
