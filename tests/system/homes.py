@@ -58,7 +58,7 @@ class Homes(Lab):
     def join(self, name, inviter, line, *options):
         """Join as the messages advise, and return how that went."""
         self.run(name, "join", line, *options)
-        said = self.read(name, r"genesis checked|reply1-\S+(?=\n)|VPN.*econode relay")
+        said = self.read(name, r"it matches the invitation|reply1-\S+(?=\n)|VPN.*econode relay")
         if said.startswith("VPN"):
             assert await_value(lambda: not self.nodes[name].is_running())
             return "VPN or relay"

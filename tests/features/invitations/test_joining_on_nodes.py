@@ -37,8 +37,9 @@ def test_a_line_is_enough_to_take_part_and_good_for_one_node(village, newcomer, 
     newcomer.run("join", line, "--listen", ANY_PORT)
     wait_until(lambda: read_place(newcomer) == read_place(member), f"{newcomer.log_path}")
     fee = village.genesis.parameters.operation_fee
-    assert "network village: genesis checked" in newcomer.read_log()
+    assert "network village: it matches the invitation" in newcomer.read_log()
     assert f"{FREE - fee} credits" in newcomer.read_log()
+    assert not {"genesis", "seat", "bond"} & set(newcomer.read_log().split())
 
     client = newcomer.client
     request = TaskRequest(capability="shout", input=client.put_blob(b"hello").digest)

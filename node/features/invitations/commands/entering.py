@@ -37,7 +37,7 @@ def enter(
     listen = choose_listening(home, listen)
     if not is_set_up:
         _check_not_expired(invitation)
-        hint(f"network {invitation.name}: asking its nodes for the genesis", as_json)
+        hint(f"network {invitation.name}: contacting its nodes", as_json)
     # These imports take seconds on a slow machine.
     from node.features.invitations.genesis import LISTEN, fetch_genesis, list_contacts
 
@@ -64,7 +64,7 @@ def enter(
     if not is_set_up:
         put_genesis(home, genesis)
     _check_light(home, invitation)
-    hint(f"network {genesis.name}: genesis checked", as_json)
+    hint(f"network {genesis.name}: it matches the invitation", as_json)
     from node.features.invitations.claim import claim
 
     add_contacts(home.path, list_contacts(invitation))

@@ -296,8 +296,7 @@ def _print_notes(home: "Home", is_selling: bool, as_json: bool) -> None:
             as_json,
         )
     if not is_selling and not has_terminal():  # a person was told of `econode share on`
-        bond = home.load_genesis().parameters.bond_min
-        hint(f"to sell work: econode stake bond {bond}, then econode serve", as_json)
+        hint("to sell work: econode share on", as_json)
 
 
 def read_invitation(text: str) -> "Invitation":

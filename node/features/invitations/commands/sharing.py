@@ -141,7 +141,7 @@ def describe_sharing(home: "Home") -> str:
     buyers = [buyer for offer in shared for buyer in offer.buyers or ()]
     config = load_config(home.config_path)
     if not (buyers and config.agent.enabled and config.sharing.functions):
-        return "this machine is not shared; to run others' functions: econode share on"
+        return "this machine is not shared; to run others' work: econode share on"
     if buyers == [home.load_peer_id()]:
         return (
             "this machine works only for your own; for others, too: econode share on --buyers all"

@@ -19,7 +19,6 @@ from node.commands.home import (
     make_files,
     run_home,
 )
-from node.features.invitations.commands.invite import SEAT_NOTICE
 from node.features.invitations.commands.opening import (
     OpenPortOption,
     StunOption,
@@ -203,7 +202,11 @@ def _greet(home: "Home", sells: bool, as_json: bool, *, is_service: bool = False
             _print_invitation(invitation, document["address"], router.address if router else None)
             _print_obstacles(client)
             if client.members().seats_by_consent:
-                hint(SEAT_NOTICE, False)
+                hint(
+                    "the invitation also lets that machine help to keep the ledger, if it stays on;"
+                    " for other kinds, see: econode invite --help",
+                    False,
+                )
         else:
             hint("to invite somebody: econode invite", False)
         if sells:
