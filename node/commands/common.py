@@ -244,7 +244,7 @@ def _is_number(text: str) -> bool:
 def shorten(text: str | None, count: int = 12) -> str:
     """Shorten an id to its first `count` characters for display.
 
-    The `.NUMBER` of one input of a task is kept, and a PeerId with a name is shown with that name.
+    The `.NUMBER` of one input of a task is kept, and a PeerId is shown as by `name_end`.
     """
     if text and (named := name_peers(text, count)) != text:
         return named

@@ -1,18 +1,22 @@
 """The options of `econode peers` and `econode member leave` for the owner's own machines."""
 
-from collections.abc import Iterator
+import sys
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import typer
 
+from econode.text.peer_names import format_peer_name
 from econode.text.quantities import Unclear
 from node.client.client import NodeClient
 from node.commands.accounts import confirm_account, read_claims
 from node.commands.asking import confirm
-from node.commands.common import hint, open_client, render_table, show
+from node.commands.common import hint, open_client, render_table, shorten, show
+from node.commands.naming import get_noted_home
 from node.features.machines import routes
 from node.features.machines.schemas import OwnMachine, OwnMachines
 from node.home.known_names import find_account
+from node.home.names import read_names
 from node.problem import Problem
 from node.routes.core import LEAVE
 
@@ -102,14 +106,25 @@ def _show(listing: OwnMachines, me: str, as_json: bool) -> None:
     ]
     rows += [(peer, "removed", None) for peer in listing.removed]
     empty_message = "no machines; to add yours: econode invite --mine"
-    head = ("machine", "state", "invited by")
-    show(listing, as_json, lambda: render_table(head, rows) if rows else [empty_message])
+    show(listing, as_json, lambda: _render(rows) if rows else [empty_message])
     if not all(machine.knows_removals for machine in listing.machines):
         hint(
             "a machine confirms a removal when it connects to this one; if it stays unconfirmed in"
             " `econode peers --mine`, repeat the removal there, and see `econode status`",
             as_json,
         )
+
+
+def _render(rows: Sequence[tuple[str, str, str | None]]) -> list[str]:
+    """A script gets whole PeerIds, and the names in a last column."""
+    head = ("machine", "state", "invited by")
+    if sys.stdout.isatty():
+        short_rows = [(shorten(peer), state, shorten(inviter)) for peer, state, inviter in rows]
+        return render_table(head, short_rows)
+    names = {peer: f"~{claim}" for peer, claim in read_claims().items() if claim}
+    names |= read_names(get_noted_home().path)
+    named_rows = [(peer, *rest, format_peer_name(peer, names.get(peer))) for peer, *rest in rows]
+    return render_table((*head, "name"), named_rows)
 
 
 def _describe(machine: OwnMachine, me: str) -> Iterator[str]:

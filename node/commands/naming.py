@@ -9,6 +9,8 @@ from itertools import pairwise, takewhile
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from econode.text.peer_names import format_peer_name
+
 if TYPE_CHECKING:
     from node.home.folder import Home
 
@@ -49,22 +51,26 @@ def find_peer(text: str) -> str:
 def name_peers(text: str, width: int | None = None) -> str:
     """Format a table cell that holds only PeerIds; any other text is returned unchanged.
 
-    Each PeerId is replaced by its nickname, or else cut to `width` and followed by the name that
-    the peer claims.
+    Each PeerId is replaced by its nickname, or else followed by the name that the peer claims.
+    With any `width`, the short form of `name_end` is used.
     """
     if not _PEERS.fullmatch(text):
         return text
+    if width is not None:
+        return ", ".join(map(name_end, text.split(", ")))
     nicknames, claims = _read_display_names()
     cells = []
     for peer in text.split(", "):
         claim = f" (~{claims[peer]})" if peer in claims else ""
-        cells.append(nicknames.get(peer) or peer[:width] + claim)
+        cells.append(nicknames.get(peer) or peer + claim)
     return ", ".join(cells)
 
 
 def name_end(peer: str) -> str:
-    """Like `name_peers`, for a narrow column: only the end of a PeerId is shown."""
-    return name_peers(peer).replace(peer, f"…{peer[-8:]}")
+    """A peer's short form: its nickname, or else as in `~bob …3kD9fQx2`."""
+    nicknames, claims = _read_display_names()
+    claim = f"~{claims[peer]}" if peer in claims else None
+    return format_peer_name(peer, nicknames.get(peer, claim))
 
 
 def name_peers_in(sentence: str) -> str:

@@ -25,7 +25,7 @@ DETAIL_CHARS_MAX = 96
 LINE_CHARS_MAX = 160
 _HIDDEN_FIELDS = ("kind", "task", "moves", "seed", "commitment", "bids", "round", "deadline_ms")
 PEER_ID_CHARS = 52
-SHORT_ID_CHARS = 6
+SHORT_ID_CHARS = 8
 
 
 def trace(

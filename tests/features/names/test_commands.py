@@ -8,12 +8,14 @@ from hypothesis import strategies as st
 
 from econode.text.json_text import can_be_seen
 from identity.keys import PrivateKey, compute_peer_id
-from node.commands import accounts, naming
+from node.commands import accounts, machines, naming
 from node.commands.common import render_pairs, render_table, shorten
 from node.commands.reading import read_owned, read_peer, read_peers, read_subject
+from node.features.machines.schemas import OwnMachine, OwnMachines
 from node.features.names.service import _decode_claims
 from node.home.names import CLAIMED_NAMES_FILE, FILE, is_name, read_names, set_name, write_names
 from node.problem import Problem
+from tests.cli.test_short_status import make
 
 KEYS = [PrivateKey(bytes([n]) * 32).public for n in (1, 2, 3)]
 ANN, BOB, EVE = map(compute_peer_id, KEYS)
@@ -116,7 +118,17 @@ def test_tables_show_nicknames_and_only_a_terminal_the_other_names(home, monkeyp
     assert rows[1:] == ["Ann", EVE + claim, f"a note on {ANN}"]
     assert render_table(["value"], [[ANN]])[1:] == [ANN]
     assert render_pairs([("seller", ANN)]) == [f"seller  {ANN} (Ann)"]
-    assert [shorten(ANN, 16), shorten(EVE, 16)] == ["Ann", EVE[:16] + claim]
+    short = "~ann " * is_terminal + f"…{EVE[-8:]}"
+    assert [shorten(ANN, 16), shorten(EVE, 16), shorten(EVE)] == ["Ann", short, short]
+
+
+@pytest.mark.parametrize("is_terminal", [True, False])
+def test_own_machines_are_listed_with_their_names(home, monkeypatch, capsys, is_terminal):
+    monkeypatch.setattr("sys.stdout.isatty", lambda: is_terminal)
+    machines._show(make(OwnMachines, machines=(make(OwnMachine, peer_id=BOB),)), ANN, False)
+    text = capsys.readouterr().out
+    assert f"~bob …{BOB[-8:]}" in text
+    assert (BOB in text) != is_terminal
 
 
 def test_a_name_belongs_to_one_account(founder):
