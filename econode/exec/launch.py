@@ -41,7 +41,7 @@ from econode.schemas.jobs import (
     JobShown,
 )
 from econode.text.peer_names import format_peer_name
-from econode.text.quantities import DAY_MS, format_count, render_duration
+from econode.text.quantities import DAY_MS, format_cost, format_count, render_duration
 
 _REVISION_OF_TOOLS = 2
 _SIZE_TOPIC = "size"
@@ -54,7 +54,7 @@ _MACH_O_MAGIC = (b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe")
 
 
 def describe_cost(job: JobShown) -> str:
-    return f"{sum(machine.paid for machine in job.machines):.2f} credits"
+    return f"{format_cost(job.cost)} credits"
 
 
 class Launch:

@@ -55,9 +55,13 @@ class OpenJob:
     def fail_on_error(self) -> Iterator[None]:
         try:
             yield
-        except (Problem, OSError, KeyboardInterrupt) as error:
+        except KeyboardInterrupt:
+            with suppress(Problem):  # the node has stopped
+                self.link.call(job_routes.CANCEL, prefix=self.link.job)
+            raise
+        except (Problem, OSError) as error:
             with suppress(Problem):  # the first error is the one to report
-                self.report(str(error) or "it was interrupted", failed=1, closed=True)
+                self.report(str(error), failed=1, closed=True)
             raise
 
     def report(self, reason: str = "", **counts: Any) -> JobShown:

@@ -233,12 +233,21 @@ def _forward_input(command: RemoteCommand, is_spooled: bool, is_over: threading.
         offset += len(data)
 
 
+def _report_failure(launch: Launch, problem: Problem) -> None:
+    """Tell the node why the command is given up. Without a reason, it counts as cancelled."""
+    with suppress(Problem):  # the first error is the one to report
+        if launch.link.call(SHOW, prefix=launch.link.job).state == "running":
+            launch.report(problem.detail, failed=1, closed=True)
+
+
 def _detach(launch: Launch, command: RemoteCommand, order: Order) -> int:
     try:
         outcome = command.poll(None).outcome
         if order.has_input:
             _forward_input(command, is_spooled=True, is_over=threading.Event())
-    except (Problem, KeyboardInterrupt):
+    except (Problem, KeyboardInterrupt) as error:
+        if isinstance(error, Problem):
+            _report_failure(launch, error)
         command.cancel()
         raise
     if outcome is not None and outcome.failure:
@@ -250,7 +259,8 @@ def _detach(launch: Launch, command: RemoteCommand, order: Order) -> int:
 class _InputForwarder:
     """Passes input and Ctrl-C on. A second Ctrl-C kills the command, and a third this process."""
 
-    def __init__(self, command: RemoteCommand) -> None:
+    def __init__(self, launch: Launch, command: RemoteCommand) -> None:
+        self._launch = launch
         self._command = command
         self.is_over = threading.Event()
         self.interrupts = 0
@@ -261,6 +271,8 @@ class _InputForwarder:
             _forward_input(self._command, is_spooled=False, is_over=self.is_over)
         except Problem as problem:
             self.problem = problem
+            if not self.interrupts:
+                _report_failure(self._launch, problem)
             self._command.cancel()
 
     def on_interrupt(self, *_: object) -> None:
@@ -309,7 +321,7 @@ def _attend_terminal(
 def _run_in_foreground(launch: Launch, command: RemoteCommand, order: Order) -> int:
     display = launch.display
     seller = command.seller
-    forwarder = _InputForwarder(command)
+    forwarder = _InputForwarder(launch, command)
     history = launch.shipment.project.history
     tail = bytearray()
 
@@ -333,6 +345,7 @@ def _run_in_foreground(launch: Launch, command: RemoteCommand, order: Order) -> 
     except Problem as problem:
         if forwarder.interrupts:
             return _INTERRUPTED
+        _report_failure(launch, problem)
         if problem.type == "seller-failed":
             problem.remedy = (
                 f"if it had begun, its files may still come: econode job fetch {launch.job}"

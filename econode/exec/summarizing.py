@@ -46,7 +46,7 @@ def _note_job(link: Link) -> None:
     except Problem as problem:
         summary.notes.append(f"the cost is unknown: {problem.detail}")
         return
-    summary.cost = round(sum(machine.paid for machine in job.machines), 6)
+    summary.cost = job.cost
     if job.command is not None:
         summary.partner = job.command.seller
         summary.folder = summary.folder or job.command.folder

@@ -1,5 +1,6 @@
 """Requests and responses about jobs."""
 
+import math
 from typing import Annotated, Literal
 
 import msgspec
@@ -87,7 +88,8 @@ class JobShown(Answer, frozen=True):
     assumes the present attempt's speed. `notes` are those of the program's last report.
 
     `run_state` is the finer state of an `exec`, as last heard from its seller. A `detached` one
-    that has ended is `unfetched` until its files are at home.
+    that has ended is `unfetched` until its files are at home. `queued_ms` is the time from
+    `created_ms` until a single or detached `exec` began to run.
     """
 
     id: str
@@ -113,6 +115,13 @@ class JobShown(Answer, frozen=True):
     run_state: RunStateName | None = None
     unfetched: bool = False
     detached: bool = False
+    queued_ms: int = 0
+
+    @property
+    def cost(self) -> float:
+        """The exact credits. In `paid`, the sum of the direct calls is rounded up."""
+        direct = round(sum(machine.paid for machine in self.machines), 6)
+        return self.paid - math.ceil(direct) + direct
 
 
 class JobPage(Answer, frozen=True):

@@ -199,6 +199,12 @@ def _quote(text: str) -> str:
     return repr(text if len(text) <= _TEXT_CHARS_MAX else f"{text[:_TEXT_CHARS_MAX]}…")
 
 
+def format_cost(credits: float) -> str:
+    """Credits with two decimals. Halves are rounded up, as on the dashboard."""
+    hundredths = (round(credits * 1_000_000) + 5_000) // 10_000
+    return f"{hundredths / 100:.2f}"
+
+
 def format_count(count: int, noun: str) -> str:
     plural = "" if count == 1 else "s"
     return f"{count} {noun}{plural}"

@@ -32,6 +32,7 @@ FILE = "jobs.sqlite3"
 INACTIVITY_TIMEOUT_MS = 60_000
 _REPORT_TIMEOUT_MS = 15_000
 """After this long without a report, an Executor may be dead: it reports every two seconds."""
+_WAITING_STATES = (RunState.RECEIVING, RunState.QUEUED, RunState.PREPARING)
 _PAGE_BYTES = 4 << 20
 _TABLES = (
     "CREATE TABLE jobs (id BLOB PRIMARY KEY, data BLOB NOT NULL) STRICT",
@@ -106,6 +107,8 @@ class JobRecord(msgspec.Struct):
     is_fetched: bool = False
     end_number: int = 0
     """Orders the ends of all jobs, for `Jobs.list_ends`; 0 until that has seen this job ended."""
+    queued_until_ms: int = 0
+    """When a seller last said that the job's first command still waits."""
 
 
 @dataclass(slots=True, eq=False)
@@ -129,6 +132,15 @@ class Job:
     run_state: RunState | None = None
     queue_reason: str = ""
     """The state of its foremost command, and why that waits, as last heard from the seller."""
+    is_interrupted: bool = False
+    """Whether its owner has sent Ctrl-C to its command."""
+
+    @property
+    def awaits_start(self) -> bool:
+        """Whether it waits at a seller, and nothing of it has run yet."""
+        record = self.record
+        has_run = record.report.done or any(usage.run_ms for usage in record.machines.values())
+        return self.run_state in _WAITING_STATES and not has_run
 
     @property
     def reserved_credits(self) -> int:
@@ -216,7 +228,19 @@ class Job:
             detached=is_detached,
             run_state=run_state.value if run_state else None,
             unfetched=run_state is RunState.ENDED and is_detached and state != "cancelled",
+            queued_ms=self._compute_queued_ms(state, now_ms),
         )
+
+    def _compute_queued_ms(self, state: State, now_ms: int) -> int:
+        record = self.record
+        if not (record.command or record.is_detached):
+            return 0
+        if self.awaits_start:
+            started_ms = now_ms if state == "running" else record.changed_ms
+        else:  # if this node was off at the start, only the bills tell its time
+            starts = [start for usage in record.machines.values() for start, _ in usage.spans]
+            started_ms = max(record.queued_until_ms, min(starts, default=0))
+        return max(0, started_ms - record.created_ms)
 
     def _compute_run_state(self, state: State) -> RunState | None:
         if state == "running":

@@ -5,6 +5,7 @@ message (pack) with a run's id is a purchase; any other is a request for the sel
 waits for the outcome of detached commands.
 """
 
+import signal
 from contextlib import suppress
 from urllib.parse import parse_qs
 
@@ -13,7 +14,15 @@ from msgspec.structs import replace
 from starlette.types import Receive, Scope, Send
 
 from econode.formats.commands import messages
-from econode.formats.commands.messages import WARE, Fetched, Order, Outcome, Poll, Progress
+from econode.formats.commands.messages import (
+    WARE,
+    Fetched,
+    Interrupt,
+    Order,
+    Outcome,
+    Poll,
+    Progress,
+)
 from econode.formats.commands.queue_messages import Tally
 from econode.formats.commands.states import RunState
 from econode.formats.direct_packs import MS_MAX, decode_input
@@ -47,14 +56,37 @@ _STAY_CONNECTED_SECONDS = 300.0
 _LOG_TIMEOUT_SECONDS = 3.0
 _NO_LIMIT_MS = 366 * 86_400_000
 """Stands for the longest time limit that the line can express, which is only 49 days."""
-_FETCHED_BYTES_MAX = 100
+_NOTED_REQUEST_BYTES_MAX = 100
 
 
 async def serve_line(services: ServiceSet, scope: Scope, receive: Receive, send: Send) -> None:
     """Serve one job's WebSocket until it closes. Raises Problem only before it is accepted."""
     query = parse_qs(scope["query_string"].decode(errors="replace"))
     job = services[Jobs].get_own(query.get("job", ["none"])[0])
-    await serve_packs(services[CommandPurchases], job.record.order.run, WARE, receive, send)
+    line = _LinePurchases(services[CommandPurchases])
+    try:
+        await serve_packs(line, job.record.order.run, WARE, receive, send)
+    finally:
+        is_abandoned = line.is_attending and not job.record.report.closed
+        if is_abandoned and not services[Buyer].runs.is_stopping:
+            job.record.is_cancelled = True
+            services[Jobs].save(job)
+
+
+class _LinePurchases:
+    """Notes whether a line belongs to the `exec` that attends the job, or only to a reader."""
+
+    def __init__(self, purchases: "CommandPurchases") -> None:
+        self._purchases = purchases
+        self.is_attending = False
+
+    async def buy(self, purchase: Purchase) -> list[bytes]:
+        if purchase.id and not purchase.is_kept:
+            self.is_attending = True
+        return await self._purchases.buy(purchase)
+
+    def finish(self, purchase: Purchase, output_bytes: int | None) -> None:
+        self._purchases.finish(purchase, output_bytes)
 
 
 class CommandPurchases:
@@ -115,7 +147,10 @@ class CommandPurchases:
             raise
         except trio.Cancelled:
             if not (purchase.is_kept or self._buyer.runs.is_stopping):
-                self._record_outcome(job, purchase.seller, Outcome(failure="it was interrupted"))
+                report = job.record.report
+                job.is_interrupted |= not report.closed  # else `exec` has reported a failure
+                failure = report.reason or "it was interrupted"
+                self._record_outcome(job, purchase.seller, Outcome(failure=failure))
             raise
         outcome = _decode_outcome(pieces)
         self._experience.note_outcome(job, purchase.seller, outcome, purchase.read_bill()[0])
@@ -173,25 +208,32 @@ class CommandPurchases:
             self._node.services[Sweeps].note_outcome(record.id, seller, outcome)
             return
         is_done = outcome.exit_code == 0
+        # With a terminal, Ctrl-C travels as a key, and only the exit code tells of it.
+        has_typed_ctrl_c = outcome.exit_code == 128 + signal.SIGINT and not record.is_detached
+        if not is_done and (job.is_interrupted or has_typed_ctrl_c):
+            record.is_cancelled = True
+        has_failed = not (is_done or record.is_cancelled)
         reason = replace_unprintable(outcome.failure) or f"the exit code is {outcome.exit_code}"
         record.command = replace(record.command, exit_code=outcome.exit_code)
         record.usage = messages.encode(outcome.usage) if outcome.usage else b""
         record.report = replace(
             record.report,
             done=int(is_done),
-            failed=int(not is_done),
+            failed=int(has_failed),
             closed=True,
-            reason="" if is_done else reason[:REASON_CHARS_MAX],
+            reason=reason[:REASON_CHARS_MAX] if has_failed else "",
         )
         job.runs = 0
         self._jobs.save(job)
 
-    def _note_if_fetched(self, job: Job, request: bytes) -> None:
-        if job.record.command and len(request) <= _FETCHED_BYTES_MAX:
+    def _note_request(self, job: Job, request: bytes) -> None:
+        if job.record.command and len(request) <= _NOTED_REQUEST_BYTES_MAX:
             with suppress(InvalidBytes):  # it is another request
-                messages.decode(request, Fetched)
-                job.record.is_fetched = True
-                self._jobs.save(job)
+                if isinstance(messages.decode(request, Fetched | Interrupt), Interrupt):
+                    job.is_interrupted = True
+                else:
+                    job.record.is_fetched = True
+                    self._jobs.save(job)
 
     async def cover(self, prefix: str) -> JobCover:
         """Fund the tabs at a detached job's sellers. Raises Problem."""
@@ -204,7 +246,7 @@ class CommandPurchases:
         return JobCover(min((ms for ms in times if ms is not None), default=None))
 
     async def forward_request(self, seller: bytes, job: Job, request: bytes) -> bytes:
-        self._note_if_fetched(job, request)
+        self._note_request(job, request)
         self._asked_at[seller] = trio.current_time()
         self._node.dial("commands", self._asked_at)
         return await self._node.services[Channel].ask(seller, job.record.id, request)

@@ -150,6 +150,8 @@ class QueueViews:
                 if job := self._node.services[Jobs].find(id_):
                     foremost = _find_foremost(found)
                     job.run_state = foremost.state
+                    if job.awaits_start:
+                        job.record.queued_until_ms = read_clock_ms()
                     job.queue_reason = replace_unprintable(foremost.reason)
             if by_seller:
                 await trio.sleep(sum(map(len, by_seller.values())) / _RUNS_PER_SECOND)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from econode.text.quantities import format_count
+from econode.text.quantities import format_cost, format_count
 from node.commands import common
 from node.commands.common import HomeOption, JsonOption, open_client, shorten, show
 from node.commands.reading import read_id
@@ -114,12 +114,13 @@ def _cancel(job: JobArgument, home: HomeOption = None, json: JsonOption = False)
       econode job cancel 3f9a
     """
     from node.commands.queues import cancel_guest
-    from node.features.jobs.routes import CANCEL
+    from node.features.jobs.routes import CANCEL, SHOW
     from node.problem import Problem
 
     with open_client(home) as client:
         try:
-            _print_job(client.call(CANCEL, prefix=job), json)
+            was_cancelled = client.call(SHOW, prefix=job).state == "cancelled"
+            shown = client.call(CANCEL, prefix=job)
         except Problem as problem:
             queue = cancel_guest(client, job) if problem.status == 404 else None
             if queue is None:
@@ -128,6 +129,12 @@ def _cancel(job: JobArgument, home: HomeOption = None, json: JsonOption = False)
             if any(guest.started for guest in queue.jobs if guest.job.startswith(job)):
                 text += "; it gets TERM now, and is killed after a minute"
             show(queue, json, lambda: [text])
+            return
+    if was_cancelled or shown.state != "cancelled":
+        text = f"job {shorten(shown.id)} has already ended ({shown.state}); nothing was changed"
+        show(shown, json, lambda: [text])
+    else:
+        _print_job(shown, json)
 
 
 def _render_list(jobs: Sequence["JobShown"]) -> list[str]:
@@ -143,9 +150,10 @@ def _print_job(job: "JobShown", json: bool, usage: Sequence[tuple[str, object]] 
     pairs: list[tuple[str, object]] = [
         (name, value) for name, value in _describe(job).items() if value is not None
     ]
-    for machine in job.machines:
-        work = f"{format_count(machine.calls, 'call')} in {machine.run_ms / 1_000:.1f} s"
-        direct = f"{work} for {machine.paid:.2f} credits at {machine.seller}"
+    noun = "run" if job.kind == "exec" else "call"
+    for machine in () if job.command else job.machines:
+        work = f"{format_count(machine.calls, noun)} in {machine.run_ms / 1_000:.1f} s"
+        direct = f"{work} for {format_cost(machine.paid)} credits at {shorten(machine.seller)}"
         pairs.append(("direct", direct) if machine.seller else ("own machine", work))
     pairs += usage
     for note in job.notes:
@@ -181,7 +189,7 @@ def _describe(job: "JobShown") -> dict[str, object]:
         "waits": job.waits or None,
         "left": job.left_ms and _format_time(job.left_ms),
         "tasks": None if job.command else f"{job.tasks}, {job.open_tasks} open",
-        "paid": job.paid,
+        "paid": format_cost(job.cost),
         "held": job.held,
         "budget": job.budget,
         "begun": tell_day(job.created_ms),
@@ -201,15 +209,16 @@ def _name_partners(job: "JobShown") -> str | None:
 
 def _compute_duration_ms(job: "JobShown") -> int:
     """An ended command's run time, since this node may have been off at its end. Else the time
-    from the job's beginning."""
+    from the job's beginning, without its wait in a queue."""
     from node.machine.clock import read_clock_ms
 
+    started_ms = job.created_ms + job.queued_ms
     if job.state == "running":
-        return read_clock_ms() - job.created_ms
+        return read_clock_ms() - started_ms
     if job.command:
         return sum(machine.run_ms for machine in job.machines)
     ends = [ended_ms for machine in job.machines for _, ended_ms in machine.spans]
-    return (max(ends) if job.detached and ends else job.changed_ms) - job.created_ms
+    return (max(ends) if job.detached and ends else job.changed_ms) - started_ms
 
 
 def _format_time(ms: int) -> str:

@@ -5,6 +5,7 @@ from contextlib import ExitStack, suppress
 from econode.exec.display import OWN_FAILURE_EXIT_CODE
 from econode.exec.launch import describe_cost, explain_no_seller
 from econode.exec.reporting import has_failed
+from econode.exec.routes import CANCEL
 from econode.folders.accepting import Acceptance
 from econode.folders.baseline import Baseline
 from econode.folders.placing import Report
@@ -40,12 +41,8 @@ class EachRunner:
                 self._start_machines()
             while not self._workers.work_list.wait(_REPORT_SECONDS):
                 self._show_progress()
-        except BaseException:  # whatever ends the job, its processes must end too
-            self._stop()
-            with suppress(Problem):
-                self._launch.report(
-                    done=self._workers.done, failed=self._workers.failed, closed=True
-                )
+        except BaseException as error:  # whatever ends the job, its processes must end too
+            self._stop(error)
             if self._workers.runs_by_location:
                 self._display.print_status(
                     f"stopped after {self._workers.done} inputs; --resume does the rest"
@@ -53,7 +50,7 @@ class EachRunner:
                 self._launch.make_reporter().finish(self._workers.report, may_ask=False)
             raise
         if self._workers.fatal_error is not None:
-            self._stop()
+            self._stop(self._workers.fatal_error)
             raise self._workers.fatal_error
         return self._print_summary()
 
@@ -104,11 +101,21 @@ class EachRunner:
         if state == "cancelled":
             raise Problem("job-cancelled", "the job was cancelled")
 
-    def _stop(self) -> None:
+    def _stop(self, cause: BaseException) -> None:
         with self._display.lock:
             self._workers.work_list.stop()
-        self._launch.link.runs.close()
-        self._local.stop()
+        link = self._launch.link
+        try:
+            # The report comes first, since the node cancels a job whose line closes without one.
+            with suppress(Problem):  # the node has stopped
+                if isinstance(cause, KeyboardInterrupt):
+                    link.call(CANCEL, prefix=link.job)
+                self._launch.report(
+                    done=self._workers.done, failed=self._workers.failed, closed=True
+                )
+        finally:
+            link.runs.close()
+            self._local.stop()
 
     def _print_summary(self) -> int:
         failed = self._sweep.list_unfinished()
