@@ -123,7 +123,7 @@ export function getNames() {
  */
 export function shortPeer(peer) {
   if (!peer?.startsWith("12D3")) return peer;
-  return names.chosen[peer] ?? `${names.heard[peer] ? `~${names.heard[peer]} ` : ""}…${peer.slice(-6)}`;
+  return names.chosen[peer] ?? `${names.heard[peer] ? `~${names.heard[peer]} ` : ""}…${peer.slice(-8)}`;
 }
 
 /** A text of the node, such as the reason of a failure, with names for its PeerIds and capabilities. */
@@ -150,6 +150,11 @@ export function entry(position) {
 /** The words of a name_with_underscores. */
 export function words(name) {
   return name?.replaceAll("_", " ");
+}
+
+/** Credits with two decimals. Halves are rounded up, as on the command line. */
+export function cost(amount) {
+  return (Math.round(Math.round(amount * 1e6) / 1e4) / 100).toFixed(2);
 }
 
 export function credits(amount) {

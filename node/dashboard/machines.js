@@ -23,10 +23,10 @@ export function machinesPanel(store) {
 function machineTable({ machines, count }) {
   return [table("The pool, and the cores that its work keeps busy", [
     ["machine", (row) => [account(row.peer_id), " ", h("span", { class: "soft" }, RELATIONS[row.relation])]],
-    ["state", describeState], ["load", describeLoad],
+    ["state", describeState], ["load", describeLoad], ["processor", (row) => row.processor || null],
     ["memory", (row) => (row.memory_bytes ? `${(row.memory_bytes / GIB).toFixed(1)}\u00a0GiB` : null), true],
     ["GPUs", (row) => row.gpus || null, true],
-    ["offers", (row) => (row.offers.length ? foreignList(row.offers) : "nothing")],
+    ["offers", describeOffers],
   ], machines, "none", (row) => row.peer_id),
   count > machines.length ? h("p", {}, link("accounts", `all ${credits(count)}`)) : null];
 }
@@ -35,6 +35,12 @@ function describeState({ online, blocked, link: route, obstacle }) {
   return [state(online ? "online" : "offline"), blocked ? [" ", state("blocked")] : null,
     route === "relayed" ? h("span", { class: "soft" }, " through a relay") : null,
     obstacle ? h("span", { class: "warn why" }, foreign(obstacle)) : null];
+}
+
+function describeOffers({ offers, obstacle, runs_commands, commands_obstacle }) {
+  if (!offers.length) return "nothing";
+  return [runs_commands ? "commands, " : null, foreignList(offers),
+    commands_obstacle && !obstacle ? h("span", { class: "soft why" }, "no commands: ", foreign(commands_obstacle)) : null];
 }
 
 function describeLoad({ cores, busy_cores }) {

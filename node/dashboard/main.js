@@ -22,9 +22,10 @@ import { entryDetail, network } from "./view_network.js";
 import { overview } from "./view_overview.js";
 import { taskDetail, tasks } from "./view_tasks.js";
 
-const CORE = [["", "Overview", overview], ["jobs", "Jobs", jobs], ["tasks", "Tasks", tasks], ["calls", "Calls", calls],
+const CORE = [["", "Overview", overview], ["jobs", "Jobs", jobs],
   ["memory", "Memory", memory], ["accounts", "Accounts", accounts], ["network", "Network", network]];
-const EXTRAS = [["market", "Market", market], ["actors", "Actors", actors], ["polls", "Polls", polls],
+const EXTRAS = [["tasks", "Tasks", tasks], ["calls", "Calls", calls],
+  ["market", "Market", market], ["actors", "Actors", actors], ["polls", "Polls", polls],
   ["consensus", "Consensus", consensus], ["evidence", "Evidence", evidence]];
 const VIEWS = [...CORE, ...EXTRAS, ["invite", "Invite somebody", invite]];
 const DETAILS = { job: jobDetail, task: taskDetail, auction: auctionDetail, account: accountDetail, market: marketDetail,

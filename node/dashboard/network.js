@@ -53,7 +53,7 @@ function ring(names, radius, shift) {
 function dot(peer, { x, y }, radius, kind, roles, hasLabel) {
   const name = shortPeer(peer);
   const isShown = hasLabel || roles.length > 0;
-  const cut = [...name].length > NAME_CHARS_MAX ? `${[...name].slice(0, NAME_CHARS_MAX - 8).join("")} …${peer.slice(-6)}` : name;
+  const cut = [...name].length > NAME_CHARS_MAX ? `${[...name].slice(0, NAME_CHARS_MAX - 10).join("")} …${peer.slice(-8)}` : name;
   const text = (words, shift) => s("text", { class: "halo", x, y: y + radius + shift, "text-anchor": "middle" }, words);
   return s("a", { href: `#/account/${peer}`, class: kind, tabindex: isShown ? null : -1,
     "aria-label": [name, ...roles].join(", ") }, s("title", {}, name),

@@ -5,7 +5,7 @@ import { get, post } from "./api.js";
 import { BackgroundReader } from "./background.js";
 import { capabilityTitle } from "./capabilities.js";
 import { key, lineChart } from "./charts.js";
-import { account, credits, duration, figures, foreign, h, lines, link, panel, s, state, table, task, time, told } from "./dom.js";
+import { account, cost, credits, duration, figures, foreign, h, lines, link, panel, s, state, table, task, time, told } from "./dom.js";
 import { allQueues, priceCharts } from "./queues.js";
 import { reveal } from "./text.js";
 
@@ -30,9 +30,15 @@ export function jobTable(store, rows) {
   return table("Jobs, newest first", [
     ["job", (row) => h("a", { href: `#/job/${row.id}` }, foreign(jobTitle(row)))],
     ["state", (row) => [jobState(row), " ", why(row)]], ["on", nameMachines], ["done", progress], ["time left", timeLeft],
-    ["paid", (row) => credits(row.paid), true], ["begun", (row) => time(row.created_ms)],
+    ["paid", jobCost, true], ["begun", (row) => time(row.created_ms)],
     ["", (row) => h("span", { class: "row-actions" }, row.command ? link(`job/${row.id}`, "log") : null, cancelButton(store, row, "Cancel"))],
   ], rows, "None yet. Each econode exec, Executor, map and graph is a job.", (row) => row.id);
+}
+
+/** In `paid`, the sum of the direct calls is rounded up. */
+function jobCost({ paid, machines }) {
+  const direct = Math.round(1e6 * machines.reduce((sum, machine) => sum + machine.paid, 0)) / 1e6;
+  return cost(paid - Math.ceil(direct) + direct);
 }
 
 function jobState(job) {
@@ -80,7 +86,7 @@ export async function jobDetail(store, id) {
       ["state", jobState(job)],
       ...(job.command ? [["on", account(job.command.seller)], ["exit code", job.command.exit_code]]
         : [["done", progress(job)], ["failed", credits(job.failed)], ["time left", timeLeft(job)], ["tasks", credits(job.tasks)]]),
-      ["paid", credits(job.paid)], ["held", credits(job.held)], ["budget", credits(job.budget)], ["begun", time(job.created_ms)],
+      ["paid", jobCost(job)], ["held", credits(job.held)], ["budget", credits(job.budget)], ["begun", time(job.created_ms)],
     ]), job.reason ? h("p", { class: "bad" }, "The last failure: ", told(job.reason)) : null,
     job.waits ? h("p", { class: "warn" }, "It does not get on: ", told(job.waits)) : null,
     job.notes.map((note) => h("p", { class: "soft" }, told(note))),
@@ -88,9 +94,9 @@ export async function jobDetail(store, id) {
     ...(job.command ? [panel("Log", commandLog(store, job)), ...usageCharts(store, job)] : []),
     panel("Timeline", bars.length ? timeline(bars, job.open_tasks ? Date.now() : 0) : h("p", { class: "soft" }, "nothing yet"),
       skipped ? h("p", { class: "soft" }, `The newest ${credits(tasks.length)} of ${credits(job.tasks)} tasks.`) : null),
-    ...(job.machines.length ? [panel("Machines", table("Direct calls, by machine", [
+    ...(job.machines.length && !job.command ? [panel("Machines", table("Direct calls, by machine", [
       ["machine", (row) => account(row.seller) ?? OWN], ["calls", (row) => credits(row.calls), true],
-      ["run time", (row) => duration(row.run_ms), true], ["paid", (row) => row.paid.toFixed(2), true],
+      ["run time", (row) => duration(row.run_ms), true], ["paid", (row) => cost(row.paid), true],
     ], job.machines, "none", (row) => row.seller ?? OWN))] : []),
     ...(failed.length ? [panel("Failed tasks", table("Each task's page says why", [
       ["task", (row) => task(row.id)], ["inputs", (row) => credits(row.items), true],

@@ -4,7 +4,7 @@ import { listAlerts } from "./alerts.js";
 import { get } from "./api.js";
 import { capabilityTitle } from "./capabilities.js";
 import { key } from "./charts.js";
-import { account, credits, duration, figures, foreign, getNames, h, link, panel, table, time, told, wide } from "./dom.js";
+import { account, cost, credits, duration, figures, foreign, getNames, h, link, panel, table, time, told, wide } from "./dom.js";
 import { machinesPanel } from "./machines.js";
 import { ownQueue } from "./queues.js";
 import { jobTable } from "./view_jobs.js";
@@ -113,7 +113,7 @@ function usage(uses, next) {
     ["day", (row) => row.day], ["partner", (row) => account(row.peer_id)],
     ["work", (row) => (row.role === "seller" ? "ran here" : "ran for you")],
     ["requests", (row) => credits(row.requests), true], ["run time", (row) => duration(Math.round(1000 * row.seconds)), true],
-    ["credits", (row) => row.credits.toFixed(2), true],
+    ["credits", (row) => cost(row.credits), true],
   ], uses, "no work so far", (row) => `${row.day}/${row.peer_id}/${row.role}`),
   next ? h("p", { class: "soft" }, "Earlier days: ", h("code", {}, "econode peers --usage")) : null];
 }

@@ -31,7 +31,7 @@ def test_every_view_says_what_the_api_says_while_a_job_runs(network, scene, open
     assert read_figure(page, "view") == str(client.status().view)
     assert read_figure(page, "conserved") == "yes"
     show(page, "Accounts")
-    stake = {item.peer_id[-6:]: item for item in client.stake().accounts}
+    stake = {item.peer_id[-8:]: item for item in client.stake().accounts}
     rows = page.locator("table tbody tr")
     assert rows.count() == len(stake)
     for row in rows.all():
