@@ -56,10 +56,9 @@ def status(
             from node.commands import short_status
 
             queue_rows = short_status.fetch_queue_rows(client)
-            if shows_all or sys.stdout.isatty():
-                work = short_status.fetch_work(client)
+            work = short_status.fetch_work(client)
     rows = _list_trading(state.trading)
-    if work and not shows_all:
+    if work and sys.stdout.isatty() and not shows_all:
         pool, jobs = work
         rows = [
             (label, name_peers_in(text) if label == "trading" else text) for label, text in rows
@@ -72,10 +71,13 @@ def status(
         rows += [(label, text) for label, text in _list_troubles(state) if text != repeated]
         rows.append(("details", complete_commands("econode status --all")))
     else:
-        if work:
+        if work and shows_all:
             pool, jobs = work
             rows += short_status.list_machines(pool, pool.count)
             rows += short_status.list_jobs(jobs, len(jobs), queue_rows)
+        elif work:
+            pool, _ = work
+            rows += short_status.list_command_rows(pool) + queue_rows
         else:
             rows += queue_rows
         rows += _list_details(state, open_home(home).path)

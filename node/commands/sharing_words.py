@@ -27,7 +27,7 @@ def describe_state(state: "SharingState") -> tuple[str, str]:
         return "sharing", f"{state.absence}, so nothing is sold; to sell now: {remedy}"
     if state.functions:
         return "sharing", "on; to pause it: econode share pause"
-    return "sharing", "off; to run others' Python functions: econode share on"
+    return "sharing", "off; to run others' commands and functions: econode share on"
 
 
 def describe_limits(state: "SharingState") -> list[tuple[str, str]]:

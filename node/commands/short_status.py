@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from econode.schemas.jobs import JobShown
 from econode.text.peer_names import format_peer_name
-from econode.text.quantities import format_count
+from econode.text.quantities import format_cost, format_count
 from node.client.client import NodeClient
 from node.commands.common import shorten
 from node.commands.copying import complete_commands
@@ -113,7 +113,11 @@ def _describe_machine(machine: PoolMachine) -> str:
     if not machine.online:
         parts = ["offline"]
     elif machine.offers or machine.relation == "this":
-        parts = [_describe_hardware(machine), *_describe_offers(machine)]
+        parts = [
+            _describe_hardware(machine),
+            _describe_commands(machine),
+            *_describe_offers(machine),
+        ]
     else:
         parts = ["online, shares nothing now"]
     if machine.relation != "this":  # the row on sharing has this machine's obstacle
@@ -126,7 +130,7 @@ def _describe_machine(machine: PoolMachine) -> str:
 
 
 def _describe_hardware(machine: PoolMachine) -> str:
-    parts = []
+    parts = [machine.processor] if machine.processor else []
     if machine.cores:
         load = f" ({machine.busy_cores} busy)" if machine.busy_cores else ""
         parts.append(format_count(machine.cores, "core") + load)
@@ -135,6 +139,24 @@ def _describe_hardware(machine: PoolMachine) -> str:
     if machine.gpus:
         parts.append(format_count(machine.gpus, "GPU"))
     return ", ".join(parts)
+
+
+def _describe_commands(machine: PoolMachine) -> str:
+    if machine.runs_commands:
+        return "runs commands"
+    if machine.commands_obstacle and not machine.obstacle:
+        return f"no commands: {machine.commands_obstacle}"
+    return ""
+
+
+def list_command_rows(pool: Pool) -> Rows:
+    """Who runs commands, and on which processor, for the form that has no rows on machines."""
+    lines = [
+        f"{_name_machine(machine)}: {machine.processor or 'unknown processor'}; {text}"
+        for machine in pool.machines
+        if (text := _describe_commands(machine))
+    ]
+    return _label_first("exec", lines)
 
 
 def _describe_offers(machine: PoolMachine) -> list[str]:
@@ -161,6 +183,8 @@ def _describe_job(job: JobShown) -> str:
         text += f": {job.run_state}"
     if job.failed:
         text += f", {job.failed} failed"
+    if job.cost:
+        text += f", {format_cost(job.cost)} credits"
     return f"{text}; {name_peers_in(job.waits)}" if job.waits else text
 
 

@@ -1,5 +1,6 @@
 """On a terminal `econode status` is short, and hides no trouble."""
 
+import re
 from contextlib import nullcontext
 from types import SimpleNamespace
 
@@ -109,3 +110,12 @@ def test_free_work_is_not_described_as_prepaid():
         "work with ann, for free",
         "work with bob, for 1 credit prepaid and 0 on account",
     ]
+
+
+@pytest.mark.parametrize("is_terminal", [True, False])
+def test_it_says_who_runs_commands_and_on_which_processor(status, is_terminal):
+    able = replace(BOB, processor="aarch64", runs_commands=True)
+    unable = replace(BOB, name="cy", runs_commands=False, commands_obstacle="no bubblewrap")
+    text = "\n".join(status(machines=(able, unable), is_terminal=is_terminal))
+    assert re.search("bob.* aarch64.*; runs commands", text)
+    assert re.search("cy.*; no commands: no bubblewrap", text)

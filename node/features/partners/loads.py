@@ -34,12 +34,18 @@ class Loads(QuoteListener):
 
     async def fetch_quotes(self, wares: dict[bytes, bytes]) -> dict[bytes, Quote]:
         """Given a ware's id for each seller, return the quotes of those that reply in time."""
-        inquiries = {
+        self.ask(wares)
+        return await self.await_quotes()
+
+    def ask(self, wares: dict[bytes, bytes]) -> None:
+        self._inquiries = {
             seller: self._ask(seller, ware)
             for seller, ware in wares.items()
             if self._wire.can_reach(seller)
         }
-        self._inquiries = inquiries
+
+    async def await_quotes(self) -> dict[bytes, Quote]:
+        inquiries = self._inquiries
         for inquiry in inquiries.values():
             with trio.move_on_at(inquiry.asked_at + _WAIT_SECONDS):
                 await inquiry.answered.wait()
@@ -66,3 +72,7 @@ class Loads(QuoteListener):
             inquiry.quote = quote
             inquiry.quoted_at = trio.current_time()
             inquiry.answered.set()
+
+
+class CommandQuotes(Loads):
+    """Asks about commands. It is a class of its own, since services are found by their class."""

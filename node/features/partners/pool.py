@@ -3,6 +3,8 @@
 from msgspec.structs import replace
 
 from crdt.facts.resources import Resources
+from econode.formats.commands.messages import WARE
+from econode.machine.platforms import MACHINE
 from econode.runtime.function_call import CAPABILITY
 from identity.keys import compute_peer_id, parse_peer_id
 from node.agents.offers import Offers
@@ -10,9 +12,11 @@ from node.features.calls.market import replace_unprintable
 from node.features.listings.service import Listings
 from node.features.models.shelf import Shelf
 from node.features.names.service import Naming
-from node.features.partners.loads import Loads
+from node.features.partners.loads import CommandQuotes, Loads
 from node.features.partners.schemas import Pool, PoolMachine
 from node.features.partners.service import Partners
+from node.features.programs.bids import TOO_OLD, Bids
+from node.features.programs.ware import CommandSales
 from node.place import NodeContext
 from node.schemas.service import Partner
 from protocols.calls.messages import Quote
@@ -25,6 +29,7 @@ class PoolView:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._loads = node.services.share(Loads(node))
+        self._commands = node.services.share(CommandQuotes(node))
 
     async def describe(self) -> Pool:
         """Describe this machine and its partners. Waits briefly for the partners' loads."""
@@ -38,11 +43,15 @@ class PoolView:
             for capability in offers.get(seller, ())
             if capability.name == CAPABILITY
         }
+        self._commands.ask(dict.fromkeys(function_wares, WARE))
         quotes = await self._loads.fetch_quotes(function_wares)
+        command_quotes = await self._commands.await_quotes()
         models = node.services[Partners].list_models()
         machines = [_describe_this_machine(node, listing.own_offers)]
         for key, partner in partners.items():
             machine = _describe_partner(node, key, partner, models.get(key, []))
+            if key in command_quotes:
+                machine = _add_commands(machine, command_quotes[key])
             machines.append(_add_load(machine, quotes[key]) if key in quotes else machine)
         return Pool(tuple(machines), listing.count + 1)
 
@@ -51,10 +60,13 @@ def _describe_this_machine(node: NodeContext, offer_words: tuple[str, ...]) -> P
     offers = node.services[Offers]
     peer = compute_peer_id(node.key.public)
     memory_bytes, cores, gpus = offers.resources.amounts
+    is_shared = False
     for capability in offers.list_offered():
         if capability.name == CAPABILITY:
+            is_shared = True
             cores = min(cores, node.executor.get_load(capability.id).workers)
     busy_cores = min(cores, node.executor.count_busy())
+    commands_obstacle = node.services[CommandSales].find_obstacle() if is_shared else ""
     return PoolMachine(
         peer_id=peer,
         name=node.services[Naming].list_shown().get(peer),
@@ -68,6 +80,9 @@ def _describe_this_machine(node: NodeContext, offer_words: tuple[str, ...]) -> P
         busy_cores=busy_cores,
         free_cores=cores - busy_cores,
         obstacle=offers.suspension_reason,
+        processor=MACHINE,
+        runs_commands=is_shared and not (commands_obstacle or offers.suspension_reason),
+        commands_obstacle=commands_obstacle,
     )
 
 
@@ -88,7 +103,15 @@ def _describe_partner(
         gpus=gpus,
         blocked=partner.blocked,
         link=partner.link,
+        processor=node.services[Bids].read_machine(key),
     )
+
+
+def _add_commands(machine: PoolMachine, quote: Quote) -> PoolMachine:
+    if quote.rates is not None:
+        return replace(machine, runs_commands=True)
+    obstacle = replace_unprintable(quote.detail) if quote.keeps_runs else TOO_OLD
+    return replace(machine, runs_commands=False, commands_obstacle=obstacle)
 
 
 def _add_load(machine: PoolMachine, quote: Quote) -> PoolMachine:

@@ -36,6 +36,9 @@ class PoolMachine(Answer, frozen=True):
     it states that work may use; 0 if it states nothing. `busy_cores` run the pool's work, and do
     not include its owner's programs. They and `free_cores` are None if it is not connected or has
     not said. `obstacle` is its reason for taking no work now, if it has given one.
+
+    `processor` is a sharing machine's architecture, such as `x86_64`. `runs_commands` says whether
+    it takes `econode exec`, and is None if it has not said. If not, `commands_obstacle` says why.
     """
 
     peer_id: str
@@ -52,6 +55,9 @@ class PoolMachine(Answer, frozen=True):
     obstacle: str = ""
     blocked: bool = False
     link: Literal["direct", "relayed"] | None = None
+    processor: str = ""
+    runs_commands: bool | None = None
+    commands_obstacle: str = ""
 
 
 class Pool(Answer, frozen=True):

@@ -32,6 +32,7 @@ from protocols.calls.rates import MICRO
 from protocols.calls.routing import SellerRecord
 from protocols.runs.bidding import find_wait_s
 
+TOO_OLD = "its release is too old for commands; its owner can upgrade"
 _POLL_SECONDS = 0.005
 _REPLY_SECONDS = 2.0
 _RECONNECT_SECONDS = 20.0
@@ -173,7 +174,7 @@ class Bids:
         if quote is None or not self._wire.can_reach(record.seller):
             return UNREACHED
         if not quote.keeps_runs:
-            return "its release is too old for commands; its owner can upgrade"
+            return TOO_OLD
         if rates is None or record.is_barred(read_trio_ms()):
             return record.note or "it has not quoted a price"
         if rates.per_call or rates.per_input:
@@ -211,7 +212,7 @@ class Bids:
             memory_bytes=resources.memory_bytes if resources else 0,
             rate=rate * 1_000 / MICRO,
             rank=float(record.rank(rate, read_trio_ms())),
-            machine=self._read_machine(record.seller),
+            machine=self.read_machine(record.seller),
             idle_cores=idle_cores,
             wait_s=wait_s,
             speed=speeds.get(peer, 1.0),
@@ -220,7 +221,7 @@ class Bids:
             bytes_per_s=self._node.transport.estimate_speed(record.seller),
         )
 
-    def _read_machine(self, seller: bytes) -> str:
+    def read_machine(self, seller: bytes) -> str:
         """The architecture in the version of a seller's offer, such as `3.12-x86_64-3`."""
         for offer in self._node.services[Listings].list_offers().get(seller, ()):
             if offer.name == CAPABILITY and (found := re.search(r"-(\w{1,16})-", offer.version)):

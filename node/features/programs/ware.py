@@ -74,14 +74,17 @@ class CommandSales(StoredWare):
             await self._storage.load_spaces()
 
     def make_ware(self, timed: Ware) -> Ware | str:
+        return self.find_obstacle() or _CommandWare(timed, self._offers.resources.cores, self._sell)
+
+    def find_obstacle(self) -> str:
+        """Why this machine takes no commands even while it is shared; empty if it does."""
         if not self._rights.is_enabled:
             return _NOT_AGREED
         if self._store.is_unreadable:
             return "its queue cannot be read; its owner can see why in `econode status`"
         if self._sales.is_draining:
             return DRAINING
-        cores = self._offers.resources.cores
-        return self._rights.obstacle or _CommandWare(timed, cores, self._sell)
+        return self._rights.obstacle
 
     def make_bid(self, buyer: bytes, posted: Rates) -> RunBid:
         group = self._sales.find_group(buyer)

@@ -286,6 +286,31 @@ def test_ctrl_c_reaches_the_program_and_a_second_one_kills_it(user):
     assert process.stdout.readline() == b"saved\n"
     process.send_signal(signal.SIGINT)
     assert (process.wait(60), (user.folder / "state.txt").exists()) == (130, True)
+    job = user.read_job()
+    assert (job["state"], job["failed"], job["reason"]) == ("cancelled", 0, "")
+    assert "has already ended (cancelled)" in user.type("job", "cancel", job["id"])[0]
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
+@pytest.mark.parametrize("options", [(), ("--each", "*.in")])
+def test_a_job_that_its_owner_ends_is_cancelled(user, options, number):
+    script = "trap 'exit 1' INT; touch ready-$0; sleep 999 & wait"
+    mark = f"{number}-{len(options)}"
+    (user.folder / "a.in").touch()
+    options += "--on", user.lab.peer_ids["seller"]
+    process = user.start("exec", "-y", *options, "--", "sh", "-c", script, mark, "{}")
+    wait_until(lambda: any(user.lab.folder.glob(f"seller/**/ready-{mark}")), "it runs", 60)
+    process.send_signal(number)
+    wait_until(lambda: user.read_job()["state"] != "running", "it ends", 30)
+    assert (user.read_job()["state"], user.read_job()["failed"]) == ("cancelled", 0)
+
+
+def test_the_pool_says_that_the_seller_runs_commands(lab):
+    def is_known(node):
+        seller = node.ask("GET", "/v1/pool")["machines"][1]
+        return (seller["runs_commands"], seller["processor"]) == (True, os.uname().machine)
+
+    lab.wait("buyer", is_known, "see the seller's processor")
 
 
 def test_a_command_waits_for_cores_and_a_killed_one_frees_them(user):
@@ -520,6 +545,7 @@ def test_a_seller_that_shared_before_runs_no_command_until_it_agrees(lab, user):
     config.write_text(config.read_text().replace('commands = "on"', ""))
     lab.type("seller", "share", "on")
     assert "econode share" in user.sh("true", code=125)[1]
+    wait_until(lambda: "; no commands: " in user.type("status")[0], "status says so", 30)
     lab.type("seller", "share", "--commands")
     user.sh("true")
 
