@@ -47,6 +47,8 @@ def test_two_owners_share_after_one_command_each(owners, tmp_path):
     with on_terminal(founder, b"", "up") as read:
         assert find_line(read) == line
         assert "Share this machine?" not in read()
+        wait_until(lambda: "next, in another terminal" in read(), "the greeting's end")
+        assert not re.search(" (genesis|seat|bond)", read())
 
     founder.run("up", "--share")
     assert find_line(founder.read_log) == line
@@ -60,6 +62,7 @@ def test_two_owners_share_after_one_command_each(owners, tmp_path):
         assert re.findall(r"partner_\w+ .* peer=(\w+)", founder.read_log()) == [partner.peer_id]
         assert founder.peer_id not in read()
         assert "native" not in read()
+        assert not re.search(" (genesis|seat|bond)", read())
         wait_until(lambda: founder.client.call(POOL).machines[1].free_cores, "the partner's load")
         assert "everybody who has credits" in read()
         assert "operation_ordered" not in read()
