@@ -379,7 +379,8 @@ class JobShown(TypedDict):
     assumes the present attempt's speed. `notes` are those of the program's last report.
 
     `run_state` is the finer state of an `exec`, as last heard from its seller. A `detached` one
-    that has ended is `unfetched` until its files are at home."""
+    that has ended is `unfetched` until its files are at home. `queued_ms` is the time from
+    `created_ms` until a single or detached `exec` began to run."""
 
     id: str
     name: str
@@ -406,6 +407,7 @@ class JobShown(TypedDict):
     )
     unfetched: bool
     detached: bool
+    queued_ms: int
 
 
 class JobPage(TypedDict):

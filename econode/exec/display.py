@@ -79,6 +79,10 @@ class Display:
             self.reset_terminal()
             self._print_line(f"econode: {text}")
 
+    def report_failed_input(self, text: str, reason: str) -> None:
+        self.summary.failed_inputs[text] = reason
+        self.print_status(f"failed: {text}: {reason}")
+
     def report_problem(self, problem: Problem) -> None:
         self.note_problem(problem)
         self.reset_terminal()

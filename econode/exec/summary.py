@@ -21,6 +21,8 @@ class Summary:
         held: The changes that wait in `econode-results`, each with its reason, such as `"code"`.
         not_delivered: The results that are lost or could not be put in place, each with the reason.
         stayed_home: The paths that were not sent, each with its reason, such as `"secret"`.
+        failed_inputs: With `--each`, the inputs that have failed, each with the reason. If there
+            are any, `exit_code` is 1 at the end.
         notes: The lines that `econode exec` would print beside the command's output.
         error: Why Econode has failed or has stopped the command, with the keys `type`, `detail`,
             `where` and `remedy`; else None.
@@ -37,5 +39,6 @@ class Summary:
     held: dict[str, str] = field(default_factory=dict)
     not_delivered: dict[str, str] = field(default_factory=dict)
     stayed_home: dict[str, str] = field(default_factory=dict)
+    failed_inputs: dict[str, str] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
     error: dict[str, str] | None = None

@@ -128,11 +128,13 @@ class SweepFetch:
         failed = sorted(index for index, failure in self._failures.items() if failure)
         for index in failed:
             text = os.fsdecode(self._notes.inputs[index].text)
-            self._link.display.print_status(f"failed: {text}: {self._failures[index]}")
+            self._link.display.report_failed_input(text, self._failures[index])
         job = self._link.call(SHOW, prefix=self._job.id)
         line = f"{(job.total or 0) - left - len(failed)} of {job.total} done"
         if left:
             return f"{line}, {left} still to come, {describe_cost(job)} so far"
+        self._link.display.summary.running = False
+        self._link.display.summary.exit_code = 1 if failed else 0
         remedy = " (--resume runs only the failed inputs)" if failed else ""
         return f"{line}{remedy}, {describe_cost(job)}"
 

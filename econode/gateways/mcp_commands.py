@@ -86,7 +86,9 @@ class CommandTools:
         tools: Annotated[
             Sequence[str], Field(description="Missing programs to bring from conda-forge (--with).")
         ] = (),
-        detach: Annotated[bool, Field(description="Let it outlast this session.")] = False,
+        detach: Annotated[
+            bool, Field(description="Return its id at once; it outlasts the session.")
+        ] = False,
         wait_seconds: Wait = WAIT_S,
     ) -> CommandResult:
         """Run a shell command on a partner's Linux machine, for credits. The project's folder and
@@ -117,7 +119,7 @@ class CommandTools:
                 job.id = started.job
             return await self._attach(job)
 
-        began = anyio.current_time()
+        until = anyio.current_time() + (0 if detach else wait_seconds)
         arguments = command, budget, cores, memory, tuple(tools), detach
         job = self._unreported.pop(arguments, None) or self._follow(_Followed(), start)
         try:
@@ -127,7 +129,7 @@ class CommandTools:
                 self._unreported[arguments] = job
                 remedy = "call again with the same arguments; it runs only once"
                 raise Error("not-started", "the folder is still being sent", remedy=remedy)
-            return await self._report(job, began + wait_seconds - anyio.current_time(), None)
+            return await self._report(job, until - anyio.current_time(), None)
         except anyio.get_cancelled_exc_class():  # the agent never learns the id
             job.scope.cancel()
             if detach and job.id:
@@ -238,7 +240,7 @@ class CommandTools:
             summary.notes.append(f"the cost is unknown: {error.detail}")
             return summary
         summary.cost = sum(machine["paid"] for machine in shown["machines"])
-        summary.notes += filter(None, [shown["waits"]])
+        summary.notes += filter(None, [shown["run_state"], shown["waits"]])
         return summary
 
 

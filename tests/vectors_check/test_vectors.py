@@ -12,7 +12,6 @@ from typing import get_args
 import msgspec
 import pytest
 from jsonschema import Draft202012Validator
-from protocols.programs.messages import Request, Response
 
 from crdt.facts import Rejected, decode_fact
 from crdt.facts.auctions import AuctionKind

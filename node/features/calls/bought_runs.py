@@ -320,6 +320,8 @@ class BoughtRuns:
         if rate and (funds := payer.list_funds(runs)):
             if payer.job is not None and payer.job.turn.locked():  # tasks are being opened
                 return
+            if run.capability == WARE:
+                funds = payer.list_command_funds(runs, run.is_kept)
             ahead_ms = run.ceiling_ms - run.paid_ms
             wanted_ms = min(wanted_ms, plan_ceiling_raise_ms(rate, ahead_ms, funds))
             wanted_ms = payer.hold(wanted_ms * rate) // rate
@@ -337,8 +339,13 @@ class BoughtRuns:
         is_spent = exchange.frozen == "ceiling" and run.paid_ms >= run.ceiling_ms
         is_overdrawn = any(fund.left < 0 for fund in payer.list_funds())  # a budget was lowered
         if problem is None and (is_overdrawn or (is_spent and not payer.may_get_more(spenders))):
-            detail = f"the budget or the token's limit was used up after {run.paid_ms // 1_000} s"
-            problem = Problem("limit-reached", detail, remedy="raise the budget", status=403)
+            detail = "the budget or the token's limit was used up"
+            if run.capability != WARE:  # a command that uses fewer cores is billed for less time
+                detail += f" after {run.paid_ms // 1_000} s"
+            remedy = "raise the budget"
+            if payer.asker is not None:
+                remedy += ", or ask the node's owner for a higher limit"
+            problem = Problem("limit-reached", detail, remedy=remedy, status=403)
         is_awaited = exchange.wants_output or run.is_kept
         is_orphaned = (
             not is_awaited and trio.current_time() >= exchange.began_at + REATTACH_TIMEOUT_SECONDS

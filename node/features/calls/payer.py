@@ -8,6 +8,8 @@ from node.machine.clock import read_clock_ms
 from node.problem import Problem
 from protocols.calls.allowance import Fund
 
+_COMMAND_PARTS = 4
+
 
 class Payer:
     """Reserves and pays the cost of one run.
@@ -32,6 +34,19 @@ class Payer:
             funds.append(Fund(free + self.job.reserved, self.job.reserved, slots))
         if (left := self._spending.find_remaining_micro(self.asker)) is not None:
             funds.append(Fund(left, self._spending.find_reserved_micro(self.asker), slots))
+        return funds
+
+    def list_command_funds(self, slots: int, is_detached: bool = False) -> list[Fund]:
+        """Like `list_funds`, but with only a part of what the token's other runs have left free.
+
+        Each command is a job of its own and may last for days, so two would else hold all of it.
+        """
+        funds = self.list_funds(slots)
+        if self._spending.find_remaining_micro(self.asker) is not None:
+            limit = funds.pop()
+            available = limit.left - limit.held + self.reserved_micro
+            parts = slots if is_detached else max(slots, _COMMAND_PARTS)
+            funds.append(Fund(available, self.reserved_micro, parts))
         return funds
 
     def may_get_more(self, spenders: "list[Payer]") -> bool:

@@ -105,6 +105,7 @@ class _CreditRequest:
     slots: int
     all_slots: int
     is_paid_as_it_runs: bool
+    is_command: bool
 
     def price(self, run_ms: int) -> int:
         return self.rates.compute_price(self.size, run_ms)
@@ -192,6 +193,7 @@ class Purchases:
             slots=slots,
             all_slots=all_slots,
             is_paid_as_it_runs=bool(purchase.id and record.quote and record.quote.keeps_runs),
+            is_command=purchase.market is not None,
         )
         allowance_ms, held_ms = await self._wait_for_allowance(claim)
         purchase.allowance_ms = allowance_ms
@@ -297,6 +299,8 @@ class Purchases:
         if not claim.is_paid_as_it_runs:
             allowance_ms = self._fit_cover(claim, funds)
             return (allowance_ms, allowance_ms) if allowance_ms else None
+        if claim.is_command:
+            funds = claim.payer.list_command_funds(sharing_slots)
         held_ms = fit_allowance(claim.rates, claim.size, claim.asked_ms, claim.least_ms, funds)
         if not held_ms:
             return None

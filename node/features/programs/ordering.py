@@ -64,16 +64,22 @@ class CommandOrders:
             folder = await self._read_folder(order, opened)
             job = await self._open_job(order)
             if not self._has_begun(job):
-                attempt = job.record.order.run
-                self._jobs.report(JobReport(attempt))
+                self._jobs.report(JobReport(job.record.order.run))
                 try:
                     await self._place(order, job, folder)
-                except Problem as problem:
-                    reason = problem.detail[:REASON_CHARS_MAX]
-                    self._jobs.report(JobReport(attempt, failed=1, closed=True, reason=reason))
+                except (Problem, trio.Cancelled) as error:
+                    if not self._has_begun(job):  # else its outcome is recorded
+                        self._note_failure(job, error)
                     raise
         await self._jobs.flush()
         return await self._jobs.show(job.record.id.hex())
+
+    def _note_failure(self, job: Job, error: BaseException) -> None:
+        detail = error.detail if isinstance(error, Problem) else "its request was interrupted"
+        job.record.command = None
+        job.record.is_detached = False
+        reason = detail[:REASON_CHARS_MAX]
+        self._jobs.report(JobReport(job.record.order.run, failed=1, closed=True, reason=reason))
 
     async def _read_folder(self, order: CommandOrder, opened: ExitStack) -> UploadedFolder:
         archive = None

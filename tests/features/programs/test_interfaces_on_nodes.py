@@ -229,3 +229,13 @@ def test_an_order_runs_once_for_its_own_token_and_stops_at_its_limit(lab):
         assert (
             "expected a package" in other.post("/v1/commands", json=order | {"tools": ["/a"]}).text
         )
+
+
+def test_long_commands_leave_a_part_of_their_tokens_limit_to_the_next(lab):
+    with open_api(lab, "--spend", "500/day") as api:
+        jobs = []
+        for _ in range(4):
+            jobs.append(api.post("/v1/commands", json={"argv": ["sleep", "999"]}).json()["id"])
+            api.post(f"/v1/jobs/{jobs[-1]}/cover").raise_for_status()  # raises its reservation
+        for job in jobs:
+            assert api.post(f"/v1/jobs/{job}/cancel").json()["state"] == "cancelled"

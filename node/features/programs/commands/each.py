@@ -120,7 +120,7 @@ class EachRunner:
     def _print_summary(self) -> int:
         failed = self._sweep.list_unfinished()
         for item in failed:
-            self._display.print_status(f"failed: {item.text}: {item.failure}")
+            self._display.report_failed_input(item.text, item.failure)
         line = f"{self._workers.done} of {len(self._sweep.items)} done"
         if self._workers.runs_by_location:
             counts = ", ".join(
