@@ -74,7 +74,7 @@ def read_token_variable() -> str | None:
         return None
     if not re.fullmatch(r"[!-~]+", token := text.strip()):
         detail = f"expected a token, got {'other text' if token else 'an empty text'}"
-        remedy = "`econode token create` makes one; unset the variable to act as the owner"
+        remedy = "`econode token new` makes one; unset the variable to act as the owner"
         raise Error("invalid-option", detail, TOKEN_VARIABLE, remedy)
     return token
 

@@ -75,6 +75,8 @@ class Auction:
         if response.on != options.on:  # it would offer all sellers
             detail = "the running node has an older release, which cannot choose by --on"
             raise Problem("unexpected-answer", detail, remedy="upgrade the node, and restart it")
+        for note in response.notes:
+            self._link.display.print_status_once(note)
         self._demand = Demand(response.core_s, options.cores or response.busy_cores, is_urgent)
         return list(response.bids)
 

@@ -4,6 +4,7 @@ import os
 import time
 from contextlib import closing
 
+from econode.client.address import TOKEN_VARIABLE, read_token_variable
 from econode.exec.display import OWN_FAILURE_EXIT_CODE
 from econode.exec.launch import Launch
 from econode.exec.link import Seller
@@ -20,6 +21,10 @@ _RETRY_SECONDS = 1.0
 
 def forget_project(launch: Launch) -> int:
     """Returns the exit code. Raises Problem."""
+    if read_token_variable():  # the node would refuse, but only once the answers are gone
+        raise Problem(
+            "not-own-work", "only the node's owner can forget a project", where=TOKEN_VARIABLE
+        )
     roots = launch.consent.list_roots()
     peers = launch.consent.list_sellers()
     if launch.options.on is not None:

@@ -13,6 +13,7 @@ from econode.folders.placing import Report
 from econode.folders.project import Project
 from econode.formats.commands.manifest import Kind, list_parents
 from econode.formats.commands.messages import LEFTOVER_NAMES_MAX
+from econode.problem import Problem
 from econode.project.filtering import RESULTS_FOLDER
 from econode.project.policy import Hold
 from econode.text.quantities import format_count
@@ -89,6 +90,11 @@ class Reporter:
         summary.held = {os.fsdecode(x): reasons[x] for x in sorted(list_paths(report.held))}
         failures = dict.fromkeys(report.lost, "too large or too many") | report.refused
         summary.not_delivered = {os.fsdecode(path): why for path, why in sorted(failures.items())}
+        if has_failed(report) and summary.error is None:
+            open_paths = [path for path, why in summary.held.items() if why == Hold.OPEN.value]
+            first = min([*summary.not_delivered, *open_paths], default="")
+            detail = "not all results could be delivered"
+            self._display.note_problem(Problem("undelivered", detail, where=first))
 
     def _print_details(self, report: Report, may_ask: bool, repeats: bool) -> None:
         if report.replaced:

@@ -91,7 +91,8 @@ def _place(launch: Launch, bid: CommandBid) -> tuple[RemoteCommand, Order]:
 
 def _wait_or_withdraw(launch: Launch, bid: CommandBid, command: RemoteCommand) -> CommandBid | None:
     """Wait until the command leaves the queue. Returns the bid for which it was withdrawn."""
-    may_get_rival = launch.options.on is None and (len(launch.auction.bids) > 1 or bid.wait_s)
+    has_choice = launch.options.on is None or "," in launch.options.on
+    may_get_rival = has_choice and (len(launch.auction.bids) > 1 or bid.wait_s)
     began_s = time.monotonic()
     while may_get_rival and (progress := command.poll(None)).is_queued:
         launch.display.print_status_once(f"{command.seller.name}: {progress.phase}")

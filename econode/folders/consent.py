@@ -1,8 +1,8 @@
 """Works out how much of this machine a seller may get, and remembers the user's answers.
 
 Typed options count at once. A project's settings may be a stranger's text, so they need an answer
-where they reach beyond their own folder or widen a seller's rights. Answers are kept outside the
-project, for each seller's key.
+where they reach beyond their own folder or a typed root, or widen a seller's rights. Answers are
+kept outside the project, for each seller's key.
 """
 
 import os
@@ -63,17 +63,18 @@ class Consent:
         base = bytes(self.settings_file.parent)
         entries = [(ExtraKind.INCLUDE, text) for text in settings.include]
         entries += [(ExtraKind.OUTPUTS, text) for text in settings.outputs]
-        has_typed_root = any(extra.kind is ExtraKind.ROOT for extra in self._granted)
-        if settings.root is not None and not has_typed_root:
+        typed_roots = [extra.path for extra in self._granted if extra.kind is ExtraKind.ROOT]
+        if settings.root is not None and not typed_roots:
             entries.append((ExtraKind.ROOT, settings.root))
-        elif not has_typed_root:
+        elif not typed_roots:
             top = find_repository(self.working_folder)
             if top not in (b"", self.working_folder) and not holds_home(top):
                 self.proposed.add(Extra(ExtraKind.ROOT, top))
         for kind, text in entries:
             extra = self._resolve(kind, text, base, f"{self.settings_file}: {kind}")
             real = os.path.realpath(extra.path)
-            if kind is not ExtraKind.OUTPUTS and is_within(real, base):
+            is_inside = all(is_within(real, folder) for folder in (base, *typed_roots))
+            if kind is not ExtraKind.OUTPUTS and is_inside:
                 self._granted.add(extra)
             elif extra not in self._granted:
                 # An answer must be about the real target, and not about a link's name.

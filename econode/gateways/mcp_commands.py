@@ -154,7 +154,7 @@ class CommandTools:
         try:
             summary = await async_commands.fetch(await self._check_own(job), node=self._connect())
         except CommandFailed as failure:
-            if failure.type != "stopped":
+            if failure.type not in ("stopped", "undelivered"):
                 raise
             summary = failure.summary
         return describe(summary, "")
@@ -226,7 +226,8 @@ class CommandTools:
         if job.error is not None:
             raise job.error
         summary = job.summary or await self._describe_running(job.id)
-        if summary.error and not (summary.cost or job.transcript.length):
+        has_begun = summary.cost or job.transcript.length or summary.exit_code is not None
+        if summary.error and not has_begun:
             raise CommandFailed(summary)
         output = job.transcript.read_new() if offset is None else job.transcript.read_from(offset)
         return describe(summary, output)

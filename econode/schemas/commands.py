@@ -41,13 +41,14 @@ class CommandBids(Answer, frozen=True):
     """The quotes of the sellers that share their machines.
 
     `core_s` and `busy_cores` estimate the named command's size, by its last run. `on` repeats the
-    request's choice of sellers.
+    request's choice of sellers, and `notes` name the parts of it that mean nobody.
     """
 
     bids: tuple[CommandBid, ...]
     core_s: float = 0.0
     busy_cores: float = 1.0
     on: str | None = None
+    notes: tuple[str, ...] = ()
 
 
 class CommandLog(Answer, frozen=True):

@@ -60,7 +60,7 @@ _TITLES = {
 _OTHERS = "More"
 _TOKEN_COMMANDS = (
     *("exec", "job", "queue", "mcp", "a2a", "status", "completion"),
-    *("memory", "space", "stake", "run", "task", "file", "graph"),
+    *("memory", "space", "stake", "run", "ask", "task", "file", "graph"),
 )
 """These reach the node only by its API. Others may act as the owner, by the home's files."""
 _HELP_WORDS = frozenset({"--help", "-h", "--all"})
@@ -77,9 +77,13 @@ class _Root(Group):
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         """Handle `--help --all` here: Typer shows the help before it reads any later option."""
         ctx.meta["shows_all"] = "--all" in args and _HELP_WORDS.issuperset(args)
-        if "ECONODE_TOKEN" in os.environ and args and args[0] in self.list_commands(ctx):
-            _check_token_command(args)
         return super().parse_args(ctx, ["--help"] if ctx.meta["shows_all"] else args)
+
+    def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        resolved = super().resolve_command(ctx, args)
+        if "ECONODE_TOKEN" in os.environ and not ctx.resilient_parsing:
+            _check_token_command(args)
+        return resolved
 
     def list_commands(self, ctx: Any) -> list[str]:
         return [*super().list_commands(ctx), *sorted(_find_plugins())]

@@ -118,6 +118,8 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     has_forwarded_ports: bool = False
     rate: _Count | None = None
     bid: Annotated[int, msgspec.Meta(ge=NO_BID, le=BID_MAX)] = NO_BID
+    cache: _Count = 0
+    """Which of the project's caches to use. The buyer's node gives each API token its own."""
 
 
 class Leftovers(msgspec.Struct, frozen=True):

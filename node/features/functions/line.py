@@ -142,12 +142,13 @@ class _Line:
 
     async def _serve_pack(self, number: int, peer: bytes) -> None:
         purchase, _ = self._packs[number]
+        input_bytes = len(purchase.data)  # its buyer may amend it
         size = None
         try:
             size = await self._buy(number, peer)
         finally:
             self._purchases.finish(purchase, size)
-            self._buffered_bytes -= len(purchase.data)
+            self._buffered_bytes -= input_bytes
             del self._packs[number]
 
     async def _buy(self, number: int, peer: bytes) -> int:

@@ -111,11 +111,19 @@ class Bids:
     async def collect_named(self, on: str, wish: Wish) -> CommandBids:
         """Get the bids of the sellers that `on` names, with commas between. Raises Problem."""
         await self._buyer.refresh_market(is_known=WARE in self._buyer.markets)
-        named = {self._find_seller(name.strip()): name for name in on.split(",")}
+        named = {}
+        problems = []
+        for name in on.split(","):
+            try:
+                named[self._find_seller(name.strip())] = name
+            except Problem as problem:  # such as one that has never shared; another may do
+                problems.append(problem)
+        if not named:
+            raise problems[0]
         first, name = next(iter(named.items()))
         result = await self.collect(read_peer_id(first, "on") if len(named) == 1 else None, wish)
         if bids := tuple(bid for bid in result.bids if bid.peer in named):
-            return replace(result, bids=bids, on=on)
+            return replace(result, bids=bids, on=on, notes=tuple(x.detail for x in problems))
         detail = f"expected one sharing partner named {on!r}, found 0"
         remedy = "see `econode status`"
         if known_names.find_known(self._node.home.path, name) == first:

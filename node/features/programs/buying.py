@@ -25,7 +25,7 @@ from econode.formats.commands.messages import (
 )
 from econode.formats.commands.queue_messages import Tally
 from econode.formats.commands.states import RunState
-from econode.formats.direct_packs import MS_MAX, decode_input
+from econode.formats.direct_packs import MS_MAX, Head, decode_input, encode_input
 from econode.formats.pack_format import InvalidPack
 from econode.schemas.commands import CommandLog, JobCover
 from econode.schemas.jobs import REASON_CHARS_MAX, JobCommand
@@ -45,6 +45,7 @@ from node.features.programs.experience import Experience
 from node.features.programs.sweeps import Sweeps
 from node.features.runs.cover import RunCover
 from node.features.runs.store import RunStore
+from node.grants.purse import ASKER
 from node.machine.beat import await_beat
 from node.place import NodeContext
 from node.problem import Problem
@@ -132,8 +133,15 @@ class CommandPurchases:
 
     async def buy(self, purchase: Purchase) -> list[bytes]:
         job = self._jobs.get_run(purchase.run)
+        asker = ASKER.get()
         if not purchase.id:
+            if asker is not None:
+                _check_tokens_request(purchase.data)
             return [await self.forward_request(purchase.seller, job, purchase.data)]
+        if asker is not None and purchase.data:  # the owner's next run may load cached code
+            head, order = _decode_order(purchase.data)
+            order = replace(order, cache=asker.grant.id + 1)
+            purchase.data = encode_input(head, [messages.encode(order)])
         if purchase.limit_ms == MS_MAX:
             purchase.limit_ms = _NO_LIMIT_MS
         purchase.market = self._node.services[Bids].get_market()
@@ -169,11 +177,7 @@ class CommandPurchases:
                 self._nursery.start_soon(self._await_detached, run)
 
     async def _check_and_record_order(self, purchase: Purchase, job: Job) -> None:
-        try:
-            head, (item,) = decode_input(purchase.data)
-            order: Order = messages.decode(item, Order)
-        except (InvalidPack, InvalidBytes, ValueError) as error:
-            raise Problem("invalid-request", f"the order cannot be read: {error}") from None
+        head, order = _decode_order(purchase.data)
         if order.job != job.record.id:
             raise Problem("invalid-request", "the order names another job")
         bids = self._node.services[Bids]
@@ -269,6 +273,24 @@ class CommandPurchases:
         return CommandLog(
             TerminalFilter(is_plain=True).feed(output), replace_unprintable(progress.phase)
         )
+
+
+def _check_tokens_request(data: bytes) -> None:
+    """A seller knows only the account, and would delete the results of all its jobs."""
+    try:
+        request = messages.decode(data, messages.Request)
+    except InvalidBytes as error:
+        raise Problem("invalid-request", str(error)) from None
+    if isinstance(request, messages.Forget) and not request.is_cache_only:
+        raise Problem("not-own-work", "only the node's owner can forget a project", status=403)
+
+
+def _decode_order(data: bytes) -> tuple[Head, Order]:
+    try:
+        head, (item,) = decode_input(data)
+        return head, messages.decode(item, Order)
+    except (InvalidPack, InvalidBytes, ValueError) as error:
+        raise Problem("invalid-request", f"the order cannot be read: {error}") from None
 
 
 def _decode_outcome(pieces: list[bytes]) -> Outcome:

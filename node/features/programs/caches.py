@@ -43,8 +43,8 @@ class HomeCaches:
         return sum(self._sizes.values())
 
     @asynccontextmanager
-    async def lend(self, project: bytes) -> AsyncIterator[Path]:
-        names = (f"{_name_project(project)}-{number}" for number in count())
+    async def lend(self, project: bytes, user: int = 0) -> AsyncIterator[Path]:
+        names = (f"{_name_project(project)}-{user}-{number}" for number in count())
         name = next(name for name in names if name not in self._busy)
         (self._folder / name).mkdir(exist_ok=True)
         self._busy.add(name)

@@ -100,7 +100,7 @@ class Workspace:
             return
         try:
             mounts = create_surroundings(self._command.surroundings, order.path)
-            async with self._space.caches.lend(order.path) as cache:
+            async with self._space.caches.lend(order.path, order.cache) as cache:
                 yield [*mounts, Mount(cache, f"{HOME}/.cache")]
         finally:
             with trio.CancelScope(shield=True):

@@ -20,8 +20,11 @@ from packaging.requirements import Requirement
 
 import econode
 from econode import async_commands, commands
+from econode.formats.commands.messages import Done, Forget
 from econode.machine.package_index import find_uv
+from node.features.programs.commands.running import open_link
 from node.home.folder import Home
+from node.problem import Problem
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401
 from tests.features.programs.oracle import Oracle
 from tests.features.programs.test_on_nodes import ECONODE, GATED, lab, user  # noqa: F401
@@ -135,20 +138,30 @@ def test_the_manuals_program_runs_with_the_client_alone(user, tmp_path):
     assert re.fullmatch(r"\['sorted.txt'\] 0\.\d+\nann\n\n2 names.txt\n", out)
 
 
-def test_a_shell_under_a_token_gets_json_and_stays_within_its_rights(lab, user):
+def test_a_shell_under_a_token_gets_json_and_stays_within_its_rights(lab, user, monkeypatch):
     shell(user.folder, "echo KEY=1 >.env")
-    out, errors = user.sh("echo hi | tee a.csv b.py; exit 3", "--json", code=3)
+    out, errors = user.sh("echo hi | tee a.csv b.py ~/.cache/x; exit 3", "--json", code=3)
     owners = json.loads(out)
     expected = {"exit_code": 3, "arrived": ["a.csv"], "held": {"b.py": "code"}, "error": None}
     assert owners | expected | {"stayed_home": {".env": "secret"}} == owners
     assert ("hi\n" in errors, owners["cost"] > 0) == (True, True)
     user.variables["ECONODE_TOKEN"] = make_token(lab, "--may", "trade", "--spend", "1")
-    spent = json.loads(user.sh("echo >c.csv; sleep 999", "--json", "--cores", "4", code=125)[0])
+    spent = json.loads(
+        user.sh("ls ~/.cache/x || echo >c.csv; sleep 999", "--json", "--cores", "4", code=125)[0]
+    )
     assert (spent["error"]["type"], spent["arrived"]) == ("limit-reached", ["c.csv"])
     assert 0 < spent["cost"] <= 1
     fetch = "job", "fetch", owners["job"], "--accept", "--json"
     assert json.loads(user.type(*fetch, code=125)[0])["error"]["type"] == "not-own-work"
-    assert "owner" in user.type("peers", "--trust", lab.peer_ids["seller"], code=1)[1]
+    assert "owner" in user.type("--", "peers", "--trust", lab.peer_ids["seller"], code=1)[1]
+    with monkeypatch.context() as patch:
+        patch.setenv("ECONODE_TOKEN", user.variables["ECONODE_TOKEN"])
+        with open_link(None) as link:
+            link.job = spent["job"]
+            with pytest.raises(Problem, match="only the node's owner"):
+                link.make_seller(spent["partner"]).ask(Forget(bytes(user.folder)), Done)
+    with pytest.raises(econode.CommandFailed, match="typo"):
+        commands.fetch(owners["job"], accept=["typo"])
     user.variables["ECONODE_TOKEN"] = ""
     assert "empty" in user.sh("true", code=125)[1]
 
@@ -167,8 +180,15 @@ async def call(client, tool, **arguments):
 async def test_an_agent_reads_long_output_resumes_a_job_and_cannot_widen_its_reach(lab, user):
     (elsewhere := user.folder.parent / "elsewhere").mkdir()
     foreign = commands.run(["true"], cwd=elsewhere, yes=True).summary.job
-    async with connect_agent(user, "--folder", ".", "--partner", lab.peer_ids["seller"]) as agent:
-        done = await call(agent, "run_command", command="seq 9000 | tee a.csv b.py; exit 1")
+    (elsewhere / "private.csv").touch()
+    (user.folder.parent / "econode.toml").write_text('include = ["elsewhere"]')
+    partners = "--partner", "absent", "--partner", lab.peer_ids["seller"]
+    async with connect_agent(user, "--folder", ".", *partners) as agent:
+        done = await call(
+            agent,
+            "run_command",
+            command="ls ../*/private.csv 2>/dev/null; seq 9000 | tee a.csv b.py; exit 1",
+        )
         assert (done["exit_code"], done["arrived"], done["held"]) == (1, ["a.csv"], ["b.py (code)"])
         assert (len(done["output"]) < 9_000, done["output"][-5:]) == (True, "9000\n")
         whole = ""
@@ -179,7 +199,7 @@ async def test_an_agent_reads_long_output_resumes_a_job_and_cannot_widen_its_rea
         assert whole + part["output"] == (user.folder / "a.csv").read_text()
         assert "nothing was done" in await call(agent, "run_command", command="ls", cwd="..")
         assert "no command of" in await call(agent, "cancel_command", job=foreign)
-        kept = await call(agent, "run_command", command=GATED, detach=True, wait_seconds=0)
+        kept = await call(agent, "run_command", command=GATED, detach=True)
         assert (await call(agent, "run_command", command="sleep 999", wait_seconds=0))["running"]
     async with connect_agent(user) as agent:
         while not (await call(agent, "follow_command", job=kept["job"], wait_seconds=0.2))[

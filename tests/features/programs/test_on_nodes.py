@@ -1,5 +1,6 @@
 """`econode exec` on a network that `up` and `join` have made."""
 
+import json
 import os
 import re
 import select
@@ -408,6 +409,13 @@ def test_each_spreads_lists_failures_and_resumes(user):
     (user.folder / "bad.in").write_text("good")
     assert user.sh(script, *options, "--resume")[0] == "bad\nbad\n"
     assert all(x.with_suffix(".txt").read_text() == x.read_text() for x in user.folder.glob("*.in"))
+
+
+def test_json_names_the_failed_inputs_of_a_detached_sweep(user):
+    job = user.sh("exit {}", "--each", "-", "--detach", given=b"0\n3")[0].strip()
+    user.type("job", "wait", job, code=1)
+    summary = json.loads(user.type("job", "fetch", job, "--json")[0])
+    assert (summary["exit_code"], list(summary["failed_inputs"])) == (1, ["3"])
 
 
 class OnNodes:

@@ -59,6 +59,8 @@ class Screen:
     def __init__(self):
         self.lines, self.questions, self.answer = [], [], None
         self.summary = Summary()
+        self.problems = []
+        self.note_problem = self.problems.append
         self.print_status = self.lines.append
 
     def can_ask(self):
