@@ -14,7 +14,9 @@ from tests.browser.scene import play
 from tests.system.conftest import PATIENT
 from tests.system.network import ROOT, Network, make_environment
 
-CHROMIUM = next(filter(None, map(shutil.which, ("chromium", "chromium-browser"))), None)
+BROWSERS = "chromium-headless-shell", "chromium", "chromium-browser"
+"""The first is the same engine without the browser's own windows, which cost CPU for each page."""
+CHROMIUM = next(filter(None, map(shutil.which, BROWSERS)), None)
 QUIET = ["--disable-gpu", "--disable-quic"]
 SHOTS = ROOT / "build" / "screenshots"
 WAIT_MS = 30_000

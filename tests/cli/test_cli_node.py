@@ -182,7 +182,7 @@ def test_a_watch_prints_changes_until_ctrl_c(running):
         assert watch.stderr.read() == b""
     running.do("data", "set", "chess", "opening", "c4")
     told = running.run("data", "watch", "chess", "opening", "--count", "1").out
-    assert told == f"{me[:16]}  3  c4\n"
+    assert told == f"…{me[-8:]}  3  c4\n"
 
 
 def test_a_folder_of_files_becomes_tasks_and_results(running, tmp_path):
