@@ -158,7 +158,7 @@ async def run(
         The exit code, the captured output, and the summary.
 
     Raises:
-        CommandFailed: Econode could not run the command, or has stopped it.
+        CommandFailed: Econode could not run the command, has stopped it, or has lost a result.
     """
     captured: dict[str, bytes | str] = {}
 

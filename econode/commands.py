@@ -155,7 +155,7 @@ def run(
         The exit code, the captured output, and the summary.
 
     Raises:
-        CommandFailed: Econode could not run the command, or has stopped it.
+        CommandFailed: Econode could not run the command, has stopped it, or has lost a result.
     """
     if capture_output:
         stdout = PIPE if stdout is None else stdout

@@ -86,9 +86,10 @@ class Refused(Error):
 
 
 class CommandFailed(Error):
-    """Econode could not run a command, or has stopped it. The arguments become attributes.
+    """Econode could not run a command, has stopped it, or could not deliver all its results.
 
-    A command that merely exits with another code than 0 does not raise this.
+    A command that merely exits with another code than 0 does not raise this. The arguments become
+    attributes.
 
     Args:
         summary: The job, its cost, and the files that have arrived all the same.

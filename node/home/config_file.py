@@ -11,7 +11,7 @@ import textwrap
 import tomllib
 import typing
 from collections.abc import Iterable, Mapping
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
@@ -43,6 +43,7 @@ _SERVICE_URL = re.compile(r"(tcp|udp|sctp)://")
 A Service named econode-api gives ECONODE_API_SERVICE_HOST, ECONODE_API_PORT=tcp://10.0.0.1:4711 and
 others.
 """
+_get_type_hints = cache(typing.get_type_hints)
 _COMMENT_COLUMNS = 96
 _INVALID = "invalid-config"
 _TABLES: dict[str, type[Section]] = {
@@ -195,7 +196,7 @@ def _load(
     overrides = [*_read_environment(os.environ if environment is None else environment)]
     overrides += [_parse_flag(flag) for flag in flags]
     for section, key, raw, where in overrides:
-        hint = typing.get_type_hints(_get_sections()[section])[key]
+        hint = _get_type_hints(_get_sections()[section])[key]
         override = {section: {key: read_raw(hint, raw)}}
         _parse_values_in_place(override, lambda _: where)  # noqa: B023 - called before `where` changes
         values.setdefault(section, {}).update(override[section])
@@ -219,7 +220,7 @@ class _Field(msgspec.Struct, frozen=True):
 
 
 def _get_sections() -> dict[str, type[Section]]:
-    hints = typing.get_type_hints(Config)
+    hints = _get_type_hints(Config)
     return {
         name: kind
         for name, kind in hints.items()
@@ -228,7 +229,7 @@ def _get_sections() -> dict[str, type[Section]]:
 
 
 def _get_fields(section: type[Section]) -> dict[str, _Field]:
-    hints = typing.get_type_hints(section, include_extras=True)
+    hints = _get_type_hints(section, include_extras=True)
     fields = {}
     for field in msgspec.structs.fields(section):
         default = field.default
@@ -292,7 +293,7 @@ def _parse_values_in_place(values: dict[str, Any], locate: Place) -> None:
     """Convert values such as "512 MiB" to their keys' types, in place. Raises Problem."""
     kinds: dict[str, type[Section]] = {**_get_sections(), **_TABLES}
     for section, content in values.items():
-        hints = typing.get_type_hints(kinds[section])
+        hints = _get_type_hints(kinds[section])
         if isinstance(content, list):
             for number, table in enumerate(content):
                 _parse_table_in_place(table, section, (section, number), hints, locate)
@@ -323,7 +324,7 @@ def _parse_table_in_place(
 
 def _check_keys(values: dict[str, Any], kind: Any, trail: Trail, locate: Place) -> None:
     """Refuse unknown keys, also inside sections, and suggest the nearest known one."""
-    hints = typing.get_type_hints(kind)
+    hints = _get_type_hints(kind)
     for key, value in values.items():
         key_path = (*trail, key)
         if key not in hints:

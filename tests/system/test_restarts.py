@@ -116,7 +116,9 @@ async def test_a_restarted_node_is_heard_by_gossip(four):
         await write(b"e2e4")
         await hear()
         node.kill()
+        # Gossip is not repeated, so the node needs its links first.
         node.start()
+        await trio.to_thread.run_sync(four.wait_linked)
         await write(b"d2d4")
         await hear()
     roots = wait_until(

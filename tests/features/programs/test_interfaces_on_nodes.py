@@ -57,7 +57,12 @@ class ThroughPython:
 
     def run(self, script, **options):
         options |= {"cwd": self.folder, "yes": True, "cores": 1}
-        done = commands.run(script, shell=True, capture_output=True, text=True, **options)
+        try:
+            done = commands.run(script, shell=True, capture_output=True, text=True, **options)
+        except econode.CommandFailed as failure:
+            if failure.type != "undelivered":  # as for a database that is open here
+                raise
+            done = failure
         self.job = done.summary.job
         return done.stdout, "\n".join(done.summary.notes)
 
@@ -70,7 +75,10 @@ class ThroughPython:
             return command.stdout.read(), "\n".join(command.summary.notes)
 
     def accept(self, paths):
-        return "\n".join(commands.fetch(self.job, accept=paths).notes)
+        try:
+            return "\n".join(commands.fetch(self.job, accept=paths).notes)
+        except econode.CommandFailed as failure:  # a folder's own source stays held
+            return "\n".join(failure.summary.notes)
 
 
 def test_the_oracle_passes_through_python(user, monkeypatch):
