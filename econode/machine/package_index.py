@@ -98,7 +98,11 @@ def make_command(
         environment.setdefault("UV_INDEX_STRATEGY", "unsafe-best-match")  # as pip chooses
         for key in _UV_VARIABLE_BY_PIP_KEY.keys() & pip.keys():
             separator = "," if key == "find-links" else " "
-            environment.setdefault(_UV_VARIABLE_BY_PIP_KEY[key], separator.join(pip[key].split()))
+            values = pip[key].split()
+            if key == "find-links":  # pip passes over a missing folder, and uv would fail
+                values = [x for x in values if not os.path.isabs(x) or os.path.exists(x)]
+            if values:
+                environment.setdefault(_UV_VARIABLE_BY_PIP_KEY[key], separator.join(values))
         if pip.get("no-index", "").lower() in _TRUE:
             command.append("--no-index")
     return command, environment

@@ -15,6 +15,7 @@ from scripted import PEER_ID, Scripted
 
 import econode
 from econode import errors
+from econode.exec.summary import Summary
 from tests.node.test_https_capability import write_certificate
 
 STATUS = {"/v1/status": [(200, {"position": 3})]}
@@ -27,7 +28,8 @@ KINDS = [
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_every_error_can_be_pickled_and_copied(kind):
-    error = kind(*inspect.signature(kind).parameters)
+    summary = Summary(error=dict.fromkeys(("type", "detail", "where", "remedy"), "text"))
+    error = kind(*(summary if x == "summary" else x for x in inspect.signature(kind).parameters))
     for twin in (pickle.loads(pickle.dumps(error)), copy.copy(error)):
         assert (type(twin), str(twin), twin.args) == (kind, str(error), error.args)
         assert vars(twin) == vars(error)

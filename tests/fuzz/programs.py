@@ -54,4 +54,10 @@ def make_archives():
 
 
 def read_archive(data):
-    return UploadedFolder(io.BytesIO(data), {}).entries
+    """Repairs the headers' checksums first, or hardly any changed input would get past them."""
+    blocks = [bytearray(data[at : at + 512]) for at in range(0, len(data), 512)]
+    for block in blocks:
+        if block[257:262] == b"ustar":
+            block[148:156] = b" " * 8
+            block[148:155] = b"%06o\0" % sum(block)
+    return UploadedFolder(io.BytesIO(b"".join(blocks)), {}).entries

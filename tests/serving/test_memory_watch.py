@@ -1,9 +1,12 @@
 """A worker starts and keeps to its memory limit on macOS, which Linux imitates here."""
 
 import json
+import os
 import socket
 import subprocess
 import sys
+
+import pytest
 
 from econode.selling.worker_failures import Ended, make_exit_failure, parse_exit_report
 from node.work.limits import Limits
@@ -31,6 +34,7 @@ def test_a_small_command_runs():
     assert supervise("pass") == Ended(0)
 
 
+@pytest.mark.skipif(not os.path.exists("/bin/ps"), reason="this system lacks the program ps")
 def test_a_child_that_outgrows_the_limit_ends_the_run():
     ended = supervise("import os, signal; data = os.fork() or b'x' * 10**8; signal.pause()")
     assert make_exit_failure(ended, "", Limits()).limit == "memory_bytes"

@@ -84,7 +84,7 @@ class CommandSales(StoredWare):
             return "its queue cannot be read; its owner can see why in `econode status`"
         if self._sales.is_draining:
             return DRAINING
-        return self._rights.obstacle
+        return self._rights.obstacle or ""
 
     def make_bid(self, buyer: bytes, posted: Rates) -> RunBid:
         group = self._sales.find_group(buyer)

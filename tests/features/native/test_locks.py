@@ -13,7 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from econode import Error
-from econode.machine import environments
+from econode.machine import environments, package_index
 from econode.machine.environments import (
     Lock,
     Package,
@@ -198,3 +198,10 @@ def test_the_module_needs_only_the_standard_library():
     subprocess.run(
         [sys.executable, "-S", "-c", "import econode.machine.environments"], cwd=root, check=True
     )
+
+
+def test_a_missing_folder_of_pips_is_passed_over(monkeypatch, tmp_path):
+    monkeypatch.setattr(package_index, "_has_uv_index", lambda: False)
+    monkeypatch.delenv("UV_FIND_LINKS", raising=False)
+    monkeypatch.setenv("PIP_FIND_LINKS", f"{tmp_path}/gone {tmp_path}")
+    assert package_index.make_command("compile")[1]["UV_FIND_LINKS"] == str(tmp_path)

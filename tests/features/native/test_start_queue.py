@@ -9,7 +9,7 @@ from node.native.start_queue import WAIT_SECONDS_MAX, StartQueue
 async def start(queue, began, seconds, turn=None):
     async with queue.admit(turn):
         began.append(trio.current_time())
-        await trio.sleep(seconds)
+        await trio.sleep(seconds)  # simulated work
 
 
 async def test_stalled_and_cancelled_starts_leave_the_width_as_it_was(autojump_clock):

@@ -1,12 +1,15 @@
 """A project's way to a seller and back, through all the real parts but the nodes."""
 
 import os
+import shutil
 import subprocess
 import tempfile
 from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from itertools import compress, count
 from pathlib import Path
+
+import pytest
 
 from econode.exec import asking
 from econode.exec.failure_hints import FailureHints
@@ -30,6 +33,8 @@ OPENED = ExitStack()
 
 
 def shell(folder, script):
+    if "git init" in script and not shutil.which("git"):
+        pytest.skip("no git")
     return subprocess.check_output(["sh", "-ec", script], cwd=folder, text=True)
 
 
