@@ -96,14 +96,16 @@ def make_command(
     pip = _read_pip_settings()
     if not _has_uv_index():
         environment.setdefault("UV_INDEX_STRATEGY", "unsafe-best-match")  # as pip chooses
+        has_index = pip.get("no-index", "").lower() not in _TRUE
         for key in _UV_VARIABLE_BY_PIP_KEY.keys() & pip.keys():
             separator = "," if key == "find-links" else " "
             values = pip[key].split()
-            if key == "find-links":  # pip passes over a missing folder, and uv would fail
+            # pip passes over a missing folder. Without an index, uv's error about it is the cause.
+            if key == "find-links" and has_index:
                 values = [x for x in values if not os.path.isabs(x) or os.path.exists(x)]
             if values:
                 environment.setdefault(_UV_VARIABLE_BY_PIP_KEY[key], separator.join(values))
-        if pip.get("no-index", "").lower() in _TRUE:
+        if not has_index:
             command.append("--no-index")
     return command, environment
 

@@ -203,5 +203,6 @@ def test_the_module_needs_only_the_standard_library():
 def test_a_missing_folder_of_pips_is_passed_over(monkeypatch, tmp_path):
     monkeypatch.setattr(package_index, "_has_uv_index", lambda: False)
     monkeypatch.delenv("UV_FIND_LINKS", raising=False)
+    monkeypatch.setenv("PIP_NO_INDEX", "false")
     monkeypatch.setenv("PIP_FIND_LINKS", f"{tmp_path}/gone {tmp_path}")
     assert package_index.make_command("compile")[1]["UV_FIND_LINKS"] == str(tmp_path)
