@@ -174,7 +174,7 @@ class CommandTools:
             job = await node.ask("GET", f"/v1/jobs/{prefix}")
         is_followed = any(followed.id == job["id"] for followed in self._jobs)
         if not is_followed and (job["command"] or {}).get("folder") != self.folder:
-            raise Error("not-found", f"job {prefix} is no command of {self.folder}")
+            raise Error("not-found", f"job {prefix} was not started in the folder {self.folder}")
         return str(job["id"])
 
     async def _find(self, prefix: str) -> _Followed:

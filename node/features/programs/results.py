@@ -56,7 +56,8 @@ class CommandResults:
     def _find(self, prefix: str) -> tuple[AskedSeller, JobCommand]:
         job = self._jobs.get_own(prefix)
         if (command := job.record.command) is None:
-            raise Problem("not-found", "this job is no single command at a seller", status=404)
+            detail = "this job has not started a command at a seller, or has several inputs"
+            raise Problem("not-found", detail, remedy="see GET /v1/jobs/ID", status=404)
         return AskedSeller(self._purchases, job, command.seller), command
 
     async def read_output(self, prefix: str, offset: int, waits: bool) -> CommandOutput:

@@ -206,7 +206,7 @@ async def test_an_agent_reads_long_output_resumes_a_job_and_cannot_widen_its_rea
             part = await call(agent, "follow_command", job=done["job"], offset=int(cut[1]))
         assert whole + part["output"] == (user.folder / "a.csv").read_text()
         assert "nothing was done" in await call(agent, "run_command", command="ls", cwd="..")
-        assert "no command of" in await call(agent, "cancel_command", job=foreign)
+        assert "not started in the folder" in await call(agent, "cancel_command", job=foreign)
         kept = await call(agent, "run_command", command=GATED, detach=True)
         assert (await call(agent, "run_command", command="sleep 999", wait_seconds=0))["running"]
     async with connect_agent(user) as agent:
