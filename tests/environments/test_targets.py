@@ -8,6 +8,7 @@ import pytest
 
 from devnet.conda_channel import publish
 from devnet.like_a_mac import disguise_environment
+from devnet.live_files import find_paths
 from econode.environments.conda_solving import describe_tools, name_subdir
 from econode.environments.description import decode_description
 from econode.errors import Error
@@ -186,8 +187,8 @@ async def test_condas_bytecode_arrives_after_the_start(buyer, forge, monkeypatch
     monkeypatch.setattr(bytecode, "_WAIT_SECONDS", 0)
     async with selling(buyer) as seller, seller.hold(describe_tools(["snake"], Target())) as held:
         folder = held.mounts[0].source / site
-        assert not list(folder.rglob("*.pyc"))
-        await until(lambda: list(folder.rglob("*.pyc")))
+        assert not find_paths(folder, "**/*.pyc")
+        await until(lambda: find_paths(folder, "**/*.pyc"))
 
 
 def test_bytecode_is_not_linked_through_symbolic_links(tmp_path):

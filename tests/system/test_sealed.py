@@ -3,6 +3,7 @@
 import pytest
 
 import econode
+from devnet.live_files import read_files
 from identity.sealing import LABEL
 from tests.system.network import wait_until
 
@@ -24,9 +25,9 @@ def test_agents_work_on_what_nobody_else_can_read(network, capability, tmp_path)
     told = others[0].econode("task", "result", found.id).err
     assert "only its requester's node can read it" in told
     for each in network.nodes:
-        blobs = [path for path in each.home.blobs_path.rglob("*") if path.is_file()]
+        blobs = read_files(each.home.blobs_path).values()
         assert blobs
-        assert not any(SECRET_TEXT in path.read_bytes() for path in blobs)
+        assert not any(SECRET_TEXT in blob for blob in blobs)
 
 
 def test_a_program_seals_by_a_word(network):

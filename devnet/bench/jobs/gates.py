@@ -6,6 +6,8 @@ from collections import Counter
 from contextlib import suppress
 from pathlib import Path
 
+from devnet.live_files import find_paths, read_files
+
 SCRIPT = 'echo "start $0"; mkfifo "gate-$0"; read x <"gate-$0"; rm "gate-$0"; echo ok >"$0.txt"'
 """For `sh -c SCRIPT NAME`. A pipe lets dozens wait without using the processor."""
 
@@ -17,9 +19,7 @@ class Gates:
         self._folder = folder
 
     def list_waiting(self, prefix: str = "", home: str = "*") -> list[Path]:
-        while True:
-            with suppress(FileNotFoundError):  # a checkout has just been removed
-                return sorted(self._folder.glob(f"{home}/commands/*/checkouts/*/gate-{prefix}*"))
+        return find_paths(self._folder, f"{home}/commands/*/checkouts/*/gate-{prefix}*")
 
     def open(self, prefix: str = "", home: str = "*", count: int | None = None) -> None:
         """Let the waiting commands whose names have this prefix end, or only `count` of them."""
@@ -28,6 +28,6 @@ class Gates:
                 os.close(os.open(path, os.O_WRONLY | os.O_NONBLOCK))
 
     def count_starts(self, prefix: str = "") -> Counter[str]:
-        logs = (path.read_bytes() for path in self._folder.glob("*/commands/*/runs/*/log"))
+        logs = read_files(self._folder, "*/commands/*/runs/*/log").values()
         names = (name.decode() for log in logs for name in re.findall(rb"start (\S+)\n", log))
         return Counter(name for name in names if name.startswith(prefix))

@@ -4,6 +4,7 @@ import os
 import signal
 from pathlib import Path
 
+import psutil
 import pytest
 from huggingface_hub import snapshot_download
 
@@ -43,9 +44,7 @@ def test_the_encoder_gives_a_text_one_vector_in_any_batch(folder):
 
 
 def list_descendants(pid):
-    files = Path(f"/proc/{pid}/task").glob("*/children")
-    children = [int(each) for file in files for each in file.read_text().split()]
-    return [each for child in children for each in (child, *list_descendants(child))]
+    return [each.pid for each in psutil.Process(pid).children(recursive=True)]
 
 
 def test_a_model_finds_notes_by_meaning_and_its_failures_are_told(folder, alone, tmp_path):

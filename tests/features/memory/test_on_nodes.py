@@ -6,6 +6,7 @@ from contextlib import ExitStack
 import pytest
 
 import econode
+from devnet.live_files import read_files
 from econode.client.memory import TooFewCopies
 from identity.keys import PrivateKey, compute_peer_id
 from tests.system.network import wait_until
@@ -40,8 +41,8 @@ def refusal(call, *arguments, **keywords):
 
 
 def list_files_with(node, word):
-    files = (path for path in node.home.path.rglob("*") if path.is_file())
-    return [path.name for path in files if word.encode() in path.read_bytes()]
+    files = read_files(node.home.path)
+    return [path.name for path, content in files.items() if word.encode() in content]
 
 
 def test_a_note_is_found_at_another_member_and_forgotten_everywhere(own_network, clients):

@@ -12,6 +12,7 @@ import openai
 import pytest
 
 import econode
+from devnet.live_files import read_files
 from devnet.scripted_model import Script, serving
 from protocols.calls.metering import FRAME_TOKENS, TEMPLATE_TOKENS
 from protocols.calls.selling import WINDOW_MIN
@@ -113,7 +114,9 @@ def test_the_openai_client_chats_streams_and_embeds(network, sell):
         assert [len(each.embedding) for each in vectors.data] == [16, 16]
     assert wait_agreed(network) > 45_000
     assert server.serving.end() == 0
-    assert not [x for x in network.nodes[1].home.path.glob("*.*") if KEY.encode() in x.read_bytes()]
+    assert not any(
+        KEY.encode() in x for x in read_files(network.nodes[1].home.path, "*.*").values()
+    )
 
 
 @pytest.mark.full

@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 import econode
+from devnet.live_files import read_files
 from devnet.processes import stop_all
 from econode.client.transport import finish
 from econode.formats.direct_packs import SUBPROTOCOL
@@ -239,7 +240,7 @@ def test_only_the_needed_files_cross_and_no_key_does(lab, open_pool):
         econode.FunctionFailed,
     )
     assert len(told) == 2
-    held = [x.read_bytes() for x in (lab.folder / "seller/files").rglob("*") if x.is_file()]
+    held = read_files(lab.folder / "seller/files").values()
     assert sum(b"v\n1\n10\n" in each for each in held) == 1
     assert not [name for name, mark in marks.items() if any(mark.encode() in x for x in held)]
 
@@ -294,7 +295,8 @@ def make_gated():
 
 def find_begun(lab):
     def list_marks():
-        return [x for x in (lab.folder / "seller/native/runs").rglob("begun") if x.read_text()]
+        marks = read_files(lab.folder / "seller/native/runs", "**/begun")
+        return [path for path, content in marks.items() if content]
 
     wait_until(list_marks, "the call's start", 60)
     (mark,) = list_marks()

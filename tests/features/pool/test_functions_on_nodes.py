@@ -11,7 +11,6 @@ import subprocess
 import sys
 import time
 import warnings
-from contextlib import suppress
 from pathlib import Path
 
 import numpy as np
@@ -19,6 +18,7 @@ import pytest
 from msgspec.structs import replace
 
 import econode
+from devnet.live_files import read_files
 from econode.machine.machine_size import count_cores
 from node.home.built_in import NATIVE
 from node.problem import Problem
@@ -146,10 +146,8 @@ def test_a_sealed_file_reaches_the_function_and_stays_encrypted_in_every_store(m
         )
 
     def are_all_encrypted():
-        stored = [x for node in market.nodes for x in (node.home.path / "files").rglob("*")]
-        with suppress(FileNotFoundError):
-            contents = [path.read_bytes() for path in stored if path.is_file()]
-            return bool(contents) and not any(secret.encode() in each for each in contents)
+        stored = [x for node in market.nodes for x in read_files(node.home.path / "files").values()]
+        return bool(stored) and not any(secret.encode() in each for each in stored)
 
     wait_until(are_all_encrypted, "only encrypted copies in every node's store")
 
@@ -243,7 +241,7 @@ def test_calls_see_a_module_as_it_was_submitted_and_unused_secrets_stay(open_poo
             found.append(pool.submit(rates.rate))
             rates.RATE += 1
             found.append(pool.submit(rates.rate))
-        assert not [x for x in pool._scratch.glob("*/*") if b"sk-secret" in x.read_bytes()]
+        assert not any(b"sk-secret" in x for x in read_files(pool._scratch, "*/*").values())
         with pytest.warns(UserWarning, match="global random generator"):
             drawn = list(pool.map(rates.draw, range(4)))
     del sys.modules["rates"]

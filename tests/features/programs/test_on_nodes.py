@@ -21,6 +21,7 @@ import pytest
 
 import econode
 from devnet.bench.jobs.lab import Lab
+from devnet.live_files import find_paths, read_files
 from econode.client.transport import finish
 from econode.machine.machine_size import read_memory_bytes
 from econode.machine.package_index import find_uv
@@ -80,7 +81,7 @@ class User:
         return process
 
     def open_gate(self):
-        marks = self.lab.folder.glob("seller/commands/*/checkouts/*/starts.txt")
+        marks = find_paths(self.lab.folder, "seller/commands/*/checkouts/*/starts.txt")
         max(marks, key=lambda path: path.stat().st_ctime).with_name("gate").touch()
 
     def read_job(self):
@@ -300,7 +301,9 @@ def test_a_job_that_its_owner_ends_is_cancelled(user, options, number):
     (user.folder / "a.in").touch()
     options += "--on", user.lab.peer_ids["seller"]
     process = user.start("exec", "-y", *options, "--", "sh", "-c", script, mark, "{}")
-    wait_until(lambda: any(user.lab.folder.glob(f"seller/**/ready-{mark}")), "it runs", 60)
+    wait_until(
+        lambda: find_paths(user.lab.folder, f"seller/commands/**/ready-{mark}"), "it runs", 60
+    )
     process.send_signal(number)
     wait_until(lambda: user.read_job()["state"] != "running", "it ends", 30)
     assert (user.read_job()["state"], user.read_job()["failed"]) == ("cancelled", 0)
@@ -479,8 +482,7 @@ def test_files_outside_the_project_are_saved_or_named(user):
 
 def test_a_projects_cache_lasts_until_it_is_cleared_or_forgotten(user, tmp_path):
     def is_at_seller():
-        files = filter(Path.is_file, user.lab.folder.glob("seller/commands/**/*"))
-        return any(mark in path.read_bytes() for path in files)
+        return any(mark in x for x in read_files(user.lab.folder / "seller/commands").values())
 
     mark = os.urandom(8).hex().encode()
     (user.folder / "a.txt").write_bytes(mark + b"\n")
