@@ -53,6 +53,8 @@ def _split_statements(text: str) -> Iterator[tuple[int, str, dict[str, Any]]]:
     first = 1
     for number, line in enumerate(text.split("\n"), 1):
         if not statement:
+            if not line or line.startswith("#"):  # most of a config.toml
+                continue
             first = number
         statement += f"{line}\n"
         if first < number and not any(mark in line for mark in ("]", "}", '"""', "'''")):

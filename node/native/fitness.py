@@ -3,6 +3,7 @@
 import subprocess
 import sys
 import tempfile
+from functools import cache
 from pathlib import Path
 
 from econode.machine.numeric_profile import list_missing_flags
@@ -45,6 +46,12 @@ def check_fitness(home: Path, programs: bool = True) -> None:
             "use Linux 5.13 or later with landlock in the boot option lsm=; a container must permit"
             " the landlock system calls",
         )
+    _check_sandbox(home.absolute(), programs)
+
+
+@cache
+def _check_sandbox(home: Path, programs: bool) -> None:
+    """A start asks several times, so a pass is remembered. A failure is tried again."""
     if fault := try_sandbox(home, programs, sys.executable):
         raise _make_problem(
             f"the test of its sandbox failed: {fault}",
