@@ -172,7 +172,7 @@ def test_anything_is_found_by_a_part_of_its_name(network, scene, open_page, text
         "task": scene.task[:10],
         "sold": scene.sold[:10],
         "account": peer[-8:],
-        "…account": f"…{peer[-6:]}",
+        "…account": f"…{peer[-8:]}",
         "Task …": f"Task {scene.task[:16]}",
     }
     page.get_by_role("searchbox").fill(wanted.get(text, text))
