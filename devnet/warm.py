@@ -15,6 +15,7 @@ import json
 import os
 import signal
 import socket
+import ssl
 import subprocess
 import sys
 import threading
@@ -33,12 +34,14 @@ _PRELOADED = (
     "node.cli",
     "node.main",
     "node.client.client",
+    "econode.client.quiet_clients",
     "httpcore",
     "pydantic.v1",
     "anyio._backends._trio",
 )
 _REQUEST_BYTES_MAX = 128 * 1024
-_POLL_S = 0.005
+_POLL_S_MIN = 0.005
+_POLL_S_MAX = 0.2
 _COMMAND_BYTES_MAX = 512
 """The space reserved for a command line, as `ps` shows it."""
 
@@ -78,11 +81,12 @@ class WarmProcess:
         return self.returncode
 
     def wait(self, timeout: float | None = None) -> int:
-        deadline = None if timeout is None else time.monotonic() + timeout
+        began_s = time.monotonic()
         while (code := self.poll()) is None:
-            if deadline is not None and time.monotonic() > deadline:
-                raise subprocess.TimeoutExpired("econode", timeout or 0)
-            time.sleep(_POLL_S)
+            waited_s = time.monotonic() - began_s
+            if timeout is not None and waited_s > timeout:
+                raise subprocess.TimeoutExpired("econode", timeout)
+            time.sleep(min(_POLL_S_MIN + waited_s / 20, _POLL_S_MAX))
         return code
 
     def send_signal(self, number: signal.Signals) -> None:
@@ -196,6 +200,7 @@ def _main() -> None:
     importlib.import_module("node.feature").load_features()
     with redirect_stdout(io.StringIO()):  # run a command, to load its lazy imports
         sys.modules["node.cli"].run(["status", "--home", os.devnull, "--json"])
+    ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # the first one initializes OpenSSL
     _keep_modules()
     gc.freeze()  # a collection would copy the pages that the forks share
     arguments = _serve(socket.socket(fileno=int(sys.argv[1])))
