@@ -1,4 +1,4 @@
-"""Two owners upgrade from 0.3.0, run a command, and go back by the steps of the manual."""
+"""Two owners run commands, and then go back to an earlier release by the steps of the manual."""
 
 import json
 import os
@@ -43,28 +43,75 @@ def start(owners, program):
     wait_offer(owners[0])
 
 
+def type_in(folder, buyer, *words):
+    variables = {"ECONODE_HOME": str(buyer.home.path), "ECONODE_CACHE": f"{folder}-cache"}
+    variables |= {"PYTHONPATH": str(buyer.root), "PATH": os.defpath}
+    command = [sys.executable, "-m", "node.cli", *words]
+    return subprocess.check_output(command, cwd=folder, env=variables, input=b"", timeout=120)
+
+
 def run_command(buyer, folder):
-    words = [sys.executable, "-m", "node.cli", "exec", "--yes", "--", "echo", "hello"]
-    variables = {"ECONODE_HOME": str(buyer.home.path), "PYTHONPATH": str(ROOT), "PATH": os.defpath}
-    return subprocess.check_output(words, cwd=folder, env=variables, input=b"", timeout=120)
+    with econode.connect(buyer.home.path) as node:
+        wait_until(
+            lambda: any(not x["obstacle"] for x in node.ask("GET", "/v1/commands/bids")["bids"]),
+            "an offer of commands",
+        )
+    return type_in(folder, buyer, "exec", "--yes", "--", "sh", "-c", "echo hello | tee -a runs.txt")
 
 
-def test_release_0_3_works_on_the_same_homes(owners, tmp_path):
+def pair(owners, release):
     ann, bob = owners
-    release = unpack_release("b6d4dc9e", tmp_path)
     ann.root = bob.root = release
     ann.run("up", "--no-share", "--listen", make_address())
     (line,) = wait_until(lambda: re.findall(r"join (econode1-\S+)\s", ann.read_log()), "the line")
     bob.run("join", line, "--share", "--listen", make_address())
     wait_offer(ann)
+
+
+def remove_unknown_keys(node):
+    path = node.home.config_path
+    while unknown := re.search(
+        r"unknown key .*\n.*, line (\d+)", node.econode("config", "check").err
+    ):
+        lines = path.read_text().splitlines(keepends=True)
+        del lines[int(unknown[1]) - 1]
+        path.write_text("".join(lines))
+
+
+def test_release_0_4_works_on_new_homes_and_they_upgrade_again(owners, tmp_path):
+    ann, _ = owners
+    (project := tmp_path / "project").mkdir()
+    pair(owners, ROOT)
+    run_command(ann, project)
+    job = type_in(project, ann, "exec", "--detach", "--each", "*.txt", "--", "cp", "{}", "{}.csv")
+    type_in(project, ann, "job", "wait", job.decode().strip())
+    type_in(project, ann, "job", "fetch", "--all")
+    stop(owners)
+    earlier = unpack_release("58f1d4d9", tmp_path)
+    for node in owners:
+        node.root = earlier
+        remove_unknown_keys(node)
+
+    for release in (earlier, ROOT):
+        start(owners, release)
+        run_command(ann, project)
+        assert job.strip() in type_in(project, ann, "job", "list", "--json")
+        assert json.loads(type_in(project, ann, "stake", "show", "--json"))["burned"] == 0
+        stop(owners)
+        assert all(node.verify()["valid"] for node in owners)
+    assert (project / "runs.txt").read_text() == 3 * (project / "runs.txt.csv").read_text()
+
+
+def test_release_0_3_works_on_the_same_homes(owners, tmp_path):
+    ann, bob = owners
+    release = unpack_release("b6d4dc9e", tmp_path)
+    pair(owners, release)
     stop(owners)
     settings = [node.home.config_path.read_bytes() for node in owners]
 
     start(owners, ROOT)
     do(bob, "share", "on", "--commands")
     (project := tmp_path / "project").mkdir()
-    with econode.connect(ann.home.path) as node:
-        wait_until(lambda: node.ask("GET", "/v1/commands/bids")["bids"], "an offer of commands")
     assert run_command(ann, project) == b"hello\n"
     position = ann.client.status().position
     stop(owners)
