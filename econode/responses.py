@@ -430,7 +430,8 @@ class Period(TypedDict):
 
     `earned` are prices, check fees and a member's share of fees. `spent` includes fees. `fined` is
     what burned of deposits and the bond. `received` and `sent` are payments, allowances and
-    invitations, and credits between the node's own accounts in several committees."""
+    invitations, and credits between the node's own accounts in several committees. `fees_earned`
+    and `fees_spent` are the parts of `earned` and `spent` that are the ledger's fees."""
 
     start_ms: int
     earned: int
@@ -438,6 +439,8 @@ class Period(TypedDict):
     fined: int
     received: int
     sent: int
+    fees_earned: int
+    fees_spent: int
 
 
 class Sold(TypedDict):

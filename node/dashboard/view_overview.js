@@ -84,6 +84,7 @@ function money(own) {
   return [figures([["free", credits(own.free)], ["lasts", lasts], ["earned today", credits(sum("earned", today))],
     ["spent today", credits(sum("spent", today))],
     ...(sum("fined", today) ? [["fined today", h("span", { class: "bad" }, credits(sum("fined", today)))]] : [])]),
+  explainToday((name) => sum(name, today)),
   hours(sum), h("p", { class: "soft" }, `Besides, ${credits(own.bonded)} are your deposit, and ${credits(own.held)} are set aside for work. `,
     unclaimed.earned ? `Of your earnings, ${credits(unclaimed.earned)} are still to be paid out. ` : null,
     week.length ? `In seven days: ${week.map((name) => `${credits(sum(name, 0))} ${name}`).join(", ")}. ` : null,
@@ -91,6 +92,13 @@ function money(own) {
   own.counting ? h("p", { class: "warn" }, "The node is still counting, so these sums are too low.") : null,
   own.whole_since_ms > Date.now() - 6 * HOURS * HOUR_MS ? h("p", { class: "warn" },
     `This node's log lacks entries before ${time(own.whole_since_ms)}, so sums may be too low.`) : null];
+}
+
+/** Why today's sums exceed what the jobs have cost. */
+function explainToday(sum) {
+  const parts = [["Earned", "earned"], ["Spent", "spent"]].filter(([, name]) => sum(name)).map(([title, name]) =>
+    `${title}: ${credits(sum(name) - sum(`fees_${name}`))} for work, and ${credits(sum(`fees_${name}`))} in the ledger's fees. `);
+  return parts.length ? h("p", { class: "soft" }, parts, "Work is rounded up to whole credits.") : null;
 }
 
 function hours(sum) {

@@ -104,6 +104,7 @@ def test_what_did_i_earn_today(network, own, open_page):
         ),
         "the earnings on the page",
     )
+    page.get_by_text(re.compile(r"Earned: [1-9][\d,]* for work, and [\d,]+ in the")).wait_for()
     assert re.search(r"[1-9]\d* earned", page.locator(".hours").get_attribute("aria-label"))
 
 

@@ -12,6 +12,7 @@ class Period(Answer, frozen=True):
     `earned` are prices, check fees and a member's share of fees. `spent` includes fees. `fined` is
     what burned of deposits and the bond. `received` and `sent` are payments, allowances and
     invitations, and credits between the node's own accounts in several committees.
+    `fees_earned` and `fees_spent` are the parts of `earned` and `spent` that are the ledger's fees.
     """
 
     start_ms: int
@@ -20,6 +21,8 @@ class Period(Answer, frozen=True):
     fined: int = 0
     received: int = 0
     sent: int = 0
+    fees_earned: int = 0
+    fees_spent: int = 0
 
 
 class Sold(Answer, frozen=True):

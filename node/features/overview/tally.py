@@ -41,9 +41,11 @@ class Tally:
         me = self._account
         for move in fact.moves:
             if (move.source == me) != (move.target == me):
-                self.sums[time_ms - time_ms % PERIOD_MS][self._categorize(fact, move)] += (
-                    move.amount
-                )
+                sums = self.sums[time_ms - time_ms % PERIOD_MS]
+                category = self._categorize(fact, move)
+                sums[category] += move.amount
+                if category in ("earned", "spent") and _is_fee(fact, move):
+                    sums[f"fees_{category}"] += move.amount
         is_failure = isinstance(fact, facts.TaskEnded) and fact.outcome == "failed"
         if is_failure and any(
             (move.source, move.source_bucket) == (me, "escrow") for move in fact.moves
@@ -69,6 +71,12 @@ class Tally:
             for task, failed_ms in self.failed.items()
             if failed_ms > now_ms - DAY_MS
         }
+
+
+def _is_fee(fact: Fact, move: Move) -> bool:
+    if move.target_bucket == "burned":
+        return isinstance(fact, facts.Charged | facts.Rejected)
+    return "treasury" in (move.source_bucket, move.target_bucket)
 
 
 def join_periods(tallies: Iterable[Tally]) -> tuple[Period, ...]:

@@ -14,7 +14,7 @@ def check_sums(node, before=0):
 
         def read():
             found = client.owner.overview()
-            kinds = ("earned", "received", "spent", "sent", "fined")
+            kinds = ("earned", "received", "spent", "sent", "fined", "fees_spent")
             sums = {kind: sum(each[kind] for each in found["periods"]) for kind in kinds}
             net = sums["earned"] + sums["received"] - sums["spent"] - sums["sent"] - sums["fined"]
             return before + net == found["free"] + found["bonded"] + found["held"] and sums
@@ -34,6 +34,7 @@ def test_credits_are_sorted_by_their_cause_and_counted_again_after_a_restart(own
         paid = wait_until(lambda: not (x := node.jobs.list()["jobs"][0])["held"] and x["paid"], "")
         sums, found = check_sums(buyer), node.owner.overview()
     assert (sums["spent"] - before["spent"], sums["sent"], sums["fined"]) == (paid + 1, 777, 0)
+    assert 0 < sums["fees_spent"] - before["fees_spent"] < paid
     cost = sums["spent"] - sums["earned"]
     assert found["lasts_ms"] == pytest.approx(86_400_000 * found["free"] / cost, rel=0.05)
     assert [each["name"] for each in found["selling"]] == ["summary", "word-count"]

@@ -29,9 +29,21 @@ def test_a_burned_deposit_is_a_fine_and_a_burned_price_is_not():
     tally.add(end("settled", Move(ME, "escrow", COMMON, "burned", 10)), 2)
     tally.add(end("settled", Move(ME, "escrow", ME, "free", 99)), 3)
     tally.add(facts.Charged(moves=(Move(ME, "free", COMMON, "burned", 1),), operation=TASK), 4)
-    assert join_periods([tally, tally]) == (Period(0, spent=22, fined=6),)
+    assert join_periods([tally, tally]) == (Period(0, spent=22, fined=6, fees_spent=2),)
     tally.drop_expired(RETENTION_MS + DAY_MS)
     assert join_periods([tally]) == ()
+
+
+def test_fees_are_counted_apart_from_work():
+    tally = Tally(ME)
+    moves = (
+        Move(ME, "escrow", SELLER, "free", 10),
+        Move(ME, "escrow", COMMON, "treasury", 1),
+        Move(SELLER, "escrow", ME, "free", 20),
+        Move(COMMON, "treasury", ME, "free", 3),
+    )
+    tally.add(end("settled", *moves), 1)
+    assert join_periods([tally]) == (Period(0, earned=23, spent=11, fees_earned=3, fees_spent=1),)
 
 
 def test_only_the_buyer_hears_of_a_failure_and_only_for_a_day():
