@@ -51,12 +51,11 @@ def forget_project(launch: Launch) -> int:
 def _check_all_fetched(roots: list[str]) -> None:
     for root in roots:
         with closing(History(root)) as history:
-            jobs = ", ".join(sorted(map(bytes.decode, history.read(UNFETCHED_TOPIC))))
+            jobs = sorted(map(bytes.decode, history.read(UNFETCHED_TOPIC)))
         if jobs:
-            remedy = "get them by `econode job fetch`, or add --yes to drop them"
-            raise Problem(
-                "not-confirmed", f"these jobs' results would be lost: {jobs}", remedy=remedy
-            )
+            detail = f"any results of these jobs would be lost: {', '.join(jobs)}"
+            remedy = f"fetch each, as by `econode job fetch {jobs[0]}`, or add --yes to drop them"
+            raise Problem("not-confirmed", detail, remedy=remedy)
 
 
 def _forget_answers(roots: list[str], peer: str) -> None:

@@ -410,7 +410,10 @@ def explain_no_seller(problems: Sequence[Problem], program: str = "") -> Problem
             f"no partner can run this command. {reasons}",
             remedy=next(filter(None, remedies), ""),
         )
-    remedy = "a partner begins by `econode share on`, or ends a pause by `econode share resume`"
+    remedy = (
+        "`econode status` shows why. A partner comes online by `econode up`, begins to share by"
+        " `econode share on`, and ends a pause by `econode share resume`"
+    )
     return Problem("no-seller", "no partner shares its machine now", remedy=remedy)
 
 

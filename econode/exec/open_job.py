@@ -55,13 +55,13 @@ class OpenJob:
     def fail_on_error(self) -> Iterator[None]:
         try:
             yield
-        except KeyboardInterrupt:
-            with suppress(Problem):  # the node has stopped
-                self.link.call(job_routes.CANCEL, prefix=self.link.job)
-            raise
-        except (Problem, OSError) as error:
+        except (KeyboardInterrupt, Problem, OSError) as error:
+            is_declined = isinstance(error, Problem) and error.type == "not-confirmed"
             with suppress(Problem):  # the first error is the one to report
-                self.report(str(error), failed=1, closed=True)
+                if is_declined or isinstance(error, KeyboardInterrupt):
+                    self.link.call(job_routes.CANCEL, prefix=self.link.job)
+                else:
+                    self.report(str(error), failed=1, closed=True)
             raise
 
     def report(self, reason: str = "", **counts: Any) -> JobShown:

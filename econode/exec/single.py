@@ -234,11 +234,11 @@ def _forward_input(command: RemoteCommand, is_spooled: bool, is_over: threading.
         offset += len(data)
 
 
-def _report_failure(launch: Launch, problem: Problem) -> None:
+def _report_failure(launch: Launch, reason: str) -> None:
     """Tell the node why the command is given up. Without a reason, it counts as cancelled."""
     with suppress(Problem):  # the first error is the one to report
         if launch.link.call(SHOW, prefix=launch.link.job).state == "running":
-            launch.report(problem.detail, failed=1, closed=True)
+            launch.report(reason, failed=1, closed=True)
 
 
 def _detach(launch: Launch, command: RemoteCommand, order: Order) -> int:
@@ -248,7 +248,7 @@ def _detach(launch: Launch, command: RemoteCommand, order: Order) -> int:
             _forward_input(command, is_spooled=True, is_over=threading.Event())
     except (Problem, KeyboardInterrupt) as error:
         if isinstance(error, Problem):
-            _report_failure(launch, error)
+            _report_failure(launch, error.detail)
         command.cancel()
         raise
     if outcome is not None and outcome.failure:
@@ -273,7 +273,7 @@ class _InputForwarder:
         except Problem as problem:
             self.problem = problem
             if not self.interrupts:
-                _report_failure(self._launch, problem)
+                _report_failure(self._launch, problem.detail)
             self._command.cancel()
 
     def on_interrupt(self, *_: object) -> None:
@@ -346,11 +346,15 @@ def _run_in_foreground(launch: Launch, command: RemoteCommand, order: Order) -> 
     except Problem as problem:
         if forwarder.interrupts:
             return _INTERRUPTED
-        _report_failure(launch, problem)
+        _report_failure(launch, problem.detail)
         if problem.type == "seller-failed":
             problem.remedy = (
                 f"if it had begun, its files may still come: econode job fetch {launch.job}"
             )
+        raise
+    except OSError as error:
+        if not isinstance(error, BrokenPipeError):  # by `| head`, the user ends the command
+            _report_failure(launch, str(error))
         raise
     finally:
         forwarder.is_over.set()

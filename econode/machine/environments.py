@@ -53,6 +53,8 @@ _SCRIPT_HEADER = re.compile(r"(?m)^# /// script$\s(?P<content>(^#(| .*)$\s)+?)^#
 """A script's comment block from `# /// script` to `# ///` (PEP 723)."""
 _NAME_PACKAGE_REMEDY = "name a package of the index that has wheels, such as pandas or pandas>=3"
 _TORCH_BUILD = re.compile(r"torch(?:vision|audio)? [^+]+\+(cpu|xpu|cu[0-9]+|rocm[0-9.]+)")
+_NO_CONNECTION = re.compile(r"error sending request for url \((\S+)\).* cause: (.*)")
+"""Captures the address, and the last of uv's chain of causes."""
 _NO_WHEEL = re.compile(
     r"Wheels are required for `([\w.-]+)`|([\w.-]+) was not found in the (?:package|provided)"
     r"|there is no version of ([\w.-]+)==|there are no versions of ([\w.-]+)"
@@ -282,6 +284,10 @@ def is_pin(name: str, version: str) -> bool:
 
 def _explain_failure(message: str, machine: str) -> Error:
     """Turn uv's message into an error."""
+    if match := _NO_CONNECTION.search(message):
+        detail = f"this machine cannot reach the package index at {match[1]}: {match[2]}"
+        remedy = "check its connection and its proxy, or name another index in PIP_INDEX_URL"
+        return Error("cannot-lock", detail, remedy=remedy)
     platform = f"Python {package_index.FULL_PYTHON} on {machine}"
     detail = f"the packages cannot be locked for {platform}: {message}"
     remedy = (

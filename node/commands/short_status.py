@@ -212,7 +212,7 @@ def _list_calls(state: Status, pool: Pool) -> Rows:
 def _describe_credits(state: Status) -> str:
     if state.own is None:
         return "unknown"
-    amounts = {"bonded": state.own.bonded, "set aside for work": state.own.held}
+    amounts = {"as deposit": state.own.bonded, "set aside for work": state.own.held}
     if state.prepaid:
         amounts |= {"owed by you": state.prepaid.owes, "owed to you": state.prepaid.is_owed}
     others = [f"{amount:,} {label}" for label, amount in amounts.items() if amount]

@@ -132,8 +132,9 @@ class Job:
     run_state: RunState | None = None
     queue_reason: str = ""
     """The state of its foremost command, and why that waits, as last heard from the seller."""
-    is_interrupted: bool = False
-    """Whether its owner has sent Ctrl-C to its command."""
+    interrupted_s: float | None = None
+    """When its owner has last sent Ctrl-C to its command, by the monotonic clock."""
+    has_terminal: bool = False
 
     @property
     def awaits_start(self) -> bool:

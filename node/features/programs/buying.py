@@ -6,6 +6,7 @@ waits for the outcome of detached commands.
 """
 
 import signal
+import time
 from contextlib import suppress
 from urllib.parse import parse_qs
 
@@ -58,6 +59,17 @@ _LOG_TIMEOUT_SECONDS = 3.0
 _NO_LIMIT_MS = 366 * 86_400_000
 """Stands for the longest time limit that the line can express, which is only 49 days."""
 _NOTED_REQUEST_BYTES_MAX = 100
+_INTERRUPT_SECONDS = 120.0
+"""A command that lives on for this long has survived Ctrl-C, as a debugger does."""
+
+
+def has_owner_ended(job: Job, exit_code: int | None, now_s: float) -> bool:
+    """Whether the owner's Ctrl-C explains why a command has not succeeded."""
+    is_by_signal = exit_code == 128 + signal.SIGINT
+    if job.interrupted_s is None:
+        # With a terminal, Ctrl-C travels as a key, and only the exit code tells of it.
+        return is_by_signal and job.has_terminal
+    return is_by_signal or now_s - job.interrupted_s < _INTERRUPT_SECONDS
 
 
 async def serve_line(services: ServiceSet, scope: Scope, receive: Receive, send: Send) -> None:
@@ -156,7 +168,8 @@ class CommandPurchases:
         except trio.Cancelled:
             if not (purchase.is_kept or self._buyer.runs.is_stopping):
                 report = job.record.report
-                job.is_interrupted |= not report.closed  # else `exec` has reported a failure
+                if not report.closed:  # else `exec` has reported a failure
+                    job.interrupted_s = time.monotonic()
                 failure = report.reason or "it was interrupted"
                 self._record_outcome(job, purchase.seller, Outcome(failure=failure))
             raise
@@ -199,6 +212,7 @@ class CommandPurchases:
             peer = compute_peer_id(purchase.seller)
             job.record.command = JobCommand(peer, purchase.id.hex(), folder)
             job.record.is_detached = purchase.is_kept
+            job.has_terminal = order.has_terminal
             job.run_state = RunState.RECEIVING
             self._jobs.save(job)
 
@@ -212,9 +226,7 @@ class CommandPurchases:
             self._node.services[Sweeps].note_outcome(record.id, seller, outcome)
             return
         is_done = outcome.exit_code == 0
-        # With a terminal, Ctrl-C travels as a key, and only the exit code tells of it.
-        has_typed_ctrl_c = outcome.exit_code == 128 + signal.SIGINT and not record.is_detached
-        if not is_done and (job.is_interrupted or has_typed_ctrl_c):
+        if not is_done and has_owner_ended(job, outcome.exit_code, time.monotonic()):
             record.is_cancelled = True
         has_failed = not (is_done or record.is_cancelled)
         reason = replace_unprintable(outcome.failure) or f"the exit code is {outcome.exit_code}"
@@ -234,7 +246,7 @@ class CommandPurchases:
         if job.record.command and len(request) <= _NOTED_REQUEST_BYTES_MAX:
             with suppress(InvalidBytes):  # it is another request
                 if isinstance(messages.decode(request, Fetched | Interrupt), Interrupt):
-                    job.is_interrupted = True
+                    job.interrupted_s = time.monotonic()
                 else:
                     job.record.is_fetched = True
                     self._jobs.save(job)

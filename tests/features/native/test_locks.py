@@ -4,6 +4,7 @@ import hashlib
 import json
 import os
 import shutil
+import socket
 import subprocess
 import sys
 import tarfile
@@ -206,3 +207,15 @@ def test_a_missing_folder_of_pips_is_passed_over(monkeypatch, tmp_path):
     monkeypatch.setenv("PIP_NO_INDEX", "false")
     monkeypatch.setenv("PIP_FIND_LINKS", f"{tmp_path}/gone {tmp_path}")
     assert package_index.make_command("compile")[1]["UV_FIND_LINKS"] == str(tmp_path)
+
+
+def test_an_index_out_of_reach_is_named_with_one_cause(monkeypatch):
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        monkeypatch.setenv("UV_DEFAULT_INDEX", "http://{}:{}/".format(*closed.getsockname()))
+        monkeypatch.setenv("UV_HTTP_RETRIES", "0")
+        monkeypatch.setenv("no_proxy", "127.0.0.1")
+        with pytest.raises(
+            Error, match=r"cannot reach the package index at \S+ Connection refused"
+        ):
+            make_lock(["greeting"])

@@ -389,6 +389,30 @@ def test_a_detached_commands_files_come_while_it_runs_and_after_a_crash(lab, use
     lab.wait("buyer", lambda x: x.ask("GET", f"/v1/jobs/{job}")["state"] == "failed", "see its end")
 
 
+def test_only_what_the_user_declines_or_ends_counts_as_cancelled(user):
+    user.type("exec", "true", code=125)
+    assert user.read_job()["state"] == "cancelled"
+    user.sh("exit 130", code=130)
+    assert user.read_job()["state"] == "failed"
+    with open("/dev/full", "wb") as full:
+        assert user.start("exec", "sh", "-c", "echo 1; sleep 999", stdout=full).wait(120) == 125
+    assert "No space left" in user.read_job()["reason"]
+    (job,) = re.findall(r"`econode job fetch (\w+)`", user.type("exec", "--forget", code=125)[1])
+    assert user.read_job()["state"] == "cancelled"
+    assert "sleep 999" in user.type("job", "show", job)[0]
+
+
+def test_all_inputs_get_the_folders_environment_although_it_is_not_active(user):
+    del user.variables["VIRTUAL_ENV"]
+    user.variables["PATH"] = os.defpath
+    venv.create(user.folder / ".venv", symlinks=True)
+    for number in range(6):
+        (user.folder / f"{number}.in").touch()
+    out, errors = user.sh("python -c 'import sys; print(sys.prefix)' {}", "--each", "*.in")
+    assert re.search(r"\(ran .*\d here", errors)
+    assert out.splitlines() == [str(user.folder / ".venv")] * 6
+
+
 def test_a_cancelled_job_frees_the_seller(user):
     user.type("job", "cancel", user.sh(GATED, "--detach")[0].strip())
     user.wait_idle()

@@ -203,8 +203,8 @@ def _greet(home: "Home", sells: bool, as_json: bool, *, is_service: bool = False
             _print_obstacles(client)
             if client.members().seats_by_consent:
                 hint(
-                    "the invitation also lets that machine help to keep the ledger, if it stays on;"
-                    " for other kinds, see: econode invite --help",
+                    "the invitation also gives that machine a vote on the ledger, if it stays on;"
+                    " for one that does not, see: econode invite --help",
                     False,
                 )
         else:

@@ -1,6 +1,7 @@
 """The commands `econode job list`, `show` and `cancel`."""
 
 import re
+import sys
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Annotated
 
@@ -42,6 +43,8 @@ _LIST_COLUMNS = (
     "paid",
     "begun",
 )
+_NAME_CHARS = 32
+"""A longer command line would leave no room for the table on a terminal."""
 _BID_NOTE = re.compile(r"(winning bid|no bid|bid) of (.*)", re.DOTALL)
 
 app = common.make_app("""Follow and cancel jobs.
@@ -142,6 +145,9 @@ def _render_list(jobs: Sequence["JobShown"]) -> list[str]:
     if not jobs:
         return ["no jobs"]
     rows = list(map(_describe, jobs))
+    for row, job in zip(rows, jobs, strict=True):
+        if len(job.name) > _NAME_CHARS and sys.stdout.isatty():
+            row["name"] = f"{job.name[:_NAME_CHARS]}…"
     columns = [name for name in _LIST_COLUMNS if any(row[name] is not None for row in rows)]
     return common.render_table(columns, [[row[name] for name in columns] for row in rows])
 

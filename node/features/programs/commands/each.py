@@ -44,9 +44,8 @@ class EachRunner:
         except BaseException as error:  # whatever ends the job, its processes must end too
             self._stop(error)
             if self._workers.runs_by_location:
-                self._display.print_status(
-                    f"stopped after {self._workers.done} inputs; --resume does the rest"
-                )
+                line = f"stopped after {format_count(self._workers.done, 'input')}"
+                self._display.print_status(f"{line}; --resume does the rest")
                 self._launch.make_reporter().finish(self._workers.report, may_ask=False)
             raise
         if self._workers.fatal_error is not None:

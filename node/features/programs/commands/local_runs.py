@@ -9,6 +9,7 @@ from collections.abc import Collection, Sequence
 from contextlib import ExitStack, closing, suppress
 from functools import partial
 
+from econode.environments.choosing import choose
 from econode.exec import transfer
 from econode.exec.including import list_cache_variables
 from econode.exec.resuming import Item
@@ -75,7 +76,21 @@ class LocalRuns:
 
     def prepare(self, has_partners: bool) -> None:
         self._own_variables |= list_cache_variables(self._launch.shipment)
+        self._activate_environment()
         self.slots = self._take_snapshot(self.count_slots(), has_partners)
+
+    def _activate_environment(self) -> None:
+        """Partners activate the command's environment even if the user has not, so runs here do."""
+        scope = self._launch.shipment.scope
+        program, *arguments = self._options.argv
+        folder, root = map(os.fsdecode, (scope.working_folder, scope.root))
+        choice = choose(folder, os.environ | self._options.variables, program, root, arguments)
+        if choice is None:
+            return
+        prefix = choice.conda or os.path.dirname(os.path.dirname(choice.python))
+        if choice.conda or os.path.isfile(f"{prefix}/pyvenv.cfg"):
+            self._own_variables["CONDA_PREFIX" if choice.conda else "VIRTUAL_ENV"] = prefix
+            self._own_variables["PATH"] = f"{prefix}/bin:{os.getenv('PATH', os.defpath)}"
 
     @property
     def shares_real_folder(self) -> bool:
