@@ -103,7 +103,7 @@ async def _install_arm_python(prefix):
 
     subdir = rattler.Subdir("linux-aarch64")
     records = await rattler.solve(
-        [find_channel()],
+        [find_channel("conda-forge")],
         ["python=3.11"],
         platforms=[subdir, "noarch"],
         virtual_packages=rattler.VirtualPackage.detect(),

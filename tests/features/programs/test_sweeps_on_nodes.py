@@ -93,7 +93,7 @@ def test_limits_end_inputs_and_one_lost_folder_stops_no_other_fetch(user, tmp_pa
     user.folder = tmp_path
     assert "budget" in user.type("job", "wait", lost, timed, poor, code=3)[1]
     text = user.type("job", "fetch", "--all", code=125)[1]
-    assert "its folder is gone" in text
+    assert "the job's folder is gone" in text
     assert "failed: 600: it has reached its time limit" in text
     assert list(tmp_path.glob("**/*.txt")) == [project / "0.txt"]
     assert show(user, poor, "failed", "paid", "unfetched") == [6, 2, False]
