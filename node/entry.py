@@ -34,6 +34,7 @@ def main() -> "NoReturn":
         gc.set_threshold(500_000)
         # An entry of None makes the module's import fail.
         sys.modules |= dict.fromkeys(set(_UNUSED) - sys.modules.keys())  # type: ignore[arg-type]
+    gc.disable()
     try:
         import msgspec  # noqa: F401  (a client-only installation lacks it)
 
@@ -43,6 +44,8 @@ def main() -> "NoReturn":
             import node.commands.tree  # noqa: F401
     except ModuleNotFoundError as error:
         sys.exit(_explain(error))
+    gc.freeze()  # objects made by imports live forever, so the collector can skip them
+    gc.enable()
 
     # Trio protects its own code from Ctrl-C only if Python's default handler is installed.
     signal.signal(signal.SIGINT, signal.default_int_handler)

@@ -114,19 +114,20 @@ def start_process(
     root: Path,
     environment: Mapping[str, str],
     prefix: Sequence[str],
+    cwd: Path | None = None,
 ) -> "subprocess.Popen[bytes] | WarmProcess":
     """`econode ARGUMENTS` in a session of its own; see `econode` and `devnet/warm.py`."""
     words = [str(argument) for argument in arguments]
     told = make_environment(root) | environment
     if root == ROOT and not prefix and can_start(environment):
-        return WarmProcess(words, told, out, err)
+        return WarmProcess(words, told, out, err, cwd)
     return subprocess.Popen(
         [*prefix, sys.executable, "-m", "node.cli", *words],
         stdin=subprocess.DEVNULL,
         stdout=out,
         stderr=err,
         env=told,
-        cwd=root,
+        cwd=cwd or root,
         start_new_session=True,
     )
 

@@ -2,14 +2,18 @@
 
 import os
 import signal
-import subprocess
-import sys
 
 import pytest
 
 from node.agents.offers import LEASE_SECONDS
 from node.schemas.service import TaskRequest
-from tests.system.network import WAIT_S_MAX, Network, make_environment, wait_until
+from tests.system.network import (
+    ROOT,
+    WAIT_S_MAX,
+    Network,
+    start_process,
+    wait_until,
+)
 
 WORDS = '''
 """Functions of somebody who knows nothing of Econode."""
@@ -42,15 +46,8 @@ class Serving:
     def __init__(self, node, folder, *arguments, environment=None):
         self.log = folder / "serve.log"
         with open(self.log, "wb") as log:
-            self.process = subprocess.Popen(
-                [sys.executable, "-m", "node.cli", "serve", *arguments, "--home", node.home.path],
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                cwd=folder,
-                env=make_environment() | (environment or {}),
-                start_new_session=True,
-            )
+            words = "serve", *arguments, "--home", node.home.path
+            self.process = start_process(words, log, log, ROOT, environment or {}, (), folder)
 
     def read(self):
         return self.log.read_text()
