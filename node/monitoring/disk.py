@@ -3,6 +3,7 @@
 import math
 import shutil
 from collections import deque
+from itertools import pairwise
 from pathlib import Path
 
 import trio
@@ -14,6 +15,8 @@ LOOK_SECONDS = 600.0
 LOOKS_MAX = 37
 """The samples kept: six hours' worth."""
 MEASURED_MS_MIN = 30 * 60_000
+_BURST_INTERVALS = 2
+"""So many of the steepest intervals are ignored. One download, which may span two, is no trend."""
 DAY_S = 86_400
 LEFT_S_MIN = 3 * DAY_S
 """An alarm is raised if the disk will be full within this time, which leaves the owner a weekend
@@ -49,15 +52,18 @@ class DiskWatch:
         """Seconds until the disk is full at the measured rate; infinite if it is not filling up, or
         has not been measured for long enough.
         """
-        if not self._samples:
+        intervals = sorted(
+            (free_before - free_after, end_ms - begin_ms)
+            for (begin_ms, free_before), (end_ms, free_after) in pairwise(self._samples)
+        )
+        if sum(length_ms for _, length_ms in intervals) < MEASURED_MS_MIN:
             return math.inf
-        begin_ms, free_before = self._samples[0]
-        end_ms, free_now = self._samples[-1]
-        consumed = free_before - free_now
-        elapsed_ms = end_ms - begin_ms
-        if consumed <= 0 or elapsed_ms < MEASURED_MS_MIN:
+        steady = intervals[:-_BURST_INTERVALS] or intervals
+        consumed = sum(size for size, _ in steady)
+        if consumed <= 0:
             return math.inf
-        return free_now * elapsed_ms / consumed / 1_000
+        _, free_now = self._samples[-1]
+        return free_now * sum(length_ms for _, length_ms in steady) / consumed / 1_000
 
     def list_alarms(self) -> list[str]:
         """An alarm if the disk is nearly full, or will be soon."""

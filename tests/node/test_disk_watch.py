@@ -46,3 +46,19 @@ def test_the_growth_of_long_ago_is_forgotten(tmp_path):
         watch.note(number * HOUR_MS // 6, 30 * GIB)
     assert watch.compute_left_s() == math.inf
     assert watch.list_alarms() == []
+
+
+@pytest.mark.parametrize(
+    ("free_gib", "is_told"),
+    [
+        ([40, 34, 34, 34], False),
+        ([40, 40, 37, 34, 34], False),
+        ([40, 39, 38, 37], True),
+        ([40] * 34 + [35, 30, 25], True),
+    ],
+)
+def test_lasting_growth_is_told_and_one_download_is_not(tmp_path, free_gib, is_told):
+    watch = DiskWatch(tmp_path)
+    for number, free in enumerate(free_gib):
+        watch.note(number * HOUR_MS // 6, free * GIB)
+    assert bool(watch.list_alarms()) == is_told
