@@ -112,6 +112,7 @@ TRIED_ELSEWHERE = {
     "node/monitoring/penalties.py:_read": "this node's own account: the test above",
     "node/monitoring/penalties.py:_describe": "this node's own account: the test above",
     "node/features/overview/tally.py:_categorize": "this node's own account: features/overview/",
+    "node/features/overview/tally.py:_is_fee": "this node's own account: features/overview/",
     "node/features/forecasts/outvoted.py:_is_own_task": "a strike: features/forecasts/",
     "node/features/forecasts/outvoted.py:_is_paid_by": "a strike: features/forecasts/",
     "node/features/cells/service.py:_find_revision": "an operation of this node's own",
