@@ -12,6 +12,7 @@ import gc
 import importlib
 import io
 import json
+import math
 import os
 import signal
 import socket
@@ -19,7 +20,6 @@ import ssl
 import subprocess
 import sys
 import threading
-import time
 from collections.abc import Mapping, Sequence
 from contextlib import redirect_stdout
 from functools import cache
@@ -28,6 +28,7 @@ from typing import IO, Any
 
 from devnet.launcher import bind_to
 from devnet.namespaces import OWN_NAMESPACE, switch_to
+from devnet.polling import poll_for
 from node.machine.installation import make_command
 
 _PRELOADED = (
@@ -40,8 +41,6 @@ _PRELOADED = (
     "anyio._backends._trio",
 )
 _REQUEST_BYTES_MAX = 128 * 1024
-_POLL_S_MIN = 0.005
-_POLL_S_MAX = 0.2
 _COMMAND_BYTES_MAX = 512
 """The space reserved for a command line, as `ps` shows it."""
 
@@ -81,13 +80,10 @@ class WarmProcess:
         return self.returncode
 
     def wait(self, timeout: float | None = None) -> int:
-        began_s = time.monotonic()
-        while (code := self.poll()) is None:
-            waited_s = time.monotonic() - began_s
-            if timeout is not None and waited_s > timeout:
-                raise subprocess.TimeoutExpired("econode", timeout)
-            time.sleep(min(_POLL_S_MIN + waited_s / 20, _POLL_S_MAX))
-        return code
+        for _ in poll_for(math.inf if timeout is None else timeout):
+            if (code := self.poll()) is not None:
+                return code
+        raise subprocess.TimeoutExpired("econode", timeout or 0)
 
     def send_signal(self, number: signal.Signals) -> None:
         if self.poll() is None:
@@ -200,7 +196,7 @@ def _main() -> None:
     importlib.import_module("node.feature").load_features()
     with redirect_stdout(io.StringIO()):  # run a command, to load its lazy imports
         sys.modules["node.cli"].run(["status", "--home", os.devnull, "--json"])
-    ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # the first one initializes OpenSSL
+    ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # the first context initializes OpenSSL
     _keep_modules()
     gc.freeze()  # a collection would copy the pages that the forks share
     arguments = _serve(socket.socket(fileno=int(sys.argv[1])))

@@ -33,7 +33,7 @@ ALLOWED = {
     "the model ": "it comes from a hub, which may be out of reach",
     "only with a real model server": "MODEL_SERVERS names one, as the nightly job `codex` does",
     "only with codex": "the nightly job `codex` has it",
-    "there is no curl or jq": "they are system packages, which only root can install",
+    "there is no curl or jq": "curl and jq are system packages, which only root can install",
     "no git": "a source archive can be tested without it",
     "Node.js is not installed": "only the verifier and the peer in JavaScript need it",
     "the history of this checkout lacks": "a shallow clone has no earlier release to run",

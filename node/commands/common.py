@@ -241,6 +241,10 @@ def _is_number(text: str) -> bool:
     return text == "" or text.lstrip("-").replace(".", "", 1).isdigit()
 
 
+def cut_text(text: str, chars_max: int) -> str:
+    return text if len(text) <= chars_max else f"{text[: chars_max - 1]}…"
+
+
 def shorten(text: str | None, count: int = 12) -> str:
     """Shorten an id to its first `count` characters for display.
 

@@ -6,7 +6,7 @@ from econode.schemas.commands import MachineQueue, QueuedJob, Queues
 from econode.text.peer_names import format_peer_name
 from econode.text.quantities import format_count
 from node.client.client import NodeClient
-from node.commands.common import get_columns, shorten
+from node.commands.common import cut_text, get_columns, shorten
 from node.features.programs import routes
 from node.problem import Problem
 
@@ -75,7 +75,9 @@ def _render_jobs(jobs: Sequence[QueuedJob]) -> list[str]:
     command_chars = max(_COMMAND_CHARS_MIN, get_columns() - sum(widths) - 2 * len(widths))
 
     def align(cells: Sequence[str], command: str) -> str:
-        return "  ".join([*map(str.ljust, cells, widths), _cut(command, command_chars)]).rstrip()
+        return "  ".join(
+            [*map(str.ljust, cells, widths), cut_text(command, command_chars)]
+        ).rstrip()
 
     lines = [align(_COLUMNS, "command")]
     for job, row in zip(jobs, rows, strict=True):
@@ -117,8 +119,4 @@ def count_commands(queue: MachineQueue) -> str:
 def summarise_job(job: QueuedJob) -> str:
     """One line with a job's id, buyer, state and command."""
     text = f"{shorten(job.job)}  {format_peer_name(job.buyer, job.name)}, {_describe_state(job)}"
-    return f"{text}: {_cut(job.command, _COMMAND_CHARS)}" if job.command else text
-
-
-def _cut(text: str, chars_max: int) -> str:
-    return text if len(text) <= chars_max else f"{text[: chars_max - 1]}…"
+    return f"{text}: {cut_text(job.command, _COMMAND_CHARS)}" if job.command else text

@@ -16,7 +16,9 @@ LOOKS_MAX = 37
 """The samples kept: six hours' worth."""
 MEASURED_MS_MIN = 30 * 60_000
 _BURST_INTERVALS = 2
-"""So many of the steepest intervals are ignored. One download, which may span two, is no trend."""
+"""The forecast ignores this many sampling intervals: those in which the disk lost the most space.
+A single download can span two intervals, and says nothing about lasting growth.
+"""
 DAY_S = 86_400
 LEFT_S_MIN = 3 * DAY_S
 """An alarm is raised if the disk will be full within this time, which leaves the owner a weekend

@@ -178,8 +178,8 @@ METRICS = (
         "econode_disk_left_seconds",
         "gauge",
         (),
-        "Time until that disk is full at the rate of the last six hours; +Inf if it is not filling"
-        " up, and in the first half hour after a start.",
+        "Time until that disk is full at the rate of the last six hours, without the 20 minutes of"
+        " fastest growth; +Inf if it is not filling up, and in the first half hour after a start.",
     ),
 )
 """The core's metrics."""

@@ -49,9 +49,15 @@ def check_fitness(home: Path, programs: bool = True) -> None:
     _check_sandbox(home.absolute(), programs)
 
 
+def recheck_fitness(home: Path, programs: bool) -> None:
+    """`check_fitness` with a new test of the sandbox, for a node that may have run for weeks."""
+    _check_sandbox.cache_clear()
+    check_fitness(home, programs)
+
+
 @cache
 def _check_sandbox(home: Path, programs: bool) -> None:
-    """A start asks several times, so a pass is remembered. A failure is tried again."""
+    """A node's start checks several times, so a passed test is cached. A failed test is not."""
     if fault := try_sandbox(home, programs, sys.executable):
         raise _make_problem(
             f"the test of its sandbox failed: {fault}",

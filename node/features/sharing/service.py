@@ -24,7 +24,7 @@ from node.home.config_edits import set_keys
 from node.home.config_file import load_config
 from node.logger.lines import about
 from node.machine.beat import await_beat
-from node.native.fitness import check_fitness
+from node.native.fitness import recheck_fitness
 from node.native.promise import TARGET
 from node.place import NodeContext
 from node.problem import Problem
@@ -179,7 +179,7 @@ class Sharing(RosterListener):
             entries = []
         if entries and not self._offers.offers_functions():
             programs = any(entry.programs for entry in entries)
-            await trio.to_thread.run_sync(check_fitness, self._node.home.path, programs)
+            await trio.to_thread.run_sync(recheck_fitness, self._node.home.path, programs)
         had_functions = self._offers.offers_functions()
         await self._offers.switch_functions(entries)
         if had_functions and not entries:

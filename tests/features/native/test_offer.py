@@ -133,3 +133,12 @@ def test_any_reply_is_bounded_or_a_failure(status, head, names):
         )
     with suppress(RunFailed):
         assert all(name and "\0" not in name for name in sandbox.parse_names(names))
+
+
+@needs_landlock
+def test_a_running_node_does_not_rely_on_the_test_at_its_start(home, monkeypatch):
+    fitness.check_fitness(home.path, True)
+    monkeypatch.setattr(fitness, "try_sandbox", lambda *_: "a new hole")
+    fitness.check_fitness(home.path, True)
+    with pytest.raises(Problem, match="a new hole"):
+        fitness.recheck_fitness(home.path, True)

@@ -145,9 +145,9 @@ def _render_list(jobs: Sequence["JobShown"]) -> list[str]:
     if not jobs:
         return ["no jobs"]
     rows = list(map(_describe, jobs))
-    for row, job in zip(rows, jobs, strict=True):
-        if len(job.name) > _NAME_CHARS and sys.stdout.isatty():
-            row["name"] = f"{job.name[:_NAME_CHARS]}…"
+    if sys.stdout.isatty():
+        for row in rows:
+            row["name"] = common.cut_text(str(row["name"]), _NAME_CHARS)
     columns = [name for name in _LIST_COLUMNS if any(row[name] is not None for row in rows)]
     return common.render_table(columns, [[row[name] for name in columns] for row in rows])
 
