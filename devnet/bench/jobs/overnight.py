@@ -164,10 +164,12 @@ def _run_again(night: Night, full: bool) -> tuple[str, float, list[str]]:
 
 
 def _buy_without_founder(night: Night, full: bool) -> tuple[str, float, list[str]]:
-    seconds = 30 if full else 4
+    # Cy alone needs at least a minute, so Bob joins in even on a busy machine.
+    count, seconds = (12, 30) if full else (30, 4)
     night.switch_off(ANN)
     (night.find_project(CY) / "calls.py").write_text(_MAP)
-    night.finish(night.start(CY, "calls.py", "cy", "12", str(seconds)), 6 * seconds + _WAIT_S)
+    program = night.start(CY, "calls.py", "cy", str(count), str(seconds))
+    night.finish(program, 6 * seconds + _WAIT_S)
     faults = _list_repeats(night, "cy")
     _write_project(folder := night.find_project(CY))
     output = night.type(CY, "exec", "--yes", *_make_command("third", 2))

@@ -8,7 +8,7 @@ import signal
 import tempfile
 import time
 from collections.abc import Callable, Iterator
-from concurrent.futures import ProcessPoolExecutor
+from concurrent.futures import ProcessPoolExecutor, as_completed, wait
 from contextlib import closing
 from multiprocessing import get_context
 from pathlib import Path
@@ -19,6 +19,7 @@ from devnet.bench.jobs.functions import adopt, require
 from devnet.bench.jobs.lab import Lab
 from devnet.bench.jobs.result import Part
 from econode.machine.machine_size import count_cores
+from node.problem import Problem
 
 FOUNDER, PARTNER = NAMES = "founder", "partner"
 RATIO_MAX, EXTRA_S_MAX = 1.15, 3.0
@@ -26,11 +27,15 @@ RATIO_MAX, EXTRA_S_MAX = 1.15, 3.0
 GAIN_MIN = 1.7
 """The least speed-up that one equal partner must bring to two minutes of work."""
 CALL_S = 1.0
+_JOINING_S_MAX = 180
 
 
 def run_pair(full: bool, directory: Path | None, progress: Progress) -> Iterator[Part]:
     """Run the scenario: each node buys from a partner that has run nothing yet, and from one that
     freezes during the job.
+
+    Only a `full` run is timed from a cold start. Any other may share a busy machine, where a job
+    ends at home before the partner is ready, so it first waits for the partner to join in.
 
     Raises Problem if the network does not start.
     """
@@ -55,7 +60,7 @@ def run_pair(full: bool, directory: Path | None, progress: Progress) -> Iterator
             progress(f"pair, {name}: {len(calls)} calls of {CALL_S:.0f} s")
             if seconds not in alone_s:
                 alone_s[seconds] = _time_alone(function, calls)
-            part = _run(lab, name, buyer, function, calls, alone_s[seconds])
+            part = _run(lab, name, buyer, function, calls, alone_s[seconds], is_cold=full)
             most_s = RATIO_MAX * part.least_s + EXTRA_S_MAX
             most_s = part.least_s / GAIN_MIN if name == "long" else most_s
             is_late = full and part.seconds > most_s
@@ -69,6 +74,16 @@ def _time_alone(function: Callable[[float], float], calls: list[float]) -> float
     return time.monotonic() - began_s
 
 
+def _wait_for_partner(pool: econode.Executor, function: Callable[[float], float]) -> None:
+    """Keep the pool busy until a result has come from the partner. Raises Problem."""
+    count = round(_JOINING_S_MAX / CALL_S * count_cores())
+    futures = [pool.submit(function, CALL_S) for _ in range(count)]
+    has_joined = any(pool.checks.keys() - {"own"} for _ in as_completed(futures))
+    wait([future for future in futures if not future.cancel()])
+    if not has_joined:
+        raise Problem("bench-jobs", f"the partner ran none of {count} calls")
+
+
 def _run(
     lab: Lab,
     name: str,
@@ -76,6 +91,8 @@ def _run(
     function: Callable[[float], float],
     calls: list[float],
     alone_s: float,
+    *,
+    is_cold: bool,
 ) -> Part:
     other = lab.nodes[PARTNER if buyer == FOUNDER else FOUNDER]
     stalls = name.endswith("stalls")
@@ -84,6 +101,9 @@ def _run(
     began_s = time.monotonic()
     try:
         with econode.Executor(node=lab.connect(buyer)) as pool:
+            if not is_cold:
+                _wait_for_partner(pool, function)
+                began_s = time.monotonic()
             for estimate in pool.map(function, calls):
                 found.append(estimate)
                 if stalls and len(found) == len(calls) // 4:
