@@ -2,7 +2,7 @@
 
 from math import inf
 
-from econode.pool.scheduling import home, sending
+from econode.pool.scheduling import home, sampling, sending
 from econode.pool.scheduling.checking import Checking
 from econode.pool.scheduling.model import Placement
 from econode.pool.scheduling.records import Records
@@ -27,6 +27,8 @@ def send_calls_away(patch=setattr, *, after=0):
     if not after:  # else an early check would give the result of each lone call
         patch(Checking, "draw_first", lambda *_: None)
     patch(Records, "draw_sample", lambda *_: [])
+    # Without a local run to time them, calls seem long at a loaded seller, and get no first check.
+    patch(sampling, "_ROUNDS_MIN", 0)
     patch(home, "start_next", start_only_needed)
     patch(sending, "count_spare", count_all)
 
