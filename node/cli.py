@@ -10,6 +10,7 @@ import os
 import shutil
 import sys
 from collections.abc import Sequence
+from itertools import takewhile
 from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
 
@@ -42,8 +43,7 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
 
 def run(arguments: Sequence[str]) -> int:
     """Run one verb and return its exit code. Bugs in the program propagate as exceptions."""
-    is_exec = list(arguments[:1]) == ["exec"]  # there --json belongs to the command to run
-    as_json = "--json" in arguments and not is_exec
+    as_json = _wants_json(arguments)
     remember_command(arguments)
     register_command_tree(choose_branch)
     try:
@@ -80,6 +80,16 @@ def run(arguments: Sequence[str]) -> int:
             raise
         where = str(error.filename or "")
         return _report(Problem("system", reason, where=where, remedy=remedy), as_json)
+
+
+def _wants_json(arguments: Sequence[str]) -> bool:
+    """Whether errors are printed as JSON, even those that keep the arguments from being parsed."""
+    if list(arguments[:1]) != ["exec"]:
+        return "--json" in arguments
+    # A later --json belongs to the command that `exec` runs.
+    if "--" in arguments:
+        return "--json" in arguments[: arguments.index("--")]
+    return "--json" in takewhile(lambda word: word.startswith("-"), arguments[1:])
 
 
 def _call_verb(arguments: list[str]) -> object:

@@ -7,7 +7,7 @@ from econode.exec.launch import describe_cost
 from econode.formats.commands.states import RunState
 from econode.schemas.jobs import JobCommand, JobOrder, JobReport
 from node.commands.short_status import list_jobs
-from node.features.jobs.commands import _describe
+from node.features.jobs.commands import _describe, _render_list
 from node.features.jobs.machines import MachineUsage
 from node.features.jobs.store import Job, JobRecord
 
@@ -43,3 +43,13 @@ def test_the_wait_in_a_queue_is_no_part_of_the_duration(job, monkeypatch):
     assert _describe(job.describe(50_000))["duration"] == "0:00:30"
     job.record.machines["bob"] = MachineUsage(run_ms=9_000, spans=[(40_000, 49_000)])
     assert _describe(job.describe(50_000))["duration"] == "0:00:10"
+
+
+@pytest.mark.parametrize("is_terminal", [True, False])
+def test_only_a_terminal_gets_a_shortened_name(job, monkeypatch, is_terminal):
+    name = "python train.py" + " --more" * 9
+    job.record.order = JobOrder(RUN, name, "exec")
+    monkeypatch.setattr("sys.stdout.isatty", lambda: is_terminal)
+    table = "\n".join(_render_list([job.describe(0)]))
+    assert "python train.py" in table
+    assert (name in table) != is_terminal

@@ -438,6 +438,16 @@ def test_each_spreads_lists_failures_and_resumes(user):
     assert all(x.with_suffix(".txt").read_text() == x.read_text() for x in user.folder.glob("*.in"))
 
 
+def test_an_interrupted_sweep_names_its_cost(user):
+    (user.folder / "inputs").write_text("0\n3600\n")
+    sweep = user.start("exec", "--yes", "--each", "inputs", "--", "sh", "-c", "sleep {}; echo done")
+    assert sweep.stdout.readline() == b"done\n"
+    sweep.send_signal(signal.SIGINT)
+    errors = sweep.communicate(timeout=120)[1].decode()
+    assert re.search(r"stopped after 1 input, \S+ credits so far; --resume", errors), errors
+    user.wait_idle()
+
+
 def test_json_names_the_failed_inputs_of_a_detached_sweep(user):
     job = user.sh("exit {}", "--each", "-", "--detach", given=b"0\n3")[0].strip()
     user.type("job", "wait", job, code=1)

@@ -1,5 +1,6 @@
 """Mistakes in the options of `exec` are explained before a job begins."""
 
+import json
 import subprocess
 
 import pytest
@@ -38,3 +39,19 @@ def test_the_quick_start_reads_a_line_as_the_whole_tree_does(line, monkeypatch, 
     monkeypatch.delattr(QuickVerb, "__init__")
     monkeypatch.delattr(QuickVerb, "get_help_option")
     assert quick == (cli.run(["exec", *line.split()]), capsys.readouterr())
+
+
+@pytest.mark.parametrize(
+    "line", ["--json --typo make", "--cores 0 --json -- make", "--json --resume -- make"]
+)
+def test_with_json_a_mistake_is_a_document(line, capsys):
+    assert cli.run(["exec", *line.split()]) == cli.USAGE
+    assert json.loads(capsys.readouterr().out)["error"]["type"] == "urn:econode:problem:usage"
+
+
+@pytest.mark.parametrize("line", ["--typo make --json", "--typo -- make --json"])
+def test_json_after_the_program_is_not_econodes_option(line, capsys):
+    assert cli.run(["exec", *line.split()]) == cli.USAGE
+    printed = capsys.readouterr()
+    assert not printed.out
+    assert "--typo" in printed.err

@@ -5,7 +5,7 @@ from contextlib import ExitStack, suppress
 from econode.exec.display import OWN_FAILURE_EXIT_CODE
 from econode.exec.launch import describe_cost, explain_no_seller
 from econode.exec.reporting import has_failed
-from econode.exec.routes import CANCEL
+from econode.exec.routes import CANCEL, SHOW
 from econode.folders.accepting import Acceptance
 from econode.folders.baseline import Baseline
 from econode.folders.placing import Report
@@ -44,9 +44,7 @@ class EachRunner:
         except BaseException as error:  # whatever ends the job, its processes must end too
             self._stop(error)
             if self._workers.runs_by_location:
-                line = f"stopped after {format_count(self._workers.done, 'input')}"
-                self._display.print_status(f"{line}; --resume does the rest")
-                self._launch.make_reporter().finish(self._workers.report, may_ask=False)
+                self._print_interruption()
             raise
         if self._workers.fatal_error is not None:
             self._stop(self._workers.fatal_error)
@@ -115,6 +113,15 @@ class EachRunner:
         finally:
             link.runs.close()
             self._local.stop()
+
+    def _print_interruption(self) -> None:
+        link = self._launch.link
+        line = f"stopped after {format_count(self._workers.done, 'input')}"
+        with suppress(Problem):  # the node has stopped
+            # The runs that were just cancelled may still bill their last seconds.
+            line += f", {describe_cost(link.call(SHOW, prefix=link.job))} so far"
+        self._display.print_status(f"{line}; --resume does the rest")
+        self._launch.make_reporter().finish(self._workers.report, may_ask=False)
 
     def _print_summary(self) -> int:
         failed = self._sweep.list_unfinished()
