@@ -109,7 +109,7 @@ def ask_as_person(proxy: Proxy, node: RealNode, method, path, params, content) -
     try:
         return give()
     except Problem as problem:
-        if problem.status not in (404, 409):
+        if problem.status not in (404, 409) or proxy.lost.status_code != 200:
             raise
         return None
 
