@@ -121,6 +121,6 @@ def _add_up(folder: Path) -> int:
 
 def _get_size(path: Path) -> int:
     try:
-        return path.stat().st_size if path.is_file() else 0
+        return path.lstat().st_size  # each sandbox has links to Python, which take no space
     except OSError:
         return 0  # it was just deleted

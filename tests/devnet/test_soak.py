@@ -11,7 +11,7 @@ from devnet.processes import raise_on_signals
 from devnet.soak import changes
 from devnet.soak.conductor import Conductor
 from devnet.soak.fines import EXPLAINED_MS, list_unexplained
-from devnet.soak.growth import Growth, Reading
+from devnet.soak.growth import Growth, Reading, _add_up
 from devnet.soak.skills import judge, rhyme, turn
 from devnet.soak.tally import Tally
 
@@ -43,6 +43,12 @@ def test_leaked_files_are_told_from_those_of_sandboxes_that_come_and_go():
     assert judge_counts(one_a_minute) == ["open files grew from 100 to 134"]
     only_at_the_end = [*swinging[:-20], *(count + 40 for count in swinging[-20:])]
     assert judge_counts(only_at_the_end) == ["open files grew from 79 to 119"]
+
+
+def test_a_link_does_not_count_as_a_copy(tmp_path):
+    (tmp_path / "python").write_bytes(bytes(MIB))
+    (tmp_path / "python3").symlink_to("python")
+    assert _add_up(tmp_path) // MIB == 1
 
 
 def test_a_judge_tells_a_rhyme_from_another_text():
