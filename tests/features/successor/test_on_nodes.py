@@ -1,5 +1,6 @@
 """The founder of a network is gone for good, and its partners go on by the commands alone."""
 
+import json
 import re
 from contextlib import suppress
 from pathlib import Path
@@ -51,6 +52,14 @@ def wait_note(node, word):
 
 def read_surplus(node):
     return next(iter(do(node, "returns")["partners"]), {"surplus": 0, "returned": 0})
+
+
+def return_now(node, share):
+    """A node that has run for a minute has had today's round of returns, so it must forget that."""
+    do(node, "returns", "0%")  # then the node leaves the file alone
+    path = node.home.path / "returns.json"
+    path.write_text(json.dumps(json.loads(path.read_text()) | {"day": None}))
+    do(node, "returns", share)
 
 
 def set_up(ann, bob, cy, di):
@@ -110,7 +119,7 @@ def test_survivors_go_on_with_credits_names_and_notes(owners, tmp_path):
     cy.run("up")
     wait_until(lambda: read_surplus(bob)["surplus"] >= 1_500, "the pay for the calls without Ann")
     assert do(bob, "returns")["daily_ppm"] == 20_000
-    do(bob, "returns", "20%")
+    return_now(bob, "20%")
     wait_until(lambda: read_surplus(bob)["returned"] >= 300, "a return")
     call(cy)
     assert "my own valve" in cy.econode("memory", "search", "valve").out
