@@ -132,6 +132,7 @@ def check_reading(folder: Path) -> None:
 )
 def test_other_networks_do_the_default_job(arguments):
     code, out, err = finish(start("--json", "--seed", "2", *arguments))
+    assert out, err.decode()
     summary = json.loads(out)
     assert (code, summary["ok"]) == (0, True), (summary["invariants"], err.decode())
     assert summary["settled"] == summary["tasks"] >= 60

@@ -94,7 +94,12 @@ def test_one_fault_at_each_message(tmp_path, fault, seconds):
 
 
 @pytest.mark.parametrize(
-    "seeds", [range(6), pytest.param(range(6, 200), marks=pytest.mark.full)], ids=str
+    "seeds",
+    [
+        range(6),
+        *(pytest.param(range(x, x + 20), marks=pytest.mark.full) for x in range(6, 200, 20)),
+    ],
+    ids=str,
 )
 def test_several_faults_during_several_runs(tmp_path, seeds):
     for seed in seeds:
