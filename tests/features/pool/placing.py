@@ -2,6 +2,7 @@
 
 from math import inf
 
+from econode.pool import explaining
 from econode.pool.scheduling import home, sampling, sending
 from econode.pool.scheduling.checking import Checking
 from econode.pool.scheduling.model import Placement
@@ -31,6 +32,7 @@ def send_calls_away(patch=setattr, *, after=0):
     patch(sampling, "_ROUNDS_MIN", 0)
     patch(home, "start_next", start_only_needed)
     patch(sending, "count_spare", count_all)
+    _ignore_idle_partners(patch)
 
 
 def wait_for_direct_sellers():
@@ -41,3 +43,9 @@ def wait_for_direct_sellers():
 
 def keep_calls_home():
     sending.count_spare = lambda *_: 0
+    _ignore_idle_partners(setattr)
+
+
+def _ignore_idle_partners(patch):
+    """On a loaded machine, even a tiny job lasts long enough for a remark on standard error."""
+    patch(explaining, "REPORTED_JOB_SECONDS_MIN", inf)
