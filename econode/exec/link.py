@@ -23,7 +23,7 @@ from econode.formats.direct_packs import SUBPROTOCOL
 from econode.pool.remote.line import Ending, Line
 from econode.pool.remote.runs import PackRequests, Request
 from econode.problem import InvalidBytes, Problem
-from econode.text.peer_names import format_peer_name
+from econode.text.peer_names import format_peer_name, name_peer
 
 _T = TypeVar("_T")
 Sent = tuple[Request, "Future[Ending]"]
@@ -81,12 +81,11 @@ class Link:
                 self._caller = self._open_caller()
 
     def make_seller(self, peer: str) -> "Seller":
-        name = None
+        name = format_peer_name(peer, None)
         with suppress(Problem):  # its id names it, too
             names = self.call(routes.NAMES)
-            claimed = names.heard.get(peer)
-            name = names.chosen.get(peer) or (claimed and f"~{claimed}")
-        return Seller(self, peer, format_peer_name(peer, name))
+            name = name_peer(peer, names.chosen, names.heard)
+        return Seller(self, peer, name)
 
     def turn_to(self, job: str) -> None:
         """Let all further requests belong to another job."""

@@ -9,7 +9,7 @@ from itertools import pairwise, takewhile
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from econode.text.peer_names import format_peer_name
+from econode.text.peer_names import name_peer, shorten_peer_ids
 
 if TYPE_CHECKING:
     from node.home.folder import Home
@@ -68,14 +68,12 @@ def name_peers(text: str, width: int | None = None) -> str:
 
 def name_end(peer: str) -> str:
     """A peer's short form: its nickname, or else as in `~bob …3kD9fQx2`."""
-    nicknames, claims = _read_display_names()
-    claim = f"~{claims[peer]}" if peer in claims else None
-    return format_peer_name(peer, nicknames.get(peer, claim))
+    return name_peer(peer, *_read_display_names())
 
 
 def name_peers_in(sentence: str) -> str:
     """Apply `name_end` to each PeerId in a sentence."""
-    return re.sub(r"12D3KooW\w{44}", lambda matched: name_end(matched[0]), sentence)
+    return shorten_peer_ids(sentence, *_read_display_names())
 
 
 def describe_peers(text: str) -> str:

@@ -13,6 +13,7 @@ check it. A banned seller gave a wrong result or withheld its files.
 import threading
 import time
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from functools import partial
 from math import inf
 from typing import Any, cast
@@ -41,6 +42,7 @@ from econode.pool.scheduling.events import Cause, Returned, TasksRefused, Waitin
 from econode.pool.scheduling.model import Stage
 from econode.pool.scheduling.roster import REFUSED_SECONDS
 from econode.pool.scheduling.scheduler import TaskAdvice
+from econode.text.peer_names import shorten_peer_ids
 
 FIRST_TASKS = 4
 """The number of tasks that are opened before the node has reported the sellers' capacity."""
@@ -208,7 +210,7 @@ class TaskRunner:
                     self._handle_node_unreachable(error)
             if self._unreachable_since_s == inf:
                 await self._direct.close()
-                self._explain_idleness()
+                await self._explain_idleness()
                 await self._record.report(closed=True, **self._count_all())
                 # The node's total also includes the fees of `econode job cancel`.
                 if job := self._record.status:
@@ -233,13 +235,17 @@ class TaskRunner:
                 counts["notes"] = explaining.list_notes(scheduler)
         return counts
 
-    def _explain_idleness(self) -> None:
+    async def _explain_idleness(self) -> None:
         with self._dispatcher.changed:
             line = explaining.explain_idleness(self._dispatcher.scheduler)
-        if line and self._record.status:
+        if not line:
+            return
+        with suppress(Error):  # a token may lack the right to read names; the PeerId serves too
+            names = await self._caller.ask_json("GET", "/v1/names")
+            line = shorten_peer_ids(line, names["chosen"], names["heard"])
+        if self._record.status:
             line += f"; see `econode job show {self._record.status['id'][:8]}`"
-        if line:
-            show_line(f"econode: {line}")
+        show_line(f"econode: {line}")
 
     def _list_banned(self) -> list[str]:
         with self._dispatcher.changed:

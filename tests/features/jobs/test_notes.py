@@ -27,6 +27,15 @@ def test_notes_are_printed_as_plain_lines_until_the_next_report(jobs, capsys):
     assert msgspec.to_builtins(jobs.report(JobReport(RUN)))["notes"] == ()
 
 
+def test_only_json_has_the_whole_peer_id_of_a_note(jobs, capsys):
+    peer = "12D3KooWRXqS9NWmAQU9JeqvH4keu2EMrFMEbXNoEbjG2qG5FGui"
+    job = jobs.report(JobReport(RUN, notes=(f"{peer} was idle",)))
+    _print_job(job, False)
+    assert capsys.readouterr().out.endswith(" …2qG5FGui was idle\n")
+    _print_job(job, True)
+    assert f"{peer} was idle" in capsys.readouterr().out
+
+
 def test_stored_jobs_fit_releases_with_and_without_notes(jobs):
     jobs.report(JobReport(RUN, notes=("idle",)))
     stored = msgspec.to_builtins(jobs.get_run(RUN).record)

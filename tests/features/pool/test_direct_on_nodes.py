@@ -18,8 +18,10 @@ from devnet.live_files import read_files
 from devnet.processes import stop_all
 from econode.client.transport import finish
 from econode.formats.direct_packs import SUBPROTOCOL
+from econode.pool import explaining
 from econode.pool.local.own_machine import OwnWorker
 from econode.pool.remote.partners import PATH
+from econode.pool.scheduling.idleness import Idle, Idleness
 from econode.pool.scheduling.sampling import Sampling
 from tests.features.native.seller import needs_landlock
 from tests.features.pool.placing import send_calls_away
@@ -256,6 +258,23 @@ def test_a_traceback_names_the_worker(node, open_pool):
     with open_pool() as pool:
         cause = pool.submit(lambda: 1 / 0).exception().__cause__
     assert f"on worker {next(iter(list_sellers(node)))}" in str(cause)
+
+
+def test_an_idle_partner_is_named_as_commands_name_it(node, open_pool, monkeypatch, capsys):
+    def read_remark():
+        with open_pool() as pool:
+            assert pool.submit(abs, -1).result() == 1
+        return capsys.readouterr().err
+
+    peer = next(iter(list_sellers(node)))
+    monkeypatch.setattr(explaining, "REPORTED_JOB_SECONDS_MIN", 0)
+    monkeypatch.setattr(Idleness, "list_idle", lambda _: [Idle(0.9, peer, f"{peer} is slow")])
+    assert f" …{peer[-8:]} was 90% idle" in read_remark()
+    node.ask("PUT", "/v1/names", body={"peer_id": peer, "name": "bob"})
+    try:
+        assert "partner bob was 90% idle during this job: bob is slow;" in read_remark()
+    finally:
+        node.ask("PUT", "/v1/names", body={"peer_id": peer, "name": None})
 
 
 def test_the_cache_keeps_direct_results(open_pool):

@@ -10,6 +10,7 @@ import typer
 from econode.text.quantities import format_cost, format_count
 from node.commands import common
 from node.commands.common import HomeOption, JsonOption, open_client, shorten, show
+from node.commands.naming import name_end, name_peers_in
 from node.commands.reading import read_id
 from node.machine.local_time import tell_day
 
@@ -170,7 +171,7 @@ def _print_job(job: "JobShown", json: bool, usage: Sequence[tuple[str, object]] 
 def _label_note(note: str) -> list[tuple[str, object]]:
     """`econode exec` reports its auction as notes, and these get labels of their own."""
     if not (matched := _BID_NOTE.fullmatch(note)):
-        return [("note", note)]
+        return [("note", name_peers_in(note))]
     label, text = matched.groups()
     terms, _, reason = text.partition("; ")
     if label == "winning bid" and reason:
@@ -203,8 +204,6 @@ def _describe(job: "JobShown") -> dict[str, object]:
 
 
 def _name_partners(job: "JobShown") -> str | None:
-    from node.commands.naming import name_end
-
     if job.command:
         return name_end(job.command.seller)
     sellers = [machine.seller for machine in job.machines if machine.seller]
