@@ -77,6 +77,9 @@ def run_overnight(full: bool, directory: Path | None, progress: Progress) -> Ite
                 buyer, least_s, faults = step(night, full)
                 seconds = time.monotonic() - began_s
                 job = night.ask(buyer, "/v1/jobs")["jobs"][0]
+                # Ann may only just be back, and a node has an alarm until it reaches her again.
+                for owner in NAMES:
+                    night.lab.wait_trading(owner)
                 burned, unsound = night.owners.audit()
                 yield Part(
                     job="overnight",
