@@ -77,9 +77,6 @@ def run_overnight(full: bool, directory: Path | None, progress: Progress) -> Ite
                 buyer, least_s, faults = step(night, full)
                 seconds = time.monotonic() - began_s
                 job = night.ask(buyer, "/v1/jobs")["jobs"][0]
-                # Ann may only just be back, and a node has an alarm until it reaches her again.
-                for owner in NAMES:
-                    night.lab.wait_trading(owner)
                 burned, unsound = night.owners.audit()
                 yield Part(
                     job="overnight",
@@ -156,6 +153,9 @@ def _detach(night: Night, full: bool) -> tuple[str, float, list[str]]:
     night.owners.switch_on(ANN)
     night.lab.wait_trading(ANN)
     output = night.type(ANN, "job", "logs", job, "--follow") + night.type(ANN, "job", "fetch", job)
+    # Ann is only just back, and a node has an alarm until it reaches her again.
+    for owner in (BOB, CY):
+        night.lab.wait_trading(owner)
     return ANN, seconds, _list_repeats(night, "first") + _compare_with_home(folder, output)
 
 
