@@ -62,6 +62,24 @@ RELAYS_MAX = 3
 """The most reservations. A committee of seven tolerates two failed members, so one remains."""
 
 
+@dataclass(frozen=True, slots=True)
+class _Answer:
+    """The result of one peer's dial-back."""
+
+    is_success: bool
+    connection: Any
+    """The connection over which the peer was asked."""
+
+    @property
+    def is_stale(self) -> bool:
+        """Whether this is a success that may date from before a move.
+
+        Behind a router, the only sign of a new outside address is that connections end. A failure
+        is kept until it expires: at worst, the node holds relays that it no longer needs.
+        """
+        return self.is_success and self.connection.is_closed
+
+
 @dataclass(slots=True)
 class _Reservation:
     connection: Any
@@ -111,7 +129,7 @@ class Reach:
         self._list_linked = list_linked
         self._allow = allow
         self._own_addresses: tuple[str, ...] = ()
-        self._answers: dict[bytes, bool] = {}
+        self._answers: dict[bytes, _Answer] = {}
         self._members: Container[bytes] = ()
         self._answers_expire_at = 0.0
         self._dial_back_refusals = _Refusals()
@@ -129,18 +147,18 @@ class Reach:
     @property
     def is_dialable(self) -> bool | None:
         """Whether most of the peers that tried could dial this node; None until one has tried."""
-        answers = self._list_member_answers()
+        answers = [answer for peer, answer in self._answers.items() if peer in self._members]
         if len(answers) < MEMBER_ANSWERS_MIN:
             answers = list(self._answers.values())
         if not answers:
             return None
-        successes = sum(answers)
+        successes = sum(answer.is_success for answer in answers)
         return successes > len(answers) / 2
 
     @property
     def was_dialled(self) -> bool:
         """Whether any peer could dial this node, if only from its own LAN."""
-        return any(self._answers.values())
+        return any(answer.is_success for answer in self._answers.values())
 
     def forget_refusals(self) -> None:
         """Reset the backoffs of peers that refused a dial-back or a reservation.
@@ -195,6 +213,8 @@ class Reach:
         async with trio.open_nursery() as nursery:
             for peer, connection in self._choose_peers_to_ask(members):
                 nursery.start_soon(self._request_dial_back, peer, connection)
+        # Stale answers stand while there are no others, so that an outage alone changes nothing.
+        self._answers = self._select_current_answers() or self._answers
         if self.is_dialable is False or self._is_dialable_only_nearby():
             await self._maintain_reservations(members)
         elif self.is_dialable:
@@ -202,13 +222,13 @@ class Reach:
 
     def _is_dialable_only_nearby(self) -> bool:
         """Whether peers with internet addresses dialled back, but only by LAN, VPN or IPv6."""
-        callers = [peer for peer, has_called in self._answers.items() if has_called]
+        callers = [peer for peer, answer in self._answers.items() if answer.is_success]
         if not any(peer in self.on_internet for peer in callers):
             return False
         return Distance.IPV4 not in map(find_distance, map(self._host.find_address, callers))
 
-    def _list_member_answers(self) -> list[bool]:
-        return [answer for peer, answer in self._answers.items() if peer in self._members]
+    def _select_current_answers(self) -> dict[bytes, _Answer]:
+        return {peer: answer for peer, answer in self._answers.items() if not answer.is_stale}
 
     def _list_direct(self, peers: Iterable[bytes]) -> Iterator[tuple[bytes, Any]]:
         """Each of the peers that has a direct connection, paired with that connection."""
@@ -218,15 +238,16 @@ class Reach:
         """The peers to ask next for a dial-back. Members are asked even if guests have given enough
         answers.
         """
+        answers = self._select_current_answers()
 
         def choose(peers: Iterable[bytes], count: int) -> list[tuple[bytes, Any]]:
-            unasked = self._list_direct(peer for peer in peers if peer not in self._answers)
+            unasked = self._list_direct(peer for peer in peers if peer not in answers)
             due = ((peer, conn) for peer, conn in unasked if self._dial_back_refusals.is_due(conn))
             return list(islice(due, max(count, 0)))
 
-        answered = len(self._list_member_answers())
+        answered = sum(peer in members for peer in answers)
         chosen = choose(members, ANSWERS_MAX - answered)
-        missing = ANSWERS_MAX - len(self._answers) - len(chosen)
+        missing = ANSWERS_MAX - len(answers) - len(chosen)
         if answered < MEMBER_ANSWERS_MIN and missing > 0:
             chosen += choose((peer for peer in self._list_linked() if peer not in members), missing)
         return chosen
@@ -248,14 +269,14 @@ class Reach:
                 await send_message(stream, request)
                 answer = await receive_message(stream, Message)
             if answer.dialResponse.status in (Message.OK, Message.E_DIAL_ERROR):
-                self._answers[peer] = answer.dialResponse.status == Message.OK
+                self._answers[peer] = _Answer(answer.dialResponse.status == Message.OK, connection)
         except Exception as error:  # the peer's release lacks AutoNAT, or the peer left
             logger.debug("no answer about this node: %r", error, extra=about("reach_unknown"))
         finally:
             if stream is not None:
                 with shield_for(RESET_SECONDS_MAX):
                     await stream.reset()
-        if peer not in self._answers:
+        if peer not in self._select_current_answers():
             self._dial_back_refusals.note(connection)
 
     async def answer(self, stream: Any) -> None:

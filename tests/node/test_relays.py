@@ -195,6 +195,37 @@ async def test_a_peer_that_refused_is_asked_again():
         await until(lambda: asker.reach.is_dialable is False)
 
 
+async def find_nobody(_peer, _address):
+    return False
+
+
+async def test_a_node_that_has_moved_reserves_a_relay_whatever_lost_peers_once_found():
+    moved = make(1)
+    relay, lost = make(2, relay_limits=LIMITS), (make(3), make(4))
+    async with running(moved, relay):
+        async with running(*lost):
+            moved.set_peers([address_of(each) for each in (relay, *lost)])
+            await until(lambda: len(moved.reach._answers) == 3)
+            assert moved.reach.is_dialable
+            relay.set_peers([address_of(moved)])
+            await until(lambda: relay.reach.is_dialable)
+        relay._host.is_at = find_nobody
+        moved._host.disconnect(relay.public_key)
+        await until(lambda: moved.reach.relays == (relay.public_key,))
+        assert moved.reach.is_dialable is False
+
+
+async def test_a_node_stays_dialable_until_a_peer_finds_otherwise():
+    asked, asker, refused = make(1), make(2), []
+    async with running(asked, asker):
+        asker.set_peers([address_of(asked)])
+        await until(lambda: asker.reach.is_dialable)
+        asked.reach._admit = refused.append
+        asker._host.disconnect(asked.public_key)
+        await until(lambda: len(refused) > 1)
+        assert (asker.reach.is_dialable, asker.reach.was_dialled) == (True, True)
+
+
 async def test_accounts_get_few_dial_backs(autojump_clock):
     admit = make(1).reach._admit
     await trio.sleep(1)

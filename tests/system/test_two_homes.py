@@ -100,6 +100,20 @@ def test_partners_find_each_other_after_a_restart_while_the_founder_is_off(tmp_p
         homes.wait_link("bob", "ann", "direct")
 
 
+@pytest.mark.full
+def test_a_hidden_partner_finds_a_running_founder_whose_outside_address_has_changed(tmp_path):
+    with open_homes(tmp_path, ann=Access.KEEPS_PORTS, bob=Access.RANDOM_PORTS) as homes:
+        homes.internet.forward("ann", 4710)
+        line = homes.found_with("ann", "--address", f"{homes.internet.addresses['ann']}:4710")
+        homes.join("server", "ann", line)
+        homes.join("bob", "ann", homes.type("ann", "invite")["line"])
+        homes.wait_link("bob", "server", "direct")
+        homes.wait_link("bob", "ann", "direct")
+        homes.internet.renumber("ann")
+        homes.wait_link("bob", "ann", "relayed")
+        homes.wait_trading("bob")
+
+
 def test_a_relay_without_an_account_joins_homes_with_random_ports(tmp_path):
     access = dict.fromkeys(("ann", "bob", "cy"), Access.RANDOM_PORTS)
     with open_homes(tmp_path, **access) as homes:
