@@ -109,6 +109,7 @@ class JobRecord(msgspec.Struct):
     """Orders the ends of all jobs, for `Jobs.list_ends`; 0 until that has seen this job ended."""
     queued_until_ms: int = 0
     """When a seller last said that the job's first command still waits."""
+    has_terminal: bool = False
 
 
 @dataclass(slots=True, eq=False)
@@ -134,7 +135,6 @@ class Job:
     """The state of its foremost command, and why that waits, as last heard from the seller."""
     interrupted_s: float | None = None
     """When its owner has last sent Ctrl-C to its command, by the monotonic clock."""
-    has_terminal: bool = False
 
     @property
     def awaits_start(self) -> bool:

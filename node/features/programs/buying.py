@@ -68,7 +68,7 @@ def has_owner_ended(job: Job, exit_code: int | None, now_s: float) -> bool:
     is_by_signal = exit_code == 128 + signal.SIGINT
     if job.interrupted_s is None:
         # With a terminal, Ctrl-C travels as a key, and only the exit code tells of it.
-        return is_by_signal and job.has_terminal
+        return is_by_signal and job.record.has_terminal
     return is_by_signal or now_s - job.interrupted_s < _INTERRUPT_SECONDS
 
 
@@ -212,7 +212,7 @@ class CommandPurchases:
             peer = compute_peer_id(purchase.seller)
             job.record.command = JobCommand(peer, purchase.id.hex(), folder)
             job.record.is_detached = purchase.is_kept
-            job.has_terminal = order.has_terminal
+            job.record.has_terminal = order.has_terminal
             job.run_state = RunState.RECEIVING
             self._jobs.save(job)
 

@@ -12,5 +12,6 @@ from node.features.programs.buying import has_owner_ended
     [(None, False, []), (None, True, [130]), (3_599, False, [None, 1, 130]), (0, False, [130])],
 )
 def test_a_ctrl_c_long_ago_hides_no_failure(interrupted_s, has_terminal, cancelled):
-    job = SimpleNamespace(interrupted_s=interrupted_s, has_terminal=has_terminal)
+    record = SimpleNamespace(has_terminal=has_terminal)
+    job = SimpleNamespace(interrupted_s=interrupted_s, record=record)
     assert [code for code in (None, 1, 130) if has_owner_ended(job, code, 3_600)] == cancelled

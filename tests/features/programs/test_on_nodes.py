@@ -22,6 +22,7 @@ import pytest
 import econode
 from devnet.bench.jobs.lab import Lab
 from devnet.live_files import find_paths, read_files
+from devnet.processes import stop_all
 from econode.client.transport import finish
 from econode.machine.machine_size import read_memory_bytes
 from econode.machine.package_index import find_uv
@@ -307,6 +308,21 @@ def test_a_job_that_its_owner_ends_is_cancelled(user, options, number):
     process.send_signal(number)
     wait_until(lambda: user.read_job()["state"] != "running", "it ends", 30)
     assert (user.read_job()["state"], user.read_job()["failed"]) == ("cancelled", 0)
+
+
+def test_ctrl_c_in_a_terminal_is_no_failure_after_a_restart_of_the_own_node(lab, user):
+    outer, inner = os.openpty()
+    script = "import time; open('awaits-key', 'w'); time.sleep(999)"
+    process = user.start("exec", "-yt", "python", "-c", script, stdin=inner, stdout=inner)
+    wait_until(lambda: find_paths(lab.folder, "seller/commands/**/awaits-key"), "it runs", 60)
+    wait_until(lambda: not termios.tcgetattr(inner)[3] & termios.ISIG, "keys are passed on", 60)
+    stop_all([lab.nodes["buyer"]])
+    lab.start("buyer")
+    os.write(outer, b"\x03")
+    assert process.wait(90) == 130
+    assert user.read_job()["state"] == "cancelled"
+    os.close(outer)
+    os.close(inner)
 
 
 def test_the_pool_says_that_the_seller_runs_commands(lab):
