@@ -42,6 +42,13 @@ LOOK_SECONDS = 2.0  # interval between refreshes of reachability and reservation
 ANSWERS_MAX = 5  # dial-back results to collect
 ANSWERS_SECONDS = 600.0
 """After this time all dial-back results are discarded, and peers are asked again."""
+RECHECK_SECONDS = 60.0
+"""A node that has stopped being dialable asks this often, until ANSWERS_SECONDS are over.
+
+Its router's port mapping or its DNS name may only lag behind.
+"""
+NEWS_SECONDS = 45.0
+"""A new answer displaces stale ones for this long, since a dead connection is noticed late."""
 ASKED_ADDRESSES_MAX = 4
 DIAL_BACK_SECONDS = 3.0
 ASK_SECONDS_MAX = 5.0
@@ -74,8 +81,7 @@ class _Answer:
     def is_stale(self) -> bool:
         """Whether this is a success that may date from before a move.
 
-        Behind a router, the only sign of a new outside address is that connections end. A failure
-        is kept until it expires: at worst, the node holds relays that it no longer needs.
+        Behind a router, the only sign of a new outside address is that connections end.
         """
         return self.is_success and self.connection.is_closed
 
@@ -132,6 +138,10 @@ class Reach:
         self._answers: dict[bytes, _Answer] = {}
         self._members: Container[bytes] = ()
         self._answers_expire_at = 0.0
+        self._answered_at = 0.0
+        self._was_dialable = False
+        self.was_dialled = False
+        """Whether any peer has lately dialled this node back, if only from its own LAN."""
         self._dial_back_refusals = _Refusals()
         self._relay_refusals = _Refusals()
         self._reservations: dict[bytes, _Reservation] = {}
@@ -154,11 +164,6 @@ class Reach:
             return None
         successes = sum(answer.is_success for answer in answers)
         return successes > len(answers) / 2
-
-    @property
-    def was_dialled(self) -> bool:
-        """Whether any peer could dial this node, if only from its own LAN."""
-        return any(answer.is_success for answer in self._answers.values())
 
     def forget_refusals(self) -> None:
         """Reset the backoffs of peers that refused a dial-back or a reservation.
@@ -202,29 +207,38 @@ class Reach:
                 extra=about("not_dialable", relays=names),
             )
 
-    async def _refresh(self) -> None:
+    def _expire_answers(self) -> None:
         now = trio.current_time()
         own_addresses = tuple(self._list_own())
         if now >= self._answers_expire_at or own_addresses != self._own_addresses:
             self._own_addresses = own_addresses
             self._answers_expire_at = now + ANSWERS_SECONDS
             self._answers.clear()
+            self._was_dialable = self.was_dialled = False
+        elif self.is_dialable:
+            self._was_dialable = True
+        elif self._was_dialable and now >= self._answered_at + RECHECK_SECONDS:
+            self._answers.clear()
+
+    async def _refresh(self) -> None:
+        self._expire_answers()
         self._members = members = self._list_members()
         async with trio.open_nursery() as nursery:
             for peer, connection in self._choose_peers_to_ask(members):
                 nursery.start_soon(self._request_dial_back, peer, connection)
-        # Stale answers stand while there are no others, so that an outage alone changes nothing.
-        self._answers = self._select_current_answers() or self._answers
+        # Stale answers give way only to news: an outage alone does not show that this node moved.
+        if trio.current_time() < self._answered_at + NEWS_SECONDS:
+            self._answers = self._select_current_answers() or self._answers
         if self.is_dialable is False or self._is_dialable_only_nearby():
             await self._maintain_reservations(members)
         elif self.is_dialable:
             self._reservations.clear()
 
     def _is_dialable_only_nearby(self) -> bool:
-        """Whether peers with internet addresses dialled back, but only by LAN, VPN or IPv6."""
-        callers = [peer for peer, answer in self._answers.items() if answer.is_success]
-        if not any(peer in self.on_internet for peer in callers):
+        """Whether peers with internet addresses have tried, and only LAN, VPN or IPv6 worked."""
+        if not any(peer in self.on_internet for peer in self._answers):
             return False
+        callers = [peer for peer, answer in self._answers.items() if answer.is_success]
         return Distance.IPV4 not in map(find_distance, map(self._host.find_address, callers))
 
     def _select_current_answers(self) -> dict[bytes, _Answer]:
@@ -269,7 +283,7 @@ class Reach:
                 await send_message(stream, request)
                 answer = await receive_message(stream, Message)
             if answer.dialResponse.status in (Message.OK, Message.E_DIAL_ERROR):
-                self._answers[peer] = _Answer(answer.dialResponse.status == Message.OK, connection)
+                self._record(peer, _Answer(answer.dialResponse.status == Message.OK, connection))
         except Exception as error:  # the peer's release lacks AutoNAT, or the peer left
             logger.debug("no answer about this node: %r", error, extra=about("reach_unknown"))
         finally:
@@ -278,6 +292,11 @@ class Reach:
                     await stream.reset()
         if peer not in self._select_current_answers():
             self._dial_back_refusals.note(connection)
+
+    def _record(self, peer: bytes, answer: _Answer) -> None:
+        self._answers[peer] = answer
+        self._answered_at = trio.current_time()
+        self.was_dialled |= answer.is_success
 
     async def answer(self, stream: Any) -> None:
         """Serve an account's request for a dial-back: try its addresses, and report the result.

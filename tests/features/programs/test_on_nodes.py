@@ -220,24 +220,30 @@ def test_uv_run_brings_a_package_that_no_index_has_once_the_user_agrees(user, tm
     assert user.type("exec", "--", *command)[0] == "42\n"
 
 
-def test_a_terminal_gets_colours_and_no_other_sequences(user):
+@pytest.fixture
+def terminal():
     outer, inner = os.openpty()
-    script = r"[ -t 1 ] && printf '\033[31mred\033]52;c;AA\007\033[6n'"
-    assert user.start("exec", "-y", "sh", "-c", script, stdout=inner).wait(60) == 0
-    assert os.read(outer, 99) == b"\x1b[31mred\x1b[0m"
+    yield outer, inner
     os.close(outer)
     os.close(inner)
 
 
+def test_a_terminal_gets_colours_and_no_other_sequences(user, terminal):
+    outer, inner = terminal
+    script = r"[ -t 1 ] && printf '\033[31mred\033]52;c;AA\007\033[6n'"
+    assert user.start("exec", "-y", "sh", "-c", script, stdout=inner).wait(60) == 0
+    assert os.read(outer, 99) == b"\x1b[31mred\x1b[0m"
+
+
 @pytest.mark.parametrize("ending", [b"exit 7\r", signal.SIGKILL])
-def test_a_shell_has_a_terminal_and_the_users_is_restored(user, ending):
+def test_a_shell_has_a_terminal_and_the_users_is_restored(user, terminal, ending):
     def answer(keys, text):
         os.write(outer, keys)
         while text not in shown:
             assert select.select([outer], [], [], 60)[0], shown
             shown.extend(os.read(outer, 4_096))
 
-    (outer, inner), shown = os.openpty(), bytearray()
+    (outer, inner), shown = terminal, bytearray()
     modes = termios.tcgetattr(inner)
     process = user.start("exec", "-yt", "--env", "PS1=go>", "sh", stdin=inner, stdout=inner)
     answer(b"", b"go>")
@@ -252,8 +258,6 @@ def test_a_shell_has_a_terminal_and_the_users_is_restored(user, ending):
     answer(b"" if ending == signal.SIGKILL else ending, b"\x1b[?1049l")
     assert process.wait(60) == (-9 if ending == signal.SIGKILL else 7)
     assert termios.tcgetattr(inner) == modes
-    os.close(outer)
-    os.close(inner)
 
 
 def test_a_port_is_named_and_its_connection_outlasts_a_kill_of_the_own_node(lab, user):
@@ -310,8 +314,8 @@ def test_a_job_that_its_owner_ends_is_cancelled(user, options, number):
     assert (user.read_job()["state"], user.read_job()["failed"]) == ("cancelled", 0)
 
 
-def test_ctrl_c_in_a_terminal_is_no_failure_after_a_restart_of_the_own_node(lab, user):
-    outer, inner = os.openpty()
+def test_ctrl_c_in_a_terminal_is_no_failure_after_a_restart_of_the_own_node(lab, user, terminal):
+    outer, inner = terminal
     script = "import time; open('awaits-key', 'w'); time.sleep(999)"
     process = user.start("exec", "-yt", "python", "-c", script, stdin=inner, stdout=inner)
     wait_until(lambda: find_paths(lab.folder, "seller/commands/**/awaits-key"), "it runs", 60)
@@ -321,8 +325,6 @@ def test_ctrl_c_in_a_terminal_is_no_failure_after_a_restart_of_the_own_node(lab,
     os.write(outer, b"\x03")
     assert process.wait(90) == 130
     assert user.read_job()["state"] == "cancelled"
-    os.close(outer)
-    os.close(inner)
 
 
 def test_the_pool_says_that_the_seller_runs_commands(lab):
