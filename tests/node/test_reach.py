@@ -36,7 +36,7 @@ class Peers:
     async def wait(self, seconds):
         for _ in range(int(seconds / reach.LOOK_SECONDS)):
             await self.reach._refresh()
-            await trio.sleep(reach.LOOK_SECONDS)
+            trio.lowlevel.current_clock().jump(reach.LOOK_SECONDS)
 
     async def dial_back(self, peer, connection):
         self.dial_backs += 1
@@ -64,7 +64,7 @@ async def peers():
     return peers
 
 
-async def test_an_outage_does_not_let_an_old_failure_decide(peers, autojump_clock):
+async def test_an_outage_does_not_let_an_old_failure_decide(peers, mock_clock):
     peers.connect(b"cy", can_dial=False)
     await peers.wait(100)
     peers.cut(b"ann", b"bob", b"cy")
@@ -72,7 +72,7 @@ async def test_an_outage_does_not_let_an_old_failure_decide(peers, autojump_cloc
     assert peers.reach.is_dialable
 
 
-async def test_a_move_counts_although_old_connections_are_found_dead_late(peers, autojump_clock):
+async def test_a_move_counts_although_old_connections_are_found_dead_late(peers, mock_clock):
     peers.connect(b"cy", can_dial=False)
     await peers.wait(36)
     peers.cut(b"ann", b"bob")
@@ -81,7 +81,7 @@ async def test_a_move_counts_although_old_connections_are_found_dead_late(peers,
 
 
 async def test_a_port_that_opens_late_after_an_outage_is_noticed_and_relaying_goes_on(
-    peers, autojump_clock
+    peers, mock_clock
 ):
     peers.cut(b"ann", b"bob")
     peers.connect(b"ann", can_dial=False)
@@ -92,7 +92,7 @@ async def test_a_port_that_opens_late_after_an_outage_is_noticed_and_relaying_go
     assert (peers.reach.is_dialable, peers.reach.relays) == (True, ())
 
 
-async def test_a_node_that_stays_hidden_stops_rechecking_and_relaying(peers, autojump_clock):
+async def test_a_node_that_stays_hidden_stops_rechecking_and_relaying(peers, mock_clock):
     peers.cut(b"ann", b"bob")
     peers.connect(b"ann", can_dial=False)
     await peers.wait(reach.ANSWERS_SECONDS)
@@ -101,7 +101,7 @@ async def test_a_node_that_stays_hidden_stops_rechecking_and_relaying(peers, aut
     assert (peers.dial_backs, peers.reach.was_dialled) == (1, False)
 
 
-async def test_neighbours_on_the_lan_do_not_hide_a_move(peers, autojump_clock):
+async def test_neighbours_on_the_lan_do_not_hide_a_move(peers, mock_clock):
     peers.reach.on_internet = {b"ann"}
     peers.connect(b"desk", can_dial=True, address=LAN)
     peers.connect(b"laptop", can_dial=True, address=LAN)
