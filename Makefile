@@ -29,8 +29,8 @@ endif
 help: ## List these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-14s %s\n", $$1, $$2 }' Makefile
 
-setup: .venv/project.stamp $(EXTRAS) ## Make .venv with the locked dependencies and the command econode
-	@:
+setup: .venv/project.stamp .venv/native.stamp $(EXTRAS) ## Make .venv with the locked dependencies and the command econode
+	@sh requirements/install.sh bubblewrap
 
 setup-dev: .venv/tools.stamp ## The same, with the tools for tests and checks
 	@:
@@ -53,7 +53,7 @@ setup-dask: .venv/project.stamp .venv/dask.stamp ## The same as setup, with what
 setup-scripts: .venv/project.stamp .venv/scripts.stamp ## The same as setup, with what runs scripts that come with tasks
 	@:
 
-setup-native: .venv/project.stamp .venv/native.stamp ## The same as setup, with what sends and runs functions with their libraries
+setup-native: setup ## The same as setup, which includes what runs functions and commands
 	@:
 
 setup-meaning: .venv/project.stamp .venv/meaning.stamp ## The same as setup, with what searches notes by meaning
@@ -199,7 +199,7 @@ types: setup-dev .venv/agents.stamp ## Check types
 
 check: test quick ## Tests, style and types
 
-devnet: setup ## Run the main job on a local network; ARGS="--nodes 7 --exit"
+devnet: setup ## Run a command and tasks on four local nodes; ARGS="--nodes 7 --exit"
 	@$(BIN)/econode devnet $(ARGS)
 
 example: export PROGRAM = python docs/examples/$(NAME).py $(ARGS)
@@ -213,7 +213,7 @@ examples-test: setup-dev .venv/examples.stamp ## Test the manual's examples, wit
 jobs: setup .venv/functions.stamp .venv/agents.stamp ## Run real jobs on real nodes with defaults alone; ARGS="batch --full"
 	@$(BIN)/econode bench jobs $(ARGS)
 
-soak: setup .venv/native.stamp ## Let real nodes live through an hour of everything; ARGS="--minutes 120"
+soak: setup ## Let real nodes live through an hour of everything; ARGS="--minutes 120"
 	@$(BIN)/econode soak $(ARGS)
 
 chaos: setup ## Let things go wrong in a local network, one plan after the other; ARGS="--storms 48"

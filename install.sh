@@ -123,6 +123,7 @@ install() {
     # shellcheck disable=SC2086 # one argument for each extra
     sh "$copy/requirements/install.sh" together $extras
     sh "$copy/requirements/install.sh" package
+    sh "$copy/requirements/install.sh" bubblewrap
     version=$("$release/bin/econode" --version)
     trap 'rm -rf "$copy"' EXIT
     ln -sfn "$release" "$top/current"
@@ -130,8 +131,9 @@ install() {
     rm -rf "$top/client" "$top/econode"
     mv "$copy/client" "$copy/econode" "$copy/install.sh" "$top"
     remove_unused_releases
-    echo "$version is installed as $command. Next: econode up"
-    echo "In your own projects: pip install $top/client"
+    echo "$version is installed as $command."
+    echo "Try it alone: econode devnet. With a partner: econode up"
+    echo "For Python programs, in a virtual environment: pip install $top/client"
     case ":$PATH:" in
     *":$HOME/.local/bin:"*) ;;
     *) echo "Add this line to your shell's profile: export PATH=\"\$HOME/.local/bin:\$PATH\"" ;;

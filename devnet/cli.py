@@ -20,8 +20,10 @@ from node.text.shell import quote, render_command
 
 if TYPE_CHECKING:  # these take long to import, and `econode --help` needs none of them
     from devnet.chaos.plan import Plan
+    from devnet.command_report import CommandReport
     from devnet.manifest import Manifest
     from devnet.orchestrator import Devnet, Restart
+    from devnet.selling import Obstacle
     from devnet.summary import Summary
     from devnet.workload import SourceFile
 
@@ -140,15 +142,17 @@ def devnet(
 ) -> None:
     """Run a local network with a real job.
 
-    The nodes compute statistics of files: agents bid for the tasks, others verify the results, and
-    every task is settled. The exit code is 0 only if all tasks were settled with the right results,
-    every invariant held on every node's ledger, and exactly the guilty nodes were slashed.
+    First, one node runs a small project at another, by `econode exec`. Then the nodes compute
+    statistics of files: agents bid for the tasks, others verify the results, and every task is
+    settled. The exit code is 0 only if all results were right and paid for, every invariant held on
+    every node's ledger, and exactly the guilty nodes were slashed.
 
-    On a terminal the network stays up after the job until Ctrl-C.
+    On a terminal the network stays up after the job until Ctrl-C, for commands of your own.
 
     \b
     Example:
       econode devnet
+      econode devnet --run "econode exec -- python3 train.py"
       econode devnet --nodes 7 --byzantine 2 --exit
       econode devnet --role equivocator
       econode devnet --storm 7
@@ -276,7 +280,9 @@ def _open_folder(
     """
     if home is not None:
         return home.expanduser().absolute(), []
-    folder = Path(tempfile.mkdtemp(prefix="econode-devnet-"))
+    from node.home.folder import DEVNET_PREFIX
+
+    folder = Path(tempfile.mkdtemp(prefix=DEVNET_PREFIX))
     done: list[bool] = []
 
     def clean() -> None:
@@ -294,11 +300,14 @@ def _run(folder: Path, plan: "Manifest", wish: _Wish) -> "Summary":
 
     from devnet.chaos import orders
     from devnet.chaos.conductor import open_wires
+    from devnet.command_report import render_report
     from devnet.manifest import get_home
     from devnet.orchestrator import Devnet
+    from devnet.selling import prepare_selling
     from devnet.summary import render_summary, summarise
 
     reporter = _make_reporter(wish.interactive and not wish.live)
+    obstacle = None if wish.chaos else prepare_selling(folder, plan)
     chaos = (wish.chaos, open_wires(folder, plan)) if wish.chaos else None
     network = Devnet(folder, plan, reporter, chaos, reporter.tell if wish.live else None)
     try:
@@ -309,9 +318,15 @@ def _run(folder: Path, plan: "Manifest", wish: _Wish) -> "Summary":
         if not wish.json:
             home = get_home(folder, plan.nodes[0])
             reporter.tell(f"the dashboard, live: {home.find_dashboard()}")
+        command = _run_first_command(network, obstacle)
+        if not wish.json:
+            # The live view is redrawn in place, so on a terminal only it may print.
+            tell = reporter.tell if wish.interactive else typer.echo
+            tell("\n".join(["", *render_report(command), ""]))
         network.run_job(wish.files, wish.restart)
         network.wait_at_rest()
         seen = network.observe()
+        seen.command = command
         if not wish.holds:
             seen.faults += network.stop()
         network.examine_ledgers(seen)
@@ -322,13 +337,24 @@ def _run(folder: Path, plan: "Manifest", wish: _Wish) -> "Summary":
         named = {seen.files[task]: output for task, output in seen.results.items()}
         show(summary, wish.json, lambda: render_summary(summary, named))
         if wish.holds:
-            _hold(network)
+            _hold(network, sells_commands=obstacle is None)
         return summary
     finally:
         reporter.close()
         network.stop()
         if chaos is not None:
             chaos[1].close()
+
+
+def _run_first_command(network: "Devnet", obstacle: "Obstacle | None") -> "CommandReport":
+    from devnet.command_report import CommandReport
+    from devnet.first_command import FirstCommand
+
+    if obstacle is not None:
+        return CommandReport(skipped=obstacle.describe())
+    if network.conductor is not None or network.plan.has_attackers():
+        return CommandReport(skipped="injected faults and --role are tried on the tasks alone")
+    return FirstCommand(network).run()
 
 
 def _make_reporter(interactive: bool) -> Any:
@@ -341,7 +367,7 @@ def _make_reporter(interactive: bool) -> Any:
     return PlainReporter(sys.stderr)
 
 
-def _hold(network: "Devnet") -> None:
+def _hold(network: "Devnet", *, sells_commands: bool) -> None:
     """Keep the network up until a signal arrives, which is the normal end.
 
     A node that ends is reported but is no failure: users may kill one to see what happens.
@@ -350,7 +376,7 @@ def _hold(network: "Devnet") -> None:
     from devnet.processes import Interrupted
     from devnet.reporter import PlainReporter
 
-    for line in list_commands(network):
+    for line in (*list_commands(network), *_invite_own_folder(network, sells_commands)):
         typer.echo(line)
     network.set_step("the network runs until Ctrl-C", PlainReporter(sys.stderr))
     homes = {plan.name: get_home(network.folder, plan).path for plan in network.plan.nodes}
@@ -366,6 +392,28 @@ def _hold(network: "Devnet") -> None:
                 typer.echo(
                     f"{name} has ended, the others continue; start it again: {again}", err=True
                 )
+
+
+def _invite_own_folder(network: "Devnet", sells_commands: bool) -> list[str]:
+    """The lines that point another terminal at the first node."""
+    from devnet.manifest import get_home
+
+    # The installation's own folder would also put its Python before the user's.
+    link = network.folder / "bin" / "econode"
+    link.parent.mkdir(exist_ok=True)
+    link.unlink(missing_ok=True)
+    installed = Path(sys.executable).with_name("econode")
+    link.symlink_to(installed if installed.exists() else os.path.abspath(sys.argv[0]))
+    home = get_home(network.folder, network.plan.nodes[0]).path
+    example = "econode exec -- python3 train.py" if sells_commands else "econode status"
+    return [
+        "",
+        "To use this network from any folder, paste this line into another terminal:",
+        "",
+        f'export ECONODE_HOME={quote(home)} PATH={quote(link.parent)}:"$PATH"',
+        "",
+        f"Then, for example: {example}",
+    ]
 
 
 def list_commands(network: "Devnet") -> list[str]:

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 
 from crdt import facts
 from crdt.facts import COMMON, Fact, Move
+from crdt.facts.tabs import TabClaimed, TabClosed, TabFunded
 from crdt.stake import StakeView, Unbalanced
 from crdt.subjects import RoundFact
 from devnet.history import History, HistoryEntry
@@ -272,7 +273,7 @@ def check_slashes(history: History, liars: Collection[bytes]) -> Iterator[Violat
 
 
 def check_deposits(history: History) -> Iterator[Violation]:
-    """A5: all deposits and escrow of a task or an auction, and no more, are released by its end.
+    """A5: all deposits and escrow of a task, auction or tab, and no more, are released by its end.
 
     A slash (the punishment for proven cheating) must also release exactly the credits that the
     offender had locked in open auctions for tasks, where its bids no longer count.
@@ -281,9 +282,11 @@ def check_deposits(history: History) -> Iterator[Violation]:
     bidding: set[bytes] = set()
     ended: set[bytes] = set()
     for entry, fact in history.facts():
-        subject = fact.subject if fact.topic in ("task", "auction") else None
+        subject = _find_holder(fact)
         where = f"{_kind(fact)} at position {entry.position}"
         _follow_task(fact, bidding, ended)
+        if subject is not None and isinstance(fact, TabClosed):
+            ended.add(subject)
         for (account, bucket), change in _changes(fact.moves):
             if isinstance(fact, facts.Slashed) and account == fact.offender and bucket == "locked":
                 keys = [(other, account, bucket) for other in bidding]
@@ -298,6 +301,13 @@ def check_deposits(history: History) -> Iterator[Violation]:
         if subject in ended and amount > 0:
             detail = f"{amount} {bucket} of {_name(account)} left in {subject.hex()[:16]}"
             yield Violation("A5 deposits end once", history.node, detail)
+
+
+def _find_holder(fact: Fact) -> bytes | None:
+    """The id of the task, auction or tab for which a fact may lock or release credits."""
+    if isinstance(fact, TabFunded | TabClaimed | TabClosed):
+        return fact.tab.to_bytes(8) + fact.buyer + fact.seller
+    return fact.subject if fact.topic in ("task", "auction") else None
 
 
 def _follow_task(fact: Fact, bidding: set[bytes], ended: set[bytes]) -> None:

@@ -34,6 +34,7 @@ from identity.keys import compute_peer_id
 from node import file_stats
 from node.client import client
 from node.client.client import NodeClient
+from node.features.programs.routes import BIDS
 from node.home.folder import Home
 from node.machine.installation import make_command
 from node.problem import Problem
@@ -128,6 +129,23 @@ class Devnet:
             self._wait(self._is_answering, READY_S_MAX, "a node did not start")
         self._wait(self._is_ready, READY_S_MAX, "the network was not ready")
         self._setup_s = time.monotonic() - self._started_s
+
+    def wait_for_bids(self) -> None:
+        """Wait until each seller that is not banned bids for the buyer's commands."""
+        sellers = self._list_able() - {self.plan.nodes[0].peer_id}
+        with client.connect(self._home(self.plan.nodes[0])) as buyer:
+
+            def do_all_bid() -> bool:
+                return sellers <= {bid.peer for bid in buyer.call(BIDS).bids if not bid.obstacle}
+
+            self.wait_until("asking for bids", do_all_bid, READY_S_MAX, "not all nodes bid")
+
+    def wait_until(
+        self, step: str, is_done: Callable[[], bool], s_max: float, otherwise: str
+    ) -> None:
+        """Show `step` until it is done. Raises Problem with the text `otherwise` after `s_max`."""
+        self._step = step
+        self._wait(is_done, s_max, otherwise)
 
     def run_job(self, files: tuple[SourceFile, ...], restart: Restart) -> None:
         """Submit the job through the buyer's API and wait for its last task to end.

@@ -2,29 +2,21 @@
 job.
 """
 
-import contextlib
 import os
 import shlex
 import shutil
-import signal
-import subprocess
 import sys
 from pathlib import Path
 
 import typer
-from msgspec.structs import replace
 
+from devnet.foreground import END_S_MAX as END_S_MAX
+from devnet.foreground import run_command
 from devnet.manifest import Manifest, get_home
 from devnet.orchestrator import Devnet
 from devnet.reporter import PlainReporter
+from devnet.selling import prepare_selling
 from node.commands.common import hint
-from node.home.built_in import NATIVE, add_offers
-from node.home.config_file import load_config
-from node.machine.installation import make_command
-from node.native.fitness import check_fitness
-from node.problem import Problem
-
-END_S_MAX = 5.0
 
 
 def read_command(text: str) -> list[str]:
@@ -43,47 +35,22 @@ def read_command(text: str) -> list[str]:
 def run(folder: Path, plan: Manifest, command: list[str]) -> int:
     """Start the devnet, run `command`, stop the devnet, and return the command's exit code."""
     first, *others = (str(get_home(folder, node).path) for node in plan.nodes)
-    told = {"ECONODE_HOME": first, "DEVNET_HOMES": os.pathsep.join(others), "PATH": _make_path()}
-    _offer_native(folder, plan)
+    told = {"ECONODE_HOME": first, "DEVNET_HOMES": os.pathsep.join(others)}
+    # In `econode exec -- python3 job.py`, the Python must be the user's, and not ours.
+    if os.path.basename(command[0]) != "econode":
+        told["PATH"] = _make_path()
+    if obstacle := prepare_selling(folder, plan):
+        hint(f"note: {obstacle.describe()}", False)
     network = Devnet(folder, plan, PlainReporter(sys.stderr))
     try:
         network.start()
+        if obstacle is None and not plan.has_attackers():
+            network.wait_for_bids()
         network.leave_alone()
-        bound = [*make_command("devnet.launcher"), str(os.getpid()), *command]
-        process = subprocess.Popen(bound, env=os.environ | told, start_new_session=True)
-        try:
-            code = process.wait()
-        finally:
-            _end(process)
+        return run_command(command, os.environ | told)
     finally:
         for fault in network.stop():
             typer.echo(fault, err=True)
-    return code if code >= 0 else 128 - code
-
-
-def _offer_native(folder: Path, plan: Manifest) -> None:
-    """Make the nodes run each other's Python functions, so that the command can use an Executor.
-
-    Offering that to all buyers is safe here: only the devnet's own accounts have credits, and it
-    listens on loopback.
-    """
-    homes = [get_home(folder, node) for node in plan.nodes]
-    try:
-        check_fitness(homes[0].path)
-    except Problem as problem:
-        hint(f"note: no node serves an Executor: {problem.detail}; {problem.remedy}", False)
-        return
-    for path in (home.config_path for home in homes):
-        if all(each.name != NATIVE.name for each in load_config(path).capability):
-            add_offers(path, [replace(NATIVE, buyers=("all",))])
-
-
-def _end(process: "subprocess.Popen[bytes]") -> None:
-    """Stop the process and everything that it started."""
-    for number in (signal.SIGTERM, signal.SIGKILL):
-        with contextlib.suppress(ProcessLookupError, subprocess.TimeoutExpired):
-            os.killpg(process.pid, number)
-            process.wait(END_S_MAX)
 
 
 def _make_path() -> str:

@@ -15,6 +15,7 @@ from crdt import facts
 from devnet import invariants
 from devnet.byzantine import costs
 from devnet.byzantine.costs import Cheat
+from devnet.command_report import CommandReport
 from devnet.history import History
 from devnet.invariants import Violation
 from devnet.phases import Latency, measure_phases
@@ -89,6 +90,8 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True):
     folder: str | None
     """Where the homes are; None if they were removed."""
     cheats: tuple[Cheat, ...] = ()
+    command: CommandReport | None = None
+    """The command that ran before the tasks. Its failure is also in `invariants`."""
 
 
 @dataclass(slots=True)
@@ -125,6 +128,7 @@ class Observed:
     folder: str = ""
     roles: Mapping[bytes, Role] = field(default_factory=dict)
     """Each node's role by its key, in the order of the nodes' numbers."""
+    command: CommandReport | None = None
 
     def list_slashable(self) -> set[bytes]:
         """The keys of the nodes that may be slashed without failing the run."""
@@ -145,6 +149,8 @@ def summarise(seen: Observed) -> Summary:
     slashed = invariants.list_slashed(longest)
     roots_equal = not any(item.invariant[:2] in ("S1", "S5", "L3") for item in violations)
     breaches = [str(item) for item in violations] + seen.faults
+    if seen.command and seen.command.failure:
+        breaches.append(f"the command: {seen.command.failure}")
     dishonest = {key for key, role in seen.roles.items() if role in BYZANTINE}
     scores = _read_scores(longest)
     return Summary(
@@ -184,6 +190,7 @@ def summarise(seen: Observed) -> Summary:
         served=seen.served,
         folder=seen.folder,
         cheats=tuple(costs.measure(longest, seen.roles, seen.kept_out, scores)),
+        command=seen.command,
     )
 
 

@@ -3,6 +3,7 @@
 # a2a, otel, dask, scripts, native, meaning, functions, agents, examples, browser, docs, fuzz or
 # project.
 # `install.sh together NAME...` installs several of these lists at once, which is faster.
+# `install.sh bubblewrap` downloads that program if the system lacks it; it needs `native`.
 # `install.sh package` installs a copy of the project, where `project` links to the source.
 # ECONODE_VENV names another folder than .venv. PREFER_OPTIMISED=1 may take a faster Python.
 # `install.sh check` says "whole" of a .venv that works.
@@ -18,8 +19,28 @@ fail() {
     exit 1
 }
 
+# Runs a quiet command. On a terminal, a line counts its seconds.
+show_progress() {
+    if [ ! -t 2 ]; then
+        "$@"
+        return
+    fi
+    (
+        seconds=0
+        while sleep 1 && kill -0 $$ 2>/dev/null; do
+            seconds=$((seconds + 1))
+            printf '  %s s\r' $seconds >&2
+        done
+    ) &
+    counter=$! code=0
+    "$@" || code=$?
+    kill $counter 2>/dev/null || :
+    printf '        \r' >&2
+    return $code
+}
+
 install() {
-    "$VENV"/bin/python -m pip install -qq --disable-pip-version-check --no-input --no-deps \
+    show_progress "$VENV"/bin/python -m pip install -qq --disable-pip-version-check --no-input --no-deps \
         --no-build-isolation --use-pep517 "$@"
 }
 
@@ -39,7 +60,8 @@ print(sys.argv[1] if is_optimised else "/usr/bin/python3.%d" % sys.version_info[
 # pip would write bytecode on one core, and for the packages' own tests too. Like pip, this passes
 # over files that are not valid in this version of Python.
 compile_packages() {
-    "$VENV"/bin/python -W ignore -m compileall -qq -j 0 -x /tests/ "$VENV"/lib || :
+    echo "setup: compiling them, so that commands start quickly"
+    show_progress "$VENV"/bin/python -W ignore -m compileall -qq -j 0 -x /tests/ "$VENV"/lib || :
 }
 
 remove_trio_stubs() {
@@ -62,8 +84,9 @@ run)
     if [ -n "${PREFER_OPTIMISED:-}" ] && [ -z "${PYTHON:-}" ]; then
         python=$(prefer_optimised "$python")
     fi
-    echo "setup: $("$python" --version), $(grep -c '==' requirements/requirements.lock)" \
-        "locked packages into $VENV (about a minute)"
+    echo "setup: this takes a few minutes, and about 500 MB in $VENV"
+    echo "setup: installing $(grep -c '==' requirements/requirements.lock) locked packages" \
+        "for $("$python" --version)"
     rm -rf "$VENV"
     "$python" -m venv "$VENV"
     install_locked -r requirements/build.lock
@@ -77,7 +100,7 @@ dev)
     ;;
 together)
     shift
-    echo "setup: $*"
+    echo "setup: installing the packages of the optional parts ($(echo "$*" | sed 's/ /, /g'))"
     for name; do
         shift
         set -- "$@" -r "requirements/requirements-$name.lock"
@@ -97,15 +120,21 @@ make clean fuzz PYTHON=/path/to/python3.13"
     install_locked -r requirements/requirements-fuzz.lock
     ;;
 browser | docs | mcp | a2a | otel | dask | scripts | native | meaning | functions | agents | examples)
+    echo "setup: installing the packages of the optional part $1"
     install_locked -r "requirements/requirements-$1.lock"
     ;;
+bubblewrap)
+    "$VENV"/bin/python -P -m node.environments.bubblewrap_download
+    ;;
 package)
+    echo "setup: installing Econode itself"
     install .
     ;;
 project)
+    echo "setup: installing Econode itself"
     install --editable .
     ;;
 *)
-    fail "usage: install.sh check | run | dev | market | mcp | a2a | otel | dask | scripts | native | meaning | functions | agents | examples | browser | docs | fuzz | package | project"
+    fail "usage: install.sh check | run | dev | market | mcp | a2a | otel | dask | scripts | native | meaning | functions | agents | examples | browser | docs | fuzz | bubblewrap | package | project"
     ;;
 esac

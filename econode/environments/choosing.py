@@ -26,11 +26,15 @@ _COMMAND_BORDER = re.compile(r"[;|()`\n]|(?<!>)&|&(?![0-9])")
 
 
 class Choice(NamedTuple):
-    """The path of a command's Python, and the prefix of its conda environment, or empty texts."""
+    """The path of a command's Python, and the prefix of its conda environment, or empty texts.
+
+    If it `is_optional`, the command may run without it. If it `is_bare`, no package goes along.
+    """
 
     python: str
     conda: str
     is_optional: bool = False
+    is_bare: bool = False
 
 
 def choose(
@@ -52,7 +56,8 @@ def choose(
         if candidate and (choice := _choose_prefix(prefix)):
             return choice
         if _PYTHON.fullmatch(os.path.basename(candidate)):
-            return Choice(candidate, "")
+            words = arguments if candidate == path else [path]
+            return _choose_system_python(candidate, words, folder, variables)
     name = os.path.basename(program)
     is_in_folder = path.startswith(f"{root}/")
     if _SELF_CONTAINED.fullmatch(name) and not is_in_folder:
@@ -77,6 +82,17 @@ def choose(
     choice = _choose_prefix(os.path.dirname(os.path.dirname(python))) or Choice(python, "")
     is_shim = path.endswith(f"/shims/{name}")  # of a version manager, such as pyenv
     return choice._replace(is_optional=not is_shim)
+
+
+def _choose_system_python(
+    python: str, arguments: Sequence[str], folder: str, variables: Mapping[str, str]
+) -> Choice:
+    """A system's Python has many packages of its own, which a plain script should not wait for."""
+    from econode.environments.script_imports import Need, find_need
+
+    # A module on that path can take the name of one in the standard library.
+    need = Need.PACKAGES if variables.get("PYTHONPATH") else find_need(arguments, folder)
+    return Choice(python, "", is_optional=need is Need.UNKNOWN, is_bare=need is Need.NOTHING)
 
 
 def _is_self_contained_line(

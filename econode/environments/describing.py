@@ -88,7 +88,7 @@ def describe(
         if choice.python:
             _watch_selection(choice.python, folder, watch)
             python = _probe(choice.python, folder, variables)
-            for site in python.sites:
+            for site in () if choice.is_bare else python.sites:
                 installed.add_site(Path(site))
             if python.is_foreign(target.machine):
                 folders = [Path(folder), *Path(folder).parents]

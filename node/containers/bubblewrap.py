@@ -12,9 +12,11 @@ import subprocess
 import sys
 from collections.abc import Sequence
 from contextlib import ExitStack
+from pathlib import Path
 
 import trio
 
+from econode.formats.commands.container_paths import is_system_path
 from econode.selling.calling import RunFailed
 from node.containers import launcher
 from node.containers.disk import compute_allocation_limit
@@ -24,10 +26,10 @@ from node.containers.spec import START_SCRIPT, SYSTEM_PATH, Spec, get_container_
 from node.containers.system_calls import build_filter
 from node.native.confinement import call_libc
 
-NOT_INSTALLED = (
-    "bubblewrap is not installed; the machine's owner can install it, "
-    "for example by `sudo apt install bubblewrap` or `sudo dnf install bubblewrap`"
-)
+INSTALL_REMEDY = "run `sudo apt install bubblewrap` or `sudo dnf install bubblewrap`"
+NOT_INSTALLED = f"bubblewrap is not installed; the machine's owner can {INSTALL_REMEDY}"
+OWN_PREFIX = Path(sys.prefix, "libexec", "bubblewrap")
+"""Where the set-up puts a copy, if the system has none."""
 _OPTIONS = (
     *("--unshare-all", "--unshare-user", "--die-with-parent", "--new-session"),
     *("--uid", str(USER_ID), "--gid", str(USER_ID), "--hostname", USER),
@@ -38,7 +40,20 @@ _PIDFD_OPEN = 434
 
 def find_bubblewrap() -> str | None:
     """The path of bwrap. The system's comes first, since AppArmor's profile is for that one."""
-    return shutil.which("bwrap", path=SYSTEM_PATH) or shutil.which("bwrap")
+    folders = [SYSTEM_PATH, *filter(os.path.isabs, os.get_exec_path()), str(OWN_PREFIX / "bin")]
+    return shutil.which("bwrap", path=os.pathsep.join(folders))
+
+
+def _make_reachable(program: str, layout: Layout) -> str:
+    """The path at which the launcher finds bwrap, once a root node's has given up root.
+
+    That user may not enter root's folders, and sees another /tmp. So the whole prefix is staged,
+    with the libraries beside the program.
+    """
+    path = Path(program).resolve()
+    if is_system_path(str(path)):
+        return program
+    return f"{layout.stage(path.parent.parent)}/{path.parent.name}/{path.name}"
 
 
 def _make_memory_file(data: bytes, cleanup: ExitStack) -> int:
@@ -70,6 +85,7 @@ class Bubblewrap:
     def __init__(self, spec: Spec, layout: Layout, streams: Sequence[int], cleanup: ExitStack):
         if (program := find_bubblewrap()) is None:
             raise RunFailed("crashed", NOT_INSTALLED)
+        command = _make_reachable(program, layout)
         _chown_streams(streams)
         self._info_fd = _make_memory_file(b"", cleanup)
         options = [*_OPTIONS, *layout.options, "--chdir", spec.path]
@@ -85,7 +101,7 @@ class Bubblewrap:
                 self.shell_control = cleanup.enter_context(ours)
                 descriptors.append(inherited.enter_context(theirs).fileno())
             plan = {
-                "command": [program, "--args", "8", "/bin/sh", START_SCRIPT],
+                "command": [command, "--args", "8", "/bin/sh", START_SCRIPT],
                 "descriptors": descriptors,
                 "owner": get_container_uid_gid(),
                 "groups": list({device.stat().st_gid for device in layout.devices} - {0}),

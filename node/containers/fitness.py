@@ -30,8 +30,8 @@ _IN_DOCKER = (
     "apparmor=unconfined --security-opt systempaths=unconfined`"
 )
 _APPARMOR = (
-    "AppArmor forbids user namespaces; the machine's owner can permit them for bubblewrap by "
-    "`sudo apt install apparmor-profiles && sudo cp "
+    "AppArmor forbids user namespaces; the machine's owner can permit them for the system's "
+    "bubblewrap by `sudo apt install bubblewrap apparmor-profiles && sudo cp "
     "/usr/share/apparmor/extra-profiles/bwrap-userns-restrict /etc/apparmor.d/ && "
     "sudo apparmor_parser -r /etc/apparmor.d/bwrap-userns-restrict`"
 )

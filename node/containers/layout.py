@@ -84,12 +84,16 @@ class Layout:
             if folder != spec.path:
                 self.options += ["--remount-ro", folder]
 
+    def stage(self, source: Path) -> str:
+        """Make a path of the host reachable for bubblewrap, and return its name there."""
+        resolved = str(source.resolve(strict=True))
+        if not get_container_uid_gid():
+            return resolved
+        self.sources.append(resolved)
+        return f"{STAGE}/{len(self.sources) - 1}"
+
     def _bind(self, option: str, mount: Mount) -> None:
-        source = str(mount.source.resolve(strict=True))
-        if get_container_uid_gid():
-            self.sources.append(source)
-            source = f"{STAGE}/{len(self.sources) - 1}"
-        self.options += [option, source, mount.target]
+        self.options += [option, self.stage(mount.source), mount.target]
 
     def _add_system(self, hidden: list[str]) -> None:
         for_gpus = gpus.SYSTEM_FILES if self.devices else ()

@@ -14,6 +14,10 @@ URL_VARIABLE = "DOWNLOAD_URL"
 _SOCKET_TIMEOUT_SECONDS = 120
 
 
+class DownloadFailed(Exception):
+    """The file is missing or wrong. The message says why."""
+
+
 def _make_request(url: str) -> Request:
     parts = urlsplit(url)
     login, _, host = parts.netloc.rpartition("@")
@@ -24,19 +28,22 @@ def _make_request(url: str) -> Request:
     return request
 
 
-def _download(url: str, path: str, expected: str) -> None:
+def download(url: str, path: str, expected: str, timeout_s: float) -> None:
+    """Write the new file `path`, whose SHA-256 must be `expected`. Raises DownloadFailed."""
     name = os.path.basename(path)
-    request = _make_request(url)
     try:
-        with urlopen(request, timeout=_SOCKET_TIMEOUT_SECONDS) as source, open(path, "x+b") as file:
+        with urlopen(_make_request(url), timeout=timeout_s) as source, open(path, "x+b") as file:
             shutil.copyfileobj(source, file)
             file.seek(0)
             actual = hashlib.file_digest(file, "sha256").hexdigest()
-    except (OSError, HTTPException) as error:
-        sys.exit(f"{name} cannot be downloaded from its channel: {error}")
+    except (OSError, HTTPException, ValueError) as error:
+        raise DownloadFailed(f"{name} cannot be downloaded from its channel: {error}") from None
     if actual != expected:
-        sys.exit(f"expected the hash {expected} for {name}, got {actual}")
+        raise DownloadFailed(f"expected the hash {expected} for {name}, got {actual}")
 
 
 if __name__ == "__main__":
-    _download(os.environ[URL_VARIABLE], *sys.argv[1:])
+    try:
+        download(os.environ[URL_VARIABLE], sys.argv[1], sys.argv[2], _SOCKET_TIMEOUT_SECONDS)
+    except DownloadFailed as failure:
+        sys.exit(str(failure))

@@ -176,6 +176,13 @@ class Agent(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             " tasks that state their run time, from version 6 of the rules on. 0: flat prices.",
         ),
     ] = 0.0
+    claim_at_once: Annotated[
+        bool,
+        Meta(
+            description="Collect the pay for commands and direct calls within a second, for one"
+            " operation's fee each time. Otherwise it is collected once it is worth 100 fees."
+        ),
+    ] = False
     price_per_kib: Annotated[
         Credits, Meta(description="Cost of each additional KiB of input, in credits.")
     ] = 0

@@ -23,13 +23,15 @@ from node.machine.disk_words import explain
 from node.machine.files import PRIVATE_MODE, write_atomic
 from node.problem import Problem
 from node.text.files import explain_json, read_text
-from node.text.shell import quote, render_command
+from node.text.shell import describe_first_steps, quote
 
 if TYPE_CHECKING:  # slow to import, and a command that only calls its node needs neither
     from identity import keys
     from protocols.genesis import Genesis
 
 HOME_VARIABLE = "ECONODE_HOME"
+DEVNET_PREFIX = "econode-devnet-"
+"""The beginning of the name of a devnet's temporary folder, which holds its nodes' homes."""
 SCRATCH_NAME = "scratch"
 NATIVE_NAME = "native"
 UNCONFIRMED_FILE = "rights.unconfirmed"
@@ -115,12 +117,25 @@ class Home:
         """
         if self.is_initialised() or (self.config_path.exists() and self.has_history()):
             return
+        self._check_not_in_ended_devnet()
         raise Problem(
             "no-home",
             f"{self.path} is not the home of a node"
             + (" yet: it has no key" if self.config_path.exists() else ""),
-            remedy=f"make it one: {render_command('init', home=self.path)}",
+            remedy=describe_first_steps(self.path),
         )
+
+    def _check_not_in_ended_devnet(self) -> None:
+        """A terminal can outlive the devnet that it was pointed at. A new node would then get its
+        key in the temporary folder, and lose it."""
+        devnet = self.path.parent
+        if devnet.name.startswith(DEVNET_PREFIX) and not devnet.exists():
+            raise Problem(
+                "no-home",
+                "this was a node of a devnet, which has ended",
+                where=str(self.path),
+                remedy=f"run `unset {HOME_VARIABLE}`, or paste the line of a new devnet",
+            )
 
     def check_key_kept(self) -> None:
         """Raise Problem if the node has run and its key is missing: a new key would be a new
@@ -135,6 +150,7 @@ class Home:
             )
 
     def make_folder(self) -> None:
+        self._check_not_in_ended_devnet()
         try:
             self.path.mkdir(mode=HOME_MODE, parents=True, exist_ok=True)
         except OSError as error:
@@ -265,7 +281,7 @@ class Home:
                 "no-home",
                 f"there is no {path.name}",
                 where=str(path),
-                remedy=f"create this home first: {render_command('init', home=self.path)}",
+                remedy=describe_first_steps(self.path),
             ) from None
         except OSError as error:
             raise Problem(

@@ -50,6 +50,15 @@ def render_command(
     return " ".join(words)
 
 
+def describe_first_steps(home: Path) -> str:
+    """The remedy for a folder that holds no node, or one that belongs to no network."""
+    return (
+        f"start a network by `{render_command('up', home=home)}`, or enter a partner's by"
+        f" `{render_command('join', 'INVITATION', home=home)}`. To try Econode alone:"
+        " `econode devnet`"
+    )
+
+
 _typed_arguments: list[str] = []
 
 

@@ -64,6 +64,8 @@ class Claims:
                 if idle:  # store the lapse first, or a restart could sell under a closed tab
                     await self._node.main.flush()
                 await self._submit_all([self._make_close(tab) for tab in idle])
+                if self._node.config.agent.claim_at_once:
+                    await self._claim(fee_multiple=0)
             is_sweep = round_number % _ROUNDS_PER_SWEEP == 0
             await self._claim(SHUTDOWN_CLAIM_FEES if is_sweep else CLAIM_FEES)
 
@@ -109,7 +111,8 @@ class Claims:
         return due, statement
 
     async def _claim(self, fee_multiple: int) -> None:
-        threshold = fee_multiple * max(1, self._node.main.chain.state.parameters.operation_fee)
+        fee = max(1, self._node.main.chain.state.parameters.operation_fee)
+        threshold = max(1, fee_multiple * fee)
         claims: list[ClaimTab | CloseTab] = []
         for tab in self._list_own_tabs():
             if tab.cover - tab.paid >= threshold:

@@ -21,19 +21,23 @@ from econode.formats.commands.manifest import Entry, count_bytes, list_keys
 from econode.formats.commands.messages import SHARED_BYTES_MIN, SHARED_FILES_MAX
 from econode.machine.cache_folder import find_cache
 from econode.project.filtering import Omission
+from node.containers.bubblewrap import find_bubblewrap
 from node.folders.checkout import Checkout
 from node.folders.chunk_store import ChunkStore
 from node.native import folders
 
-_BUBBLEWRAP = ("bwrap", "--dev-bind", "/", "/")
 _SLOT_STORE_BYTES = 256 << 20
 """A slot's store is emptied once it has this size."""
+
+
+def _make_launcher() -> list[str]:
+    return [find_bubblewrap() or "bwrap", "--dev-bind", "/", "/"]
 
 
 def has_bubblewrap() -> bool:
     try:
         trial = subprocess.run(
-            [*_BUBBLEWRAP, "true"], stdin=subprocess.DEVNULL, capture_output=True
+            [*_make_launcher(), "true"], stdin=subprocess.DEVNULL, capture_output=True
         )
     except OSError:
         return False
@@ -118,7 +122,7 @@ class PrivateCopy:
         source = self._snapshot.open_chunks(self._shipment.open_chunks(own))
         self._checkout.prepare_or_remove(copied, source.read)
         project = self._shipment.project
-        words = [*_BUBBLEWRAP, "--bind", str(self._checkout.folder), project.folder]
+        words = [*_make_launcher(), "--bind", str(self._checkout.folder), project.folder]
         for path in sorted(self._mounted):
             location = os.fsdecode(project.prefix + path)
             words += ["--ro-bind-try", location, location]
