@@ -158,7 +158,7 @@ test: setup-dev ## Run the short tests, and the main uses on two real nodes; ARG
 
 .PHONY: test-networks
 test-networks: setup-dev .venv/browser.stamp .venv/functions.stamp .venv/agents.stamp ## Run the tests of real and simulated networks, and of the dashboard
-	@$(PYTEST) -m "$(SHORT) and networks" $(ARGS)
+	@$(PYTEST) -m "$(SHORT) and networks" --ignore tests/system/test_readme_lines.py $(ARGS)
 
 .PHONY: test-changed test-sample
 SINCE = HEAD
@@ -283,8 +283,12 @@ guest-test: ## Services, a reboot, an upgrade and removal in an emulated Debian 
 image-test: ## Build the image and run four containers (needs root, buildah, podman and debootstrap)
 	@bash .ci/image-test
 
+.PHONY: readme-test
+readme-test: setup-dev ## Paste the README's first lines in a new clone, as an ordinary user (needs root)
+	@$(BIN)/python -m pytest -m "not full" tests/system/test_readme_lines.py $(ARGS)
+
 install-test: setup-dev ## Paste the README's lines as two ordinary users (needs root); then install by pip, uv and pipx
-	@$(BIN)/python -m pytest tests/system/test_install_lines.py
+	@$(BIN)/python -m pytest tests/system/test_readme_lines.py tests/system/test_install_lines.py
 	@bash .ci/install-test
 
 clean: ## Remove .venv and what the tools left

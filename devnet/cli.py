@@ -376,7 +376,7 @@ def _hold(network: "Devnet", *, sells_commands: bool) -> None:
     from devnet.processes import Interrupted
     from devnet.reporter import PlainReporter
 
-    for line in (*list_commands(network), *_invite_own_folder(network, sells_commands)):
+    for line in list_commands(network, sells_commands=sells_commands):
         typer.echo(line)
     network.set_step("the network runs until Ctrl-C", PlainReporter(sys.stderr))
     homes = {plan.name: get_home(network.folder, plan).path for plan in network.plan.nodes}
@@ -394,54 +394,48 @@ def _hold(network: "Devnet", *, sells_commands: bool) -> None:
                 )
 
 
-def _invite_own_folder(network: "Devnet", sells_commands: bool) -> list[str]:
-    """The lines that point another terminal at the first node."""
-    from devnet.manifest import get_home
-
-    # The installation's own folder would also put its Python before the user's.
-    link = network.folder / "bin" / "econode"
-    link.parent.mkdir(exist_ok=True)
-    link.unlink(missing_ok=True)
-    installed = Path(sys.executable).with_name("econode")
-    link.symlink_to(installed if installed.exists() else os.path.abspath(sys.argv[0]))
-    home = get_home(network.folder, network.plan.nodes[0]).path
-    example = "econode exec -- python3 train.py" if sells_commands else "econode status"
-    return [
-        "",
-        "To use this network from any folder, paste this line into another terminal:",
-        "",
-        f'export ECONODE_HOME={quote(home)} PATH={quote(link.parent)}:"$PATH"',
-        "",
-        f"Then, for example: {example}",
-    ]
-
-
-def list_commands(network: "Devnet") -> list[str]:
-    """List example commands that the user can try on the running network."""
+def list_commands(network: "Devnet", *, sells_commands: bool = True) -> list[str]:
+    """List the running network's addresses, and commands that the user can try on it."""
+    from devnet.command_report import TYPED
     from devnet.manifest import MANIFEST_NAME, get_home
 
     plans = network.plan.nodes
     first = get_home(network.folder, plans[0])
     last = get_home(network.folder, plans[-1])
-    sample = network.folder / MANIFEST_NAME  # any file will do
-    program = "econode" if shutil.which("econode") else quote(os.path.abspath(sys.argv[0]))
-    lines = [
-        "",
-        "Try, in another terminal:",
-        *render_examples(first.path, last.path, sample, program),
-    ]
-    lines += ["", f"Dashboard of {plans[0].name}: {first.find_dashboard()}"]
-    for plan in network.plan.nodes:
+    lines = ["", f"Dashboard of {plans[0].name}: {first.find_dashboard()}"]
+    for plan in plans:
         info = get_home(network.folder, plan).load_info()
         if info is not None:
             lines.append(f"{plan.name}: peers on {', '.join(info.listen)}, API on {info.api_url}")
-    return lines
+    sample = network.folder / MANIFEST_NAME  # any file will do
+    programs = _link_program(network.folder)
+    return [
+        *lines,
+        "",
+        "To use this network from any folder, paste this line into another terminal:",
+        "",
+        f'export ECONODE_HOME={quote(first.path)} PATH={quote(programs)}:"$PATH"',
+        "",
+        "Then try there:",
+        *([f"  {TYPED}    # in a folder with that program"] if sells_commands else []),
+        *render_examples(None, last.path, sample, "econode"),
+    ]
 
 
-def render_examples(first: Path, last: Path, sample: Path, program: str) -> list[str]:
+def _link_program(folder: Path) -> Path:
+    """Return a folder that holds only `econode`. Its own folder would hide the user's Python."""
+    link = folder / "bin" / "econode"
+    link.parent.mkdir(exist_ok=True)
+    link.unlink(missing_ok=True)
+    installed = Path(sys.executable).with_name("econode")
+    link.symlink_to(installed if installed.exists() else os.path.abspath(sys.argv[0]))
+    return link.parent
+
+
+def render_examples(first: Path | None, last: Path, sample: Path, program: str) -> list[str]:
     """Format example commands for the nodes in `first` and `last`; `sample` is a task's input."""
     submit = ("--capability", "file-stats", "--input", sample, "--wait")
-    examples: list[tuple[str, Path, tuple[object, ...]]] = [
+    examples: list[tuple[str, Path | None, tuple[object, ...]]] = [
         ("status", first, ()),
         ("peers", first, ()),
         ("task list", first, ()),

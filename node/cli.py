@@ -19,7 +19,7 @@ import typer
 from econode.text.json_text import escape_json
 from identity.errors import EconodeError
 from node.commands.common import make_app, make_printable
-from node.commands.copying import complete_commands, register_command_tree
+from node.commands.copying import add_typed_options, complete_commands, register_command_tree
 from node.commands.naming import note_home
 from node.problem import Problem
 from node.text.shell import remember_command
@@ -128,7 +128,8 @@ def _compute_help_columns() -> int:
 
 
 def _report(problem: Problem, as_json: bool) -> int:
-    problem.where, problem.remedy = map(complete_commands, (problem.where, problem.remedy))
+    problem.where = add_typed_options(problem.where)
+    problem.remedy = complete_commands(problem.remedy)
     if as_json:
         document = {"error": problem.to_document()}
         typer.echo(escape_json(json.dumps(document, indent=2, ensure_ascii=False)))

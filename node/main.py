@@ -1,4 +1,4 @@
-"""`econode start`: runs one node and its local API, until a signal or a request stops them."""
+"""Runs one node and its local API, until a signal or a request stops them."""
 
 import contextlib
 import errno
@@ -27,7 +27,7 @@ from node.logger.file import reopen_log
 from node.logger.lines import about
 from node.machine import accepting, open_files
 from node.machine.clock import list_shifts
-from node.machine.interrupts import INTERRUPTED, end_at_once, has_terminal
+from node.machine.interrupts import INTERRUPTED, end_at_once, get_hangup
 from node.native import promise as native
 from node.native.fitness import check_fitness
 from node.node import Node, open_node
@@ -126,8 +126,8 @@ class _StopSignals:
     SIGTERM or Ctrl-C stops the node in order, or cancels its start, which may take long. A second
     Ctrl-C ends the process at once, which damages no data.
 
-    SIGHUP stops a node that logs to a terminal. Any other node takes it for log rotation, and
-    reopens its log file.
+    SIGHUP stops a node that started on a terminal, as `Hangup` decides. Any other node takes it for
+    log rotation, and reopens its log file.
     """
 
     def __init__(self) -> None:
@@ -137,13 +137,15 @@ class _StopSignals:
 
     async def watch(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         handled = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
+        hangup = get_hangup()
         with trio.open_signal_receiver(*handled) as signals:
             task_status.started()
             async for number in signals:
-                if number == signal.SIGHUP and not has_terminal():
+                if number == signal.SIGHUP and not hangup.should_stop():
                     reopen_log()
                     logger.info("SIGHUP: node.log is opened anew", extra=about("log_reopened"))
                     continue
+                hangup.discard_output()
                 signal.signal(signal.SIGINT, end_at_once)
                 self.is_by_ctrl_c = number == signal.SIGINT
                 self.asked.set()
@@ -239,6 +241,6 @@ def _explain_listen_error(error: ListenError) -> Problem:
         "port-in-use" if in_use else "cannot-listen",
         str(error),
         where="[network] listen",
-        remedy="stop the other program, or choose another address: econode start --listen"
-        " MULTIADDR",
+        remedy="stop the other program, or put another port into the home's config.toml; then run"
+        " `econode up`",
     )

@@ -11,6 +11,7 @@ from typing import Any
 from econode.errors import Error, NotRunning
 
 TOKEN_VARIABLE = "ECONODE_TOKEN"
+_FIRST_STEPS = "`econode join` (`econode up` founds a network, and `econode devnet` is a trial)"
 _LOOPBACK_FOR_WILDCARD = {"0.0.0.0": "127.0.0.1", "::": "::1"}
 
 
@@ -87,7 +88,7 @@ def _read_info(home: Path) -> dict[str, Any]:
         return {key: info[key] for key in ("api_address", "api_port", "peer_id")}
     except FileNotFoundError:
         has_network = (home / "genesis.json").exists()  # without one, `up` founds a new network
-        start = "`econode up`" if has_network else "`econode join` (`econode up` founds a network)"
+        start = "`econode up`" if has_network else _FIRST_STEPS
         remedy = f"start one with {start}; or pass another home, or a url and a token"
         raise NotRunning(
             "not-running", "no node runs in this home directory", str(home), remedy

@@ -10,6 +10,7 @@ import sys
 import warnings
 from collections.abc import Iterator, Sequence
 from enum import IntEnum
+from itertools import islice
 from pathlib import Path
 
 
@@ -42,6 +43,7 @@ _REVIVED_MODULES = """
 """Later versions of Python lack these modules, and get them from packages."""
 _PLAIN_OPTION = re.compile(r"-[bBEOqsSu]+")
 _FILES_MAX = 200
+_LISTED_MAX = 2_000
 _FILE_BYTES_MAX = 256 << 10
 
 
@@ -79,6 +81,8 @@ def _judge_program(source: bytes, top: Path) -> Need:
             if files > _FILES_MAX or not (own_files or _is_standard(module)):
                 return Need.PACKAGES
             sources += map(_read_source, own_files)
+            if own_files and not _wins_over_packages(top, module):
+                need = Need.UNKNOWN
             if not own_files and module not in _CLOSED_MODULES.split():
                 need = Need.UNKNOWN
     return need
@@ -108,16 +112,21 @@ def _list_names(nodes: list[ast.AST]) -> Iterator[str]:
 
 
 def _list_own_files(top: Path, module: str) -> list[Path]:
-    """The source of a module beside the script. Raises ValueError if it has compiled parts.
+    """The source of a module beside the script. Raises ValueError if it has compiled parts."""
+    folder = top / module
+    if (top / f"{module}.py").is_file() and not (folder / "__init__.py").is_file():
+        return [top / f"{module}.py"]
+    if not folder.is_dir() or (_is_standard(module) and not _wins_over_packages(top, module)):
+        return []
+    paths = list(islice(folder.rglob("*"), _LISTED_MAX))
+    if len(paths) == _LISTED_MAX or any(path.suffix == ".so" for path in paths):
+        raise ValueError(f"{module} is no small package of source files")
+    return [path for path in paths if path.suffix == ".py"]
 
-    A folder without `__init__.py` does not count, since an installed package would win over it.
-    """
-    if (top / module / "__init__.py").is_file():
-        if any((top / module).rglob("*.so")):
-            raise ValueError(f"{module} has a compiled part")
-        return list((top / module).rglob("*.py"))
-    file = top / f"{module}.py"
-    return [file] if file.is_file() else []
+
+def _wins_over_packages(top: Path, module: str) -> bool:
+    """A folder without `__init__.py` loses against an installed package of the same name."""
+    return (top / f"{module}.py").is_file() or (top / module / "__init__.py").is_file()
 
 
 def _read_source(path: Path) -> bytes:

@@ -6,6 +6,7 @@ from functools import partial
 from typing import Any
 
 from econode.environments.captured import Captured
+from econode.environments.program_packages import suggest_option
 from econode.exec import asking, including, routes, transfer
 from econode.exec.auction import find_obstacle
 from econode.exec.display import Meter, shorten
@@ -49,6 +50,11 @@ _SIZE_STEP_BYTES = 1 << 20
 _TOO_OLD = "its release is too old for {}; its owner can upgrade"
 _OUTSIDE_INCLUDES = "--include outside the project"
 _START_IN_SUBFOLDER = (b"/bin/sh", b"-c", b'cd "./$0" && exec "$@"')
+_COMMON_PROGRAMS = (
+    *("python3", "python", "pytest", "jupyter", "snakemake", "Rscript", "julia"),
+    *("make", "cmake", "bash", "node", "cargo", "java", "ffmpeg"),
+)
+_TYPO_SIMILARITY = 0.75
 _ELF_MACHINES = {b">\0": "x86_64", b"\xb7\0": "aarch64", b"(\0": "arm", b"\x03\0": "i386"}
 _MACH_O_MAGIC = (b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe")
 
@@ -404,6 +410,8 @@ def _describe_cover(lasts_ms: int | None) -> str:
 def explain_no_seller(problems: Sequence[Problem], program: str = "") -> Problem:
     if problems:
         reasons = "; ".join(problem.detail for problem in problems)
+        if _find_meant_program(program):  # the seller cannot know that its advice is for a typo
+            reasons = reasons.replace(f"; {suggest_option(program)}", "")
         remedies = [_guess_mistake(program), *(problem.remedy for problem in problems)]
         return Problem(
             "no-seller",
@@ -411,8 +419,9 @@ def explain_no_seller(problems: Sequence[Problem], program: str = "") -> Problem
             remedy=next(filter(None, remedies), ""),
         )
     remedy = (
-        "`econode status` shows why. A partner comes online by `econode up`, begins to share by"
-        " `econode share on`, and ends a pause by `econode share resume`"
+        "`econode status` shows why. If you have no partner, `econode invite` makes an invitation,"
+        " and `econode devnet` lets you try this alone. A partner comes online by `econode up`,"
+        " begins to share by `econode share on`, and ends a pause by `econode share resume`"
     )
     return Problem("no-seller", "no partner shares its machine now", remedy=remedy)
 
@@ -426,4 +435,22 @@ def _guess_mistake(program: str) -> str:
         return "give variables by --env NAME=VALUE"
     if program.startswith("."):
         return f"{program} is not in your folder either"
+    if meant := _find_meant_program(program):
+        return (
+            f"this machine has no {program} either; did you mean {meant}? Otherwise, --with PACKAGE"
+            " brings a program from conda-forge"
+        )
     return ""
+
+
+def _find_meant_program(program: str) -> str:
+    """A common program of this machine that resembles a missing one; empty if there is none."""
+    import difflib
+    import shutil
+
+    if "/" in program or shutil.which(program):
+        return ""
+    installed = [name for name in _COMMON_PROGRAMS if shutil.which(name)]
+    if program in _COMMON_PROGRAMS:
+        return "python3" if program == "python" and "python3" in installed else ""
+    return "".join(difflib.get_close_matches(program, installed, 1, _TYPO_SIMILARITY))

@@ -85,7 +85,7 @@ async def _answer_invalid(_: Request, error: Exception) -> Response:
 
 async def _answer_fault(request: Request, error: Exception) -> Response:
     """Respond to an unexpected exception in the node; the server logs the traceback."""
-    remedy = "its log (standard error of `econode start`) has the details"
+    remedy = "its log, node.log in its home, has the details"
     if request.method in CHANGES:
         remedy = (
             "it may have been carried out: check `econode ledger log` before you repeat it;"

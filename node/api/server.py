@@ -94,8 +94,8 @@ def bind(address: str, port: int, key: str = "port") -> socket.socket:
             "port-in-use",
             f"the API cannot listen on {address} port {port}: {error.strerror}",
             where=f"config.toml, [api] {key}",
-            remedy=f"give another port, or 0 for {'a free one' if key == 'port' else 'none'}: "
-            f"econode start --set api.{key}=0",
+            remedy=f"put another port there, or 0 for {'a free one' if key == 'port' else 'none'};"
+            " then run `econode up`",
         ) from None
     return listener
 

@@ -31,7 +31,7 @@ from node.home.folder import Home, NodeInfo
 from node.problem import Problem
 from node.routes.route import Route
 from node.schemas.answer import TEMPORARY
-from node.text.shell import render_command
+from node.text.shell import describe_first_steps, render_command
 
 PATIENCE_S = 1.0
 """How long to keep trying an unreachable node. It is shorter than the public client's default,
@@ -266,13 +266,14 @@ class HttpClient:
 
 
 def not_running(home: Home) -> Problem:
-    # In a home that still waits for others' genesis, `up` would found a network of its own.
-    verb = "up" if home.genesis_path.exists() else "start"
+    remedy = f"start it: {render_command('up', home=home.path)}"
+    if not home.genesis_path.exists():  # `up` would found a network, which the owner may not want
+        remedy = f"it has no network yet; {describe_first_steps(home.path)}"
     return Problem(
         "not-running",
         "the node of this home (its data folder) is not running",
         where=str(home.path),
-        remedy=f"start it: {render_command(verb, home=home.path)}",
+        remedy=remedy,
         status=503,
     )
 

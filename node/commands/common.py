@@ -5,7 +5,6 @@ standard output. Everything else (progress, hints) goes to standard error.
 """
 
 import json
-import os
 import sys
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
@@ -19,9 +18,11 @@ from node.commands.empty import CheckedGroup
 from node.commands.group import Group
 from node.commands.hints import hint as hint
 from node.commands.hints import make_printable as make_printable
-from node.commands.naming import describe_peers, name_peers
+from node.commands.naming import describe_peers, name_peers, name_peers_in
 from node.commands.reading import App, read_id, read_peers
 from node.commands.reading import parse_duration as parse_duration
+from node.commands.tables import Table, is_on_screen
+from node.commands.tables import get_columns as get_columns
 from node.text.shell import render_command, repeat_command
 
 if TYPE_CHECKING:  # these take long to import, and `econode --help` needs none of them
@@ -184,41 +185,47 @@ def render_pairs(pairs: Sequence[tuple[str, Any]]) -> list[str]:
     ]
 
 
-def render_table(head: Sequence[str], rows: Sequence[Sequence[Any]]) -> list[str]:
-    """Format a table as `align_table` does, with accounts' names in place of their PeerIds."""
-    named = [
-        [_format_cell(title, cell, name_peers) for title, cell in zip(head, row, strict=False)]
-        for row in rows
-    ]
-    return align_table(head, named)
+def render_table(
+    head: Sequence[str], rows: Sequence[Sequence[Any]], optional: Sequence[str] = ()
+) -> list[str]:
+    """Format a table as `align_table` does, with accounts' names in place of their PeerIds.
+
+    If the terminal is too narrow for whole PeerIds, it gets their short forms.
+    """
+
+    def name_all(name: Callable[[str], str]) -> list[list[Any]]:
+        return [
+            [_format_cell(title, cell, name) for title, cell in zip(head, row, strict=False)]
+            for row in rows
+        ]
+
+    named = name_all(name_peers)
+    if is_on_screen() and not Table(head, named).fits(get_columns()):
+        named = name_all(name_peers_in)
+    return align_table(head, named, optional)
 
 
-def align_table(head: Sequence[str], rows: Sequence[Sequence[Any]]) -> list[str]:
+def align_table(
+    head: Sequence[str], rows: Sequence[Sequence[Any]], optional: Sequence[str] = ()
+) -> list[str]:
     """Format a table in aligned columns.
 
-    If the terminal is too narrow, each row becomes a block of `name  value` lines instead.
+    A narrow terminal first loses the `optional` columns, in their order. In a pipe, each row of a
+    very wide table becomes a block of `name  value` lines instead.
     """
-    cells = [["" if cell is None else str(cell) for cell in row] for row in rows]
-    widths = [max(len(row[i]) for row in [list(head), *cells]) for i in range(len(head))]
-    table_width = sum(widths) + 2 * (len(widths) - 1)
-    if table_width <= get_columns():
-        numeric_columns = [
-            all(_is_number(row[i]) for row in cells) and bool(cells) for i in range(len(head))
-        ]
-        return [
-            "  ".join(
-                cell.rjust(width) if is_numeric else cell.ljust(width)
-                for cell, width, is_numeric in zip(row, widths, numeric_columns, strict=True)
-            ).rstrip()
-            for row in [list(head), *cells]
-        ]
+    table = Table(head, rows)
+    if table.fits(get_columns()):
+        return table.render()
+    if is_on_screen():
+        return table.render_within(get_columns(), optional)
     lines: list[str] = []
-    for row in cells:
-        pairs = [(name, cell) for name, cell in zip(head, row, strict=True) if cell]
-        if lines:
-            lines.append("")
-        lines += render_pairs(pairs)
-    return lines
+    for row in rows:
+        cells = zip(head, row, strict=True)
+        lines += [
+            "",
+            *render_pairs([(x, str(cell)) for x, cell in cells if cell not in (None, "")]),
+        ]
+    return lines[1:]
 
 
 def _format_cell(title: str, cell: Any, name: Callable[[str], str]) -> Any:
@@ -226,19 +233,6 @@ def _format_cell(title: str, cell: Any, name: Callable[[str], str]) -> Any:
     data, and are left unchanged.
     """
     return name(cell) if type(cell) is str and title != "value" else cell
-
-
-def get_columns() -> int:
-    """Columns of the terminal; wide when the output goes to a file or a program."""
-    import shutil
-
-    if "COLUMNS" not in os.environ and not sys.stdout.isatty():
-        return 200
-    return shutil.get_terminal_size().columns
-
-
-def _is_number(text: str) -> bool:
-    return text == "" or text.lstrip("-").replace(".", "", 1).isdigit()
 
 
 def cut_text(text: str, chars_max: int) -> str:

@@ -112,7 +112,7 @@ def offer(
         hint(f"note: {PROGRAMS_ALLOWED}; to forbid that, set programs = false there", json)
     for problem in list_missing(node_home.config_path, load_config(node_home.config_path)):
         hint(f"note: {problem.detail}; {problem.remedy}", json)
-    hint(f"next: {render_command('start', home=node_home.path)}", json)
+    hint(f"next: {render_command('up', home=node_home.path)}", json)
 
 
 @app.command("show")

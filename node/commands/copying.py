@@ -16,8 +16,8 @@ from node.text.shell import find_option, quote
 
 _COMMAND = re.compile(r"\beconode((?: [a-z][a-z-]*)+)")
 """Matches a command such as `econode task list`, and captures the words after `econode`."""
-_DOCS_PATH = re.compile(r"(?<![\w/])docs(?=/[\w/-]+\.md)")
-"""Matches the `docs` at the start of a path such as `docs/faq.md`."""
+_DOCS_PATH = re.compile(r"(?<![\w/.-])docs/([\w/-]+\.md)")
+"""Matches a path such as `docs/faq.md`, and captures the part after `docs`."""
 _INHERITED_OPTIONS = ("--home", "--committee")
 _REMOTE_VERBS = (" join", " relay")
 """These are run on another machine, so this machine's options are not added to them."""
@@ -41,10 +41,15 @@ def get_root() -> Any:
 
 
 def complete_commands(text: str) -> str:
-    """Add the typed --home and --committee to each command in `text` that takes them, and replace
-    `docs` in paths with the documentation's real location.
+    """Apply `add_typed_options`, and give the manual's pages in `text` their real location."""
+    return add_typed_options(_DOCS_PATH.sub(_locate_page, text))
+
+
+def add_typed_options(text: str) -> str:
+    """Add the typed --home and --committee to each command in `text` that takes them.
+
+    Use this alone for a text about the user's files, which may lie in a folder `docs`, too.
     """
-    text = _DOCS_PATH.sub(lambda _: _find_docs_folder(), text)
     typed_options = {
         name: value for name in _INHERITED_OPTIONS if (value := find_option(name)) is not None
     }
@@ -86,7 +91,8 @@ def _find_verb(root: Any, words: list[str]) -> tuple[str, Any]:
     return verb, None if hasattr(command, "commands") else command
 
 
-def _find_docs_folder() -> str:
+def _locate_page(path: re.Match[str]) -> str:
     from node.machine.installation import find_shared  # slow to import, and seldom needed
 
-    return str(find_shared("docs"))
+    page = find_shared("docs") / path[1]
+    return str(page) if page.is_file() else path[0]

@@ -5,12 +5,11 @@ the same variables change nothing but the configuration.
 """
 
 import os
-import stat
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from node.commands.common import hint
-from node.commands.home import make_files, put_genesis
+from node.commands.home import close_to_group, make_files, put_genesis
 from node.features.invitations.commands.join import enter, read_invitation
 from node.features.invitations.commands.mine import check_mine
 from node.machine.interrupts import begin_service
@@ -41,24 +40,6 @@ def prepare(home: "Home") -> None:
             _install_config(home, config)
         if has_setup_variables and not home.has_history():
             _enter_network(home)
-
-
-def close_to_group(home: "Home") -> None:
-    """Remove group access from secret files: with an fsGroup, Kubernetes adds it at each mount.
-
-    Files that all users can access are left alone, so that they are refused and the owner finds
-    out.
-    """
-    for path in home.list_secrets():
-        status = path.stat()
-        mode = stat.S_IMODE(status.st_mode)
-        is_open_to_group = mode & stat.S_IRWXG and not mode & stat.S_IRWXO
-        if is_open_to_group and status.st_uid == os.geteuid():
-            path.chmod(mode & ~stat.S_IRWXG)
-            hint(
-                f"note: {path.name} was accessible to its group (mode {mode:04o}): access removed",
-                as_json=False,
-            )
 
 
 def _install_config(home: "Home", text: str) -> None:

@@ -7,6 +7,7 @@ import contextlib
 import gc
 import os
 import signal
+import stat
 from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -193,6 +194,24 @@ def make_files(
         if owner_first:
             values["sharing", "priority"] = "idle"
         write_atomic(home.config_path, render_config(values).encode())
+
+
+def close_to_group(home: "Home") -> None:
+    """Remove group access from secret files: with an fsGroup, Kubernetes adds it at each mount.
+
+    Files that all users can access are left alone, so that they are refused and the owner finds
+    out.
+    """
+    for path in home.list_secrets():
+        status = path.stat()
+        mode = stat.S_IMODE(status.st_mode)
+        is_open_to_group = mode & stat.S_IRWXG and not mode & stat.S_IRWXO
+        if is_open_to_group and status.st_uid == os.geteuid():
+            path.chmod(mode & ~stat.S_IRWXG)
+            hint(
+                f"note: {path.name} was accessible to its group (mode {mode:04o}): access removed",
+                as_json=False,
+            )
 
 
 def describe_home(home: "Home") -> dict[str, Any]:

@@ -16,6 +16,8 @@ from node.commands.common import (
     CommitteeOption,
     HomeOption,
     JsonOption,
+    cut_text,
+    get_columns,
     hint,
     hint_check,
     hint_next,
@@ -84,7 +86,7 @@ def _render(page: "LogPage") -> list[str]:
             lines.append(_describe_gap(gaps.pop(0)))
         proven = "certified" if entry.certified else "not certified yet"
         lines.append(f"{entry.position}  {shorten(entry.hash)}  {proven}")
-        lines += [f"    {_describe(fact)}" for fact in entry.facts]
+        lines += [cut_text(f"    {_describe(fact)}", get_columns()) for fact in entry.facts]
     return lines + list(map(_describe_gap, gaps))
 
 

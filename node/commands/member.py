@@ -227,8 +227,9 @@ def join(
             pairs = [("this node is", describe_seat(client, result))]
         elif result.fact["kind"] == "succession_began":
             pairs = [("takes effect", f"at {tell_clock(result.fact['due_ms'])}, unless vetoed")]
-    if replaces is None:
-        pairs.append(("bonded", result.fact["bond"]))
+        (account,) = client.stake(client.info.peer_id).accounts
+    if replaces is None:  # the fact has only what this command added to an earlier bond
+        pairs.append(("bonded", account.bonded))
     else:
         pairs.append(("in place of", replaces))
     show(result, json, lambda: render_pairs(pairs))

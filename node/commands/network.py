@@ -379,7 +379,8 @@ def _show_peers(home: Path | None, json: bool) -> None:
         )
         for peer in listing.peers
     ]
-    show(listing, json, lambda: render_table(head, rows) if rows else ["no peers"])
+    optional = ("dropped", "out", "in", "rtt ms")
+    show(listing, json, lambda: render_table(head, rows, optional) if rows else ["no peers"])
 
 
 def _show_records(forgiven: str | None, home: Path | None, json: bool) -> None:

@@ -183,8 +183,10 @@ def _render_usage(created: "TokenMade", url: str) -> list[str]:
     if created.token.may != "read":
         lines += ["", "For Anthropic's clients:", f"ANTHROPIC_BASE_URL={url}/anthropic"]
         lines.append(f"ANTHROPIC_API_KEY={created.secret}")
+        lines.append("export ANTHROPIC_BASE_URL ANTHROPIC_API_KEY")
         lines += ["", "For OpenAI's clients:", f"OPENAI_BASE_URL={url}/openai/v1"]
         lines.append(f"OPENAI_API_KEY={created.secret}")
+        lines.append("export OPENAI_BASE_URL OPENAI_API_KEY")
     return lines
 
 

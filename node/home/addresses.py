@@ -239,6 +239,14 @@ def describe_reach(address: str) -> str:
     return "whose port your firewall must let in"
 
 
+def render_host_port(address: str) -> str:
+    """A plain TCP multiaddr as HOST:PORT, which people know. Any other stays as it is."""
+    if not (matched := re.fullmatch(r"/(ip[46]|dns[46]?)/([^/]+)/tcp/(\d+)", address)):
+        return address
+    family, host, port = matched.groups()
+    return f"[{host}]:{port}" if family == "ip6" else f"{host}:{port}"
+
+
 def parse_relay(text: str) -> tuple[bytes, str]:
     """The key and the multiaddr in a relay's `PEERID@ADDRESS`. Raises Unclear."""
     peer, _, location = tidy(text).partition("@")

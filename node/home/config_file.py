@@ -27,7 +27,7 @@ from node.home.config_values import read_raw, read_value
 from node.home.given import PREFIX, VARIABLES
 from node.problem import Problem
 from node.text.files import find_typeset, read_text
-from node.text.shell import render_command
+from node.text.shell import describe_first_steps
 
 CONFIG_BYTES_MAX = 256 * 1024
 ENVIRONMENT_PREFIX = PREFIX
@@ -257,7 +257,7 @@ def _read(path: Path) -> str:
             "no-home",
             f"there is no {path.name} in {path.parent}",
             where=str(path),
-            remedy=f"create this home first: {render_command('init', home=path.parent)}",
+            remedy=describe_first_steps(path.parent),
         ) from None
     except OSError as error:
         raise Problem(

@@ -189,8 +189,8 @@ class Home:
                     "home-in-use",
                     f"process {owner or '(unknown)'} is using this home (the node's folder)",
                     where=str(self.path),
-                    remedy=f"stop it (kill {owner or 'PID'}, or `econode down`) or give another"
-                    " folder with --home",
+                    remedy="if that is your node, it runs already: `econode status` shows it, and"
+                    " `econode down` stops it. A second node needs another folder, by --home",
                     status=409,
                 ) from None
             os.ftruncate(descriptor, 0)
@@ -266,7 +266,7 @@ class Home:
                 "invalid-token",
                 "the file does not hold a token",
                 where=str(self.token_path),
-                remedy="remove it and run `econode start`, which creates a new one",
+                remedy="remove it and run `econode up`, which creates a new one",
             )
         return token
 
@@ -312,8 +312,8 @@ class Home:
                 "no-genesis",
                 "this home has no genesis.json, so it belongs to no network",
                 where=str(self.genesis_path),
-                remedy="create a network with `econode genesis new NAME`, or use an existing one's"
-                " file: econode init --genesis FILE",
+                remedy=f"{describe_first_steps(self.path)}. If a founder has sent you this file:"
+                " econode init --genesis FILE",
             )
         return read_genesis(self.genesis_path)
 
@@ -329,7 +329,7 @@ class Home:
                 "genesis-settled",
                 "this node has already run, so its genesis can no longer change",
                 where=str(self.ledger_path),
-                remedy="create another network in another home: econode init --home DIR",
+                remedy="create another network in another home: econode up --home DIR",
                 status=409,
             )
 

@@ -165,7 +165,7 @@ def no_ledger(path: Path) -> Problem:
         "no-ledger",
         "there is no ledger yet",
         where=str(path),
-        remedy="the first start creates it: econode start",
+        remedy="the first start creates it: econode up",
         status=404,
     )
 

@@ -14,6 +14,9 @@ from node.text.shell import render_command
 _WINDOW_SECONDS = 600
 _REPEATS_MAX = 5
 """The most lines of one event and level that are shown in one window."""
+_KEEPS_LEDGER = (
+    "note: this machine keeps the ledger. Until four machines do, payments wait while one is off"
+)
 _NOTICE_EVENTS = frozenset(
     {
         "capability_back",
@@ -63,7 +66,7 @@ class Terminal:
         if record.name.partition(".")[0] in FOREIGN:
             return ""  # libraries log single connections; the node logs what matters
         if event == "no_fault_survived":  # the normal state of a small pool
-            return "note: this machine keeps the ledger; with fewer than 4 that do, none may fail"
+            return _KEEPS_LEDGER
         if record.levelno >= logging.WARNING:
             is_plain_message = record.msg and not record.exc_info
             text = escape(read_message(record)) if is_plain_message else _format_whole(record)

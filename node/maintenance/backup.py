@@ -82,7 +82,7 @@ def write_backup(
             "nothing-to-back-up",
             "this node has never run, so it has no votes or ledger to back up",
             where=str(home.path),
-            remedy="keep node.key and genesis.json; `econode start` creates the rest",
+            remedy="keep node.key and genesis.json; `econode up` creates the rest",
         )
     if target.is_dir():
         timestamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())

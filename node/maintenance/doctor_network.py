@@ -164,7 +164,7 @@ def _judge_reachability(status: Status, relayed: int) -> Iterator[Finding]:
 
 def check_peers(home: Home) -> Iterator[Finding]:
     if not is_locked(home):
-        yield Finding("peers", "warn", "the node is not running", "econode start")
+        yield Finding("peers", "warn", "the node is not running", "econode up")
         return
     with closing(client.connect(home)) as node:
         status = node.status()

@@ -246,10 +246,10 @@ def test_an_unknown_task_and_a_file_that_cannot_be_written(running, tmp_path):
     )
 
 
-def test_narrow_terminals_get_blocks_instead_of_tables(running):
+def test_a_narrow_terminal_gets_one_line_for_each_row(running):
     text = running.run("stake", "show", COLUMNS="60").out
-    assert re.search(r"^account  12D3Koo\w+$", text, re.MULTILINE)
-    assert re.search(r"^free     2500000$", text, re.MULTILINE)
+    assert re.search(r"^…\w{8} +2500000 ", text, re.MULTILINE)
+    assert max(map(len, text.splitlines())) <= 60
 
 
 def test_a_reader_that_goes_away_is_no_error(running):

@@ -7,6 +7,7 @@ import pytest
 
 from crdt import facts
 from crdt.facts import COMMON, Move
+from crdt.facts.tabs import TabClaimed, TabClosed, TabFunded
 from devnet import invariants
 from devnet.history import HistoryEntry
 from tests.devnet.stories import Once, bend, get_liar, record, tell
@@ -222,3 +223,15 @@ def _only(kind) -> tuple[HistoryEntry, ...]:
         for entry in record().entries
     ]
     return tuple(entry for entry in entries if entry.facts)[:1]
+
+
+@pytest.mark.parametrize(("claimed", "returned", "holds"), [(4, 6, 1), (11, 0, 0), (4, 5, 0)])
+def test_a_tab_pays_out_exactly_its_cover(claimed, returned, holds):
+    buyer, seller = b"b" * 32, b"s" * 32
+    story = (
+        TabFunded(buyer, seller, 1, 10, 0, moves=(Move(buyer, "free", buyer, "escrow", 10),)),
+        TabClaimed(buyer, seller, 1, 0, moves=(Move(buyer, "escrow", seller, "free", claimed),)),
+        TabClosed(buyer, seller, 1, 0, moves=(Move(buyer, "escrow", buyer, "free", returned),)),
+    )
+    history = replace(tell(), entries=(HistoryEntry(0, b"", b"", 0, (), story),))
+    assert names(invariants.check_deposits(history)) == (set() if holds else {"A5"})

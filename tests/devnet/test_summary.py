@@ -8,6 +8,7 @@ import pytest
 
 from crdt import facts
 from devnet import roles
+from devnet.command_report import CommandReport
 from devnet.phases import compute_percentile, measure_phases
 from devnet.summary import Observed, Restarted, Seconds, Summary, render_summary, summarise
 from identity.keys import compute_peer_id
@@ -156,3 +157,9 @@ def test_percentiles_are_nearest_rank():
     assert compute_percentile([7], 99) == 7
     assert [compute_percentile(range(1, 101), p) for p in (50, 99)] == [50, 99]
     assert compute_percentile([3, 1, 2], 50) == 2
+
+
+def test_a_failed_command_fails_the_run_and_a_skipped_one_does_not():
+    assert summarise(observe(command=CommandReport(skipped="no containers"))).ok
+    summary = summarise(observe(command=CommandReport(failure="no plot")))
+    assert (summary.ok, summary.invariants) == (False, ("the command: no plot",))

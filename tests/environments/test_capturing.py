@@ -3,6 +3,8 @@
 import hashlib
 import json
 import subprocess
+import sys
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -142,3 +144,15 @@ def test_a_probe_describes_an_outside_package_only_after_the_users_yes(buyer, tm
     assert b"outer.pth" not in Launch._capture_widest(launch, bid).description
     consent.record(["bob"], consent.proposed, is_agreed=True)
     assert b"outer.pth" in Launch._capture_widest(launch, bid).description
+
+
+def test_a_plain_script_takes_none_of_the_systems_packages(buyer, tmp_path):
+    python = Path(sys.base_prefix, "bin", f"python3.{sys.version_info.minor}")
+    buyer.variables = {"PATH": str(tmp_path), "PYTHONUSERBASE": str(buyer.prefix)}
+    (tmp_path / "python3").symlink_to(python)
+    buyer.install("tool")
+    (buyer.folder / "plain.py").write_text("#!/usr/bin/env python3\nimport os")
+    for program, *arguments in (["python3", "plain.py"], ["./plain.py"]):
+        assert list_names(buyer.capture(program, arguments=arguments)) == []
+    assert buyer.warnings == []
+    assert list_names(buyer.capture("python3", arguments=["-c", "import tool"])) == ["tool"]

@@ -21,9 +21,11 @@ from tests.system.pages import BLOCK, PAGES, Desk, list_foreign_hosts, list_show
 from tests.system.town import Town
 
 NOT_RUN = {
-    "make setup": "it installs what the tests run on",
     "make test": "it runs these tests",
     "make devnet": "it wants the project's folder; test_devnet_runs.py runs the program behind it",
+    **dict.fromkeys(
+        ("export PATH=", "cp -rT devnet/"), "it needs a clone; test_readme_lines.py pastes it"
+    ),
     "python3 -m venv": "it begins an installation from a package index",
     **dict.fromkeys(
         ("sh install.sh", "(d=$(mktemp", "sh ~/.local/", "pip install ~/"),
@@ -135,7 +137,7 @@ def follow(page, town, tmp_path):
 def test_two_owners_follow_the_first_tutorial_and_the_readme(tmp_path):
     up, join, write, analyse = list_run(ROOT / "docs" / "pool.md")
     *begin, squares, serve, token, chat = list_run(ROOT / "README.md")
-    assert begin == [up, join, "econode exec -- python train.py"]  # see tests/features/programs
+    assert begin == [up, join, "econode exec -- python3 train.py"]  # see test_readme_lines.py
 
     def start(command, until):
         _, log = desk.start(command)

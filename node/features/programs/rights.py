@@ -21,6 +21,7 @@ from node.place import NodeContext
 from node.work.runners.native import find_native
 
 LOST_MACHINE = "it no longer counts this machine as one of its owner's"
+_FIRST_TEST_SECONDS_MAX = 10.0
 _RETEST_SECONDS = 60.0
 _GPU_RETEST_SECONDS = 600.0
 
@@ -49,6 +50,11 @@ class ContainerRights:
 
     def awaits_gpu_test(self, buyer: bytes) -> bool:
         return self._gpus is None and compute_peer_id(buyer) in self._offers.sharing.gpu
+
+    async def load(self) -> None:
+        """Test containers at once, so that `up` and `join` can warn before any buyer fails."""
+        with trio.move_on_after(_FIRST_TEST_SECONDS_MAX):
+            await self._test_containers()
 
     async def run(self) -> None:
         while True:

@@ -7,10 +7,11 @@ import time
 import pytest
 
 from identity.keys import PrivateKey, compute_peer_id
+from node.features.invitations.joined_lines import is_known_line, note_line
 from node.home.contacts import read_contacts
 from node.home.folder import Home
 from protocols.genesis import Genesis, Member
-from protocols.invitation import Contact, Invitation, write_line
+from protocols.invitation import Contact, Invitation, read_line, write_line
 from tests.cli.people import ROOT, make_environment
 
 FOUNDER = PrivateKey(b"f" * 32)
@@ -88,3 +89,24 @@ def test_the_line_comes_from_standard_input(person):
     )
     assert done.returncode == 1
     assert b"this invitation expired" in done.stderr
+
+
+@pytest.mark.parametrize(
+    "spoil",
+    [
+        lambda line: [line[:50], line[50:120], line[120:]],
+        lambda line: [f"\u201c{line}\u201d."],
+        lambda line: [f"\u2018econode join {line[:70]}\u200b\n{line[70:]}\u2019"],
+    ],
+)
+def test_a_line_is_read_as_mail_programs_leave_it(person, spoil):
+    person.fail("expired-invitation", "join", *spoil(write(expires_ms=1)))
+
+
+def test_the_first_line_stays_known_among_many(tmp_path):
+    first, *later = (read_line(write(expires_ms=number)) for number in range(100))
+    assert not is_known_line(tmp_path, first)
+    for line in (first, *later):
+        note_line(tmp_path, line)
+    known = [is_known_line(tmp_path, line) for line in (first, later[0], later[-1])]
+    assert known == [True, False, True]

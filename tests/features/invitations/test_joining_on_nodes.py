@@ -3,6 +3,7 @@
 import pytest
 
 from identity.keys import PrivateKey
+from node.features.invitations.commands.volunteering import has_volunteered
 from node.home.built_in import FILE_STATS
 from node.home.config import Capability
 from node.schemas.service import TaskRequest
@@ -38,7 +39,7 @@ def test_a_line_is_enough_to_take_part_and_good_for_one_node(village, newcomer, 
     wait_until(lambda: read_place(newcomer) == read_place(member), f"{newcomer.log_path}")
     fee = village.genesis.parameters.operation_fee
     assert "network village: it matches the invitation" in newcomer.read_log()
-    assert f"{FREE - fee} credits" in newcomer.read_log()
+    assert f"{FREE - fee:,} credits" in newcomer.read_log()
     assert not {"genesis", "seat", "bond"} & set(newcomer.read_log().split())
 
     client = newcomer.client
@@ -48,9 +49,15 @@ def test_a_line_is_enough_to_take_part_and_good_for_one_node(village, newcomer, 
     assert client.result(task) == b"HELLO"
 
     assert newcomer.stop() == 0
-    again = newcomer.econode("join", line)
+    again = newcomer.econode("join", line, "--no-start")
     assert again.code == 0
     assert "belongs to network village already" in again.out
+    settings = newcomer.home.config_path.read_text()
+    newcomer.run("join", line, "--share", "--volunteer", "--listen", ANY_PORT)
+    wait_until(lambda: newcomer.read_log().count("next, in another") == 2, "the second start")
+    assert newcomer.client.status().own.offers == ()
+    assert newcomer.home.config_path.read_text() == settings
+    assert not has_volunteered(newcomer.home)
     other = econode("join", line, "--home", tmp_path / "other")
     assert other.code == 1
     assert "this invitation was already used" in other.err

@@ -4,7 +4,6 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from econode.text.quantities import format_count
 from node.commands.asking import is_attended
 from node.commands.common import hint
 from node.commands.home import choose_listening, make_files, put_genesis
@@ -69,7 +68,7 @@ def enter(
 
     add_contacts(home.path, list_contacts(invitation))
     credits = _run(claim, invitation, genesis, home.load_public_key(), listen_addresses)
-    hint(format_count(credits, "credit"), as_json)
+    hint(f"you have {credits:,} credits, which pay for the work of others' machines", as_json)
     return credits
 
 
@@ -131,7 +130,7 @@ def _is_set_up(home: "Home", invitation: "Invitation") -> bool:
             "already-joined",
             f"this home (the node's folder) belongs to network {genesis.name} already",
             where=str(home.path),
-            remedy=render_command("start", home=home.path),
+            remedy=render_command("up", home=home.path),
             status=409,
         )
     return home.is_initialised()

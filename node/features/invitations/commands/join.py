@@ -2,9 +2,9 @@
 its home."""
 
 import sys
-import threading
-from contextlib import suppress
-from typing import TYPE_CHECKING, Annotated, NamedTuple
+import unicodedata
+from functools import partial
+from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
 
 import typer
 
@@ -17,12 +17,11 @@ from node.commands.common import (
     render_pairs,
     show,
 )
+from node.commands.empty import CheckedVerb
 from node.commands.home import (
     ListenOption,
     avoid_busy_port,
     describe_home,
-    load_for_start,
-    run_home,
 )
 from node.features.invitations.commands.entering import enter
 from node.features.invitations.commands.mine import JoinMineOption, check_mine, settle_mine
@@ -31,21 +30,18 @@ from node.features.invitations.commands.opening import (
     StunOption,
     settle_opening,
     settle_stun,
-    tell_opening,
 )
 from node.features.invitations.commands.roles import (
-    print_next_command,
     take_roles,
-    tell_dashboard,
-    wait_for_node,
 )
-from node.features.invitations.commands.service import ServiceOption, require_manager, start_service
+from node.features.invitations.commands.service import ServiceOption, require_manager
 from node.features.invitations.commands.sharing import (
     ShareOption,
     describe_sharing,
     serves_only_own,
     settle_sharing,
 )
+from node.features.invitations.commands.starting import Start, start_node
 from node.features.invitations.commands.volunteering import (
     VolunteerOption,
     has_volunteered,
@@ -59,8 +55,7 @@ if TYPE_CHECKING:
     from protocols.invitation import Invitation
 
 
-_ROLES_WAIT_SECONDS = 15.0
-"""The greeting's last line waits this long for the bond or the seat, which may take much longer."""
+_QUOTES = "\"'`\u2018\u2019\u201a\u201c\u201d\u201e\u00ab\u00bb"
 LineArgument = Annotated[
     str | None,
     typer.Argument(
@@ -94,7 +89,7 @@ LightOption = Annotated[
     ),
 ]
 NoStartOption = Annotated[
-    bool, typer.Option("--no-start", help="Do not start the node; use `econode start` later.")
+    bool, typer.Option("--no-start", help="Do not start the node; use `econode up` later.")
 ]
 
 
@@ -108,6 +103,23 @@ class _Roles(NamedTuple):
     volunteer: bool | None = None
     open_port: bool | None = None
     stun: bool | None = None
+
+
+class _JoinVerb(CheckedVerb):
+    """Puts a line together again that a mail program has broken, and the shell has then split."""
+
+    def make_parser(self, ctx: Any) -> Any:
+        parser = super().make_parser(ctx)
+        parse = parser.parse_args
+
+        def parse_joined(args: list[str]) -> Any:
+            values, rest, order = parse(args=args)
+            if rest:
+                values["line"] = " ".join([values["line"], *rest])
+            return values, [], order
+
+        parser.parse_args = parse_joined
+        return parser
 
 
 def join(
@@ -130,12 +142,13 @@ def join(
     """Join a network with an invitation.
 
     Creates a home, downloads the network's genesis, claims the invitation's credits, and runs the
-    node as `econode start` does. If interrupted, the command can safely be run again. On a
+    node as `econode up` does. If interrupted, the command can safely be run again. On a
     terminal it asks whether to share this machine, and whether it may help to keep the ledger;
-    if so, also whether to open a port on the router. Later, `econode up` starts the same node.
+    if so, also whether to open a port on the router. Later, `econode up` or the same `join` starts
+    the node again. A repeated `join` changes no setting or right, whatever its options are.
 
-    A home that has joined already takes only the invitation's addresses, whether its node runs or
-    not. The invitation may be used or expired, and keeps its credits. With --mine and a valid
+    From a new line, a home that has joined already takes only the addresses, and starts nothing.
+    The invitation may be used or expired, and keeps its credits. With --mine and a valid
     line, it also becomes one of your machines.
 
     Without an invitation, lists the networks found on the local network.
@@ -150,6 +163,9 @@ def join(
       econode join econode1-... --mine
       econode join -
     """
+    from node.features.invitations.commands.refresh import is_running
+    from node.features.invitations.joined_lines import is_known_line, note_line
+
     roles = _Roles(offer or [], buyers, member, share, volunteer, open_port, stun)
     has_options = bool(listen or light or service) or roles != _Roles([], stun=stun)
     if line is None:
@@ -157,18 +173,27 @@ def join(
     _check_roles(roles.offer, buyers, member, no_start, share)
     if service:
         _check_service(no_start)
-    invitation = read_invitation(sys.stdin.read() if line == "-" else line)
-    invitation = _choose_light(invitation, light, member or bool(volunteer))
+    typed = read_invitation(sys.stdin.read() if line == "-" else line)
+    invitation = _choose_light(typed, light, member or bool(volunteer))
     node_home = open_home(home)
+    start = Start(node_home, json, service)
+    has_joined = _has_joined(node_home, invitation)
+    if has_joined and is_known_line(node_home.path, typed):
+        if no_start or is_running(node_home):
+            return _refresh(node_home, invitation, has_options, stun, json)
+        return _start_again(start, invitation, has_options)
     check_mine(node_home, invitation, mine)
-    if _has_joined(node_home, invitation):
+    if has_joined:
         settle_mine(node_home, invitation, share, json)
-        return _refresh(node_home, invitation, has_options, stun, json)
+        _refresh(node_home, invitation, has_options, stun, json)
+        return note_line(node_home.path, typed)
     credits, offer = _set_up(node_home, invitation, listen or [], roles, no_start, json)
+    note_line(node_home.path, typed)
     if no_start:
-        return _show_joined(node_home, credits, "up" if share else "start", json)
-    start = _start_service if service else _start
-    return start(node_home, credits, offer, member, json)
+        return _show_joined(node_home, credits, json)
+    _print_notes(node_home, bool(offer), json)
+    roles_step = partial(take_roles, node_home, credits, offer, member, json)
+    return _start(start._replace(take_roles=roles_step), {"credits": credits})
 
 
 def _set_up(
@@ -199,7 +224,6 @@ def _set_up(
         record_volunteer_choice(home, roles.volunteer, may_ask=may_ask)
         settle_opening(home, roles.open_port, may_ask=may_ask and has_volunteered(home))
     settle_mine(home, invitation, roles.share, as_json)
-    hint(describe_sharing(home), as_json)
     return credits, offer
 
 
@@ -222,39 +246,30 @@ def _refresh(
     refresh_addresses(home, invitation, has_options, as_json)
 
 
-def _show_joined(home: "Home", credits: int, next_verb: str, as_json: bool) -> None:
+def _show_joined(home: "Home", credits: int, as_json: bool) -> None:
+    hint(describe_sharing(home), as_json)
     document = {**describe_home(home), "credits": credits}
     show(document, as_json, lambda: render_pairs([*document.items(), ("home", home.path)]))
-    hint(f"next: {render_command(next_verb, home=home.path)}", as_json)
+    hint(f"next: {render_command('up', home=home.path)}", as_json)
 
 
-def _start(home: "Home", credits: int, offer: list[str], member: bool, as_json: bool) -> None:
-    document = {**describe_home(home), "credits": credits}
-    _print_notes(home, bool(offer), as_json)
-    roles_thread = take_roles(home, credits, offer, member, as_json)
+def _start_again(start: Start, invitation: "Invitation", has_options: bool) -> None:
+    """Start the node with the settings and rights that it has now, whatever the options say."""
+    from node.features.invitations.commands.refresh import add_addresses
 
-    def greet() -> None:
-        _greet(home, as_json)
-        if roles_thread is not None:
-            roles_thread.join(_ROLES_WAIT_SECONDS)
-        print_next_command(as_json, is_service=False)
+    add_addresses(start.home, invitation)
+    unchanged = "; its settings stay, and the options are ignored" if has_options else ""
+    hint(f"this home has joined already, so its node is started{unchanged}", start.as_json)
+    _start(start, {})
 
-    threading.Thread(target=greet, daemon=True).start()
-    code = run_home(home, load_for_start(home, []))
-    show({**document, "stopped": True, "exit_code": code}, as_json, list)
+
+def _start(start: Start, fields: dict[str, int]) -> None:
+    document = describe_home(start.home) | fields
+    code = start_node(start)
+    if not start.is_service:
+        document |= {"stopped": True, "exit_code": code}
+    show(document, start.as_json, list)
     raise typer.Exit(code)
-
-
-def _start_service(
-    home: "Home", credits: int, offer: list[str], member: bool, as_json: bool
-) -> None:
-    start_service(home)
-    _greet(home, as_json)
-    if (roles_thread := take_roles(home, credits, offer, member, as_json)) is not None:
-        roles_thread.join()
-    _print_notes(home, bool(offer), as_json)
-    print_next_command(as_json, is_service=True)
-    show({**describe_home(home), "credits": credits}, as_json, list)
 
 
 def _check_service(no_start: bool) -> None:
@@ -276,14 +291,6 @@ def _check_roles(
         raise typer.BadParameter("--buyers says whom an offer serves: add --offer NAME or --share")
     if buyers is not None:
         split_buyers([buyers])
-
-
-def _greet(home: "Home", as_json: bool) -> None:
-    from node.problem import Problem
-
-    with wait_for_node(home) as client, suppress(Problem):  # the node may stop meanwhile
-        tell_dashboard(home, as_json)
-        tell_opening(client, as_json)
 
 
 def _print_notes(home: "Home", is_selling: bool, as_json: bool) -> None:
@@ -311,7 +318,7 @@ def read_invitation(text: str) -> "Invitation":
         remedy = "the inviter runs `econode invite accept REPLY`"
         raise Problem("invalid-invitation", "this is a reply to an invitation", remedy=remedy)
     try:
-        invitation = read_line(text)
+        invitation = read_line(_clean_line(text))
         for contact in invitation.contacts:
             is_relayed = contact.address.endswith("/p2p-circuit")
             address = contact.address.rpartition("/p2p/")[0] if is_relayed else contact.address
@@ -328,6 +335,13 @@ def read_invitation(text: str) -> "Invitation":
             remedy="copy the whole line once more, or ask for another invitation",
         ) from None
     return invitation
+
+
+def _clean_line(text: str) -> str:
+    """Undo what chat programs and word processors do to a line, which has a checksum."""
+    visible = "".join(char for char in text if unicodedata.category(char) != "Cf")
+    unquoted = visible.strip(f" \t\r\n.,{_QUOTES}").removeprefix("econode join")
+    return unquoted.strip(f" {_QUOTES}").replace("\N{EM DASH}", "--")
 
 
 def _choose_light(invitation: "Invitation", light: bool, member: bool) -> "Invitation":
@@ -347,4 +361,4 @@ def _has_joined(home: "Home", invitation: "Invitation") -> bool:
 
 
 def register(app: typer.Typer) -> None:
-    app.command("join")(join)
+    app.command("join", cls=_JoinVerb)(join)

@@ -34,9 +34,4 @@ def list_networks(as_json: bool) -> None:
         "to join one, ask a participant to run `econode invite`, then run `econode join LINE` here",
         as_json,
     )
-    hint(
-        "without an invitation: get their genesis.json, `econode init --genesis FILE`, `econode "
-        "start`, and send them what `econode id` prints. Once somebody pays that account, the node "
-        "takes part",
-        as_json,
-    )
+    hint("to start a network of your own: econode up", as_json)

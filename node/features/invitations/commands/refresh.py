@@ -23,14 +23,7 @@ def refresh_addresses(home: Home, invitation: Invitation, has_options: bool, as_
     The invitation's credits are not claimed. So this works offline, and any number of nodes can use
     the same invitation.
     """
-    home.check_key_kept()
-    me = home.load_public_key()
-    now_ms = read_clock_ms()
-    contacts = [
-        KeptContact(contact.peer, contact.address, now_ms)
-        for contact in invitation.contacts
-        if contact.peer != me
-    ]
+    contacts = add_addresses(home, invitation)
     if not contacts:
         raise Problem(
             "already-joined",
@@ -40,10 +33,9 @@ def refresh_addresses(home: Home, invitation: Invitation, has_options: bool, as_
             " with --home",
             status=409,
         )
-    add_contacts(home.path, contacts)
     addresses = [f"{compute_peer_id(contact.peer)}@{contact.address}" for contact in contacts]
     document = describe_home(home)
-    is_running = _is_running(home)
+    does_run = is_running(home)
     heading = (
         f"this home belongs to network {document['network']} already; it now knows the addresses"
     )
@@ -52,7 +44,7 @@ def refresh_addresses(home: Home, invitation: Invitation, has_options: bool, as_
     except Problem as obstacle:
         reply = None
         hint(f"note: {obstacle.detail}. If no connection follows, {obstacle.remedy}", as_json)
-    document |= {"contacts": addresses, "running": is_running, "reply": reply}
+    document |= {"contacts": addresses, "running": does_run, "reply": reply}
     show(document, as_json, lambda: [heading, *(f"  {address}" for address in addresses)])
     hint(
         "no credits were claimed: any that the invitation holds stay there for a newcomer, and"
@@ -63,13 +55,27 @@ def refresh_addresses(home: Home, invitation: Invitation, has_options: bool, as_
         hint("note: the options for a new home were ignored; this one keeps its settings", False)
     if reply and not as_json:
         tell_reply(reply)
-    if is_running:
+    if does_run:
         hint("the running node tries them within seconds; see `econode peers`", as_json)
     else:
         hint(f"next: {render_command('up', home=home.path)}", as_json)
 
 
-def _is_running(home: Home) -> bool:
+def add_addresses(home: Home, invitation: Invitation) -> list[KeptContact]:
+    """Store the addresses of the invitation's other nodes, and return them. Raises Problem."""
+    home.check_key_kept()
+    me = home.load_public_key()
+    now_ms = read_clock_ms()
+    contacts = [
+        KeptContact(contact.peer, contact.address, now_ms)
+        for contact in invitation.contacts
+        if contact.peer != me
+    ]
+    add_contacts(home.path, contacts)
+    return contacts
+
+
+def is_running(home: Home) -> bool:
     try:
         with home.lock():
             return False

@@ -173,13 +173,6 @@ def tell_dashboard(home: "Home", as_json: bool) -> None:
         hint(f"dashboard: {url if has_terminal() else without_token}", as_json)
 
 
-def print_next_command(as_json: bool, *, is_service: bool) -> None:
-    """End the greeting of `up` or `join` with the command to type next."""
-    hint("to use others' machines: `econode exec COMMAND`, or econode.Executor in Python", as_json)
-    where = "" if is_service else ", in another terminal"
-    hint(f"next{where}: econode status", as_json)
-
-
 def _poll(read: Callable[[], T]) -> T:
     """Poll `read`, ignoring Problems, until it returns a true value; return that value."""
     from node.problem import Problem

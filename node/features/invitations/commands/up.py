@@ -1,12 +1,11 @@
 """econode up: creates a home (the node's data directory) and a network if needed, runs the node,
 and invites a partner."""
 
-import threading
+from functools import partial
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from econode.text.quantities import format_count
 from node.commands.common import BuyersOption, HomeOption, JsonOption, hint, open_home, show
 from node.commands.first_start import prepare
 from node.commands.genesis import found_network
@@ -15,33 +14,24 @@ from node.commands.home import (
     avoid_busy_port,
     choose_listening,
     describe_home,
-    load_for_start,
     make_files,
-    run_home,
 )
 from node.features.invitations.commands.opening import (
     OpenPortOption,
     StunOption,
     settle_opening,
     settle_stun,
-    tell_opening,
 )
 from node.features.invitations.commands.roles import (
     awaits_partners,
-    keep_bond,
     name_after_machine,
-    print_next_command,
-    tell_dashboard,
-    wait_for_node,
 )
-from node.features.invitations.commands.service import ServiceOption, require_manager, start_service
+from node.features.invitations.commands.service import ServiceOption, require_manager
 from node.features.invitations.commands.sharing import (
     ShareOption,
-    describe_sharing,
-    serves_only_own,
     settle_sharing,
 )
-from node.features.invitations.commands.upgrading import offer_upgrade
+from node.features.invitations.commands.starting import Start, start_node
 from node.features.invitations.commands.volunteering import VolunteerOption, record_volunteer_choice
 from node.features.router import WAYS_OUT
 from node.home.credits import POOL_FREE, POOL_INVITED
@@ -121,16 +111,8 @@ def _up(
         settle_opening(node_home, open_port, may_ask=not json)
         _store_relay(node_home, relay)
         settle_stun(node_home, stun, may_ask=not json)
-        node_home.remove_info()  # a killed node's file may name another port
-    hint(describe_sharing(node_home), json)
-    config = load_for_start(node_home, [])
-    sells = config.agent.enabled and bool(config.capability) and not serves_only_own(node_home)
-    if service:
-        start_service(node_home)
-        _greet(node_home, sells, json, is_service=True)
-        return
-    threading.Thread(target=_greet, args=(node_home, sells, json), daemon=True).start()
-    raise typer.Exit(run_home(node_home, config))
+    conclude = partial(_print_document if json else _print_invitation, node_home)
+    raise typer.Exit(start_node(Start(node_home, json, service, conclude=conclude)))
 
 
 def _check_buyers(buyers: str | None, share: bool | None) -> None:
@@ -178,41 +160,20 @@ def _store_relay(home: "Home", relay: str | None) -> None:
     set_key(home.config_path, "network", "relays", [f"{compute_peer_id(key)}@{address}"])
 
 
-def _greet(home: "Home", sells: bool, as_json: bool, *, is_service: bool = False) -> None:
-    """Wait until the node responds, then print the invitation and the next steps."""
+def _print_document(home: "Home", client: "NodeClient") -> None:
+    invitation = _try_inviting(home, client)
+    links = {"invitation": invitation and invitation.line, "dashboard": home.find_dashboard()}
+    show(describe_home(home) | links | {"router": client.status().router}, True, list)
+
+
+def _try_inviting(home: "Home", client: "NodeClient") -> "InvitationLine | None":
     from node.problem import Problem
 
-    with wait_for_node(home) as client:
-        tell_dashboard(home, as_json)
-        router = None
-        try:
-            router = tell_opening(client, as_json)
-            invitation = _invite(home, client)
-        except Problem as problem:
-            invitation = None
-            hint(f"no invitation: {problem.detail}; {problem.remedy}", False)
-        document = describe_home(home)
-        if as_json:
-            links = {
-                "invitation": invitation and invitation.line,
-                "dashboard": home.find_dashboard(),
-            }
-            show(document | links | {"router": router}, True, list)
-        elif invitation:
-            _print_invitation(invitation, document["address"], router.address if router else None)
-            _print_obstacles(client)
-            if client.members().seats_by_consent:
-                hint(
-                    "the invitation also gives that machine a vote on the ledger, if it stays on;"
-                    " for one that does not, see: econode invite --help",
-                    False,
-                )
-        else:
-            hint("to invite somebody: econode invite", False)
-        if sells:
-            keep_bond(home, client, as_json)
-        offer_upgrade(client, as_json)
-    print_next_command(as_json, is_service=is_service)
+    try:
+        return _invite(home, client)
+    except Problem as problem:
+        hint(f"no invitation: {problem.detail}; {problem.remedy}", False)
+        return None
 
 
 def _invite(home: "Home", client: "NodeClient") -> "InvitationLine | None":
@@ -247,36 +208,44 @@ def _invite(home: "Home", client: "NodeClient") -> "InvitationLine | None":
     return created
 
 
-def _print_obstacles(client: "NodeClient") -> None:
-    """Say why the invitation may not work from another home."""
+def _print_invitation(home: "Home", client: "NodeClient") -> None:
+    """Print the invitation last, and set apart, since it is what a founder has to pass on."""
+    if (issued := _try_inviting(home, client)) is None:
+        hint("to invite somebody: econode invite", False)
+        return
     status = client.status()
-    for warning in status.warnings:
-        hint(f"warning: {warning}", False)
-    is_reached = status.relays or (status.router and status.router.address)
-    if status.outside and status.outside.nat == "changes-ports" and not is_reached:
-        hint(f"your router changes ports. If a partner cannot connect, {WAYS_OUT}", False)
+    outside = status.router.address if status.router else None
+    hint("", False)
+    hint("To add a partner, send them this command, as you would a password:", False)
+    typer.echo(f"\neconode join {issued.line}\n")
+    gifts = f"{issued.invitation.credits:,} credits"
+    if client.members().seats_by_consent:
+        gifts += ", and a vote on the ledger if their machine stays on"
+    hint(f"It works once, until {tell_day(issued.invitation.expires_ms)}.", False)
+    hint(f"It gives them {gifts}.", False)
+    reach = _describe_addresses(issued, describe_home(home)["address"], outside)
+    hint(f"They will dial {reach}.", False)
+    if status.outside and status.outside.nat == "changes-ports" and not (status.relays or outside):
+        hint(f"Your router changes ports. If a partner cannot connect, {WAYS_OUT}", False)
+    hint("To give another address: econode up --address HOST:PORT", False)
+    hint("For an invitation with other terms: econode invite --help", False)
 
 
-def _print_invitation(issued: "InvitationLine", address: str, outside: str | None) -> None:
-    from node.home.addresses import describe_reach
+def _describe_addresses(issued: "InvitationLine", preferred: str, outside: str | None) -> str:
+    from node.home.addresses import describe_reach, render_host_port
     from protocols.invitation import read_line
 
-    hint(
-        f"send this command to one partner, as you would a password; it carries"
-        f" {format_count(issued.invitation.credits, 'credit')}"
-        f" until {tell_day(issued.invitation.expires_ms)}:",
-        False,
-    )
-    typer.echo(f"\neconode join {issued.line}\n")
     addresses = [contact.address for contact in read_line(issued.line).contacts]
-    address = address if address in addresses else addresses[0]
-    description = f"{address}, {describe_reach(address)}"
+    address = preferred if preferred in addresses else addresses[0]
+    description = f"{render_host_port(address)}, {describe_reach(address)}"
     if outside:
-        description = f"{outside} for the internet, and {address} for your local network"
-    others = [other for other in addresses if other not in (address, outside)]
-    if others:
-        description += f", and also {', '.join(others)}"
-    hint(f"it names {description}; to name another: econode up --address HOST:PORT", False)
+        description = (
+            f"{render_host_port(outside)} from the internet, or {render_host_port(address)} from"
+            " your local network"
+        )
+    if others := [render_host_port(x) for x in addresses if x not in (address, outside)]:
+        description += f"; they also try {', '.join(others)}"
+    return description
 
 
 def register(app: typer.Typer) -> None:

@@ -1,7 +1,6 @@
 """The commands `econode job list`, `show` and `cancel`."""
 
 import re
-import sys
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Annotated
 
@@ -44,8 +43,7 @@ _LIST_COLUMNS = (
     "paid",
     "begun",
 )
-_NAME_CHARS = 32
-"""A longer command line would leave no room for the table on a terminal."""
+_OPTIONAL_COLUMNS = ("begun", "paid", "duration", "left", "partner")
 _BID_NOTE = re.compile(r"(winning bid|no bid|bid) of (.*)", re.DOTALL)
 
 app = common.make_app("""Follow and cancel jobs.
@@ -146,11 +144,9 @@ def _render_list(jobs: Sequence["JobShown"]) -> list[str]:
     if not jobs:
         return ["no jobs"]
     rows = list(map(_describe, jobs))
-    if sys.stdout.isatty():
-        for row in rows:
-            row["name"] = common.cut_text(str(row["name"]), _NAME_CHARS)
     columns = [name for name in _LIST_COLUMNS if any(row[name] is not None for row in rows)]
-    return common.render_table(columns, [[row[name] for name in columns] for row in rows])
+    cells = [[row[name] for name in columns] for row in rows]
+    return common.render_table(columns, cells, _OPTIONAL_COLUMNS)
 
 
 def _print_job(job: "JobShown", json: bool, usage: Sequence[tuple[str, object]] = ()) -> None:

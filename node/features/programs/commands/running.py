@@ -8,6 +8,8 @@ from dataclasses import asdict
 from functools import partial
 from pathlib import Path
 
+import typer
+
 from econode.client.caller import Caller
 from econode.client.plain_transport import PlainTransport
 from econode.exec import starting, summarizing
@@ -18,11 +20,14 @@ from econode.exec.options import Options
 from econode.folders.consent import Consent
 from econode.formats.commands.messages import STDERR, STDOUT
 from node.client.http import HttpClient
-from node.commands.common import hint
+from node.commands.common import make_printable
+from node.commands.copying import add_typed_options
 from node.features.programs.commands.parsing import read_consent
 from node.home.folder import find_home
 
-_print_line = partial(hint, as_json=False)
+
+def _print_line(text: str) -> None:
+    typer.echo(make_printable(add_typed_options(text)), err=True)
 
 
 class _QuickClient(HttpClient):

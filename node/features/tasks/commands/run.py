@@ -2,6 +2,7 @@
 
 import re
 import secrets
+import shutil
 import sys
 import tempfile
 from collections.abc import Mapping
@@ -32,6 +33,7 @@ from node.features.tasks.commands.verdicts import (
 )
 from node.features.tasks.commands.wait import tell_goes_on, warn_may_be_submitted
 from node.problem import Problem
+from node.text.shell import render_command
 
 if TYPE_CHECKING:
     from econode.connection import Connection
@@ -126,7 +128,8 @@ def run(
 
     The program gets its input, arguments and files, but no network access. A script has Python's
     standard library, and the packages that its `# /// script` header names. This command prints the
-    program's output and exits with its exit code.
+    program's output and exits with its exit code. For a program that needs your folder, use
+    `econode exec`.
 
     \b
     Example:
@@ -152,8 +155,16 @@ def run(
 
         has_crashed = type(error) is econode.TaskFailed and error.code == failure_codes.RUN_CRASHED
         remedy = CRASH_REMEDY if has_crashed else error.remedy
+        if isinstance(error, econode.Refused) and isinstance(source, str):
+            remedy = "; ".join(filter(None, (_suggest_exec("python3", script), remedy)))
         raise Problem(error.type, error.detail, where=error.where, remedy=remedy) from None
     raise typer.Exit(code)
+
+
+def _suggest_exec(*words: object) -> str:
+    """`run` is easily taken for `exec`, which is what most people want."""
+    command = render_command("exec --", *words)
+    return f"to run a program with your folder and packages, use `{command}`"
 
 
 def _run_wasm(
@@ -175,6 +186,8 @@ def _run_wasm(
     typer.echo(result.errors, nl=False, err=True)
     if result.exit_code == OUT_OF_FUEL:
         hint("raise --fuel", False)
+    elif result.exit_code and re.search(r"ModuleNotFoundError|FileNotFoundError", result.errors):
+        hint(_suggest_exec("python3", *argv), False)
     _save(result.files, f"task-{shorten(result.task)}", out, force)
     return result.exit_code
 
@@ -243,9 +256,9 @@ def _read_script(path: Path) -> str | bytes:
         with path.open("rb") as file:
             code = file.read(MODULE_BYTES_MAX + 1)
     except OSError as error:
-        raise Problem(
-            "no-file", f"cannot read the program: {error.strerror}", where=str(path)
-        ) from None
+        detail = f"cannot read the program: {error.strerror}"
+        remedy = _suggest_exec(path, "...") if shutil.which(path) else ""
+        raise Problem("no-file", detail, where=str(path), remedy=remedy) from None
     is_module = code.startswith(MODULE_START)
     if not is_module and path.suffix in (".wasm", ".wat"):
         remedy = "compile it for WASI: clang --target=wasm32-wasi, or wat2wasm"

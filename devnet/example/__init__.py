@@ -1,0 +1,1 @@
+"""The project that the devnet and the README send through `econode exec`."""

@@ -1,0 +1,48 @@
+"""A newcomer's mistakes get a remedy that a newcomer can follow."""
+
+import pytest
+
+from econode.exec.launch import explain_no_seller
+from econode.problem import Problem
+from node.commands.copying import complete_commands
+from node.features.programs.commands.running import perform
+
+
+@pytest.mark.parametrize("words", [["status"], ["id"], ["config", "show"], ["ledger", "verify"]])
+def test_without_a_home_the_remedy_names_up_join_and_the_devnet(person, words):
+    errors = person.run(*words).err
+    assert [verb for verb in ("up", "join", "devnet") if f"`econode {verb}" not in errors] == []
+    assert "econode init" not in errors
+
+
+def test_up_makes_no_home_in_a_devnet_that_has_ended(person, tmp_path):
+    person.home = tmp_path / "econode-devnet-abc" / "node-1"
+    for verb in ("up", "status"):
+        assert "unset ECONODE_HOME" in person.fail("no-home", verb)["remedy"]
+    assert not person.home.parent.exists()
+
+
+def test_without_a_partner_exec_names_what_one_person_can_do():
+    remedy = explain_no_seller([]).remedy
+    assert "econode invite" in remedy
+    assert "econode devnet" in remedy
+
+
+@pytest.mark.parametrize(
+    ("program", "is_typo"), [("pyhton", True), ("python", True), ("cmake", False), ("gcc", False)]
+)
+def test_a_mistyped_program_is_not_offered_from_conda(tmp_path, monkeypatch, program, is_typo):
+    for name in ("python3", "make"):
+        (tmp_path / name).touch(0o700)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    lacking = f"no program; --with {program} brings it, if conda-forge has that package"
+    problem = explain_no_seller([Problem("no-seller", lacking)], program)
+    assert ("did you mean python3?" in problem.remedy) == is_typo
+    assert (f"--with {program}" in problem.detail) != is_typo
+
+
+def test_only_the_manuals_pages_get_its_location(capfd):
+    assert complete_commands("see docs/faq.md").startswith("see /")
+    assert complete_commands("it wrote docs/notes.md") == "it wrote docs/notes.md"
+    perform(lambda display: display.print_status("wrote docs/faq.md"), as_json=False)
+    assert capfd.readouterr().err == "econode: wrote docs/faq.md\n"
