@@ -1,7 +1,6 @@
 """econode devnet: runs four nodes on this machine with a real job, and reports the results."""
 
 import contextlib
-import os
 import shutil
 import sys
 import tempfile
@@ -408,7 +407,7 @@ def list_commands(network: "Devnet", *, sells_commands: bool = True) -> list[str
         if info is not None:
             lines.append(f"{plan.name}: peers on {', '.join(info.listen)}, API on {info.api_url}")
     sample = network.folder / MANIFEST_NAME  # any file will do
-    programs = _link_program(network.folder)
+    programs = _link_program()
     return [
         *lines,
         "",
@@ -422,13 +421,25 @@ def list_commands(network: "Devnet", *, sells_commands: bool = True) -> list[str
     ]
 
 
-def _link_program(folder: Path) -> Path:
-    """Return a folder that holds only `econode`. Its own folder would hide the user's Python."""
-    link = folder / "bin" / "econode"
-    link.parent.mkdir(exist_ok=True)
-    link.unlink(missing_ok=True)
-    installed = Path(sys.executable).with_name("econode")
-    link.symlink_to(installed if installed.exists() else os.path.abspath(sys.argv[0]))
+def _link_program() -> Path:
+    """Return a folder that holds only `econode`. Its own folder would hide the user's Python.
+
+    It is not temporary: it stays on a terminal's PATH, so no other user may ever take its name.
+    """
+    from econode.machine.cache_folder import find_cache
+
+    program = Path(sys.executable).with_name("econode")
+    if not program.exists():
+        program = Path(sys.argv[0]).absolute()
+    link = find_cache().absolute() / "devnet" / "bin" / "econode"
+    if program == link:  # this devnet was started through the link
+        return link.parent
+    try:
+        link.parent.mkdir(parents=True, exist_ok=True)
+        link.unlink(missing_ok=True)
+        link.symlink_to(program)
+    except OSError:  # as in a container with a read-only root
+        return program.parent
     return link.parent
 
 

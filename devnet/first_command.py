@@ -5,6 +5,7 @@ node's ledger file, and the rating at a node that took no part in the trade.
 """
 
 import base64
+import math
 import os
 import shlex
 import shutil
@@ -28,6 +29,7 @@ from econode.exec.summary import Summary
 from econode.machine.cache_folder import CACHE_VARIABLE, find_cache
 from node.client.client import NodeClient, connect
 from node.features.calls import routes as call_routes
+from node.features.calls.claims import AT_ONCE_CLAIM_FEES
 from node.features.jobs import routes as job_routes
 from node.machine.files import write_atomic
 from node.machine.installation import make_command
@@ -147,7 +149,8 @@ class FirstCommand:
 
             def is_paid() -> bool:
                 tabs = [x for x in buyer.call(call_routes.LIST).tabs if x.peer == seller.peer_id]
-                return any(x.role == "buyer" and 0 < x.total <= x.paid for x in tabs)
+                dues = [math.ceil(x.total) - x.paid for x in tabs if x.role == "buyer" and x.total]
+                return any(due < AT_ONCE_CLAIM_FEES for due in dues)  # the fee is one credit
 
             self._wait("ordering the payment", is_paid, f"{seller.name} was not paid")
             last = buyer.status().position

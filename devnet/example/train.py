@@ -10,7 +10,7 @@ from pathlib import Path
 
 EPOCHS = 40
 LEARNING_RATE = 0.05
-POINTS = 50_000
+POINTS = 100_000
 
 Point = tuple[float, float]
 

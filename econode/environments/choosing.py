@@ -29,12 +29,14 @@ class Choice(NamedTuple):
     """The path of a command's Python, and the prefix of its conda environment, or empty texts.
 
     If it `is_optional`, the command may run without it. If it `is_bare`, no package goes along.
+    A system's Python `is_typed` if it is the command itself, and not just on the PATH.
     """
 
     python: str
     conda: str
     is_optional: bool = False
     is_bare: bool = False
+    is_typed: bool = False
 
 
 def choose(
@@ -92,7 +94,8 @@ def _choose_system_python(
 
     # A module on that path can take the name of one in the standard library.
     need = Need.PACKAGES if variables.get("PYTHONPATH") else find_need(arguments, folder)
-    return Choice(python, "", is_optional=need is Need.UNKNOWN, is_bare=need is Need.NOTHING)
+    is_optional = need is Need.UNKNOWN
+    return Choice(python, "", is_optional, is_bare=need is Need.NOTHING, is_typed=True)
 
 
 def _is_self_contained_line(

@@ -242,7 +242,7 @@ def _choose_carried(
     lacking_there = (installed.versions.keys() & target.lacking).difference(lacking)
     is_isolated = bool(python.virtual_prefix or choice.conda)
     candidates: set[str] = set()
-    if is_isolated or not choice.is_optional:
+    if is_isolated or choice.is_typed or not choice.is_optional:
         candidates.update(installed.unindexed)
         if len(lacking_there) <= LACKING_MAX:
             candidates |= lacking_there - _INSTALLERS

@@ -52,7 +52,8 @@ _OUTSIDE_INCLUDES = "--include outside the project"
 _START_IN_SUBFOLDER = (b"/bin/sh", b"-c", b'cd "./$0" && exec "$@"')
 _COMMON_PROGRAMS = (
     *("python3", "python", "pytest", "jupyter", "snakemake", "Rscript", "julia"),
-    *("make", "cmake", "bash", "node", "cargo", "java", "ffmpeg"),
+    *("cython", "ipython", "make", "cmake", "gmake", "qmake", "rake"),
+    *("bash", "node", "cargo", "java", "ffmpeg"),
 )
 _TYPO_SIMILARITY = 0.75
 _ELF_MACHINES = {b">\0": "x86_64", b"\xb7\0": "aarch64", b"(\0": "arm", b"\x03\0": "i386"}

@@ -200,9 +200,12 @@ def render_table(
         ]
 
     named = name_all(name_peers)
-    if is_on_screen() and not Table(head, named).fits(get_columns()):
-        named = name_all(name_peers_in)
-    return align_table(head, named, optional)
+    if not is_on_screen() or Table(head, named).fits(get_columns()):
+        return align_table(head, named, optional)
+    short = name_all(name_peers_in)
+    if Table(head, short).fits(get_columns()):
+        return [*align_table(head, short), "(--json has the whole PeerIds)"]
+    return align_table(head, short, optional)
 
 
 def align_table(

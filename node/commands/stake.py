@@ -107,6 +107,7 @@ def show_stake(
         for balance in stake.accounts
     ]
     totals = [
+        *([("account", account)] if account else []),  # the table may shorten it
         ("in transit", stake.transit),
         ("treasury", stake.treasury),
         ("burned", stake.burned),

@@ -17,9 +17,14 @@ TRY_OVERLAY = "--try-overlay"
 _CLONE_NEWNS = 0x20000
 _CLONE_NEWUSER = 0x10000000
 _MS_RDONLY = 1
+_MS_KEPT = 0x2 | 0x4 | 0x8 | 0x400 | 0x800
+"""nosuid, nodev, noexec, noatime and nodiratime, which have the same values in `statvfs`."""
+_MS_REMOUNT = 0x20
 _MS_BIND = 0x1000
 _MS_REC = 0x4000
 _MS_SLAVE = 0x80000
+_MS_RELATIME = 0x200000
+_MS_STRICTATIME = 0x1000000
 
 
 def _call_libc(action: str, name: str, *arguments: bytes | int) -> None:
@@ -61,6 +66,16 @@ def _overlay(source: str, empty: str) -> None:
     _mount("overlay", empty, _MS_RDONLY, b"overlay", options)
     for layer in layers:
         os.close(layer)
+
+
+def _protect(path: str) -> None:
+    """Make a file read-only in this namespace. A user namespace must keep the mount's flags."""
+    flags = os.statvfs(path).f_flag
+    kept = flags & _MS_KEPT | (_MS_RELATIME if flags & os.ST_RELATIME else 0)
+    if not flags & (os.ST_RELATIME | os.ST_NOATIME):
+        kept |= _MS_STRICTATIME
+    _mount(path, path, _MS_BIND)
+    _mount("none", path, _MS_BIND | _MS_REMOUNT | _MS_RDONLY | kept)
 
 
 def _stage(sources: list[str]) -> None:
@@ -108,8 +123,13 @@ def _launch() -> None:
     with open("/proc/self/oom_score_adj", "wb") as score:
         score.write(b"1000")
     os.umask(0o022)
-    if plan["owner"] or plan["overlays"]:
+    # bubblewrap stays as process 1, so a command could change a file of this user by /proc/1/exe.
+    program = plan["command"][0]
+    is_exposed = not plan["owner"] and os.stat(program).st_uid == os.geteuid()
+    if plan["owner"] or plan["overlays"] or is_exposed:
         _unshare_mounts()
+    if is_exposed:
+        _protect(program)
     for source, empty in plan["overlays"]:
         _overlay(source, empty)
     if plan["owner"]:

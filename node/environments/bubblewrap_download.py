@@ -7,6 +7,7 @@ a node without bubblewrap still buys, and runs functions.
 import io
 import os
 import platform
+import shutil
 import sys
 import tarfile
 import tempfile
@@ -67,6 +68,7 @@ def _install(prefix: Path) -> None:
             target.write_bytes(_read_member(archive, pin.member))
         for path in (staged, *staged.rglob("*")):
             path.chmod(0o755)  # a root node starts bwrap as the user nobody
+        shutil.rmtree(prefix, ignore_errors=True)  # a copy that no longer runs
         staged.rename(prefix)
 
 

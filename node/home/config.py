@@ -179,8 +179,9 @@ class Agent(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     claim_at_once: Annotated[
         bool,
         Meta(
-            description="Collect the pay for commands and direct calls within a second, for one"
-            " operation's fee each time. Otherwise it is collected once it is worth 100 fees."
+            description="Collect the pay for commands and direct calls within a second, once"
+            " it is worth 2 operations' fees. Each claim costs one fee, so this can take half of"
+            " the pay. Otherwise it is collected once it is worth 100 fees."
         ),
     ] = False
     price_per_kib: Annotated[

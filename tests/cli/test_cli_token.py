@@ -11,7 +11,9 @@ def test_a_token_is_made_used_listed_and_revoked(running):
     pairs, for_anthropic, variables = shown.out.split("\n\n")
     lines = dict(line.split("  ", 1) for line in pairs.splitlines())
     secret = lines["token"].strip()
-    assert variables.endswith(f"/openai/v1\nOPENAI_API_KEY={secret}\n")
+    assert (
+        f"/openai/v1\nOPENAI_API_KEY={secret}\nexport OPENAI_BASE_URL OPENAI_API_KEY" in variables
+    )
     assert f"ANTHROPIC_API_KEY={secret}" in for_anthropic
     assert lines["may spend"].strip() == "500/day"
     command = lines["use it"].split()

@@ -2,6 +2,7 @@
 
 import errno
 import os
+import shutil
 import socket
 import subprocess
 import sys
@@ -12,6 +13,7 @@ import trio
 
 from econode.formats.commands.container_paths import find_mount_obstacle
 from econode.selling.calling import RunFailed
+from node.containers import bubblewrap
 from node.containers.spec import Mount
 from node.machine import priority
 from node.machine.descendants import list_descendants
@@ -101,6 +103,17 @@ async def test_no_socket_is_reached(tmp_path, kind):
         server.listen()
         source = f"socket.socket({int(family)}).connect({server.getsockname()!r})"
         assert "ConnectionRefusedError" in await run(tmp_path, python(source), 1)
+
+
+async def test_the_users_own_bubblewrap_is_out_of_reach(tmp_path, monkeypatch):
+    """It is process 1, and its file belongs to the user as whom the command runs."""
+    copy = tmp_path / "own" / "bin" / "bwrap"
+    copy.parent.mkdir(parents=True)
+    shutil.copy(bubblewrap.find_bubblewrap(), copy)
+    mode = copy.stat().st_mode
+    monkeypatch.setattr(bubblewrap, "find_bubblewrap", lambda: str(copy))
+    await run(tmp_path, shell("chmod 777 /proc/1/exe"), 1)
+    assert copy.stat().st_mode == mode
 
 
 async def test_other_processes_and_privileges_are_out_of_reach(tmp_path, monkeypatch):

@@ -61,7 +61,7 @@ def test_the_plot_and_the_rating_are_checked(tmp_path, monkeypatch):
         assert (report.failure, report.ledgers, len(report.bids)) == ("", 4, 3)
         assert report.observer not in (report.buyer, report.seller)
         assert report.score_ppm > report.score_before_ppm == 0
-        assert report.cost <= report.paid < report.cost + 1
+        assert abs(report.paid - report.cost) < 1
         assert Path(report.folder, "results/loss.svg").read_text().startswith("<svg")
         assert len(render_report(report)) <= 13
 

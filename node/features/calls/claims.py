@@ -38,6 +38,8 @@ SHUTDOWN_CLAIM_FEES = 10
 """The smallest claim at shutdown, as a multiple of the operation fee. It is lower than usual,
 because the node may stay offline beyond the tab's grace period.
 """
+AT_ONCE_CLAIM_FEES = 2
+"""The smallest claim with `[agent] claim_at_once`. The seller then keeps at least half."""
 _ROUNDS_PER_SWEEP = 60
 """Once in so many rounds, the lower threshold applies, since a machine may fail without warning."""
 _LAST_CHANCE_MS = 6 * 3_600_000
@@ -65,7 +67,7 @@ class Claims:
                     await self._node.main.flush()
                 await self._submit_all([self._make_close(tab) for tab in idle])
                 if self._node.config.agent.claim_at_once:
-                    await self._claim(fee_multiple=0)
+                    await self._claim(AT_ONCE_CLAIM_FEES)
             is_sweep = round_number % _ROUNDS_PER_SWEEP == 0
             await self._claim(SHUTDOWN_CLAIM_FEES if is_sweep else CLAIM_FEES)
 
@@ -111,8 +113,7 @@ class Claims:
         return due, statement
 
     async def _claim(self, fee_multiple: int) -> None:
-        fee = max(1, self._node.main.chain.state.parameters.operation_fee)
-        threshold = max(1, fee_multiple * fee)
+        threshold = fee_multiple * max(1, self._node.main.chain.state.parameters.operation_fee)
         claims: list[ClaimTab | CloseTab] = []
         for tab in self._list_own_tabs():
             if tab.cover - tab.paid >= threshold:

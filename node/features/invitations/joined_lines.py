@@ -9,13 +9,15 @@ from typing import Literal
 
 import msgspec
 
+from node.home.contacts import read_contacts
+from node.machine.clock import read_clock_ms
 from node.machine.json_files import read_json, write_json
 from protocols.invitation import Invitation, write_line
 
 FILE = "joined-lines.json"
 FILE_BYTES_MAX = 1 << 13
 _LATER_LINES_MAX = 63
-_LOSS = "the next `econode join` then only takes its line's addresses"
+_LOSS = "a repeated `econode join` is then recognised by its addresses"
 
 
 class _File(msgspec.Struct, frozen=True):
@@ -25,7 +27,13 @@ class _File(msgspec.Struct, frozen=True):
 
 def is_known_line(home: Path, invitation: Invitation) -> bool:
     """Whether an earlier `join` in this home has carried the line out. Raises Problem."""
-    return _compute_digest(invitation) in _read_digests(home)
+    if digests := _read_digests(home):
+        return _compute_digest(invitation) in digests
+    # Release 0.5.0 kept no lines. There, one that has nothing new to give counts as repeated.
+    stored = {(contact.peer, contact.address) for contact in read_contacts(home)}
+    has_new_address = any((x.peer, x.address) not in stored for x in invitation.contacts)
+    has_valid_ticket = invitation.mine is not None and read_clock_ms() < invitation.expires_ms
+    return not (has_new_address or has_valid_ticket)
 
 
 def note_line(home: Path, invitation: Invitation) -> None:

@@ -21,7 +21,7 @@ FILE = "machines.json"
 FILE_BYTES_MAX = 1 << 20
 TICKET_FILE = "machines.ticket"
 TICKET_BYTES_MAX = 1 << 10
-_EFFECT_OF_DAMAGE = "this machine must then run `econode join --mine` again"
+_EFFECT_OF_DAMAGE = "this machine must then run `econode join --mine` with a new line"
 
 
 class Terms(msgspec.Struct, frozen=True):

@@ -8,7 +8,7 @@ import pytest
 
 from identity.keys import PrivateKey, compute_peer_id
 from node.features.invitations.joined_lines import is_known_line, note_line
-from node.home.contacts import read_contacts
+from node.home.contacts import KeptContact, add_contacts, read_contacts
 from node.home.folder import Home
 from protocols.genesis import Genesis, Member
 from protocols.invitation import Contact, Invitation, read_line, write_line
@@ -100,7 +100,7 @@ def test_the_line_comes_from_standard_input(person):
     ],
 )
 def test_a_line_is_read_as_mail_programs_leave_it(person, spoil):
-    person.fail("expired-invitation", "join", *spoil(write(expires_ms=1)))
+    assert "this invitation expired" in person.run("join", *spoil(write(expires_ms=1))).err
 
 
 def test_the_first_line_stays_known_among_many(tmp_path):
@@ -110,3 +110,9 @@ def test_the_first_line_stays_known_among_many(tmp_path):
         note_line(tmp_path, line)
     known = [is_known_line(tmp_path, line) for line in (first, later[0], later[-1])]
     assert known == [True, False, True]
+
+
+def test_a_home_of_an_earlier_release_knows_its_line_by_the_addresses(tmp_path):
+    add_contacts(tmp_path, [KeptContact(FOUNDER.public, "/ip4/127.0.0.1/tcp/4710", 1)])
+    assert is_known_line(tmp_path, read_line(write()))
+    assert not is_known_line(tmp_path, read_line(write("/ip4/127.0.0.1/tcp/9")))

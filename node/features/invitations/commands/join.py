@@ -145,7 +145,7 @@ def join(
     node as `econode up` does. If interrupted, the command can safely be run again. On a
     terminal it asks whether to share this machine, and whether it may help to keep the ledger;
     if so, also whether to open a port on the router. Later, `econode up` or the same `join` starts
-    the node again. A repeated `join` changes no setting or right, whatever its options are.
+    the node again. Such a `join` changes no setting or right, whatever its options are.
 
     From a new line, a home that has joined already takes only the addresses, and starts nothing.
     The invitation may be used or expired, and keeps its credits. With --mine and a valid
@@ -179,14 +179,18 @@ def join(
     start = Start(node_home, json, service)
     has_joined = _has_joined(node_home, invitation)
     if has_joined and is_known_line(node_home.path, typed):
+        note_line(node_home.path, typed)  # an earlier release has left no record
         if no_start or is_running(node_home):
-            return _refresh(node_home, invitation, has_options, stun, json)
-        return _start_again(start, invitation, has_options)
+            _refresh(node_home, invitation, has_options, stun, json)
+            return None
+        has_settings = bool(listen or light) or roles != _Roles([])
+        return _start_again(start, invitation, has_settings)
     check_mine(node_home, invitation, mine)
     if has_joined:
         settle_mine(node_home, invitation, share, json)
-        _refresh(node_home, invitation, has_options, stun, json)
-        return note_line(node_home.path, typed)
+        if _refresh(node_home, invitation, has_options, stun, json):
+            note_line(node_home.path, typed)
+        return None
     credits, offer = _set_up(node_home, invitation, listen or [], roles, no_start, json)
     note_line(node_home.path, typed)
     if no_start:
@@ -239,11 +243,12 @@ def _list_nearby(has_options: bool, as_json: bool) -> None:
 
 def _refresh(
     home: "Home", invitation: "Invitation", has_options: bool, stun: bool | None, as_json: bool
-) -> None:
+) -> bool:
+    """Take the line's addresses. False if the user was told to repeat the command."""
     from node.features.invitations.commands.refresh import refresh_addresses
 
     settle_stun(home, stun)
-    refresh_addresses(home, invitation, has_options, as_json)
+    return refresh_addresses(home, invitation, has_options, as_json)
 
 
 def _show_joined(home: "Home", credits: int, as_json: bool) -> None:
@@ -253,13 +258,14 @@ def _show_joined(home: "Home", credits: int, as_json: bool) -> None:
     hint(f"next: {render_command('up', home=home.path)}", as_json)
 
 
-def _start_again(start: Start, invitation: "Invitation", has_options: bool) -> None:
+def _start_again(start: Start, invitation: "Invitation", has_settings: bool) -> None:
     """Start the node with the settings and rights that it has now, whatever the options say."""
     from node.features.invitations.commands.refresh import add_addresses
 
     add_addresses(start.home, invitation)
-    unchanged = "; its settings stay, and the options are ignored" if has_options else ""
-    hint(f"this home has joined already, so its node is started{unchanged}", start.as_json)
+    unchanged = ", with its present settings; `econode up` has options that change them"
+    started = "this home has joined already, so its node is started"
+    hint(started + unchanged if has_settings else started, start.as_json)
     _start(start, {})
 
 

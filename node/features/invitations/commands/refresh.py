@@ -17,11 +17,11 @@ from node.text.shell import render_command
 from protocols.invitation import Invitation
 
 
-def refresh_addresses(home: Home, invitation: Invitation, has_options: bool, as_json: bool) -> None:
+def refresh_addresses(home: Home, invitation: Invitation, has_options: bool, as_json: bool) -> bool:
     """Add the invitation's addresses to the node's contacts, and tell the user. Raises Problem.
 
     The invitation's credits are not claimed. So this works offline, and any number of nodes can use
-    the same invitation.
+    the same invitation. Returns False if a reply may be needed, but could not be made.
     """
     contacts = add_addresses(home, invitation)
     if not contacts:
@@ -39,10 +39,12 @@ def refresh_addresses(home: Home, invitation: Invitation, has_options: bool, as_
     heading = (
         f"this home belongs to network {document['network']} already; it now knows the addresses"
     )
+    is_done = True
     try:
         reply = prepare_reply(home, invitation, may_ask=False)  # this node may have moved
     except Problem as obstacle:
         reply = None
+        is_done = False
         hint(f"note: {obstacle.detail}. If no connection follows, {obstacle.remedy}", as_json)
     document |= {"contacts": addresses, "running": does_run, "reply": reply}
     show(document, as_json, lambda: [heading, *(f"  {address}" for address in addresses)])
@@ -59,6 +61,7 @@ def refresh_addresses(home: Home, invitation: Invitation, has_options: bool, as_
         hint("the running node tries them within seconds; see `econode peers`", as_json)
     else:
         hint(f"next: {render_command('up', home=home.path)}", as_json)
+    return is_done
 
 
 def add_addresses(home: Home, invitation: Invitation) -> list[KeptContact]:

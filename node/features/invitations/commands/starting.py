@@ -17,6 +17,7 @@ from node.problem import Problem
 
 if TYPE_CHECKING:
     from node.client.client import NodeClient
+    from node.home.config import Config
     from node.home.folder import Home
 
 _ROLES_WAIT_SECONDS = 15.0
@@ -45,25 +46,24 @@ def start_node(start: Start) -> int:
         home.remove_info()  # a killed node's file may name another port
     hint(describe_sharing(home), start.as_json)
     config = load_for_start(home, [])
-    sells = config.agent.enabled and bool(config.capability) and not serves_only_own(home)
     if start.is_service:
         start_service(home)
-        _greet(start, sells)
+        _greet(start, config)
         return 0
-    threading.Thread(target=_greet_while_running, args=(start, sells), daemon=True).start()
+    threading.Thread(target=_greet_while_running, args=(start, config), daemon=True).start()
     return run_home(home, config)
 
 
-def _greet_while_running(start: Start, sells: bool) -> None:
+def _greet_while_running(start: Start, config: "Config") -> None:
     with suppress(Problem):  # the node has stopped meanwhile, and reports that itself
-        _greet(start, sells)
+        _greet(start, config)
 
 
-def _greet(start: Start, sells: bool) -> None:
+def _greet(start: Start, config: "Config") -> None:
     as_json = start.as_json
     with wait_for_node(start.home) as client:
         tell_dashboard(start.home, as_json)
-        roles = start.take_roles() if start.take_roles else _top_up_bond(start, sells)
+        roles = start.take_roles() if start.take_roles else _top_up_bond(start, config)
         tell_opening(client, as_json)
         for warning in client.status().warnings:
             hint(f"warning: {warning}", as_json)
@@ -72,17 +72,18 @@ def _greet(start: Start, sells: bool) -> None:
         _print_next_command(start)
         if start.conclude is not None:
             start.conclude(client)
-        offer_upgrade(client, as_json)
+        if not config.network.light:  # a light node is no member, and knows no versions
+            offer_upgrade(client, as_json)
     if roles is not None:
         roles.join()
 
 
-def _top_up_bond(start: Start, sells: bool) -> threading.Thread | None:
+def _top_up_bond(start: Start, config: "Config") -> threading.Thread | None:
     def top_up() -> None:
         with wait_for_node(start.home) as client, suppress(Problem):  # as in the greeting
             keep_bond(start.home, client, start.as_json)
 
-    if not sells:
+    if not (config.agent.enabled and config.capability) or serves_only_own(start.home):
         return None
     thread = threading.Thread(target=top_up, daemon=True)
     thread.start()
